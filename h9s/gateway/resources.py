@@ -1,0 +1,142 @@
+"""The resources of the REST API: every stored kind in each of its versions, and those that are not stored.
+
+Routing, discovery and OpenAPI all read this one table.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from h9s.api.kinds import KINDS, Kind
+from h9s.api.manifests.conversion import CONVERTED
+
+_ALL_VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
+_READ_WRITE = ("get", "patch", "update")
+
+
+@dataclass(frozen=True)
+class Subresource:
+    """What stands below an object's path. `kind` and `api_version` of its bodies; "": the object's own."""
+
+    name: str
+    verbs: tuple[str, ...]
+    kind: str = ""
+    api_version: str = ""
+
+
+@dataclass(frozen=True, eq=False)
+class Resource:
+    """One resource in one version of a group."""
+
+    api_version: str
+    kind: str
+    plural: str
+    namespaced: bool
+    verbs: tuple[str, ...]
+    #: The kind that the apiservers store for it, if any.
+    stored: Kind | None = None
+    short_names: tuple[str, ...] = ()
+    categories: tuple[str, ...] = ()
+    subresources: Mapping[str, Subresource] = field(default_factory=dict)
+
+    @cached_property
+    def group(self) -> str:
+        """`apps`; "" for the core group."""
+        return self.api_version.rpartition("/")[0]
+
+    @cached_property
+    def version(self) -> str:
+        """`v1`."""
+        return self.api_version.rpartition("/")[2]
+
+    @cached_property
+    def qualified_name(self) -> str:
+        """`pods`, `deployments.apps`: as messages name it."""
+        return f"{self.plural}.{self.group}" if self.group else self.plural
+
+
+_STATUS = Subresource("status", _READ_WRITE)
+_SCALE = Subresource("scale", _READ_WRITE, "Scale", "autoscaling/v1")
+_PROXY_VERBS = ("create", "delete", "get", "patch", "update")
+_SUBRESOURCES = {
+    "Deployment": (_SCALE,),
+    "Namespace": (Subresource("finalize", ("update",)),),
+    "Node": (Subresource("proxy", _PROXY_VERBS, "NodeProxyOptions"),),
+    "Pod": (
+        Subresource("attach", ("create", "get"), "PodAttachOptions"),
+        Subresource("binding", ("create",), "Binding"),
+        Subresource("ephemeralcontainers", _READ_WRITE),
+        Subresource("eviction", ("create",), "Eviction", "policy/v1"),
+        Subresource("exec", ("create", "get"), "PodExecOptions"),
+        Subresource("log", ("get",)),
+        Subresource("portforward", ("create", "get"), "PodPortForwardOptions"),
+        Subresource("proxy", _PROXY_VERBS, "PodProxyOptions"),
+    ),
+    "ReplicaSet": (_SCALE,),
+    "ReplicationController": (_SCALE,),
+    "Service": (Subresource("proxy", _PROXY_VERBS, "ServiceProxyOptions"),),
+    "StatefulSet": (_SCALE,),
+}
+#: What `kubectl get all` shows.
+_CATEGORY_ALL = frozenset(
+    {
+        "CronJob",
+        "DaemonSet",
+        "Deployment",
+        "HorizontalPodAutoscaler",
+        "Job",
+        "Pod",
+        "ReplicaSet",
+        "ReplicationController",
+        "Service",
+        "StatefulSet",
+    }
+)
+_NOT_STORED = (
+    Resource("v1", "Binding", "bindings", True, ("create",)),
+    Resource("authentication.k8s.io/v1", "SelfSubjectReview", "selfsubjectreviews", False, ("create",)),
+    Resource(
+        "authorization.k8s.io/v1", "SelfSubjectAccessReview", "selfsubjectaccessreviews", False, ("create",)
+    ),
+    Resource(
+        "authorization.k8s.io/v1", "SelfSubjectRulesReview", "selfsubjectrulesreviews", False, ("create",)
+    ),
+    Resource("metrics.k8s.io/v1beta1", "NodeMetrics", "nodes", False, ("get", "list")),
+    Resource("metrics.k8s.io/v1beta1", "PodMetrics", "pods", True, ("get", "list")),
+)
+
+
+def _resource(kind: Kind, api_version: str) -> Resource:
+    subresources = (*_SUBRESOURCES.get(kind.kind, ()), *([_STATUS] if kind.has_status else []))
+    # A kind that is also served in a second group must not appear twice in `kubectl get all`.
+    in_own_group = api_version.rpartition("/")[0] == kind.group
+    verbs: tuple[str, ...] = _ALL_VERBS
+    if kind.kind == "Namespace":
+        verbs = tuple(verb for verb in verbs if verb != "deletecollection")
+    return Resource(
+        api_version,
+        kind.kind,
+        kind.plural,
+        kind.namespaced,
+        verbs,
+        stored=kind,
+        short_names=kind.short_names if in_own_group else (),
+        categories=("all",) if in_own_group and kind.kind in _CATEGORY_ALL else (),
+        subresources={each.name: each for each in subresources},
+    )
+
+
+def _resources() -> Iterator[Resource]:
+    kinds = {kind.kind: kind for kind in KINDS if not kind.internal}
+    for kind in kinds.values():
+        yield _resource(kind, kind.api_version)
+    other_versions = {("events.k8s.io/v1", "Event"), *((version, name) for version, name, _ in CONVERTED)}
+    for api_version, name in sorted(other_versions):
+        yield _resource(kinds[name], api_version)
+    yield from _NOT_STORED
+
+
+#: By API version and plural. Preferred groups and versions come first: clients take the first match.
+RESOURCES = {(resource.api_version, resource.plural): resource for resource in _resources()}
