@@ -52,7 +52,6 @@ _CLOUD_VOLUMES = (
 
 #: Left out, with a warning where a user may have meant something by it.
 DROPPED: dict[str, str] = {
-    "ObjectMeta.managedFields": "h9s does not record who manages which field",
     "ObjectMeta.selfLink": "objects have no URLs",
     **_fields(
         "ContainerStatus",
