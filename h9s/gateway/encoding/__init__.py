@@ -1,0 +1,1 @@
+"""The formats in which objects travel over the REST API."""
