@@ -217,12 +217,15 @@ class WatchRequest(_message.Message):
     FIELD_SELECTOR_FIELD_NUMBER: _builtins.int
     AFTER_REVISION_FIELD_NUMBER: _builtins.int
     PREVIOUS_FIELD_NUMBER: _builtins.int
+    FEATURE_LEVEL_FIELD_NUMBER: _builtins.int
     label_selector: _builtins.str
     field_selector: _builtins.str
     after_revision: _builtins.int
     """Events of revisions above this one. Unset: from now on."""
     previous: _builtins.bool
     """Also send the object as it was before."""
+    feature_level: _builtins.int
+    """"Every kind" leaves out the kinds that came after this feature level: the client could not read them."""
     @_builtins.property
     def key(self) -> Global___ObjectKey:
         """Empty kind: every kind. Empty namespace: all. A name: that object only."""
@@ -235,10 +238,11 @@ class WatchRequest(_message.Message):
         field_selector: _builtins.str = ...,
         after_revision: _builtins.int | None = ...,
         previous: _builtins.bool = ...,
+        feature_level: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision", "after_revision", b"after_revision", "key", b"key"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision", "after_revision", b"after_revision", "field_selector", b"field_selector", "key", b"key", "label_selector", b"label_selector", "previous", b"previous"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision", "after_revision", b"after_revision", "feature_level", b"feature_level", "field_selector", b"field_selector", "key", b"key", "label_selector", b"label_selector", "previous", b"previous"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__after_revision: _TypeAlias = _typing.Literal["after_revision"]  # noqa: Y015
     _WhichOneofArgType__after_revision: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision"]  # noqa: Y015
@@ -418,11 +422,14 @@ class Operation(_message.Message):
     PRECONDITIONS_FIELD_NUMBER: _builtins.int
     GRACE_PERIOD_SECONDS_FIELD_NUMBER: _builtins.int
     PROPAGATION_POLICY_FIELD_NUMBER: _builtins.int
+    WITH_METADATA_FIELD_NUMBER: _builtins.int
     verb: Global___Operation.Verb.ValueType
     grace_period_seconds: _builtins.int
     """DELETE or EVICT of a pod; unset: the pod's own, 0: at once and without asking the howbelet."""
     propagation_policy: _builtins.str
     """DELETE: Background (default), Foreground or Orphan."""
+    with_metadata: _builtins.bool
+    """UPDATE_STATUS: also write labels, annotations and managed fields. Needs the right to UPDATE too."""
     @_builtins.property
     def object(self) -> _any_pb2.Any:
         """CREATE, UPDATE, UPDATE_STATUS."""
@@ -442,10 +449,11 @@ class Operation(_message.Message):
         preconditions: Global___Preconditions | None = ...,
         grace_period_seconds: _builtins.int | None = ...,
         propagation_policy: _builtins.str = ...,
+        with_metadata: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds", "grace_period_seconds", b"grace_period_seconds", "key", b"key", "object", b"object", "preconditions", b"preconditions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds", "grace_period_seconds", b"grace_period_seconds", "key", b"key", "object", b"object", "preconditions", b"preconditions", "propagation_policy", b"propagation_policy", "verb", b"verb"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds", "grace_period_seconds", b"grace_period_seconds", "key", b"key", "object", b"object", "preconditions", b"preconditions", "propagation_policy", b"propagation_policy", "verb", b"verb", "with_metadata", b"with_metadata"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__grace_period_seconds: _TypeAlias = _typing.Literal["grace_period_seconds"]  # noqa: Y015
     _WhichOneofArgType__grace_period_seconds: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds"]  # noqa: Y015

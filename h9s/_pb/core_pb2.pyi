@@ -125,6 +125,30 @@ class Pod(_message.Message):
 Global___Pod: _TypeAlias = Pod  # noqa: Y015
 
 @_typing.final
+class PodTemplate(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    METADATA_FIELD_NUMBER: _builtins.int
+    TEMPLATE_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def metadata(self) -> _meta_pb2.ObjectMeta: ...
+    @_builtins.property
+    def template(self) -> Global___PodTemplateSpec: ...
+    def __init__(
+        self,
+        *,
+        metadata: _meta_pb2.ObjectMeta | None = ...,
+        template: Global___PodTemplateSpec | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["metadata", b"metadata", "template", b"template"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["metadata", b"metadata", "template", b"template"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PodTemplate: _TypeAlias = PodTemplate  # noqa: Y015
+
+@_typing.final
 class PodTemplateSpec(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -208,6 +232,7 @@ class PodSpec(_message.Message):
     TOLERATIONS_FIELD_NUMBER: _builtins.int
     TOPOLOGY_SPREAD_CONSTRAINTS_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
+    EPHEMERAL_CONTAINERS_FIELD_NUMBER: _builtins.int
     restart_policy: _builtins.str
     """Always, OnFailure or Never."""
     termination_grace_period_seconds: _builtins.int
@@ -259,6 +284,10 @@ class PodSpec(_message.Message):
     def topology_spread_constraints(self) -> _containers.RepeatedCompositeFieldContainer[_placement_pb2.TopologySpreadConstraint]: ...
     @_builtins.property
     def volumes(self) -> _containers.RepeatedCompositeFieldContainer[_volumes_pb2.Volume]: ...
+    @_builtins.property
+    def ephemeral_containers(self) -> _containers.RepeatedCompositeFieldContainer[Global___EphemeralContainer]:
+        """Added to an existing pod, and never changed or removed."""
+
     def __init__(
         self,
         *,
@@ -298,10 +327,11 @@ class PodSpec(_message.Message):
         tolerations: _abc.Iterable[_placement_pb2.Toleration] | None = ...,
         topology_spread_constraints: _abc.Iterable[_placement_pb2.TopologySpreadConstraint] | None = ...,
         volumes: _abc.Iterable[_volumes_pb2.Volume] | None = ...,
+        ephemeral_containers: _abc.Iterable[Global___EphemeralContainer] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_active_deadline_seconds", b"_active_deadline_seconds", "_automount_service_account_token", b"_automount_service_account_token", "_enable_service_links", b"_enable_service_links", "_host_users", b"_host_users", "_priority", b"_priority", "_set_hostname_as_fqdn", b"_set_hostname_as_fqdn", "_share_process_namespace", b"_share_process_namespace", "_termination_grace_period_seconds", b"_termination_grace_period_seconds", "active_deadline_seconds", b"active_deadline_seconds", "affinity", b"affinity", "automount_service_account_token", b"automount_service_account_token", "dns_config", b"dns_config", "enable_service_links", b"enable_service_links", "host_users", b"host_users", "os", b"os", "priority", b"priority", "security_context", b"security_context", "set_hostname_as_fqdn", b"set_hostname_as_fqdn", "share_process_namespace", b"share_process_namespace", "termination_grace_period_seconds", b"termination_grace_period_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_active_deadline_seconds", b"_active_deadline_seconds", "_automount_service_account_token", b"_automount_service_account_token", "_enable_service_links", b"_enable_service_links", "_host_users", b"_host_users", "_priority", b"_priority", "_set_hostname_as_fqdn", b"_set_hostname_as_fqdn", "_share_process_namespace", b"_share_process_namespace", "_termination_grace_period_seconds", b"_termination_grace_period_seconds", "active_deadline_seconds", b"active_deadline_seconds", "affinity", b"affinity", "automount_service_account_token", b"automount_service_account_token", "containers", b"containers", "dns_config", b"dns_config", "dns_policy", b"dns_policy", "enable_service_links", b"enable_service_links", "host_aliases", b"host_aliases", "host_ipc", b"host_ipc", "host_network", b"host_network", "host_pid", b"host_pid", "host_users", b"host_users", "hostname", b"hostname", "image_pull_secrets", b"image_pull_secrets", "init_containers", b"init_containers", "node_name", b"node_name", "node_selector", b"node_selector", "os", b"os", "preemption_policy", b"preemption_policy", "priority", b"priority", "priority_class_name", b"priority_class_name", "readiness_gates", b"readiness_gates", "restart_policy", b"restart_policy", "runtime_class_name", b"runtime_class_name", "scheduler_name", b"scheduler_name", "scheduling_gates", b"scheduling_gates", "security_context", b"security_context", "service_account", b"service_account", "service_account_name", b"service_account_name", "set_hostname_as_fqdn", b"set_hostname_as_fqdn", "share_process_namespace", b"share_process_namespace", "subdomain", b"subdomain", "termination_grace_period_seconds", b"termination_grace_period_seconds", "tolerations", b"tolerations", "topology_spread_constraints", b"topology_spread_constraints", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_active_deadline_seconds", b"_active_deadline_seconds", "_automount_service_account_token", b"_automount_service_account_token", "_enable_service_links", b"_enable_service_links", "_host_users", b"_host_users", "_priority", b"_priority", "_set_hostname_as_fqdn", b"_set_hostname_as_fqdn", "_share_process_namespace", b"_share_process_namespace", "_termination_grace_period_seconds", b"_termination_grace_period_seconds", "active_deadline_seconds", b"active_deadline_seconds", "affinity", b"affinity", "automount_service_account_token", b"automount_service_account_token", "containers", b"containers", "dns_config", b"dns_config", "dns_policy", b"dns_policy", "enable_service_links", b"enable_service_links", "ephemeral_containers", b"ephemeral_containers", "host_aliases", b"host_aliases", "host_ipc", b"host_ipc", "host_network", b"host_network", "host_pid", b"host_pid", "host_users", b"host_users", "hostname", b"hostname", "image_pull_secrets", b"image_pull_secrets", "init_containers", b"init_containers", "node_name", b"node_name", "node_selector", b"node_selector", "os", b"os", "preemption_policy", b"preemption_policy", "priority", b"priority", "priority_class_name", b"priority_class_name", "readiness_gates", b"readiness_gates", "restart_policy", b"restart_policy", "runtime_class_name", b"runtime_class_name", "scheduler_name", b"scheduler_name", "scheduling_gates", b"scheduling_gates", "security_context", b"security_context", "service_account", b"service_account", "service_account_name", b"service_account_name", "set_hostname_as_fqdn", b"set_hostname_as_fqdn", "share_process_namespace", b"share_process_namespace", "subdomain", b"subdomain", "termination_grace_period_seconds", b"termination_grace_period_seconds", "tolerations", b"tolerations", "topology_spread_constraints", b"topology_spread_constraints", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__active_deadline_seconds: _TypeAlias = _typing.Literal["active_deadline_seconds"]  # noqa: Y015
     _WhichOneofArgType__active_deadline_seconds: _TypeAlias = _typing.Literal["_active_deadline_seconds", b"_active_deadline_seconds"]  # noqa: Y015
@@ -444,6 +474,119 @@ class Container(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Container: _TypeAlias = Container  # noqa: Y015
+
+@_typing.final
+class EphemeralContainer(_message.Message):
+    """A container for debugging, which runs once. It has all fields of Container, under the same numbers."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    IMAGE_PULL_POLICY_FIELD_NUMBER: _builtins.int
+    COMMAND_FIELD_NUMBER: _builtins.int
+    ARGS_FIELD_NUMBER: _builtins.int
+    WORKING_DIR_FIELD_NUMBER: _builtins.int
+    PORTS_FIELD_NUMBER: _builtins.int
+    ENV_FIELD_NUMBER: _builtins.int
+    RESOURCES_FIELD_NUMBER: _builtins.int
+    STDIN_FIELD_NUMBER: _builtins.int
+    TTY_FIELD_NUMBER: _builtins.int
+    ENV_FROM_FIELD_NUMBER: _builtins.int
+    LIFECYCLE_FIELD_NUMBER: _builtins.int
+    LIVENESS_PROBE_FIELD_NUMBER: _builtins.int
+    READINESS_PROBE_FIELD_NUMBER: _builtins.int
+    RESIZE_POLICY_FIELD_NUMBER: _builtins.int
+    RESTART_POLICY_FIELD_NUMBER: _builtins.int
+    RESTART_POLICY_RULES_FIELD_NUMBER: _builtins.int
+    SECURITY_CONTEXT_FIELD_NUMBER: _builtins.int
+    STARTUP_PROBE_FIELD_NUMBER: _builtins.int
+    STDIN_ONCE_FIELD_NUMBER: _builtins.int
+    TERMINATION_MESSAGE_PATH_FIELD_NUMBER: _builtins.int
+    TERMINATION_MESSAGE_POLICY_FIELD_NUMBER: _builtins.int
+    VOLUME_DEVICES_FIELD_NUMBER: _builtins.int
+    VOLUME_MOUNTS_FIELD_NUMBER: _builtins.int
+    TARGET_CONTAINER_NAME_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    image: _builtins.str
+    image_pull_policy: _builtins.str
+    """Always, IfNotPresent or Never."""
+    working_dir: _builtins.str
+    stdin: _builtins.bool
+    tty: _builtins.bool
+    restart_policy: _builtins.str
+    stdin_once: _builtins.bool
+    termination_message_path: _builtins.str
+    termination_message_policy: _builtins.str
+    target_container_name: _builtins.str
+    """The container whose processes it sees."""
+    @_builtins.property
+    def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def args(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___ContainerPort]: ...
+    @_builtins.property
+    def env(self) -> _containers.RepeatedCompositeFieldContainer[Global___EnvVar]: ...
+    @_builtins.property
+    def resources(self) -> Global___ResourceRequirements: ...
+    @_builtins.property
+    def env_from(self) -> _containers.RepeatedCompositeFieldContainer[Global___EnvFromSource]: ...
+    @_builtins.property
+    def lifecycle(self) -> _probes_pb2.Lifecycle: ...
+    @_builtins.property
+    def liveness_probe(self) -> _probes_pb2.Probe: ...
+    @_builtins.property
+    def readiness_probe(self) -> _probes_pb2.Probe: ...
+    @_builtins.property
+    def resize_policy(self) -> _containers.RepeatedCompositeFieldContainer[Global___ContainerResizePolicy]: ...
+    @_builtins.property
+    def restart_policy_rules(self) -> _containers.RepeatedCompositeFieldContainer[Global___ContainerRestartRule]: ...
+    @_builtins.property
+    def security_context(self) -> _security_pb2.SecurityContext: ...
+    @_builtins.property
+    def startup_probe(self) -> _probes_pb2.Probe: ...
+    @_builtins.property
+    def volume_devices(self) -> _containers.RepeatedCompositeFieldContainer[_volumes_pb2.VolumeDevice]: ...
+    @_builtins.property
+    def volume_mounts(self) -> _containers.RepeatedCompositeFieldContainer[_volumes_pb2.VolumeMount]: ...
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        image: _builtins.str = ...,
+        image_pull_policy: _builtins.str = ...,
+        command: _abc.Iterable[_builtins.str] | None = ...,
+        args: _abc.Iterable[_builtins.str] | None = ...,
+        working_dir: _builtins.str = ...,
+        ports: _abc.Iterable[Global___ContainerPort] | None = ...,
+        env: _abc.Iterable[Global___EnvVar] | None = ...,
+        resources: Global___ResourceRequirements | None = ...,
+        stdin: _builtins.bool = ...,
+        tty: _builtins.bool = ...,
+        env_from: _abc.Iterable[Global___EnvFromSource] | None = ...,
+        lifecycle: _probes_pb2.Lifecycle | None = ...,
+        liveness_probe: _probes_pb2.Probe | None = ...,
+        readiness_probe: _probes_pb2.Probe | None = ...,
+        resize_policy: _abc.Iterable[Global___ContainerResizePolicy] | None = ...,
+        restart_policy: _builtins.str = ...,
+        restart_policy_rules: _abc.Iterable[Global___ContainerRestartRule] | None = ...,
+        security_context: _security_pb2.SecurityContext | None = ...,
+        startup_probe: _probes_pb2.Probe | None = ...,
+        stdin_once: _builtins.bool = ...,
+        termination_message_path: _builtins.str = ...,
+        termination_message_policy: _builtins.str = ...,
+        volume_devices: _abc.Iterable[_volumes_pb2.VolumeDevice] | None = ...,
+        volume_mounts: _abc.Iterable[_volumes_pb2.VolumeMount] | None = ...,
+        target_container_name: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["lifecycle", b"lifecycle", "liveness_probe", b"liveness_probe", "readiness_probe", b"readiness_probe", "resources", b"resources", "security_context", b"security_context", "startup_probe", b"startup_probe"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "command", b"command", "env", b"env", "env_from", b"env_from", "image", b"image", "image_pull_policy", b"image_pull_policy", "lifecycle", b"lifecycle", "liveness_probe", b"liveness_probe", "name", b"name", "ports", b"ports", "readiness_probe", b"readiness_probe", "resize_policy", b"resize_policy", "resources", b"resources", "restart_policy", b"restart_policy", "restart_policy_rules", b"restart_policy_rules", "security_context", b"security_context", "startup_probe", b"startup_probe", "stdin", b"stdin", "stdin_once", b"stdin_once", "target_container_name", b"target_container_name", "termination_message_path", b"termination_message_path", "termination_message_policy", b"termination_message_policy", "tty", b"tty", "volume_devices", b"volume_devices", "volume_mounts", b"volume_mounts", "working_dir", b"working_dir"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EphemeralContainer: _TypeAlias = EphemeralContainer  # noqa: Y015
 
 @_typing.final
 class ContainerPort(_message.Message):
@@ -619,6 +762,7 @@ class PodStatus(_message.Message):
     INIT_CONTAINER_STATUSES_FIELD_NUMBER: _builtins.int
     NOMINATED_NODE_NAME_FIELD_NUMBER: _builtins.int
     OBSERVED_GENERATION_FIELD_NUMBER: _builtins.int
+    EPHEMERAL_CONTAINER_STATUSES_FIELD_NUMBER: _builtins.int
     phase: _builtins.str
     """Pending, Running, Succeeded, Failed or Unknown."""
     message: _builtins.str
@@ -640,6 +784,8 @@ class PodStatus(_message.Message):
     def host_ips(self) -> _containers.RepeatedCompositeFieldContainer[Global___HostIP]: ...
     @_builtins.property
     def init_container_statuses(self) -> _containers.RepeatedCompositeFieldContainer[Global___ContainerStatus]: ...
+    @_builtins.property
+    def ephemeral_container_statuses(self) -> _containers.RepeatedCompositeFieldContainer[Global___ContainerStatus]: ...
     def __init__(
         self,
         *,
@@ -657,10 +803,11 @@ class PodStatus(_message.Message):
         init_container_statuses: _abc.Iterable[Global___ContainerStatus] | None = ...,
         nominated_node_name: _builtins.str = ...,
         observed_generation: _builtins.int = ...,
+        ephemeral_container_statuses: _abc.Iterable[Global___ContainerStatus] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["start_time", b"start_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["conditions", b"conditions", "container_statuses", b"container_statuses", "host_ip", b"host_ip", "host_ips", b"host_ips", "init_container_statuses", b"init_container_statuses", "message", b"message", "nominated_node_name", b"nominated_node_name", "observed_generation", b"observed_generation", "phase", b"phase", "pod_ip", b"pod_ip", "pod_ips", b"pod_ips", "qos_class", b"qos_class", "reason", b"reason", "start_time", b"start_time"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["conditions", b"conditions", "container_statuses", b"container_statuses", "ephemeral_container_statuses", b"ephemeral_container_statuses", "host_ip", b"host_ip", "host_ips", b"host_ips", "init_container_statuses", b"init_container_statuses", "message", b"message", "nominated_node_name", b"nominated_node_name", "observed_generation", b"observed_generation", "phase", b"phase", "pod_ip", b"pod_ip", "pod_ips", b"pod_ips", "qos_class", b"qos_class", "reason", b"reason", "start_time", b"start_time"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1063,6 +1210,9 @@ class NodeSystemInfo(_message.Message):
     KUBELET_VERSION_FIELD_NUMBER: _builtins.int
     OPERATING_SYSTEM_FIELD_NUMBER: _builtins.int
     ARCHITECTURE_FIELD_NUMBER: _builtins.int
+    BOOT_ID_FIELD_NUMBER: _builtins.int
+    KUBE_PROXY_VERSION_FIELD_NUMBER: _builtins.int
+    SYSTEM_UUID_FIELD_NUMBER: _builtins.int
     machine_id: _builtins.str
     kernel_version: _builtins.str
     os_image: _builtins.str
@@ -1070,6 +1220,9 @@ class NodeSystemInfo(_message.Message):
     kubelet_version: _builtins.str
     operating_system: _builtins.str
     architecture: _builtins.str
+    boot_id: _builtins.str
+    kube_proxy_version: _builtins.str
+    system_uuid: _builtins.str
     def __init__(
         self,
         *,
@@ -1080,10 +1233,13 @@ class NodeSystemInfo(_message.Message):
         kubelet_version: _builtins.str = ...,
         operating_system: _builtins.str = ...,
         architecture: _builtins.str = ...,
+        boot_id: _builtins.str = ...,
+        kube_proxy_version: _builtins.str = ...,
+        system_uuid: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["architecture", b"architecture", "container_runtime_version", b"container_runtime_version", "kernel_version", b"kernel_version", "kubelet_version", b"kubelet_version", "machine_id", b"machine_id", "operating_system", b"operating_system", "os_image", b"os_image"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["architecture", b"architecture", "boot_id", b"boot_id", "container_runtime_version", b"container_runtime_version", "kernel_version", b"kernel_version", "kube_proxy_version", b"kube_proxy_version", "kubelet_version", b"kubelet_version", "machine_id", b"machine_id", "operating_system", b"operating_system", "os_image", b"os_image", "system_uuid", b"system_uuid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

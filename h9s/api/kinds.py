@@ -17,7 +17,9 @@ from h9s._pb import (
     core_pb2,
     network_pb2,
     networking_pb2,
+    pod_classes_pb2,
     policy_pb2,
+    rbac_pb2,
     services_pb2,
     volumes_pb2,
 )
@@ -55,12 +57,21 @@ ApiObject: TypeAlias = (
     | networking_pb2.IngressClass
     | networking_pb2.NetworkPolicy
     | coordination_pb2.Lease
+    | core_pb2.PodTemplate
+    | rbac_pb2.Role
+    | rbac_pb2.ClusterRole
+    | rbac_pb2.RoleBinding
+    | rbac_pb2.ClusterRoleBinding
+    | pod_classes_pb2.PriorityClass
+    | pod_classes_pb2.RuntimeClass
     | cluster_pb2.JoinToken
     | network_pb2.ClusterNetwork
     | network_pb2.Allocation
 )
 
 M = TypeVar("M", bound=ApiObject)
+
+RBAC_GROUP = "rbac.authorization.k8s.io"
 
 
 # There is one of each: comparing and hashing them field by field would take long for nothing.
@@ -222,6 +233,7 @@ for _group, _kind, _plural, _short_names, _namespaced, _message in (
     ("", "Service", "services", ("svc",), True, services_pb2.Service),
     ("", "Endpoints", "endpoints", ("ep",), True, services_pb2.Endpoints),
     ("", "ReplicationController", "replicationcontrollers", ("rc",), True, apps_pb2.ReplicationController),
+    ("", "PodTemplate", "podtemplates", (), True, core_pb2.PodTemplate),
     ("apps", "ReplicaSet", "replicasets", ("rs",), True, apps_pb2.ReplicaSet),
     ("apps", "Deployment", "deployments", ("deploy",), True, apps_pb2.Deployment),
     ("apps", "StatefulSet", "statefulsets", ("sts",), True, apps_pb2.StatefulSet),
@@ -251,6 +263,12 @@ for _group, _kind, _plural, _short_names, _namespaced, _message in (
         networking_pb2.NetworkPolicy,
     ),
     ("coordination.k8s.io", "Lease", "leases", (), True, coordination_pb2.Lease),
+    (RBAC_GROUP, "Role", "roles", (), True, rbac_pb2.Role),
+    (RBAC_GROUP, "ClusterRole", "clusterroles", (), False, rbac_pb2.ClusterRole),
+    (RBAC_GROUP, "RoleBinding", "rolebindings", (), True, rbac_pb2.RoleBinding),
+    (RBAC_GROUP, "ClusterRoleBinding", "clusterrolebindings", (), False, rbac_pb2.ClusterRoleBinding),
+    ("scheduling.k8s.io", "PriorityClass", "priorityclasses", ("pc",), False, pod_classes_pb2.PriorityClass),
+    ("node.k8s.io", "RuntimeClass", "runtimeclasses", (), False, pod_classes_pb2.RuntimeClass),
     ("h9s.io", "JoinToken", "jointokens", (), False, cluster_pb2.JoinToken),
     ("h9s.io", "ClusterNetwork", "clusternetworks", (), False, network_pb2.ClusterNetwork),
     ("h9s.io", "Allocation", "allocations", (), False, network_pb2.Allocation),

@@ -21,8 +21,10 @@ _SUFFIX_LENGTH = 5
 
 MAX_LABEL = 63
 MAX_SUBDOMAIN = 253
+#: How much of `generateName` a generated name keeps.
+LONGEST_PREFIX = MAX_LABEL - _SUFFIX_LENGTH
 #: How much of its owner's name a generated name keeps, before a '-' and the random suffix.
-LONGEST_STEM = MAX_LABEL - _SUFFIX_LENGTH - 1
+LONGEST_STEM = LONGEST_PREFIX - 1
 
 
 def random_suffix(rng: random.Random, length: int = _SUFFIX_LENGTH) -> str:
@@ -39,7 +41,7 @@ def joined(stem: str, ending: str, *, limit: int = MAX_LABEL) -> str:
 def generated_name_prefix(stem: str) -> str:
     """The generateName for objects that belong to the one named `stem`. With the random suffix it is a DNS
     label, if the stem is one."""
-    return joined(stem, "", limit=LONGEST_STEM + 1)
+    return joined(stem, "", limit=LONGEST_PREFIX)
 
 
 def dns_label_fault(text: str) -> str:
@@ -59,6 +61,21 @@ def dns_subdomain_fault(text: str) -> str:
     return (
         f"{text!r} is not a valid name: lower-case letters, digits, '-' and '.', each part starting and "
         f"ending with a letter or digit, at most {MAX_SUBDOMAIN} characters"
+    )
+
+
+def path_segment_fault(text: str) -> str:
+    """`system:view`: any text that can be one part of a URL's path."""
+    if (
+        len(text) <= MAX_SUBDOMAIN
+        and text.isprintable()
+        and text not in (".", "..")
+        and not {"/", "%"} & set(text)
+    ):
+        return ""
+    return (
+        f"{text!r} is not a valid name: printable characters other than '/' and '%', not '.' or '..', "
+        f"at most {MAX_SUBDOMAIN} characters"
     )
 
 

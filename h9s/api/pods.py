@@ -291,3 +291,10 @@ def _secrets(pod: core_pb2.Pod) -> Iterator[str]:
 def _containers(pod: core_pb2.Pod) -> Iterator[core_pb2.Container]:
     yield from pod.spec.init_containers
     yield from pod.spec.containers
+
+
+def as_container(ephemeral: core_pb2.EphemeralContainer) -> core_pb2.Container:
+    """A copy of an ephemeral container as a Container, which has all of its fields but the target."""
+    container = core_pb2.Container.FromString(ephemeral.SerializeToString())
+    container.DiscardUnknownFields()
+    return container

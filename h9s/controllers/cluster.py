@@ -13,7 +13,9 @@ from h9s._pb import (
     core_pb2,
     network_pb2,
     networking_pb2,
+    pod_classes_pb2,
     policy_pb2,
+    rbac_pb2,
     services_pb2,
     volumes_pb2,
 )
@@ -54,6 +56,13 @@ CLASSES = (
     config_pb2.ConfigMap,
     networking_pb2.Ingress,
     networking_pb2.NetworkPolicy,
+    core_pb2.PodTemplate,
+    rbac_pb2.Role,
+    rbac_pb2.ClusterRole,
+    rbac_pb2.RoleBinding,
+    rbac_pb2.ClusterRoleBinding,
+    pod_classes_pb2.PriorityClass,
+    pod_classes_pb2.RuntimeClass,
 )
 
 #: The label of a Node's zone.

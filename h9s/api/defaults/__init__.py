@@ -18,6 +18,8 @@ from h9s._pb import (
     core_pb2,
     network_pb2,
     networking_pb2,
+    pod_classes_pb2,
+    rbac_pb2,
     services_pb2,
     volumes_pb2,
 )
@@ -30,7 +32,7 @@ from h9s.api.defaults.pods import (
     request_what_is_limited,
     use_ports_of_the_host,
 )
-from h9s.api.kinds import ApiObject
+from h9s.api.kinds import RBAC_GROUP, ApiObject
 from h9s.api.pods import PENDING, qos_class
 from h9s.api.quantity import make_canonical
 from h9s.errors import InvalidError
@@ -153,10 +155,33 @@ def _resource_quota(quota: config_pb2.ResourceQuota) -> None:
     make_canonical(quota.spec.hard)
 
 
+def _pod_template(pod_template: core_pb2.PodTemplate) -> None:
+    pod_spec_defaults(pod_template.template.spec)
+
+
+def _binding(binding: rbac_pb2.RoleBinding | rbac_pb2.ClusterRoleBinding) -> None:
+    binding.role_ref.api_group = binding.role_ref.api_group or RBAC_GROUP
+    for subject in binding.subjects:
+        if subject.kind in ("User", "Group") and not subject.api_group:
+            subject.api_group = RBAC_GROUP
+
+
+def _priority_class(priority: pod_classes_pb2.PriorityClass) -> None:
+    if not priority.HasField("value"):
+        priority.value = 0
+    priority.preemption_policy = priority.preemption_policy or "PreemptLowerPriority"
+
+
+def _runtime_class(runtime: pod_classes_pb2.RuntimeClass) -> None:
+    if runtime.HasField("overhead"):
+        make_canonical(runtime.overhead.pod_fixed)
+
+
 _SETTERS: dict[type[ApiObject], Callable[[Any], None]] = {
     core_pb2.Namespace: _namespace,
     core_pb2.Node: _node,
     core_pb2.Pod: _pod,
+    core_pb2.PodTemplate: _pod_template,
     config_pb2.Secret: _secret,
     config_pb2.LimitRange: _limit_range,
     config_pb2.ResourceQuota: _resource_quota,
@@ -176,5 +201,9 @@ _SETTERS: dict[type[ApiObject], Callable[[Any], None]] = {
     services_pb2.EndpointSlice: networking.endpoint_slice,
     networking_pb2.IngressClass: networking.ingress_class,
     networking_pb2.NetworkPolicy: networking.network_policy,
+    rbac_pb2.RoleBinding: _binding,
+    rbac_pb2.ClusterRoleBinding: _binding,
+    pod_classes_pb2.PriorityClass: _priority_class,
+    pod_classes_pb2.RuntimeClass: _runtime_class,
     network_pb2.ClusterNetwork: cluster_network.set_defaults,
 }

@@ -40,6 +40,8 @@ def pod_spec_defaults(spec: core_pb2.PodSpec) -> None:
         _container(container)
     for container in spec.init_containers:
         _container(container)
+    for ephemeral in spec.ephemeral_containers:
+        _container(ephemeral)
     for volume in spec.volumes:
         _volume(volume)
 
@@ -64,7 +66,7 @@ def request_what_is_limited(spec: core_pb2.PodSpec) -> None:
                         resources.requests[name] = limit
 
 
-def _container(container: core_pb2.Container) -> None:
+def _container(container: core_pb2.Container | core_pb2.EphemeralContainer) -> None:
     if not container.image_pull_policy:
         container.image_pull_policy = default_pull_policy(container.image)
     if not container.termination_message_path:

@@ -20,6 +20,7 @@ from google.protobuf.message import Message
 from h9s.api.kinds import ApiObject
 
 _CLUSTERS = "the status is the cluster's to say"
+_GRANTS_NOTHING = "is stored, but grants nothing"
 _CLOUD = "volumes are hostPath, local, or made by the local-path provisioner"
 
 
@@ -71,11 +72,7 @@ DROPPED: dict[str, str] = {
         ),
         _CLUSTERS,
     ),
-    **_fields(
-        "NodeSystemInfo",
-        ("bootID", "kubeProxyVersion", "runningInUserNamespace", "swap", "systemUUID"),
-        _CLUSTERS,
-    ),
+    **_fields("NodeSystemInfo", ("runningInUserNamespace", "swap"), _CLUSTERS),
     **_fields(
         "PersistentVolumeClaimStatus",
         (
@@ -91,7 +88,6 @@ DROPPED: dict[str, str] = {
         "PodStatus",
         (
             "allocatedResources",
-            "ephemeralContainerStatuses",
             "extendedResourceClaimStatus",
             "nodeAllocatableResourceClaimStatuses",
             "resize",
@@ -114,7 +110,6 @@ REFUSED: dict[str, str] = {
     "NodeSpec.externalID": "there is no cloud provider",
     "NodeSpec.podPreemptionPolicy": "there is no preemption",
     "PodSecurityContext.windowsOptions": "nodes run Linux",
-    "PodSpec.ephemeralContainers": "no containers can be added to a running pod",
     "PodSpec.evictionResponders": "only PodDisruptionBudgets decide about evictions",
     "PodSpec.hostnameOverride": "use hostname",
     "PodSpec.overhead": "pods have no overhead",
@@ -141,10 +136,14 @@ WHOLE_KIND = "kind"
 #: `Message.field`, as manifests write the field, `Message.field[key]` for one entry of a map, or `Kind` for
 #: all of one -> what becomes of it.
 IGNORED: dict[str, str] = {
+    "ClusterRole": _GRANTS_NOTHING,
+    "ClusterRoleBinding": _GRANTS_NOTHING,
     "Container.resizePolicy": "a container is never resized in place",
     "Container.volumeDevices": "there are no block devices",
     "Endpoint.deprecatedTopology": "nodeName and zone say where an endpoint is",
     "Endpoint.hints": "traffic goes to all endpoints, in all zones",
+    "EphemeralContainer.resizePolicy": "a container is never resized in place",
+    "EphemeralContainer.volumeDevices": "there are no block devices",
     "GRPCAction.mode": "the connection is not encrypted",
     "HTTPGetAction.protocol": "HTTP/1.1 is used",
     "IngressBackend.resource": "only Services can be backends",
@@ -167,8 +166,12 @@ IGNORED: dict[str, str] = {
     "PodSpec.priorityClassName": "there is no preemption",
     "PodSpec.runtimeClassName": "a node has one runtime",
     "PodSpec.serviceAccountName": "only its pull secrets are used: pods get no tokens",
+    "PriorityClass": "is stored, but gives pods no priority",
     "ResourceRequirements.limits[ephemeral-storage]": "disk space is not measured",
     "ResourceRequirements.requests[ephemeral-storage]": "disk space is not measured",
+    "Role": _GRANTS_NOTHING,
+    "RoleBinding": _GRANTS_NOTHING,
+    "RuntimeClass": "is stored, but selects no runtime: a node has only one",
     "ServiceAccount.automountServiceAccountToken": "there are no tokens",
     "ServiceAccount.secrets": "there are no tokens",
     "ServiceSpec.ipFamilies": "services have IPv4 addresses",

@@ -21,7 +21,9 @@ from h9s._pb import (
     core_pb2,
     network_pb2,
     networking_pb2,
+    pod_classes_pb2,
     policy_pb2,
+    rbac_pb2,
     services_pb2,
     volumes_pb2,
 )
@@ -30,8 +32,11 @@ from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.validation import (
     cluster_network,
     config,
+    ephemeral_containers,
     jobs,
     networking,
+    pod_classes,
+    rbac,
     scaling,
     services,
     storage,
@@ -51,6 +56,7 @@ from h9s.api.validation.pods import (
     pod_spec_faults,
     pod_spec_update_faults,
     pod_status_faults,
+    pod_template_faults,
     quantity_faults,
 )
 from h9s.api.validation.scheduling import taint_faults
@@ -64,6 +70,8 @@ def validate_create(message: ApiObject) -> list[FieldFault]:
     kind = kind_of(message)
     rules = _rules_of(message)
     faults = metadata_faults(message.metadata, kind) + rules.spec(message) + rules.status(message)
+    if isinstance(message, core_pb2.Pod):
+        faults += ephemeral_containers.absent(message.spec, "spec")
     if message.metadata.resource_version:
         faults.append(FieldFault("metadata.resourceVersion", "must not be set on a new object"))
     return faults
@@ -195,6 +203,8 @@ def _pod_spec_faults(pod: core_pb2.Pod) -> Faults:
     spec = core_pb2.PodSpec()
     spec.CopyFrom(pod.spec)
     faults = subdomain("spec.nodeName", spec.node_name)
+    # Only an update can add them: see `_pod_update_faults`.
+    spec.ClearField("ephemeral_containers")
     if spec.node_name:
         spec.node_name = "any"
     return [*faults, *_faults_of_pod_spec(spec.SerializeToString(deterministic=True))]
@@ -206,13 +216,14 @@ def _faults_of_pod_spec(serialized: bytes) -> tuple[FieldFault, ...]:
 
 
 def _pod_update_faults(new: core_pb2.Pod, old: core_pb2.Pod) -> Faults:
-    return pod_spec_update_faults(new.spec, old.spec)
+    return pod_spec_update_faults(new.spec, old.spec) + ephemeral_containers.update_faults(new.spec, old.spec)
 
 
 _NO_RULES = Rules(spec=_nothing)
 _RULES: dict[type[ApiObject], Rules] = {
     core_pb2.Namespace: Rules(spec=_namespace_spec_faults, status=_namespace_status_faults),
     core_pb2.Pod: Rules(spec=_pod_spec_faults, status=pod_status_faults, update=_pod_update_faults),
+    core_pb2.PodTemplate: Rules(spec=pod_template_faults),
     core_pb2.Node: Rules(spec=_node_spec_faults, status=_node_status_faults, update=_node_update_faults),
     core_pb2.Event: Rules(spec=_event_faults),
     apps_pb2.ReplicaSet: Rules(
@@ -288,6 +299,16 @@ _RULES: dict[type[ApiObject], Rules] = {
         update=storage.storage_class_update_faults,
     ),
     coordination_pb2.Lease: Rules(spec=_lease_faults),
+    rbac_pb2.Role: Rules(spec=rbac.role_faults),
+    rbac_pb2.ClusterRole: Rules(spec=rbac.role_faults),
+    rbac_pb2.RoleBinding: Rules(spec=rbac.binding_faults, update=rbac.binding_update_faults),
+    rbac_pb2.ClusterRoleBinding: Rules(spec=rbac.binding_faults, update=rbac.binding_update_faults),
+    pod_classes_pb2.PriorityClass: Rules(
+        spec=pod_classes.priority_class_faults, update=pod_classes.priority_class_update_faults
+    ),
+    pod_classes_pb2.RuntimeClass: Rules(
+        spec=pod_classes.runtime_class_faults, update=pod_classes.runtime_class_update_faults
+    ),
     cluster_pb2.JoinToken: Rules(spec=_join_token_faults),
     network_pb2.ClusterNetwork: Rules(
         spec=cluster_network.cluster_network_faults,

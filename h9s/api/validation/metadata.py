@@ -15,8 +15,13 @@ Faults = list[FieldFault]
 MAX_ANNOTATIONS_BYTES = 256 * 1024
 REQUIRED = "required"
 
-#: Kinds whose names must be DNS labels.
-_NAME_RULES = {"Namespace": names.dns_label_fault, "Service": names.dns_label_fault}
+#: Kinds whose names are not DNS subdomains. An Event is named after its object, which may be a role.
+_NAME_RULES = {
+    **dict.fromkeys(("Namespace", "Service"), names.dns_label_fault),
+    **dict.fromkeys(
+        ("Role", "ClusterRole", "RoleBinding", "ClusterRoleBinding", "Event"), names.path_segment_fault
+    ),
+}
 
 
 def metadata_faults(metadata: meta_pb2.ObjectMeta, kind: Kind) -> Faults:

@@ -7,6 +7,7 @@ from collections.abc import Collection
 from h9s._pb import core_pb2
 from h9s.api import names, pods
 from h9s.api.defaults.pods import pod_spec_defaults
+from h9s.api.validation import ephemeral_containers
 from h9s.api.validation.containers import (
     RESTART_POLICIES,
     container_faults,
@@ -24,7 +25,13 @@ from h9s.api.validation.fields import (
     required,
     subdomain,
 )
-from h9s.api.validation.metadata import Faults, condition_faults, enum_fault, label_faults
+from h9s.api.validation.metadata import (
+    Faults,
+    condition_faults,
+    enum_fault,
+    label_and_annotation_faults,
+    label_faults,
+)
 from h9s.api.validation.scheduling import (
     affinity_faults,
     scheduling_gate_faults,
@@ -35,7 +42,13 @@ from h9s.api.validation.security import pod_security_faults
 from h9s.api.validation.volumes import volume_faults
 from h9s.errors import FieldFault
 
-__all__ = ["pod_spec_faults", "pod_spec_update_faults", "pod_status_faults", "quantity_faults"]
+__all__ = [
+    "pod_spec_faults",
+    "pod_spec_update_faults",
+    "pod_status_faults",
+    "pod_template_faults",
+    "quantity_faults",
+]
 
 DNS_POLICIES = ("ClusterFirst", "ClusterFirstWithHostNet", "Default", "None")
 _MAX_NAMESERVERS = 3
@@ -50,6 +63,13 @@ def pod_status_faults(pod: core_pb2.Pod) -> Faults:
     if status.phase not in pods.PHASES:
         faults.append(FieldFault("status.phase", enum_fault(status.phase, pods.PHASES)))
     return faults
+
+
+def pod_template_faults(pod_template: core_pb2.PodTemplate) -> Faults:
+    """Faults of an object of the kind PodTemplate."""
+    template = pod_template.template
+    faults = label_and_annotation_faults(template.metadata, "template.metadata")
+    return faults + pod_spec_faults(template.spec, "template.spec")
 
 
 def pod_spec_faults(spec: core_pb2.PodSpec, path: str, *, claims: Collection[str] = ()) -> Faults:
@@ -82,7 +102,7 @@ def pod_spec_faults(spec: core_pb2.PodSpec, path: str, *, claims: Collection[str
 
 
 def _container_faults(spec: core_pb2.PodSpec, path: str, volumes: Collection[str]) -> Faults:
-    faults: Faults = []
+    faults = ephemeral_containers.absent(spec, path)
     if not spec.containers:
         faults.append(FieldFault(f"{path}.containers", "required: a pod has at least one container"))
     seen_names: set[str] = set()
@@ -177,7 +197,7 @@ def _machine_faults(spec: core_pb2.PodSpec, path: str) -> Faults:
 def pod_spec_update_faults(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> Faults:
     """A pod's spec is immutable, with the exceptions of Kubernetes: container images, the node of an
     unscheduled pod, an earlier activeDeadlineSeconds, additional tolerations, and the removal of scheduling
-    gates."""
+    gates. Ephemeral containers have rules of their own."""
     if new == old:
         return []
     faults: Faults = []
@@ -198,6 +218,8 @@ def pod_spec_update_faults(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> Faul
     ):
         for container, changed in zip(before, after, strict=False):
             container.image = changed.image
+    del expected.ephemeral_containers[:]
+    expected.ephemeral_containers.extend(new.ephemeral_containers)
     _allow_earlier_deadline(expected, new)
     _allow_added_tolerations(expected, new)
     _allow_removed_gates(expected, new)

@@ -1,6 +1,6 @@
 """The fields that the server itself writes: uid, generated name, generation, deletion timestamp.
 
-Pure. Semantics are Kubernetes': updates of the status change nothing else, and other updates do not change
+Pure. Semantics are Kubernetes': updates of the status do not change the spec, and other updates do not change
 the status. An object with finalizers or a grace period is marked as being deleted first, and removed when the
 last finalizer is gone.
 """
@@ -12,7 +12,7 @@ from typing import Any, cast
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from h9s._pb import api_pb2, batch_pb2, config_pb2, core_pb2
+from h9s._pb import api_pb2, apps_pb2, batch_pb2, config_pb2, core_pb2, meta_pb2
 from h9s.api import conditions, names, pods
 from h9s.api.cluster_network import CLUSTER_NETWORK
 from h9s.api.components import LIVENESS
@@ -56,7 +56,7 @@ def generated_name(base: str, *, seed: bytes, operation: int, attempt: int) -> s
     whenever its transaction is built again, and a retry finds the objects of the first attempt.
     """
     rng = random.Random(b"%b/%d/%d" % (seed, operation, attempt))
-    return base + names.random_suffix(rng)
+    return base[: names.LONGEST_PREFIX] + names.random_suffix(rng)
 
 
 def prepare_create(kind: Kind, new: ApiObject, *, uid: str, now: Timestamp, keep_liveness: bool) -> None:
@@ -71,6 +71,8 @@ def prepare_create(kind: Kind, new: ApiObject, *, uid: str, now: Timestamp, keep
     metadata.creation_timestamp.CopyFrom(now)
     metadata.ClearField("deletion_timestamp")
     metadata.ClearField("deletion_grace_period_seconds")
+    if _clears_managed_fields(metadata):
+        del metadata.managed_fields[:]
     metadata.generation = 1 if kind.has_spec else 0
     if kind.has_status and kind is not NODE:
         cast(Any, new).ClearField("status")
@@ -92,10 +94,24 @@ def prepare_update(kind: Kind, new: ApiObject, old: ApiObject) -> None:
         metadata.deletion_grace_period_seconds = before.deletion_grace_period_seconds
     else:
         metadata.ClearField("deletion_grace_period_seconds")
+    _keep_managed_fields(metadata, before)
     if kind.has_status:
         _copy_field(cast(Any, new), cast(Any, old), "status")
     if isinstance(new, config_pb2.Secret) and isinstance(old, config_pb2.Secret):
         new.type = new.type or old.type
+
+
+def _keep_managed_fields(metadata: meta_pb2.ObjectMeta, before: meta_pb2.ObjectMeta) -> None:
+    """A client that does not know managed fields sends none, and must not remove them by that."""
+    if not metadata.managed_fields:
+        metadata.managed_fields.extend(before.managed_fields)
+    elif _clears_managed_fields(metadata):
+        del metadata.managed_fields[:]
+
+
+def _clears_managed_fields(metadata: meta_pb2.ObjectMeta) -> bool:
+    """Whether they are `[{}]`, Kubernetes' way to ask for none."""
+    return len(metadata.managed_fields) == 1 and not metadata.managed_fields[0].ByteSize()
 
 
 def keep_namespace_finalizers(new: ApiObject, old: ApiObject) -> None:
@@ -147,6 +163,20 @@ def with_status(old: ApiObject, new: ApiObject, *, keep_liveness: bool) -> ApiOb
             if (known := conditions.get(old.status.conditions, liveness)) is not None:
                 merged.status.conditions.append(known)
     return cast(ApiObject, merged)
+
+
+def take_status_metadata(target: ApiObject, sent: meta_pb2.ObjectMeta, old: ApiObject) -> None:
+    """Set the metadata that a write to Kubernetes' status subresource changes, in place."""
+    metadata = target.metadata
+    # Kubernetes makes this exception.
+    if not isinstance(target, apps_pb2.Deployment):
+        metadata.labels.clear()
+        metadata.labels.update(sent.labels)
+    metadata.annotations.clear()
+    metadata.annotations.update(sent.annotations)
+    del metadata.managed_fields[:]
+    metadata.managed_fields.extend(sent.managed_fields)
+    _keep_managed_fields(metadata, old.metadata)
 
 
 def drop_empty_parts(kind: Kind, target: ApiObject) -> None:

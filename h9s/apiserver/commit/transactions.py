@@ -21,6 +21,7 @@ from h9s._pb import api_pb2, config_pb2, core_pb2, log_pb2, policy_pb2
 from h9s.api import defaults, validation
 from h9s.api.kinds import ApiObject, Kind, kind_by, kind_of
 from h9s.api.objects import encode, from_any, object_key
+from h9s.api.validation.metadata import label_and_annotation_faults
 from h9s.apiserver import errors
 from h9s.apiserver.admission.chain import Admission
 from h9s.apiserver.admission.node_restriction import restrict_node
@@ -273,6 +274,8 @@ class _TransactionBuilder:
         key = self._keys.read_object(kind, metadata.namespace, metadata.name, index)
         old = key.decode(kind)
         authorize_write(caller, operation.verb, kind, metadata.name, old)
+        if operation.with_metadata:
+            authorize_write(caller, _UPDATE, kind, metadata.name, old)
         if old is None:
             raise errors.not_found(kind, metadata.namespace, metadata.name)
         if metadata.uid and metadata.uid != old.metadata.uid:
@@ -282,6 +285,8 @@ class _TransactionBuilder:
         _require_preconditions(kind, old, key, operation, index)
         if status_only:
             new = object_metadata.with_status(old, new, keep_liveness=caller.role == ROLE_NODE)
+            if operation.with_metadata:
+                object_metadata.take_status_metadata(new, metadata, old)
         else:
             object_metadata.prepare_update(kind, new, old)
             if revision is None:
@@ -291,6 +296,10 @@ class _TransactionBuilder:
         if status_only:
             defaults.set_status_defaults(new)
             faults = validation.validate_status(new)
+            if operation.with_metadata:
+                restrict_node(caller, new, old)
+                faults += label_and_annotation_faults(new.metadata, "metadata")
+                object_metadata.note_schedule_change(new, old, self._context.now)
         else:
             defaults.set_defaults(new)
             restrict_node(caller, new, old)
