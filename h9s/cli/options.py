@@ -11,8 +11,8 @@ from typing import Any, TypeVar
 
 import click
 
+from h9s.api.durations import parse_duration
 from h9s.cli.completion import complete_contexts, complete_files, complete_namespaces
-from h9s.cli.durations import parse_duration
 from h9s.cli.session import CONFIG_VARIABLE, DEFAULT_CONFIG, SERVER_CONFIG, Session
 
 F = TypeVar("F", bound=Callable[..., Any])

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from h9s._pb import api_pb2, core_pb2
+from h9s.api.columns.pods import pod_status
 from h9s.api.pods import is_terminal
-from h9s.cli.columns.pods import pod_status
 from h9s.cli.errors import CommandError
 from h9s.cli.resources.read import watch_object
 from h9s.errors import H9sError, UnavailableError

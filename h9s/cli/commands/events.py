@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s._pb import core_pb2
+from h9s.api.columns.events import event_order
 from h9s.api.kinds import ApiObject, find_kind
-from h9s.cli.columns.events import event_order
-from h9s.cli.columns.table_printer import TableOptions, TablePrinter
 from h9s.cli.options import command, output_option, pass_session
 from h9s.cli.printers.objects import print_objects
+from h9s.cli.printers.table_printer import TableOptions, TablePrinter
 from h9s.cli.resources.read import Query, ReadResult, read_target, watch_query
 from h9s.cli.resources.targets import Target, parse_target
 from h9s.cli.session import Session

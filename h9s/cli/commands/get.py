@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from h9s._pb import core_pb2
+from h9s.api.columns.events import event_order
 from h9s.api.kinds import ApiObject
-from h9s.cli.columns.events import event_order
-from h9s.cli.columns.table_printer import TableOptions, TablePrinter
 from h9s.cli.completion import complete_targets
 from h9s.cli.errors import format_error
 from h9s.cli.history.revisions import parse_past_options, past_options, revision_at
 from h9s.cli.options import command, filename_option, pass_session, selector_option
 from h9s.cli.printers.formats import Format, FormatType
 from h9s.cli.printers.objects import print_objects
+from h9s.cli.printers.table_printer import TableOptions, TablePrinter
 from h9s.cli.resources.read import Query, ReadResult, check_query, read_target_or_error
 from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session

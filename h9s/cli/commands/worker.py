@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s._pb import core_pb2
-from h9s.cli.columns.nodes import worker_rows
+from h9s.api.columns.nodes import worker_rows
 from h9s.cli.options import DURATION, HowbectlGroup, pass_session
 from h9s.cli.printers.tables import align
 from h9s.cli.reachability import first_reachable

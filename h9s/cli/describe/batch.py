@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter
 
 from h9s._pb import batch_pb2
+from h9s.api.columns.batch import job_duration
+from h9s.api.columns.column import NONE, cell_text, selector_text
 from h9s.api.objects import controller_of
-from h9s.cli.columns.batch import job_duration
-from h9s.cli.columns.column import NONE, selector_text
 from h9s.cli.describe.containers import add_pod_template
 from h9s.cli.describe.description import Description, Section, format_time
 
@@ -21,7 +21,7 @@ def describe_job(description: Description, job: batch_pb2.Job) -> None:
         description.add("Start Time", format_time(status.start_time))
     if status.HasField("completion_time"):
         description.add("Completed At", format_time(status.completion_time))
-    description.add_if_set("Duration", job_duration(job, description.now))
+    description.add_if_set("Duration", cell_text(job_duration(job), description.now))
     ready = f" ({status.ready} Ready)" if status.active else ""
     description.add(
         "Pods Statuses",

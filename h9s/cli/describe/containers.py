@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from h9s._pb import core_pb2, meta_pb2, probes_pb2, volumes_pb2
-from h9s.cli.columns.column import NONE, UNKNOWN
+from h9s.api.columns.column import NONE, UNKNOWN
 from h9s.cli.describe.description import Section
 
 

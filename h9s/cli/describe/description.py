@@ -8,11 +8,11 @@ from datetime import UTC, datetime
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import core_pb2, meta_pb2
+from h9s.api.columns.column import NONE, UNKNOWN, age, cell_text
+from h9s.api.columns.events import event_age, event_order, event_source
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.manifests.strategic_merge import LAST_APPLIED
 from h9s.api.objects import controller_of
-from h9s.cli.columns.column import NONE, UNKNOWN, age
-from h9s.cli.columns.events import event_age, event_order, event_source
 from h9s.cli.describe.related import Related
 from h9s.cli.printers.tables import ColumnWidths
 
@@ -131,7 +131,13 @@ class Description(Section):
     def add_events(self, events: Sequence[core_pb2.Event]) -> None:
         """Add the table of events, oldest first."""
         rows = [
-            [event.type, event.reason, event_age(event, self.now), event_source(event), event.message.strip()]
+            [
+                event.type,
+                event.reason,
+                cell_text(event_age(event), self.now),
+                event_source(event),
+                event.message.strip(),
+            ]
             for event in sorted(events, key=event_order)
         ]
         self.add_table("Events", ["Type", "Reason", "Age", "From", "Message"], rows)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from h9s._pb import placement_pb2, volumes_pb2
 from h9s.api import storage
-from h9s.cli.columns.column import NONE, selector_text
-from h9s.cli.columns.storage import (
+from h9s.api.columns.column import NONE, selector_text
+from h9s.api.columns.storage import (
     access_modes,
     claim_of,
     claim_status,

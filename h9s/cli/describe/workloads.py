@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 from h9s._pb import apps_pb2, autoscaling_pb2, core_pb2, policy_pb2, volumes_pb2
 from h9s.api import int_or_string
-from h9s.cli.columns.column import NONE, label_text, selector_text
-from h9s.cli.columns.workloads import NOT_APPLICABLE, int_or_string_field, reference_text, target_texts
+from h9s.api.columns.column import NONE, label_text, selector_text
+from h9s.api.columns.workloads import NOT_APPLICABLE, int_or_string_field, reference_text, target_texts
 from h9s.cli.describe.containers import add_pod_template
 from h9s.cli.describe.description import Description, Section, format_time
 from h9s.cli.history.rollouts import newest_replica_set

@@ -11,8 +11,8 @@ from pathlib import Path
 import click
 
 from h9s._pb import coordination_pb2, core_pb2
+from h9s.api.columns.nodes import node_status
 from h9s.api.virtual_ips import VIRTUAL_IP_LABEL, address_lease, holder_lease
-from h9s.cli.columns.nodes import node_status
 from h9s.client.client import Client
 from h9s.client.election import NAMESPACE
 from h9s.client.retry import RetryPolicy

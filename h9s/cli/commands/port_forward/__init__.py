@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from h9s._pb import core_pb2, services_pb2
+from h9s.api.columns.pods import pod_status
 from h9s.api.pods import is_ready, is_terminal
-from h9s.cli.columns.pods import pod_status
 from h9s.cli.commands.port_forward.forwarder import (
     LOCALHOST,
     PortForwarder,

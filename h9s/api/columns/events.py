@@ -7,7 +7,7 @@ from typing import Any
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import core_pb2
-from h9s.cli.columns.column import NONE, Column, age, name
+from h9s.api.columns.column import NONE, Cell, Column, cell_text, name, since
 
 
 def event_time(event: core_pb2.Event) -> Timestamp:
@@ -24,12 +24,16 @@ def event_order(event: core_pb2.Event) -> tuple[int, int, str]:
     return event_time(event).seconds, int(revision) if revision.isdecimal() else 0, event.metadata.name
 
 
-def event_age(event: core_pb2.Event, now: float) -> str:
+def event_age(event: core_pb2.Event) -> Cell:
     """Return how long ago the event happened, and how often if it was repeated: `3s (x5 over 2m)`."""
-    last = age(event_time(event), now)
-    if event.count > 1 and event.first_timestamp.seconds:
-        return f"{last} (x{event.count} over {age(event.first_timestamp, now)})"
+    first, last, count = since(event.first_timestamp), since(event_time(event)), event.count
+    if count > 1 and event.first_timestamp.seconds:
+        return lambda now: f"{cell_text(last, now)} (x{count} over {cell_text(first, now)})"
     return last
+
+
+def _first_seen(event: core_pb2.Event) -> Cell:
+    return since(event.first_timestamp if event.first_timestamp.seconds else event_time(event))
 
 
 def event_object(event: core_pb2.Event) -> str:
@@ -44,12 +48,16 @@ def event_source(event: core_pb2.Event) -> str:
 
 COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     core_pb2.Event: (
-        Column("LAST SEEN", event_age),
-        Column("TYPE", lambda event, _: event.type or NONE),
-        Column("REASON", lambda event, _: event.reason or NONE),
-        Column("OBJECT", lambda event, _: event_object(event)),
-        Column("SOURCE", lambda event, _: event_source(event), wide=True),
-        Column("MESSAGE", lambda event, _: event.message.strip()),
-        Column("NAME", name, wide=True),
+        Column("Last Seen", event_age, only="howbectl"),
+        Column("Last Seen", lambda event: since(event_time(event)), only="kubectl"),
+        Column("Type", lambda event: event.type or NONE),
+        Column("Reason", lambda event: event.reason or NONE),
+        Column("Object", event_object),
+        Column("Subobject", lambda event: event.involved_object.field_path, wide=True, only="kubectl"),
+        Column("Source", event_source, wide=True),
+        Column("Message", lambda event: event.message.strip()),
+        Column("First Seen", _first_seen, wide=True, only="kubectl"),
+        Column("Count", lambda event: event.count or 1, wide=True, only="kubectl"),
+        Column("Name", name, wide=True),
     ),
 }

@@ -3,7 +3,8 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb import core_pb2
-from h9s.cli.columns.pods import pod_ready, pod_restarts, pod_status
+from h9s.api.columns.column import cell_text
+from h9s.api.columns.pods import pod_ready, pod_restarts, pod_status
 from tests.unit.cli.fake_cluster import START
 from tests.unit.cli.objects import pod
 
@@ -78,11 +79,11 @@ def test_one_container_done_and_one_running_is_running() -> None:
 
 def test_restarts_say_when_the_last_one_was() -> None:
     restarted = pod(containers=("a", "b"))
-    assert pod_restarts(restarted, START) == "0"
+    assert cell_text(pod_restarts(restarted), START) == "0"
     for status, count, ago in zip(restarted.status.container_statuses, (2, 1), (600, 180), strict=True):
         status.restart_count = count
         status.last_state.terminated.finished_at.seconds = START - ago
-    assert pod_restarts(restarted, START) == "3 (3m ago)"
+    assert cell_text(pod_restarts(restarted), START) == "3 (3m ago)"
 
 
 def _preparing(*states: str, sidecar: bool = False) -> core_pb2.Pod:
@@ -126,9 +127,9 @@ def test_sidecars_count_as_containers() -> None:
 
 def test_restarts_of_init_containers_count_until_initialized() -> None:
     preparing = _preparing("0", "running")
-    assert pod_restarts(preparing, START) == "1"
+    assert cell_text(pod_restarts(preparing), START) == "1"
     preparing.status.conditions.add(type="Initialized", status="True")
-    assert pod_restarts(preparing, START) == "0"
+    assert cell_text(pod_restarts(preparing), START) == "0"
 
 
 def test_a_scheduling_gated_pod() -> None:

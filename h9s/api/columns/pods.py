@@ -10,8 +10,8 @@ from typing import Any
 
 from h9s._pb import core_pb2
 from h9s.api import conditions, pods
-from h9s.cli.columns.column import AGE, NAME, NONE, Column
-from h9s.cli.durations import human_duration
+from h9s.api.columns.column import AGE, NAME, NONE, Cell, Column
+from h9s.api.durations import human_duration
 
 
 def pod_status(pod: core_pb2.Pod) -> str:
@@ -74,9 +74,9 @@ def pod_ready(pod: core_pb2.Pod) -> str:
     return f"{ready}/{len(pod.spec.containers) + len(pods.sidecar_names(pod))}"
 
 
-def pod_restarts(pod: core_pb2.Pod, now: float) -> str:
-    """The RESTARTS column, with the time since the last restart; `now` in seconds since 1970. While the
-    pod is initialized, its init containers count, later only sidecars and containers."""
+def pod_restarts(pod: core_pb2.Pod) -> Cell:
+    """The RESTARTS column, with the time since the last restart. While the pod is initialized, its init
+    containers count, later only sidecars and containers."""
     is_prepared = conditions.is_true(pod.status.conditions, "Initialized")
     every = [*pod.status.init_container_statuses, *pod.status.container_statuses]
     counted = _running_statuses(pod) if is_prepared else every
@@ -88,7 +88,8 @@ def pod_restarts(pod: core_pb2.Pod, now: float) -> str:
     ]
     if not count or not ends:
         return str(count)
-    return f"{count} ({human_duration(now - max(ends))} ago)"
+    last = max(ends)
+    return lambda now: f"{count} ({human_duration(now - last)} ago)"
 
 
 def _running_statuses(pod: core_pb2.Pod) -> list[core_pb2.ContainerStatus]:
@@ -98,14 +99,25 @@ def _running_statuses(pod: core_pb2.Pod) -> list[core_pb2.ContainerStatus]:
     return [*sidecars, *pod.status.container_statuses]
 
 
+def _readiness_gates(pod: core_pb2.Pod) -> str:
+    gates = [
+        conditions.is_true(pod.status.conditions, gate.condition_type) for gate in pod.spec.readiness_gates
+    ]
+    return f"{sum(gates)}/{len(gates)}" if gates else NONE
+
+
 COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     core_pb2.Pod: (
         NAME,
-        Column("READY", lambda pod, _: pod_ready(pod)),
-        Column("STATUS", lambda pod, _: pod_status(pod)),
-        Column("RESTARTS", pod_restarts),
+        Column("Ready", pod_ready),
+        Column("Status", pod_status),
+        Column("Restarts", pod_restarts),
         AGE,
-        Column("IP", lambda pod, _: pod.status.pod_ip or NONE, wide=True),
-        Column("NODE", lambda pod, _: pod.spec.node_name or NONE, wide=True),
+        Column("IP", lambda pod: pod.status.pod_ip or NONE, wide=True),
+        Column("Node", lambda pod: pod.spec.node_name or NONE, wide=True),
+        Column(
+            "Nominated Node", lambda pod: pod.status.nominated_node_name or NONE, wide=True, only="kubectl"
+        ),
+        Column("Readiness Gates", _readiness_gates, wide=True, only="kubectl"),
     ),
 }

@@ -7,7 +7,7 @@ from typing import Any
 
 from h9s._pb import volumes_pb2
 from h9s.api import storage
-from h9s.cli.columns.column import AGE, NAME, NONE, Column, joined
+from h9s.api.columns.column import AGE, NAME, NONE, UNSET, Column, joined
 
 _SHORT_MODES = {
     "ReadWriteOnce": "RWO",
@@ -54,41 +54,50 @@ def _class_name(storage_class: volumes_pb2.StorageClass) -> str:
     return storage_class.metadata.name + (" (default)" if is_default(storage_class) else "")
 
 
+_ATTRIBUTES_CLASS = Column(
+    "VolumeAttributesClass", lambda found: found.spec.volume_attributes_class_name or UNSET, only="kubectl"
+)
+
 _VOLUME = (
     NAME,
-    Column("CAPACITY", lambda volume, _: volume.spec.capacity.get("storage") or ""),
-    Column("ACCESS MODES", lambda volume, _: access_modes(volume.spec.access_modes)),
-    Column("RECLAIM POLICY", lambda volume, _: volume.spec.persistent_volume_reclaim_policy),
-    Column("STATUS", lambda volume, _: volume_status(volume)),
-    Column("CLAIM", lambda volume, _: claim_of(volume)),
-    Column("STORAGECLASS", lambda volume, _: volume.spec.storage_class_name),
-    Column("REASON", lambda volume, _: volume.status.reason),
+    Column("Capacity", lambda volume: volume.spec.capacity.get("storage") or ""),
+    Column("Access Modes", lambda volume: access_modes(volume.spec.access_modes)),
+    Column("Reclaim Policy", lambda volume: volume.spec.persistent_volume_reclaim_policy),
+    Column("Status", volume_status),
+    Column("Claim", claim_of),
+    Column("StorageClass", lambda volume: volume.spec.storage_class_name),
+    _ATTRIBUTES_CLASS,
+    Column("Reason", lambda volume: volume.status.reason),
     AGE,
-    Column("VOLUMEMODE", lambda volume, _: volume.spec.volume_mode or "Filesystem", wide=True),
-    Column("PATH", lambda volume, _: source_of(volume), wide=True),
+    Column("VolumeMode", lambda volume: volume.spec.volume_mode or "Filesystem", wide=True),
+    Column("Path", source_of, wide=True, only="howbectl"),
 )
 
 _CLAIM = (
     NAME,
-    Column("STATUS", lambda claim, _: claim_status(claim)),
-    Column("VOLUME", lambda claim, _: claim.spec.volume_name),
-    Column("CAPACITY", lambda claim, _: claim.status.capacity.get("storage") or ""),
-    Column("ACCESS MODES", lambda claim, _: access_modes(claim.status.access_modes)),
-    Column("STORAGECLASS", lambda claim, _: storage.class_of(claim) or ""),
+    Column("Status", claim_status),
+    Column("Volume", lambda claim: claim.spec.volume_name),
+    Column("Capacity", lambda claim: claim.status.capacity.get("storage") or ""),
+    Column("Access Modes", lambda claim: access_modes(claim.status.access_modes)),
+    Column("StorageClass", lambda claim: storage.class_of(claim) or ""),
+    _ATTRIBUTES_CLASS,
     AGE,
-    Column("VOLUMEMODE", lambda claim, _: claim.spec.volume_mode or "Filesystem", wide=True),
+    Column("VolumeMode", lambda claim: claim.spec.volume_mode or "Filesystem", wide=True),
 )
 
 _CLASS = (
-    Column("NAME", lambda storage_class, _: _class_name(storage_class)),
-    Column("PROVISIONER", lambda storage_class, _: storage_class.provisioner),
-    Column("RECLAIMPOLICY", lambda storage_class, _: storage_class.reclaim_policy or "Delete"),
-    Column("VOLUMEBINDINGMODE", lambda storage_class, _: storage_class.volume_binding_mode or "Immediate"),
-    Column(
-        "ALLOWVOLUMEEXPANSION", lambda storage_class, _: str(storage_class.allow_volume_expansion).lower()
-    ),
+    Column("Name", _class_name),
+    Column("Provisioner", lambda storage_class: storage_class.provisioner),
+    Column("ReclaimPolicy", lambda storage_class: storage_class.reclaim_policy or "Delete"),
+    Column("VolumeBindingMode", lambda storage_class: storage_class.volume_binding_mode or "Immediate"),
+    Column("AllowVolumeExpansion", lambda storage_class: storage_class.allow_volume_expansion),
     AGE,
-    Column("PARAMETERS", lambda storage_class, _: joined(sorted(storage_class.parameters)), wide=True),
+    Column(
+        "Parameters",
+        lambda storage_class: joined(sorted(storage_class.parameters)),
+        wide=True,
+        only="howbectl",
+    ),
 )
 
 COLUMNS: dict[type[Any], tuple[Column, ...]] = {

@@ -6,10 +6,8 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from h9s._pb import network_pb2, networking_pb2, services_pb2
-from h9s.cli.columns.column import AGE, NAME, NONE, Column, joined, label_text, selector_text
+from h9s.api.columns.column import AGE, NAME, NONE, UNSET, Column, joined, label_text, selector_text
 
-#: Shown for a field that is not set.
-UNSET = "<unset>"
 _HTTP, _HTTPS = "80", "443"
 
 
@@ -70,62 +68,62 @@ def ingress_addresses(ingress: networking_pb2.Ingress) -> Iterable[str]:
 COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     services_pb2.Service: (
         NAME,
-        Column("TYPE", lambda service, _: service.spec.type),
-        Column("CLUSTER-IP", lambda service, _: service_address(service)),
-        Column("EXTERNAL-IP", lambda service, _: external_address(service)),
-        Column("PORT(S)", lambda service, _: joined(map(port_text, service.spec.ports))),
+        Column("Type", lambda service: service.spec.type),
+        Column("Cluster-IP", service_address),
+        Column("External-IP", external_address),
+        Column("Port(s)", lambda service: joined(map(port_text, service.spec.ports))),
         AGE,
-        Column("SELECTOR", lambda service, _: label_text(service.spec.selector), wide=True),
+        Column("Selector", lambda service: label_text(service.spec.selector), wide=True),
     ),
     services_pb2.Endpoints: (
         NAME,
-        Column("ENDPOINTS", lambda endpoints, _: addresses_of(endpoints)),
+        Column("Endpoints", addresses_of),
         AGE,
     ),
     services_pb2.EndpointSlice: (
         NAME,
-        Column("ADDRESSTYPE", lambda found, _: found.address_type),
-        Column("PORTS", lambda found, _: shortened([str(port.port) for port in found.ports]) or UNSET),
+        Column("AddressType", lambda found: found.address_type),
+        Column("Ports", lambda found: shortened([str(port.port) for port in found.ports]) or UNSET),
         Column(
-            "ENDPOINTS",
-            lambda found, _: shortened([a for each in found.endpoints for a in each.addresses]) or UNSET,
+            "Endpoints",
+            lambda found: shortened([a for each in found.endpoints for a in each.addresses]) or UNSET,
         ),
         AGE,
     ),
     networking_pb2.Ingress: (
         NAME,
-        Column("CLASS", lambda ingress, _: ingress.spec.ingress_class_name or NONE),
-        Column("HOSTS", lambda ingress, _: hosts_of(ingress)),
-        Column("ADDRESS", lambda ingress, _: ",".join(ingress_addresses(ingress))),
-        Column("PORTS", lambda ingress, _: f"{_HTTP}, {_HTTPS}" if ingress.spec.tls else _HTTP),
+        Column("Class", lambda ingress: ingress.spec.ingress_class_name or NONE),
+        Column("Hosts", hosts_of),
+        Column("Address", lambda ingress: ",".join(ingress_addresses(ingress))),
+        Column("Ports", lambda ingress: f"{_HTTP}, {_HTTPS}" if ingress.spec.tls else _HTTP),
         AGE,
     ),
     networking_pb2.IngressClass: (
         NAME,
-        Column("CONTROLLER", lambda found, _: found.spec.controller),
-        Column("PARAMETERS", lambda found, _: found.spec.parameters.name or NONE),
+        Column("Controller", lambda found: found.spec.controller),
+        Column("Parameters", lambda found: found.spec.parameters.name or NONE),
         AGE,
     ),
     networking_pb2.NetworkPolicy: (
         NAME,
-        Column("POD-SELECTOR", lambda policy, _: selector_text(policy.spec.pod_selector)),
+        Column("Pod-Selector", lambda policy: selector_text(policy.spec.pod_selector)),
         AGE,
     ),
     network_pb2.ClusterNetwork: (
         NAME,
-        Column("POD-CIDR", lambda found, _: found.spec.pod_cidr),
-        Column("SERVICE-CIDR", lambda found, _: found.spec.service_cidr),
-        Column("DNS", lambda found, _: found.spec.dns_address),
-        Column("DOMAIN", lambda found, _: found.spec.cluster_domain),
-        Column("NODE-PORTS", lambda found, _: found.spec.node_port_range, wide=True),
-        Column("LOAD-BALANCER", lambda found, _: joined(found.spec.load_balancer_addresses), wide=True),
-        Column("UPSTREAM-DNS", lambda found, _: joined(found.spec.upstream_dns), wide=True),
+        Column("Pod-CIDR", lambda found: found.spec.pod_cidr),
+        Column("Service-CIDR", lambda found: found.spec.service_cidr),
+        Column("DNS", lambda found: found.spec.dns_address),
+        Column("Domain", lambda found: found.spec.cluster_domain),
+        Column("Node-Ports", lambda found: found.spec.node_port_range, wide=True),
+        Column("Load-Balancer", lambda found: joined(found.spec.load_balancer_addresses), wide=True),
+        Column("Upstream-DNS", lambda found: joined(found.spec.upstream_dns), wide=True),
         AGE,
     ),
     network_pb2.Allocation: (
         NAME,
-        Column("VALUE", lambda found, _: found.spec.value),
-        Column("OWNER", lambda found, _: owner_text(found)),
+        Column("Value", lambda found: found.spec.value),
+        Column("Owner", owner_text),
         AGE,
     ),
 }

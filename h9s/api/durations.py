@@ -7,6 +7,7 @@ The format is kubectl's: at most two units, coarser for longer times (`45s`, `3m
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 
 MINUTE = 60
 HOUR = 60 * MINUTE
@@ -45,9 +46,15 @@ def human_duration(seconds: float) -> str:
     The clocks of two machines differ a little: up to a second in the future counts as now, more is
     `<invalid>`.
     """
-    if seconds <= -2:
-        return "<invalid>"
-    whole = max(0, int(seconds))
+    if seconds < 0:
+        return "<invalid>" if seconds <= -2 else "0s"
+    whole = int(seconds)
+    # Seconds are not shown from ten minutes on, so the rows of a large table share few texts.
+    return _format(whole if whole < 10 * MINUTE else whole - whole % MINUTE)
+
+
+@lru_cache(maxsize=4096)
+def _format(whole: int) -> str:
     unit, smaller = next((unit, smaller) for limit, unit, smaller in _STEPS if whole < limit)
     text = f"{whole // unit[0]}{unit[1]}"
     if smaller is not None:

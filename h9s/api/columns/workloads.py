@@ -6,22 +6,20 @@ from typing import Any
 
 from h9s._pb import apps_pb2, autoscaling_pb2, meta_pb2, policy_pb2
 from h9s.api import quantity
+from h9s.api.columns.column import AGE, NAME, NONE, UNKNOWN, Column, joined, label_text, selector_text
 from h9s.api.objects import controller_of
-from h9s.cli.columns.column import AGE, NAME, NONE, UNKNOWN, Column, joined, label_text, selector_text
 from h9s.errors import InvalidError
 
 NOT_APPLICABLE = "N/A"
-_SELECTOR = Column("SELECTOR", lambda obj, _: selector_text(obj.spec.selector), wide=True)
+_SELECTOR = Column("Selector", lambda obj: selector_text(obj.spec.selector), wide=True)
 
 
 def _template_columns() -> tuple[Column, ...]:
     return (
         Column(
-            "CONTAINERS", lambda obj, _: joined(c.name for c in obj.spec.template.spec.containers), wide=True
+            "Containers", lambda obj: joined(c.name for c in obj.spec.template.spec.containers), wide=True
         ),
-        Column(
-            "IMAGES", lambda obj, _: joined(c.image for c in obj.spec.template.spec.containers), wide=True
-        ),
+        Column("Images", lambda obj: joined(c.image for c in obj.spec.template.spec.containers), wide=True),
     )
 
 
@@ -96,9 +94,9 @@ def _shorten_bytes(text: str) -> str:
 
 _DEPLOYMENT = (
     NAME,
-    Column("READY", lambda d, _: f"{d.status.ready_replicas}/{d.spec.replicas}"),
-    Column("UP-TO-DATE", lambda d, _: str(d.status.updated_replicas)),
-    Column("AVAILABLE", lambda d, _: str(d.status.available_replicas)),
+    Column("Ready", lambda d: f"{d.status.ready_replicas}/{d.spec.replicas}"),
+    Column("Up-to-date", lambda d: d.status.updated_replicas),
+    Column("Available", lambda d: d.status.available_replicas),
     AGE,
     *_template_columns(),
     _SELECTOR,
@@ -106,9 +104,9 @@ _DEPLOYMENT = (
 
 _REPLICA_SET = (
     NAME,
-    Column("DESIRED", lambda rs, _: str(rs.spec.replicas)),
-    Column("CURRENT", lambda rs, _: str(rs.status.replicas)),
-    Column("READY", lambda rs, _: str(rs.status.ready_replicas)),
+    Column("Desired", lambda rs: rs.spec.replicas, type="integer"),
+    Column("Current", lambda rs: rs.status.replicas, type="integer"),
+    Column("Ready", lambda rs: rs.status.ready_replicas, type="integer"),
     AGE,
     *_template_columns(),
     _SELECTOR,
@@ -116,57 +114,57 @@ _REPLICA_SET = (
 
 _REPLICATION_CONTROLLER = (
     *_REPLICA_SET[:-1],
-    Column("SELECTOR", lambda rc, _: label_text(rc.spec.selector), wide=True),
+    Column("Selector", lambda rc: label_text(rc.spec.selector), wide=True),
 )
 
 _STATEFUL_SET = (
     NAME,
-    Column("READY", lambda sts, _: f"{sts.status.ready_replicas}/{sts.spec.replicas}"),
+    Column("Ready", lambda sts: f"{sts.status.ready_replicas}/{sts.spec.replicas}"),
     AGE,
     *_template_columns(),
 )
 
 _DAEMON_SET = (
     NAME,
-    Column("DESIRED", lambda ds, _: str(ds.status.desired_number_scheduled)),
-    Column("CURRENT", lambda ds, _: str(ds.status.current_number_scheduled)),
-    Column("READY", lambda ds, _: str(ds.status.number_ready)),
-    Column("UP-TO-DATE", lambda ds, _: str(ds.status.updated_number_scheduled)),
-    Column("AVAILABLE", lambda ds, _: str(ds.status.number_available)),
-    Column("NODE SELECTOR", lambda ds, _: label_text(ds.spec.template.spec.node_selector)),
+    Column("Desired", lambda ds: ds.status.desired_number_scheduled, type="integer"),
+    Column("Current", lambda ds: ds.status.current_number_scheduled, type="integer"),
+    Column("Ready", lambda ds: ds.status.number_ready, type="integer"),
+    Column("Up-to-date", lambda ds: ds.status.updated_number_scheduled, type="integer"),
+    Column("Available", lambda ds: ds.status.number_available, type="integer"),
+    Column("Node Selector", lambda ds: label_text(ds.spec.template.spec.node_selector)),
     AGE,
     *_template_columns(),
     _SELECTOR,
 )
 
 
-def _controller(revision: apps_pb2.ControllerRevision, _now: float) -> str:
+def _controller(revision: apps_pb2.ControllerRevision) -> str:
     owner = controller_of(revision)
     return f"{owner.kind.lower()}.apps/{owner.name}" if owner is not None else NONE
 
 
 _CONTROLLER_REVISION = (
     NAME,
-    Column("CONTROLLER", _controller),
-    Column("REVISION", lambda revision, _: str(revision.revision)),
+    Column("Controller", _controller),
+    Column("Revision", lambda revision: revision.revision, type="integer"),
     AGE,
 )
 
 _DISRUPTION_BUDGET = (
     NAME,
-    Column("MIN AVAILABLE", lambda budget, _: int_or_string_field(budget.spec, "min_available")),
-    Column("MAX UNAVAILABLE", lambda budget, _: int_or_string_field(budget.spec, "max_unavailable")),
-    Column("ALLOWED DISRUPTIONS", lambda budget, _: str(budget.status.disruptions_allowed)),
+    Column("Min Available", lambda budget: int_or_string_field(budget.spec, "min_available")),
+    Column("Max Unavailable", lambda budget: int_or_string_field(budget.spec, "max_unavailable")),
+    Column("Allowed Disruptions", lambda budget: budget.status.disruptions_allowed, type="integer"),
     AGE,
 )
 
 _AUTOSCALER = (
     NAME,
-    Column("REFERENCE", lambda hpa, _: reference_text(hpa.spec.scale_target_ref)),
-    Column("TARGETS", lambda hpa, _: ", ".join(target_texts(hpa)) or NONE),
-    Column("MINPODS", lambda hpa, _: str(hpa.spec.min_replicas)),
-    Column("MAXPODS", lambda hpa, _: str(hpa.spec.max_replicas)),
-    Column("REPLICAS", lambda hpa, _: str(hpa.status.current_replicas)),
+    Column("Reference", lambda hpa: reference_text(hpa.spec.scale_target_ref)),
+    Column("Targets", lambda hpa: ", ".join(target_texts(hpa)) or NONE),
+    Column("MinPods", lambda hpa: str(hpa.spec.min_replicas)),
+    Column("MaxPods", lambda hpa: hpa.spec.max_replicas, type="integer"),
+    Column("Replicas", lambda hpa: hpa.status.current_replicas, type="integer"),
     AGE,
 )
 

@@ -4,31 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
 
 import click
 
+from h9s.api.columns.column import NONE, Column, cell_text, label_text
+from h9s.api.columns.registry import columns_of
 from h9s.api.kinds import ApiObject, Kind
-from h9s.cli.columns import batch, config, events, networking, nodes, pods, storage, workloads
-from h9s.cli.columns.column import AGE, NAME, NONE, Column, label_text
 from h9s.cli.printers.objects import object_name
 from h9s.cli.printers.tables import ColumnWidths
 from h9s.cli.resources.read import ReadResult
 from h9s.clock import Clock
-
-#: The same columns as kubectl's, for kinds that kubectl knows.
-_COLUMNS: dict[type[Any], tuple[Column, ...]] = {
-    **pods.COLUMNS,
-    **nodes.COLUMNS,
-    **events.COLUMNS,
-    **config.COLUMNS,
-    **workloads.COLUMNS,
-    **batch.COLUMNS,
-    **storage.COLUMNS,
-    **networking.COLUMNS,
-}
-#: For every other kind.
-_DEFAULT_COLUMNS = (NAME, AGE)
 
 
 @dataclass(frozen=True)
@@ -76,7 +61,7 @@ class TablePrinter:
     def _header(self, kind: Kind) -> list[str]:
         style = self._style
         titles = ["NAMESPACE"] if style.namespaces and kind.namespaced else []
-        titles += [column.header for column in columns_of(kind.message, wide=style.wide)]
+        titles += [column.name.upper() for column in self._columns(kind)]
         titles += [key.rpartition("/")[2].upper() for key in style.label_columns]
         return titles + (["LABELS"] if style.labels else [])
 
@@ -85,13 +70,13 @@ class TablePrinter:
         metadata = message.metadata
         cells = [metadata.namespace] if style.namespaces and kind.namespaced else []
         now = self._clock.wall()
-        for column in columns_of(kind.message, wide=style.wide):
-            qualify = style.qualified and column.header == "NAME"
-            cells.append(object_name(message) if qualify else column.cell(message, now))
+        for column in self._columns(kind):
+            qualify = style.qualified and column.name == "Name"
+            cells.append(object_name(message) if qualify else cell_text(column.cell(message), now))
         cells += [metadata.labels.get(key) or "" for key in style.label_columns]
         return cells + ([label_text(metadata.labels) or NONE] if style.labels else [])
 
-
-def columns_of(message_type: type[Any], *, wide: bool) -> list[Column]:
-    """Return the columns of a kind, in order."""
-    return [column for column in _COLUMNS.get(message_type, _DEFAULT_COLUMNS) if wide or not column.wide]
+    def _columns(self, kind: Kind) -> list[Column]:
+        return [
+            column for column in columns_of(kind.message, "howbectl") if self._style.wide or not column.wide
+        ]

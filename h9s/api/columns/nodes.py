@@ -7,9 +7,9 @@ from typing import Any
 
 from h9s._pb import core_pb2
 from h9s.api import conditions, quantity
+from h9s.api.columns.column import AGE, NAME, NONE, UNKNOWN, Column, age, joined
 from h9s.api.components import SERVICE_PROXY_READY
 from h9s.api.pods import Resources, cpu_and_memory_requests, is_terminal
-from h9s.cli.columns.column import AGE, NAME, NONE, UNKNOWN, Column, age, joined
 
 _WORKER_HEADER = ["NAME", "STATUS", "PODS", "CPU", "MEMORY", "RUNTIME", "ADDRESS", "VERSION", "AGE"]
 
@@ -32,24 +32,25 @@ def node_roles(node: core_pb2.Node) -> str:
     return joined(sorted(key.removeprefix(prefix) for key in node.metadata.labels if key.startswith(prefix)))
 
 
-def node_address(node: core_pb2.Node) -> str:
-    """Return the internal address of the node, or `<none>`."""
-    return next((a.address for a in node.status.addresses if a.type == "InternalIP"), NONE)
+def node_address(node: core_pb2.Node, address_type: str = "InternalIP") -> str:
+    """Return the node's first address of a type, or `<none>`."""
+    return next((a.address for a in node.status.addresses if a.type == address_type), NONE)
 
 
 COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     core_pb2.Node: (
         NAME,
-        Column("STATUS", lambda node, _: node_status(node)),
-        Column("ROLES", lambda node, _: node_roles(node)),
+        Column("Status", node_status),
+        Column("Roles", node_roles),
         AGE,
-        Column("VERSION", lambda node, _: node.status.node_info.kubelet_version or UNKNOWN),
-        Column("INTERNAL-IP", lambda node, _: node_address(node), wide=True),
-        Column("OS-IMAGE", lambda node, _: node.status.node_info.os_image or UNKNOWN, wide=True),
-        Column("KERNEL-VERSION", lambda node, _: node.status.node_info.kernel_version or UNKNOWN, wide=True),
+        Column("Version", lambda node: node.status.node_info.kubelet_version or UNKNOWN),
+        Column("Internal-IP", node_address, wide=True),
+        Column("External-IP", lambda node: node_address(node, "ExternalIP"), wide=True, only="kubectl"),
+        Column("OS-Image", lambda node: node.status.node_info.os_image or UNKNOWN, wide=True),
+        Column("Kernel-Version", lambda node: node.status.node_info.kernel_version or UNKNOWN, wide=True),
         Column(
-            "CONTAINER-RUNTIME",
-            lambda node, _: node.status.node_info.container_runtime_version or UNKNOWN,
+            "Container-Runtime",
+            lambda node: node.status.node_info.container_runtime_version or UNKNOWN,
             wide=True,
         ),
     ),

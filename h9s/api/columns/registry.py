@@ -1,0 +1,30 @@
+"""Finds the columns of a kind."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Any
+
+from h9s.api.columns import batch, config, events, networking, nodes, pods, storage, workloads
+from h9s.api.columns.column import AGE, NAME, Column, Program
+
+_COLUMNS: dict[type[Any], tuple[Column, ...]] = {
+    **pods.COLUMNS,
+    **nodes.COLUMNS,
+    **events.COLUMNS,
+    **config.COLUMNS,
+    **workloads.COLUMNS,
+    **batch.COLUMNS,
+    **storage.COLUMNS,
+    **networking.COLUMNS,
+}
+#: For every other kind.
+_DEFAULT_COLUMNS = (NAME, AGE)
+
+
+@cache
+def columns_of(message_type: type[Any], program: Program) -> tuple[Column, ...]:
+    """Return the columns that a program shows for a kind, in order, the wide ones too."""
+    return tuple(
+        each for each in _COLUMNS.get(message_type, _DEFAULT_COLUMNS) if each.only in (None, program)
+    )

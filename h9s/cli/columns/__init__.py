@@ -1,1 +1,0 @@
-"""The columns of each kind in `howbectl get`, one module for each group of kinds."""

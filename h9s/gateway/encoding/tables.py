@@ -1,0 +1,46 @@
+"""The parts of a `Table`, which `kubectl get` prints: the definitions of columns and the cells of a row."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import orjson
+
+from h9s.api.columns.registry import columns_of
+from h9s.api.kinds import ApiObject, Kind
+
+
+def column_definitions(kind: Kind) -> list[dict[str, Any]]:
+    """The `columnDefinitions` of a kind. Those of priority 1 are for `-o wide`."""
+    return [
+        {
+            "name": column.name,
+            "type": column.type,
+            "format": "name" if column.name == "Name" else "",
+            "description": f"{column.name} of the {kind.kind}.",
+            "priority": int(column.wide),
+        }
+        for column in columns_of(kind.message, "kubectl")
+    ]
+
+
+class RowCells:
+    """The cells of one revision of an object. It keeps their JSON and the times to count from, not the
+    object."""
+
+    __slots__ = ("_template", "_timed")
+
+    def __init__(self, message: ApiObject) -> None:
+        cells = [column.cell(message) for column in columns_of(type(message), "kubectl")]
+        self._timed = tuple(filter(callable, cells))
+        escaped = [
+            cell.replace("%", "%%") if isinstance(cell, str) else "%s" if callable(cell) else cell
+            for cell in cells
+        ]
+        self._template = orjson.dumps(escaped).decode()
+
+    def at(self, now: float) -> bytes:
+        """The cells as a JSON array, with ages as of `now` (seconds since 1970)."""
+        timed = self._timed
+        texts = timed[0](now) if len(timed) == 1 else tuple(text(now) for text in timed)
+        return (self._template % texts).encode()
