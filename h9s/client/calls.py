@@ -217,7 +217,9 @@ class Calls:
         self.observer.answered(method.name, outcome, self.clock.monotonic() - started)
 
 
-async def watch(calls: Calls, request: api_pb2.WatchRequest) -> AsyncGenerator[api_pb2.WatchResponse, None]:
+async def watch(
+    calls: Calls, request: api_pb2.WatchRequest, *, confirm: bool = False
+) -> AsyncGenerator[api_pb2.WatchResponse, None]:
     """Every response after `request.after_revision` (which must be set) once and in order, including
     bookmarks that advance the revision.
 
@@ -226,7 +228,11 @@ async def watch(calls: Calls, request: api_pb2.WatchRequest) -> AsyncGenerator[a
     revision, TimeoutExpiredError if no replica has served the watch for the policy's `deadline`,
     FutureRevisionError if no replica has reached the revision by then (the cluster was restored to an earlier
     state), and errors that a retry would not fix.
+
+    `confirm`: the first response is returned even if it does not advance the revision, and until then
+    FutureRevisionError is raised at once.
     """
+    liveness = calls.policy.liveness + request.min_bookmark_interval_ms / 1000
     position = request.after_revision
     backoff = calls.backoff()
     last_success = calls.clock.monotonic()
@@ -241,25 +247,30 @@ async def watch(calls: Calls, request: api_pb2.WatchRequest) -> AsyncGenerator[a
         request.after_revision = position
         try:
             async with aclosing(calls.transport.stream(server, WATCH, request)) as stream:
+                # The first response comes at once, however rare bookmarks are.
+                patience = calls.policy.liveness
                 while True:
-                    async with time_limit(calls.policy.liveness):
+                    async with time_limit(patience):
                         response = await anext(stream, None)
+                    patience = liveness
                     if response is None:
                         raise UnavailableError(f"{server} ended the watch")
                     last_success = calls.clock.monotonic()
                     calls.servers.record_answer(server)
                     backoff.reset()
-                    if response.revision > position:
-                        position = response.revision
+                    if response.revision > position or confirm:
+                        position, confirm = max(position, response.revision), False
                         yield response
         except TimeoutError:
             error: H9sError = TimeoutExpiredError(f"{server}: the watch was silent for too long")
         except H9sError as raised:
             if isinstance(raised, ClientClosedError) or not is_retriable(raised):
                 raise
+            if confirm and isinstance(raised, FutureRevisionError):
+                raise
             error = raised
         now = calls.clock.monotonic()
-        if now - last_success > calls.policy.deadline:
+        if now - last_success > calls.policy.deadline + request.min_bookmark_interval_ms / 1000:
             if isinstance(error, FutureRevisionError):
                 raise error
             raise TimeoutExpiredError(

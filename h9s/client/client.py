@@ -21,6 +21,7 @@ from h9s.client.proxies import Proxies
 from h9s.client.results import Listing, WatchBatch, decode_batch, decode_mixed_batch, decode_object
 from h9s.client.retry import DEFAULT_POLICY, RequestIds, RetryPolicy
 from h9s.client.servers import Servers
+from h9s.client.stored_objects import StoredObjects
 from h9s.client.transport import CallObserver, Duplex, Transport
 from h9s.clock import Clock
 from h9s.config import ClientConfig
@@ -61,6 +62,8 @@ class Client:
         )
         #: Past revisions; `get` and `list` read single ones with their argument `revision`.
         self.history = History(self._calls)
+        #: Reads that leave objects undecoded.
+        self.stored = StoredObjects(self._calls)
         self._discovery = MemberDiscovery(self._calls, lambda: self.config)
         #: The replicas of the control plane.
         self.members = Members(self._calls, self._discovery)

@@ -39,20 +39,22 @@ _PATTERNS = {_TAG + tag: re.compile(rf"(?:{pattern})\Z") for tag, pattern, _ in 
 
 
 _MAX_DEPTH = 100
+_MAX_ALIAS_BYTES = 16 * 1024 * 1024
 _UNFINISHED = object()
 
 
-def documents(text: str, *, source: str = "") -> Iterator[Any]:
+def documents(text: str, *, source: str = "", max_alias_bytes: int = _MAX_ALIAS_BYTES) -> Iterator[Any]:
     """The values of all documents in a text, mappings as `MarkedDict`; None for an empty document.
 
-    `source` names the text in errors. Raises InvalidError with the line where it is malformed.
+    `source` names the text in errors. Raises InvalidError with the line where it is malformed, or where
+    the aliases of a document repeat more than `max_alias_bytes`.
     """
     # Where YAML reads JSON at all it loses half of it: surrogate pairs, tabs, some white space.
     if text.lstrip()[:1] in ("{", "[") and (value := _json(text)) is not None:
         yield value
         return
     try:
-        _refuse_depth(text)
+        _check_limits(text, max_alias_bytes)
         loader = _Loader(text)
         while loader.check_node():
             node = loader.get_node()
@@ -152,16 +154,31 @@ def _error(problem: str, place: Any) -> yaml.YAMLError:
     return yaml.constructor.ConstructorError(None, None, problem, place.start_mark)
 
 
-def _refuse_depth(text: str) -> None:
-    """PyYAML builds nodes recursively, in C without a limit: deep nesting would end the process."""
-    depth = 0
+def _check_limits(text: str, max_alias_bytes: int) -> None:
+    """PyYAML builds nodes recursively, in C without a limit: deep nesting would end the process. And aliases
+    of aliases double a document with each line."""
+    size = repeated = 0
+    anchor_sizes: dict[str | None, int] = {}
+    open_collections: list[tuple[str | None, int]] = []
     for event in yaml.parse(text, Loader=_Loader):
-        if isinstance(event, yaml.CollectionStartEvent):
-            depth += 1
-            if depth > _MAX_DEPTH:
+        if isinstance(event, yaml.ScalarEvent):
+            anchor_sizes[event.anchor] = len(event.value) + 4
+            size += anchor_sizes[event.anchor]
+        elif isinstance(event, yaml.CollectionStartEvent):
+            open_collections.append((event.anchor, size))
+            size += 4
+            if len(open_collections) > _MAX_DEPTH:
                 raise _error("nested too deeply", event)
         elif isinstance(event, yaml.CollectionEndEvent):
-            depth -= 1
+            anchor, start = open_collections.pop()
+            anchor_sizes[anchor] = size - start
+        elif isinstance(event, yaml.AliasEvent):
+            size += anchor_sizes.get(event.anchor, 0)
+            repeated += anchor_sizes.get(event.anchor, 0)
+            if repeated > max_alias_bytes:
+                raise _error(f"aliases repeat more than {max_alias_bytes} bytes", event)
+        elif isinstance(event, yaml.DocumentStartEvent):
+            repeated = 0
 
 
 def _refuse_duplicate_keys(node: yaml.Node, visited: set[int]) -> None:

@@ -34,7 +34,18 @@ _BOOKMARK_BATCH = 100
 class Watcher:
     """A cursor of one watch in the history."""
 
-    def __init__(self, hub: WatchHub, selection: Selection, *, after_revision: int, previous: bool) -> None:
+    def __init__(
+        self,
+        hub: WatchHub,
+        selection: Selection,
+        *,
+        after_revision: int,
+        previous: bool,
+        bookmark_periods: float = 0,
+    ) -> None:
+        """`bookmark_periods`: after how many of the hub's periods without a response a bookmark is due."""
+        self._bookmark_periods = bookmark_periods
+        self._silent_periods = 0
         self._hub = hub
         self._selection = selection
         self._previous = previous
@@ -53,7 +64,7 @@ class Watcher:
         while True:
             response = self._read() if self._is_recent else await self._read_old()
             if response.events or (self._bookmark_due and not self._next_revision):
-                self._bookmark_due = False
+                self._bookmark_due, self._silent_periods = False, 0
                 response.revision = self.revision
                 metrics.WATCH_EVENTS.inc(len(response.events))
                 return response
@@ -70,9 +81,11 @@ class Watcher:
             self._wake()
 
     def request_bookmark(self) -> None:
-        """Send a bookmark if there is no event."""
-        self._bookmark_due = True
-        self._wake()
+        """A period has passed: send a bookmark if one is due and there is no event."""
+        self._silent_periods += 1
+        if self._silent_periods > self._bookmark_periods:
+            self._bookmark_due = True
+            self._wake()
 
     @property
     def _after(self) -> int:
@@ -164,9 +177,14 @@ class WatchHub:
         return self._count
 
     @contextmanager
-    def watch(self, selection: Selection, *, after_revision: int, previous: bool) -> Iterator[Watcher]:
+    def watch(
+        self, selection: Selection, *, after_revision: int, previous: bool, min_bookmark_seconds: float = 0
+    ) -> Iterator[Watcher]:
         """A watcher of the changes after `after_revision`, which this replica need not have applied yet."""
-        watcher = Watcher(self, selection, after_revision=after_revision, previous=previous)
+        periods = min_bookmark_seconds / self._bookmark_seconds
+        watcher = Watcher(
+            self, selection, after_revision=after_revision, previous=previous, bookmark_periods=periods
+        )
         place = (selection.prefix, selection.node_name)
         watchers = self._watchers.setdefault(place, {})
         watchers[watcher] = None

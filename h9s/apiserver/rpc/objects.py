@@ -115,7 +115,12 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         by_reference = needs_reference(caller, kind)
         authorize_history(caller, kind, asked=request.previous)
         current = CurrentVersionFilter(self._store.view(), selection.prefix) if by_reference else None
-        with self._hub.watch(selection, after_revision=after, previous=request.previous) as watcher:
+        with self._hub.watch(
+            selection,
+            after_revision=after,
+            previous=request.previous,
+            min_bookmark_seconds=request.min_bookmark_interval_ms / 1000,
+        ) as watcher:
             response = None
             while True:
                 # Check again for each event: the pod that refers to the object may be gone.

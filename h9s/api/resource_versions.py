@@ -1,0 +1,47 @@
+"""The resourceVersions of the REST API.
+
+Kubernetes' clients resume a watch from the resourceVersion of the last event that they have read. So each
+event needs its own, but one transaction of h9s changes many objects at one revision. Therefore a REST
+resourceVersion is the revision followed by eight digits, the object's position within that revision. The
+position is a hash of the object's name, so every gateway computes the same.
+"""
+
+from __future__ import annotations
+
+import zlib
+
+_POSITIONS = 10**8
+#: Behind every object of a revision.
+_END = _POSITIONS - 1
+
+
+def of_object(revision: int, namespace: str, name: str) -> int:
+    """The resourceVersion of an object that was written at `revision`."""
+    return revision * _POSITIONS + zlib.crc32(f"{namespace}/{name}".encode()) % _END
+
+
+def of_collection(revision: int) -> int:
+    """The resourceVersion of a list or bookmark that includes all changes of `revision`."""
+    return revision * _POSITIONS + _END
+
+
+def normalized(version: int) -> int:
+    """A positive number as a REST resourceVersion. One that is too small to be that is a plain revision."""
+    return version if version >= _POSITIONS else of_collection(version)
+
+
+def revision_of(version: int) -> int:
+    """The revision that a REST resourceVersion belongs to."""
+    return version // _POSITIONS
+
+
+def last_complete_revision(version: int) -> int:
+    """The last revision that a watcher has read completely when it is at this REST resourceVersion."""
+    return (version + 1) // _POSITIONS - 1
+
+
+def object_revision(version: int, namespace: str, name: str) -> int:
+    """The revision in an object's resourceVersion of either API: a manifest that kubectl printed may be
+    given to howbectl, and the other way round."""
+    revision = revision_of(version)
+    return revision if revision and version == of_object(revision, namespace, name) else version

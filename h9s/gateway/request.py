@@ -1,0 +1,168 @@
+"""A request for a resource: what its path names, who asks, and its options and body."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple, TypeVar
+from urllib.parse import unquote
+
+from aiohttp import web
+from multidict import MultiMapping
+
+from h9s.api.kinds import Kind
+from h9s.client import Client
+from h9s.errors import InvalidError
+from h9s.gateway.bodies import Parsed, parse_json, parse_yaml, read_body
+from h9s.gateway.encoding import protobuf
+from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
+from h9s.gateway.resources import RESOURCES, Resource
+from h9s.gateway.status import StatusError, bad_request, unknown_path
+from h9s.pki import Identity
+
+T = TypeVar("T")
+
+#: Work on more input than this leaves the event loop, so that other clients do not wait for it.
+INLINE_BYTES = 16 * 1024
+_INTEGER = re.compile(r"[-+]?[0-9]{1,19}")
+_NAMESPACES = RESOURCES["v1", "namespaces"]
+
+
+class ResourcePath(NamedTuple):
+    """The parts of a path. `watch`: it has the old prefix `/watch/`. See `ApiRequest` for the others."""
+
+    resource: Resource
+    namespace: str
+    name: str
+    subresource: str
+    rest: str
+    watch: bool
+
+
+def parse_path(raw_path: str) -> ResourcePath | None:
+    """What a percent-encoded path names; None if it does not lead below an API version.
+
+    Raises StatusError if there is no such resource.
+    """
+    parts = raw_path.split("/")[1:]
+    start = {"api": 2, "apis": 3}.get(parts[0]) if parts else None
+    if start is None or not any(parts[start:]):
+        return None
+    api_version, parts = "/".join(parts[1:start]), parts[start:]
+    watch = parts[0] == "watch"
+    parts = parts[watch:]
+    namespace = ""
+    if len(parts) > 2 and parts[0] == "namespaces" and parts[2] not in ("", *_NAMESPACES.subresources):
+        namespace, parts = _segment(parts[1]), parts[2:]
+    plural, name, subresource = [*parts, "", "", ""][:3]
+    resource = RESOURCES.get((api_version, plural))
+    if resource is None or (namespace and not resource.namespaced):
+        raise unknown_path()
+    if name and resource.namespaced and not namespace:
+        raise unknown_path()
+    if subresource and (not name or subresource not in resource.subresources):
+        raise unknown_path()
+    if any(parts[3:]) and subresource != "proxy":
+        raise unknown_path()
+    rest = "".join(f"/{part}" for part in parts[3:])
+    return ResourcePath(resource, namespace, _segment(name), subresource, rest, watch)
+
+
+def _segment(raw: str) -> str:
+    name = unquote(raw)
+    if "/" in name or "%" in name or name in (".", "..") or not name.isprintable():
+        raise bad_request(f"{name!r} cannot be the name of an object")
+    return name
+
+
+@dataclass(kw_only=True)
+class ApiRequest:
+    """What a handler gets. Methods raise StatusError for what the client got wrong."""
+
+    http: web.BaseRequest
+    user: Identity
+    #: Calls the apiservers on behalf of the user.
+    client: Client
+    resource: Resource
+    namespace: str = ""
+    name: str = ""
+    subresource: str = ""
+    #: The path below the subresource, percent-encoded: "", or with a leading slash.
+    rest: str = ""
+    #: For the Warning headers of the response.
+    warnings: list[str] = field(default_factory=list)
+    #: Paths of the keys that the body has twice, once it is parsed.
+    duplicate_fields: tuple[str, ...] = ()
+    _body: bytes | None = None
+
+    @property
+    def query(self) -> MultiMapping[str]:
+        """The parameters of the URL."""
+        return self.http.query
+
+    @property
+    def kind(self) -> Kind:
+        """The kind that is stored for the resource."""
+        assert self.resource.stored is not None
+        return self.resource.stored
+
+    @property
+    def content_type(self) -> str:
+        """The media type of the body."""
+        return self.http.headers.get("Content-Type", "").partition(";")[0].strip().lower() or JSON
+
+    def flag(self, name: str) -> bool:
+        """A boolean parameter. As in Kubernetes, every value but `false` and `0` is true."""
+        return self.query.get(name, "false").lower() not in ("false", "0")
+
+    def integer(self, name: str) -> int | None:
+        """An integer parameter of 64 bits; None if it is not given."""
+        text = self.query.get(name)
+        if not text:
+            return None
+        if not _INTEGER.fullmatch(text) or abs(int(text)) >= 2**63:
+            raise bad_request(f"the parameter {name} must be an integer, not {text!r}")
+        return int(text)
+
+    async def body(self) -> bytes:
+        """The bytes of the body."""
+        if self._body is None:
+            self._body = await read_body(self.http)
+        return self._body
+
+    async def parse(self, parser: Callable[[bytes], Parsed]) -> Any:
+        """The value of the body."""
+        body = await self.body()
+        value, self.duplicate_fields = await self.compute(lambda: parser(body))
+        return value
+
+    async def document(self) -> dict[str, Any]:
+        """The object in the body, which is JSON, YAML or Kubernetes' protobuf."""
+        parser = _PARSERS.get(self.content_type)
+        if parser is None:
+            raise self.unsupported_media_type(*_PARSERS)
+        document = await self.parse(parser)
+        if not isinstance(document, dict):
+            raise bad_request("the body must be an object")
+        return document
+
+    async def compute(self, work: Callable[[], T], *, size: int = 0) -> T:
+        """Run pure work on the body and `size` more bytes; in a thread if that is much."""
+        return await asyncio.to_thread(work) if len(self._body or b"") + size > INLINE_BYTES else work()
+
+    def unsupported_media_type(self, *supported: str) -> StatusError:
+        """The error for a body of none of these types."""
+        message = f"the body has the media type {self.content_type!r}; supported are {', '.join(supported)}"
+        return StatusError(415, "UnsupportedMediaType", message)
+
+
+def _parse_protobuf(body: bytes) -> Parsed:
+    try:
+        return Parsed(protobuf.decode(body))
+    except InvalidError as error:
+        raise bad_request(error.message) from error
+
+
+_PARSERS = {JSON: parse_json, YAML: parse_yaml, PROTOBUF: _parse_protobuf}

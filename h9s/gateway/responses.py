@@ -1,0 +1,115 @@
+"""Sends answers in the media type that the client accepts, with warnings, and compressed if they are long."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
+
+import orjson
+from aiohttp import web
+from isal import isal_zlib
+
+from h9s.api.manifests import yaml_text
+from h9s.gateway.encoding import protobuf
+from h9s.gateway.negotiation import JSON, PROTOBUF, YAML, accepts_gzip, negotiate
+from h9s.gateway.request import ApiRequest
+from h9s.time_limit import time_limit
+
+#: Longer answers are compressed, as in Kubernetes, and sent in chunks of about this size.
+_CHUNK_BYTES = 128 * 1024
+#: How long a client may refuse to read.
+WRITE_SECONDS = 60.0
+#: Some clients refuse a response with 100 headers.
+_MAX_WARNINGS = 32
+_MAX_WARNING_LENGTH = 256
+
+
+def respond(request: ApiRequest, document: dict[str, Any], status: int = 200) -> web.Response:
+    """The response with a short document. Raises StatusError if the client accepts no media type."""
+    media_type = negotiate(request.http.headers.get("Accept", ""), with_forms=False).media_type
+    body = _serialize(document, media_type, pretty=request.flag("pretty"))
+    response = web.Response(status=status, body=body, content_type=media_type)
+    add_warnings(response, request.warnings)
+    return response
+
+
+async def send_json(
+    request: ApiRequest, parts: Sequence[bytes], *, media_type: str, status: int = 200
+) -> web.StreamResponse:
+    """Answer with the JSON text that `parts` make together, converted to `media_type`."""
+    size, pretty = sum(map(len, parts)), request.flag("pretty")
+    if media_type != JSON or pretty:
+        text = b"".join(parts)
+        parts = [await request.compute(lambda: _convert(text, media_type, pretty=pretty), size=size)]
+    response: web.StreamResponse
+    if size <= _CHUNK_BYTES or request.http.method == "HEAD":
+        response = web.Response(status=status, body=b"".join(parts), content_type=media_type)
+        add_warnings(response, request.warnings)
+        return response
+    response = web.StreamResponse(
+        status=status, headers={"Content-Type": media_type, "Vary": "Accept-Encoding"}
+    )
+    add_warnings(response, request.warnings)
+    body = chunks(parts)
+    if accepts_gzip(request.http.headers.get("Accept-Encoding", "")):
+        response.headers["Content-Encoding"] = "gzip"
+        body = _gzip(body)
+    await response.prepare(request.http)
+    for chunk in body:
+        await write(response, chunk)
+    return response
+
+
+async def write(response: web.StreamResponse, chunk: bytes) -> None:
+    """Send a chunk, and let other requests run. Raises ConnectionError if the client does not read it."""
+    try:
+        async with time_limit(WRITE_SECONDS):
+            await response.write(chunk)
+    except TimeoutError:
+        raise ConnectionAbortedError(f"the client has read nothing for {WRITE_SECONDS:g} s") from None
+    await asyncio.sleep(0)
+
+
+def chunks(parts: Iterable[bytes]) -> Iterator[bytes]:
+    """The parts, joined into pieces that are worth a system call."""
+    chunk, size = [], 0
+    for part in parts:
+        chunk.append(part)
+        size += len(part)
+        if size >= _CHUNK_BYTES:
+            yield b"".join(chunk)
+            chunk, size = [], 0
+    if chunk:
+        yield b"".join(chunk)
+
+
+def add_warnings(response: web.StreamResponse, warnings: Sequence[str]) -> None:
+    """Add a Warning header for each text, which may contain any character."""
+    unique = list(dict.fromkeys(warnings))
+    if len(unique) > _MAX_WARNINGS:
+        unique[_MAX_WARNINGS:] = [f"{len(unique) - _MAX_WARNINGS} more warnings are left out"]
+    for warning in unique:
+        text = "".join(each if each.isprintable() else " " for each in warning[:_MAX_WARNING_LENGTH])
+        quoted = text.replace("\\", "\\\\").replace('"', '\\"')
+        response.headers.add("Warning", f'299 - "{quoted}"')
+
+
+def _gzip(plain: Iterable[bytes]) -> Iterator[bytes]:
+    compressor = isal_zlib.compressobj(1, wbits=16 + isal_zlib.MAX_WBITS)
+    yield from map(compressor.compress, plain)
+    yield compressor.flush()
+
+
+def _convert(text: bytes, media_type: str, *, pretty: bool) -> bytes:
+    # With a hook in Python, the parser lets the event loop's thread run in between. orjson would not.
+    return _serialize(json.loads(text, object_hook=lambda value: value), media_type, pretty=pretty)
+
+
+def _serialize(document: dict[str, Any], media_type: str, *, pretty: bool) -> bytes:
+    if media_type == PROTOBUF:
+        return protobuf.encode(document)
+    if media_type == YAML:
+        return yaml_text.dump(document).encode()
+    return orjson.dumps(document, option=orjson.OPT_APPEND_NEWLINE | (orjson.OPT_INDENT_2 if pretty else 0))

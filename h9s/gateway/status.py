@@ -1,0 +1,169 @@
+"""Errors as Kubernetes reports them: a `Status` object with an HTTP code, a reason and details."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any
+
+import orjson
+from aiohttp import web
+
+from h9s import errors
+from h9s.api.kinds import KINDS
+from h9s.errors import FieldFault, H9sError
+from h9s.gateway.resources import RESOURCES, Resource
+
+_CODES: dict[type[H9sError], tuple[int, str]] = {
+    errors.InvalidError: (400, "BadRequest"),
+    errors.RefusedError: (400, "BadRequest"),
+    errors.UnsupportedError: (400, "BadRequest"),
+    errors.UnauthenticatedError: (401, "Unauthorized"),
+    errors.ForbiddenError: (403, "Forbidden"),
+    errors.NotFoundError: (404, "NotFound"),
+    errors.AlreadyExistsError: (409, "AlreadyExists"),
+    errors.ConflictError: (409, "Conflict"),
+    errors.CompactedError: (410, "Expired"),
+    errors.HistoryNotHeldError: (410, "Expired"),
+    errors.TooLargeError: (413, "RequestEntityTooLarge"),
+    errors.OverloadedError: (429, "TooManyRequests"),
+    errors.NotLeaderError: (503, "ServiceUnavailable"),
+    errors.UnavailableError: (503, "ServiceUnavailable"),
+    errors.RequestExpiredError: (504, "Timeout"),
+    errors.TimeoutExpiredError: (504, "Timeout"),
+}
+#: How the apiservers begin a message about one object: `Pod "web"`, `namespace "shop"`.
+_OBJECT = re.compile(r'(\w+) "(.*?)"(?: in namespace "[^"]*")? (not found|already exists|is being deleted)')
+_BY_SINGULAR = {kind.singular: RESOURCES.get((kind.api_version, kind.plural)) for kind in KINDS}
+_MAX_CAUSES = 100
+
+
+class StatusError(Exception):
+    """A request failed. `reason` is one of Kubernetes' StatusReasons; `details` its StatusDetails."""
+
+    def __init__(self, code: int, reason: str, message: str, details: dict[str, Any] | None = None) -> None:
+        super().__init__(message)
+        self.code = code
+        self.reason = reason
+        self.message = message
+        self.details = details
+
+    def document(self) -> dict[str, Any]:
+        """The Status object."""
+        return {
+            "kind": "Status",
+            "apiVersion": "v1",
+            "metadata": {},
+            "status": "Failure",
+            # A message may quote a header, which need not be UTF-8.
+            "message": self.message.encode(errors="replace").decode(),
+            "reason": self.reason,
+            **({} if self.details is None else {"details": self.details}),
+            "code": self.code,
+        }
+
+
+def success(**fields: Any) -> dict[str, Any]:
+    """The Status object of a request that succeeded and has no object to return."""
+    return {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", **fields}
+
+
+def details_of(resource: Resource, name: str) -> dict[str, Any]:
+    """The details that name an object."""
+    details = {"name": name, "group": resource.group, "kind": resource.plural}
+    return {key: value for key, value in details.items() if value}
+
+
+def bad_request(message: str) -> StatusError:
+    """The request cannot be understood."""
+    return StatusError(400, "BadRequest", message)
+
+
+def unknown_path() -> StatusError:
+    """Nothing is served at this path."""
+    return StatusError(404, "NotFound", "the server could not find the requested resource", {})
+
+
+def not_found(resource: Resource, name: str) -> StatusError:
+    """The object does not exist."""
+    message = f'{resource.qualified_name} "{name}" not found'
+    return StatusError(404, "NotFound", message, details_of(resource, name))
+
+
+def conflict(resource: Resource, name: str, cause: str) -> StatusError:
+    """A precondition does not hold."""
+    message = f'Operation cannot be fulfilled on {resource.qualified_name} "{name}": {cause}'
+    return StatusError(409, "Conflict", message, details_of(resource, name))
+
+
+def invalid(group: str, kind: str, name: str, faults: Sequence[FieldFault]) -> StatusError:
+    """The object breaks rules of its kind."""
+    faults = faults[:_MAX_CAUSES]
+    listed = str(faults[0]) if len(faults) == 1 else f"[{', '.join(map(str, faults))}]"
+    causes = [{"reason": _cause_type(each), "message": each.message, "field": each.path} for each in faults]
+    details = {"name": name, "group": group, "kind": kind, "causes": causes}
+    message = f'{f"{kind}.{group}" if group else kind} "{name}" is invalid: {listed}'
+    return StatusError(422, "Invalid", message, {key: value for key, value in details.items() if value})
+
+
+def invalid_option(options: str, name: str, message: str) -> StatusError:
+    """An option of the request has a value that is not allowed. `options`: as in `ListOptions`."""
+    return invalid("meta.k8s.io", options, "", [FieldFault(name, message)])
+
+
+def status_of(error: H9sError, resource: Resource | None = None, name: str = "") -> StatusError:
+    """The Status for an error of the apiservers, in a request for this resource and name.
+
+    Where clients are known to search a message for certain words, it has Kubernetes' words.
+    """
+    message = error.message
+    if isinstance(error, errors.FutureRevisionError):
+        details = _cause("ResourceVersionTooLarge", "Too large resource version")
+        return StatusError(504, "Timeout", f"Too large resource version: {message}", details)
+    if isinstance(error, errors.TooManyDisruptionsError):
+        refusal = "Cannot evict pod as it would violate the pod's disruption budget."
+        return StatusError(429, "TooManyRequests", refusal, _cause("DisruptionBudget", message))
+    if resource is not None and (status := _about_object(error, resource, name)):
+        return status
+    code, reason = next((_CODES[cls] for cls in type(error).__mro__ if cls in _CODES), (500, "InternalError"))
+    return StatusError(code, reason, f"too old resource version: {message}" if code == 410 else message)
+
+
+def status_response(error: StatusError | H9sError) -> web.Response:
+    """The HTTP response for an error."""
+    status = error if isinstance(error, StatusError) else status_of(error)
+    body = orjson.dumps(status.document(), option=orjson.OPT_APPEND_NEWLINE)
+    response = web.Response(status=status.code, body=body, content_type="application/json")
+    if seconds := (status.details or {}).get("retryAfterSeconds"):
+        response.headers["Retry-After"] = str(seconds)
+    return response
+
+
+def _about_object(error: H9sError, resource: Resource, name: str) -> StatusError | None:
+    named = _OBJECT.match(error.message)
+    if isinstance(error, errors.InvalidError) and error.faults:
+        return invalid(resource.group, resource.kind, name, error.faults)
+    if isinstance(error, errors.ConflictError):
+        return conflict(resource, name, error.message)
+    if isinstance(error, errors.AlreadyExistsError):
+        message = f'{resource.qualified_name} "{name}" already exists'
+        return StatusError(409, "AlreadyExists", message, details_of(resource, name))
+    if isinstance(error, errors.NotFoundError) and named:
+        missing = resource if named[1] == resource.kind else _BY_SINGULAR.get(named[1].lower())
+        return not_found(missing, named[2]) if missing else None
+    if isinstance(error, errors.ForbiddenError):
+        details, cause = details_of(resource, name), error.message
+        if named and named[3] == "is being deleted":
+            cause = f"unable to create new content in namespace {named[2]} because it is being terminated"
+            details |= _cause("NamespaceTerminating", error.message, field="metadata.namespace")
+        subject = f'{resource.qualified_name} "{name}"' if name else resource.qualified_name
+        return StatusError(403, "Forbidden", f"{subject} is forbidden: {cause}", details)
+    return None
+
+
+def _cause(reason: str, message: str, **more: str) -> dict[str, Any]:
+    return {"causes": [{"reason": reason, "message": message, **more}]}
+
+
+def _cause_type(fault: FieldFault) -> str:
+    return "FieldValueRequired" if fault.message.startswith("required") else "FieldValueInvalid"
