@@ -1,0 +1,46 @@
+"""/livez, /readyz and /healthz. A gateway is ready while it reaches an apiserver that knows a leader."""
+
+from __future__ import annotations
+
+import logging
+
+from aiohttp import web
+
+from h9s.client import Client
+from h9s.errors import H9sError
+from h9s.gateway.status import unknown_path
+
+logger = logging.getLogger(__name__)
+
+#: The checks of each endpoint.
+CHECKS = {"livez": ("ping",), "readyz": ("ping", "apiservers"), "healthz": ("ping", "apiservers")}
+_TIMEOUT = 2.0
+
+
+async def serve(http: web.BaseRequest, client: Client) -> web.Response:
+    """Answer for all checks of an endpoint, or for the one that the path names. Raises StatusError."""
+    endpoint, _, only = http.path.strip("/").partition("/")
+    if only and only not in CHECKS[endpoint]:
+        raise unknown_path()
+    names = (
+        [only]
+        if only
+        else [name for name in CHECKS[endpoint] if name not in http.query.getall("exclude", [])]
+    )
+    faults = {name: await _apiserver_fault(client) if name == "apiservers" else "" for name in names}
+    failed = any(faults.values())
+    if not failed and "verbose" not in http.query:
+        return web.Response(text="ok")
+    lines = [f"[-]{name} failed: {fault}" if fault else f"[+]{name} ok" for name, fault in faults.items()]
+    lines.append(f"{endpoint} check {'failed' if failed else 'passed'}\n")
+    return web.Response(status=500 if failed else 200, text="\n".join(lines))
+
+
+async def _apiserver_fault(client: Client) -> str:
+    try:
+        status = await client.cluster_status(timeout=_TIMEOUT)
+    except H9sError as error:
+        # Anybody may ask, so the addresses in the message stay in the log.
+        logger.warning("not ready: %s", error.message)
+        return "no apiserver answers"
+    return "" if status.leader_id else "there is no leader"

@@ -1,0 +1,1 @@
+"""The verbs on stored objects: get, list, watch, create, update, patch and delete."""

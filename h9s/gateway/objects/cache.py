@@ -1,0 +1,128 @@
+"""Serializes an object once per revision: gets, lists and watches of all clients share the bytes.
+
+An entry is found by the stored bytes that an apiserver has just sent. So the cache is never stale, and it
+shows nobody an object that the apiservers did not show them.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict, deque
+from functools import cached_property
+from typing import Any, TypeAlias
+
+import orjson
+
+from h9s._pb import api_pb2
+from h9s.api import resource_versions
+from h9s.api.kinds import ApiObject
+from h9s.api.objects import decode
+from h9s.gateway.encoding.documents import to_document
+from h9s.gateway.encoding.tables import RowCells
+from h9s.gateway.resources import Resource
+
+#: Enough for some 30,000 pods.
+_MAX_BYTES = 192 * 1024 * 1024
+#: Replaced and deleted versions stay for a while: other watches are about to send them too.
+_MAX_OUTDATED_BYTES = 8 * 1024 * 1024
+
+_Key: TypeAlias = tuple[Resource, int, bytes]
+
+
+class SerializedObject:
+    """One version of an object. Each of its JSON texts is made when it is first needed."""
+
+    def __init__(self, resource: Resource, revision: int, value: bytes) -> None:
+        """`revision` 0: it is not stored."""
+        self.resource, self.revision, self.value = resource, revision, value
+        metadata = self.message().metadata
+        self.uid = metadata.uid
+        self.version = revision and resource_versions.of_object(revision, metadata.namespace, metadata.name)
+
+    def message(self) -> ApiObject:
+        """A new message, with the resourceVersion of the gRPC API."""
+        assert self.resource.stored is not None
+        return decode(self.resource.stored, self.value, self.revision)
+
+    def document(self) -> dict[str, Any]:
+        """A new document, as clients see it."""
+        return self._document(self.message())
+
+    @cached_property
+    def item(self) -> bytes:
+        """The object as an item of a list: without kind and apiVersion."""
+        document = self.document()
+        del document["kind"], document["apiVersion"]
+        return _dump(document)
+
+    @cached_property
+    def metadata(self) -> bytes:
+        """The value of `metadata`."""
+        message = self.message()
+        return _dump(self._document(type(message)(metadata=message.metadata))["metadata"])
+
+    @cached_property
+    def cells(self) -> RowCells:
+        """The cells of its row in a Table."""
+        return RowCells(self.message())
+
+    def _document(self, message: ApiObject) -> dict[str, Any]:
+        message.metadata.resource_version = str(self.version or "")
+        return to_document(message, self.resource.api_version)
+
+
+class SerializationCache:
+    """The latest known version of each object, up to a limit of memory; the oldest entries go first."""
+
+    def __init__(self, *, max_bytes: int = _MAX_BYTES, max_outdated_bytes: int = _MAX_OUTDATED_BYTES) -> None:
+        self._max_bytes, self._max_outdated_bytes = max_bytes, max_outdated_bytes
+        self._entries: OrderedDict[_Key, SerializedObject] = OrderedDict()
+        self._latest: dict[tuple[Resource, str], SerializedObject] = {}
+        self._outdated: deque[SerializedObject] = deque()
+        self._bytes = self._outdated_bytes = 0
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+    def get(self, resource: Resource, stored: api_pb2.Object, *, deleted: bool = False) -> SerializedObject:
+        """The entry for an object of an apiserver's answer. `deleted`: this was its last version."""
+        key = (resource, stored.mod_revision, stored.value.value)
+        entry = self._entries.get(key)
+        if entry is None:
+            entry = self._entries[key] = SerializedObject(*key)
+            self._bytes += _size(entry)
+            self._track(entry, deleted=deleted)
+            self._evict()
+        return entry
+
+    def _track(self, entry: SerializedObject, *, deleted: bool) -> None:
+        identity = (entry.resource, entry.uid)
+        known = self._latest.pop(identity, None)
+        versions = sorted(filter(None, (known, entry)), key=lambda each: each.revision)
+        if not deleted:
+            self._latest[identity] = versions.pop()
+        self._outdated += versions
+        self._outdated_bytes += sum(map(_size, versions))
+
+    def _evict(self) -> None:
+        while self._outdated_bytes > self._max_outdated_bytes:
+            self._outdated_bytes -= _size(self._outdated[0])
+            self._remove(self._outdated.popleft())
+        while self._bytes > self._max_bytes:
+            self._remove(next(iter(self._entries.values())))
+
+    def _remove(self, entry: SerializedObject) -> None:
+        removed = self._entries.pop((entry.resource, entry.revision, entry.value), None)
+        if removed is not None:
+            self._bytes -= _size(removed)
+            if self._latest.get((entry.resource, entry.uid)) is removed:
+                del self._latest[entry.resource, entry.uid]
+
+
+def _size(entry: SerializedObject) -> int:
+    """An estimate of the memory of an entry with all its texts."""
+    return 4 * len(entry.value) + 1500
+
+
+def _dump(value: Any) -> bytes:
+    # The copy has the exact size; orjson's result keeps the whole of its buffer.
+    return bytes(memoryview(orjson.dumps(value)))

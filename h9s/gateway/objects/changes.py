@@ -1,0 +1,177 @@
+"""Turns the body of a create, update or patch, and the live object, into the object to store. No I/O."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from h9s.api import managed_fields, resource_versions
+from h9s.api.kinds import ApiObject
+from h9s.api.patch import json_patch, merge_patch, strategic_merge_patch
+from h9s.errors import FieldFault, InvalidError
+from h9s.gateway.encoding.documents import from_document, to_stored_version
+from h9s.gateway.objects.cache import SerializedObject
+from h9s.gateway.objects.options import WriteOptions, field_of, parse_version
+from h9s.gateway.objects.subresources import restrict, scale_of, workload_of
+from h9s.gateway.request import ApiRequest
+from h9s.gateway.status import StatusError, bad_request, conflict, invalid
+
+JSON_PATCH = "application/json-patch+json"
+MERGE_PATCH = "application/merge-patch+json"
+STRATEGIC_MERGE_PATCH = "application/strategic-merge-patch+json"
+APPLY_PATCH = "application/apply-patch+yaml"
+
+#: Programs search for these words.
+_MODIFIED = "the object has been modified; please apply your changes to the latest version and try again"
+_MAX_LISTED_FIELDS = 100
+
+
+class Change:
+    """The change that one request asks for. Methods raise StatusError, and leave `body` as it is: they run
+    again if the live object changes meanwhile."""
+
+    def __init__(self, request: ApiRequest, body: Any, options: WriteOptions, *, now: float) -> None:
+        self._request, self._body, self._options, self._now = request, body, options, now
+        self._is_scale = request.subresource == "scale"
+
+    def replace(self, live: SerializedObject | None) -> ApiObject:
+        """The body is the whole object."""
+        return self._updated(self._decode(self._body, live)[0], live)
+
+    def patch(self, live: SerializedObject | None) -> ApiObject:
+        """The body is a JSON patch, a merge patch or a strategic merge patch."""
+        assert live is not None
+        request = self._request
+        document = scale_of(live) if self._is_scale else live.document()
+        try:
+            if request.content_type == JSON_PATCH:
+                patched = json_patch(document, self._body)
+            elif request.content_type == MERGE_PATCH:
+                patched = merge_patch(document, self._body)
+            else:
+                descriptor = None if self._is_scale else request.kind.message.DESCRIPTOR
+                patched = strategic_merge_patch(document, self._body, descriptor)
+            if not isinstance(patched, dict):
+                raise InvalidError("its result is not an object")
+        except InvalidError as error:
+            raise self._unreadable(error.message) from error
+        return self._updated(self._decode(patched, live)[0], live)
+
+    def apply(self, live: SerializedObject | None) -> ApiObject:
+        """The body has the fields that a field manager wants to own."""
+        request, options = self._request, self._options
+        if not self._body.get("kind") or not self._body.get("apiVersion"):
+            raise bad_request("an apply patch must have kind and apiVersion")
+        if field_of(self._body, "metadata.managedFields", list):
+            raise bad_request("metadata.managedFields must be nil")
+        _, config = self._decode(self._body, live)
+        current = live.message() if live else None
+        try:
+            new = managed_fields.apply(
+                current,
+                to_stored_version(config),
+                request.kind,
+                manager=options.field_manager,
+                force=options.force,
+                now=self._now,
+                subresource=request.subresource,
+            )
+        except managed_fields.ApplyConflictError as error:
+            causes = [
+                {"reason": "FieldManagerConflict", "message": fault.message, "field": fault.path}
+                for fault in error.faults
+            ]
+            raise StatusError(409, "Conflict", error.message, {"causes": causes}) from error
+        return restrict(new, current, request.subresource)
+
+    def _updated(self, new: ApiObject, live: SerializedObject | None) -> ApiObject:
+        current, subresource = live.message() if live else None, self._request.subresource
+        new = restrict(new, current, subresource)
+        manager = self._options.field_manager
+        managed_fields.record_update(new, current, manager=manager, now=self._now, subresource=subresource)
+        return new
+
+    def _decode(
+        self, document: dict[str, Any], live: SerializedObject | None
+    ) -> tuple[ApiObject, dict[str, Any]]:
+        """The message of a document, and the document completed with what the URL says."""
+        request, resource = self._request, self._request.resource
+        unknown: list[str] = []
+        if self._is_scale:
+            require_type(document, "Scale")
+            document, unknown = workload_of(document, partial=request.content_type == APPLY_PATCH)
+            api_version = request.kind.api_version
+        else:
+            api_version = resource.api_version
+            require_type(document, resource.kind, api_version)
+        metadata = self._metadata(document)
+        document = {**document, "kind": resource.kind, "apiVersion": api_version, "metadata": metadata}
+        try:
+            decoded = from_document(document, request.kind)
+        except InvalidError as error:
+            raise self._unreadable(error.message) from error
+        self._validate_fields([*unknown, *decoded.unknown])
+        if request.name:
+            require_preconditions(request, document, live)
+        return decoded.message, document
+
+    def _metadata(self, document: dict[str, Any]) -> dict[str, Any]:
+        request = self._request
+        metadata = dict(field_of(document, "metadata", dict) or {})
+        if request.content_type == APPLY_PATCH:
+            metadata.setdefault("name", request.name)
+        require_name(request, {"metadata": metadata})
+        metadata.pop("namespace", None)
+        return metadata | ({"namespace": request.namespace} if request.namespace else {})
+
+    def _validate_fields(self, unknown: list[str]) -> None:
+        request, validation = self._request, self._options.field_validation
+        faults = [f'duplicate field "{path}"' for path in request.duplicate_fields[:_MAX_LISTED_FIELDS]]
+        faults += [f'unknown field "{path}"' for path in unknown[:_MAX_LISTED_FIELDS]]
+        if faults and (validation == "Strict" or (unknown and request.content_type == APPLY_PATCH)):
+            raise self._unreadable(f"strict decoding error: {', '.join(faults)}")
+        if validation == "Warn":
+            request.warnings += faults
+
+    def _unreadable(self, cause: str) -> StatusError:
+        request, resource = self._request, self._request.resource
+        if request.http.method == "PATCH" and request.content_type != APPLY_PATCH:
+            return invalid(resource.group, resource.kind, request.name, [FieldFault("patch", cause)])
+        kind = resource.kind
+        return bad_request(f'{kind} in version "{resource.version}" cannot be handled as a {kind}: {cause}')
+
+
+def require_type(document: dict[str, Any], kind: str, api_version: str = "") -> None:
+    """Raise StatusError if the document says that it has another kind or API version."""
+    for key, expected in (("kind", kind), ("apiVersion", api_version)):
+        given = field_of(document, key, str)
+        if given and expected and given != expected:
+            raise bad_request(f"the {key} in the body ({given}) does not match that of the URL ({expected})")
+
+
+def require_name(request: ApiRequest, document: dict[str, Any]) -> None:
+    """Raise StatusError if the document names another object than the URL."""
+    name, namespace = field_of(document, "metadata.name", str), field_of(document, "metadata.namespace", str)
+    if request.name and name != request.name:
+        raise bad_request(
+            f"the name of the object ({name or ''}) does not match the name on the URL ({request.name})"
+        )
+    if request.namespace and namespace and namespace != request.namespace:
+        raise bad_request(
+            f"the namespace of the object ({namespace}) does not match the namespace on the URL ({request.namespace})"
+        )
+
+
+def require_preconditions(
+    request: ApiRequest, document: dict[str, Any], live: SerializedObject | None
+) -> None:
+    """Raise StatusError if the document has another uid or resourceVersion than the live object."""
+    uid = field_of(document, "metadata.uid", str)
+    if uid and (live is None or uid != live.uid):
+        actual = f"the object's uid is {live.uid}" if live else "the object does not exist"
+        raise conflict(
+            request.resource, request.name, f"Precondition failed: uid {uid} was given, but {actual}"
+        )
+    version = parse_version(field_of(document, "metadata.resourceVersion", str) or "")
+    revision = resource_versions.object_revision(version, request.namespace, request.name)
+    if live is not None and revision not in (0, live.revision):
+        raise conflict(request.resource, request.name, _MODIFIED)

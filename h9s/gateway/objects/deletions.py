@@ -1,0 +1,118 @@
+"""Delete, deletecollection and eviction."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing, suppress
+
+from aiohttp import web
+
+from h9s._pb import api_pb2
+from h9s.api import resource_versions
+from h9s.client import operations
+from h9s.clock import Clock
+from h9s.errors import NotFoundError
+from h9s.gateway.objects.cache import SerializationCache, SerializedObject
+from h9s.gateway.objects.changes import require_name, require_type
+from h9s.gateway.objects.options import DeleteOptions, ListOptions, field_of
+from h9s.gateway.objects.reads import list_metadata, list_pages
+from h9s.gateway.objects.rendering import Renderer
+from h9s.gateway.request import ApiRequest
+from h9s.gateway.responses import respond
+from h9s.gateway.status import details_of, success
+
+#: Kubernetes answers the deletion of these with the object, and that of others with a Status.
+_RETURNED = frozenset(
+    {
+        "Namespace",
+        "PersistentVolume",
+        "PersistentVolumeClaim",
+        "Pod",
+        "PodTemplate",
+        "ResourceQuota",
+        "Service",
+        "ServiceAccount",
+        "StorageClass",
+    }
+)
+#: Kubernetes keeps the pods of these if the client names no propagation policy.
+_ORPHANING = frozenset({"Job", "ReplicationController"})
+_CONCURRENT_DELETIONS = 32
+
+
+class Deletions:
+    """The handlers of requests that delete objects."""
+
+    def __init__(self, cache: SerializationCache, *, clock: Clock) -> None:
+        self._cache, self._clock = cache, clock
+
+    async def delete(self, request: ApiRequest) -> web.StreamResponse:
+        """DELETE of an object."""
+        renderer = Renderer(request, self._clock)
+        entry = await self._delete(request, request.name, await _options(request))
+        if request.kind.kind in _RETURNED or entry.message().metadata.HasField("deletion_timestamp"):
+            return await renderer.send(entry)
+        return respond(
+            request, success(details=details_of(request.resource, request.name) | {"uid": entry.uid})
+        )
+
+    async def delete_collection(self, request: ApiRequest) -> web.StreamResponse:
+        """DELETE of all selected objects, each by itself. Answers with them as they were listed."""
+        renderer, selection = Renderer(request, self._clock), ListOptions.of(request)
+        options = await _options(request)
+
+        async def delete_one(stored: api_pb2.Object) -> bytes:
+            entry = self._cache.get(request.resource, stored)
+            # Somebody else may have been faster.
+            with suppress(NotFoundError):
+                await self._delete(request, entry.message().metadata.name, options)
+            return renderer.item(entry)
+
+        items = []
+        async with aclosing(list_pages(request, selection)) as pages:
+            async for page in pages:
+                for start in range(0, len(page.objects), _CONCURRENT_DELETIONS):
+                    items += await asyncio.gather(
+                        *map(delete_one, page.objects[start : start + _CONCURRENT_DELETIONS])
+                    )
+        return await renderer.send_list(items, list_metadata(page, selection))
+
+    async def evict(self, request: ApiRequest) -> web.StreamResponse:
+        """POST of an Eviction, which deletes a pod unless a PodDisruptionBudget forbids it."""
+        eviction = await request.document()
+        require_type(eviction, "Eviction")
+        require_name(request, eviction)
+        options = DeleteOptions.of(request, field_of(eviction, "deleteOptions", dict) or {})
+        response = respond(request, success(code=201), 201)
+        await self._delete(request, request.name, options)
+        return response
+
+    async def _delete(self, request: ApiRequest, name: str, options: DeleteOptions) -> SerializedObject:
+        policy = options.propagation_policy
+        if not policy and request.kind.kind in _ORPHANING:
+            policy = "Orphan"
+            request.warnings.append(
+                f"the pods of a deleted {request.kind.kind} stay: set propagationPolicy=Background to delete them"
+            )
+        operation = operations.delete(
+            request.kind.message,
+            name,
+            request.namespace,
+            uid=options.uid,
+            mod_revision=options.version
+            and resource_versions.object_revision(options.version, request.namespace, name),
+            grace_period_seconds=options.grace_period_seconds,
+            propagation_policy=policy,
+        )
+        if request.subresource == "eviction":
+            operation.verb = api_pb2.Operation.EVICT
+        (stored,) = (await request.client.commit([operation], dry_run=options.dry_run)).objects
+        if options.dry_run:
+            return SerializedObject(request.resource, 0, stored.value.value)
+        return self._cache.get(request.resource, stored, deleted=True)
+
+
+async def _options(request: ApiRequest) -> DeleteOptions:
+    document = {} if (await request.body()).strip() in (b"", b"null") else await request.document()
+    require_type(document, "DeleteOptions")
+    return DeleteOptions.of(request, document)

@@ -1,0 +1,192 @@
+"""The options of requests, checked by Kubernetes' rules. Each `of` raises StatusError."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from h9s._pb import api_pb2
+from h9s.api import resource_versions
+from h9s.gateway.encoding.documents import stored_field_selector
+from h9s.gateway.request import ApiRequest
+from h9s.gateway.status import bad_request, invalid_option
+
+T = TypeVar("T")
+
+_MAX_MANAGER_LENGTH = 128
+_JSON_TYPES = {str: "a string", int: "an integer", bool: "true or false", list: "a list", dict: "an object"}
+
+
+def key_of(request: ApiRequest, name: str = "") -> api_pb2.ObjectKey:
+    """The key of the request's collection, or of an object in it."""
+    kind = request.kind
+    return api_pb2.ObjectKey(group=kind.group, kind=kind.kind, namespace=request.namespace, name=name)
+
+
+def parse_version(text: str) -> int:
+    """The number of a resourceVersion; 0 for ""."""
+    if not re.fullmatch(r"[0-9]{0,20}", text):
+        raise bad_request(f"invalid resourceVersion {text[:40]!r}: it must be a number")
+    return int(text or 0)
+
+
+def requested_version(request: ApiRequest) -> int:
+    """The parameter `resourceVersion`; 0 if any will do."""
+    version = parse_version(request.query.get("resourceVersion", ""))
+    return version and resource_versions.normalized(version)
+
+
+def field_of(document: dict[str, Any], path: str, expected: type[T]) -> T | None:
+    """The value at a path such as `spec.replicas`; None if there is none."""
+    parent_path, _, name = path.rpartition(".")
+    parent = field_of(document, parent_path, dict) if parent_path else document
+    value = (parent or {}).get(name)
+    if value is not None and type(value) is not expected:
+        raise bad_request(f"{path} must be {_JSON_TYPES[expected]}")
+    return value
+
+
+@dataclass(frozen=True)
+class ListOptions:
+    """Of a list or a watch."""
+
+    label_selector: str
+    field_selector: str
+    limit: int
+    continue_token: str
+    #: See `requested_version`. The list must not be older; if `exact`, not newer either.
+    version: int
+    exact: bool
+    #: The parameter sendInitialEvents, if it is given.
+    initial_events: bool | None
+
+    @classmethod
+    def of(cls, request: ApiRequest, *, watch: bool = False) -> ListOptions:
+        query, resource = request.query, request.resource
+        version, match = requested_version(request), query.get("resourceVersionMatch", "")
+        limit, token = max(0, request.integer("limit") or 0), query.get("continue", "")
+        initial_events = request.flag("sendInitialEvents") if "sendInitialEvents" in query else None
+        if initial_events is not None and not watch:
+            raise invalid_option("ListOptions", "sendInitialEvents", "is only for watches")
+        if fault := _match_fault(request, match, watch=watch):
+            raise invalid_option("ListOptions", "resourceVersionMatch", fault)
+        if token and version:
+            raise bad_request("a resourceVersion cannot be given together with continue")
+        fields = query.get("fieldSelector", "")
+        return cls(
+            label_selector=query.get("labelSelector", ""),
+            field_selector=stored_field_selector(resource.api_version, resource.kind, fields),
+            limit=0 if watch else limit,
+            continue_token="" if watch else token,
+            version=version,
+            exact=match == "Exact" or bool(version and limit and not match and not watch),
+            initial_events=initial_events,
+        )
+
+
+def _match_fault(request: ApiRequest, match: str, *, watch: bool) -> str:
+    query = request.query
+    if watch and "sendInitialEvents" in query:
+        return "" if match == "NotOlderThan" else "must be NotOlderThan with sendInitialEvents"
+    if not match:
+        return ""
+    if watch:
+        return "is allowed for a watch only with sendInitialEvents"
+    if match not in ("Exact", "NotOlderThan"):
+        return f"is Exact or NotOlderThan, not {match!r}"
+    if query.get("continue"):
+        return "cannot be given together with continue"
+    if not query.get("resourceVersion"):
+        return "needs a resourceVersion"
+    return (
+        'cannot be Exact for resourceVersion "0"'
+        if match == "Exact" and not requested_version(request)
+        else ""
+    )
+
+
+@dataclass(frozen=True)
+class WriteOptions:
+    """Of a create, an update or a patch."""
+
+    dry_run: bool
+    field_manager: str
+    #: Ignore, Warn or Strict.
+    field_validation: str
+    force: bool
+
+    @classmethod
+    def of(cls, request: ApiRequest, *, apply: bool = False) -> WriteOptions:
+        query = request.query
+        kind = {"POST": "CreateOptions", "PUT": "UpdateOptions"}.get(request.http.method, "PatchOptions")
+        manager, validation = query.get("fieldManager", ""), query.get("fieldValidation") or "Warn"
+        if apply and not manager:
+            raise invalid_option(kind, "fieldManager", "required for an apply patch")
+        if len(manager) > _MAX_MANAGER_LENGTH or not manager.isprintable():
+            raise invalid_option(
+                kind, "fieldManager", f"must be at most {_MAX_MANAGER_LENGTH} printable characters"
+            )
+        if kind == "PatchOptions" and "force" in query and not apply:
+            raise invalid_option(kind, "force", "is only for apply patches")
+        if validation not in ("Ignore", "Warn", "Strict"):
+            raise invalid_option(kind, "fieldValidation", f"is Ignore, Warn or Strict, not {validation!r}")
+        program = request.http.headers.get("User-Agent", "").partition("/")[0][:_MAX_MANAGER_LENGTH]
+        return cls(
+            dry_run=_is_dry_run(kind, query.getall("dryRun", [])),
+            field_manager=manager or "".join(filter(str.isprintable, program)) or "unknown",
+            field_validation=validation,
+            force=request.flag("force"),
+        )
+
+
+@dataclass(frozen=True)
+class DeleteOptions:
+    """Of a deletion or an eviction."""
+
+    dry_run: bool
+    grace_period_seconds: int | None
+    #: "": the default of the kind.
+    propagation_policy: str
+    uid: str
+    version: int | None
+
+    @classmethod
+    def of(cls, request: ApiRequest, document: dict[str, Any]) -> DeleteOptions:
+        """From a DeleteOptions object, and from the query for what that leaves out."""
+        query = request.query
+        grace = field_of(document, "gracePeriodSeconds", int)
+        if grace is None:
+            grace = request.integer("gracePeriodSeconds")
+        policy = field_of(document, "propagationPolicy", str) or query.get("propagationPolicy", "")
+        orphan = field_of(document, "orphanDependents", bool)
+        if orphan is None and "orphanDependents" in query:
+            orphan = request.flag("orphanDependents")
+        if policy not in ("", "Background", "Foreground", "Orphan"):
+            fault = f"is Background, Foreground or Orphan, not {policy!r}"
+            raise invalid_option("DeleteOptions", "propagationPolicy", fault)
+        if orphan is not None:
+            if policy:
+                fault = "cannot be given together with orphanDependents"
+                raise invalid_option("DeleteOptions", "propagationPolicy", fault)
+            policy = "Orphan" if orphan else "Background"
+        if grace is not None:
+            # Kubernetes takes a negative period for one second.
+            grace = 1 if grace < 0 else min(grace, 2**63 - 1)
+        version = field_of(document, "preconditions.resourceVersion", str)
+        dry_run = field_of(document, "dryRun", list) or query.getall("dryRun", [])
+        return cls(
+            dry_run=_is_dry_run("DeleteOptions", dry_run),
+            grace_period_seconds=grace,
+            propagation_policy=policy,
+            uid=field_of(document, "preconditions.uid", str) or "",
+            version=None if version is None else min(parse_version(version), 2**63 - 1),
+        )
+
+
+def _is_dry_run(kind: str, values: Sequence[object]) -> bool:
+    for value in values:
+        if value != "All":
+            raise invalid_option(kind, "dryRun", f"can only be All, not {value!r}")
+    return bool(values)

@@ -1,0 +1,93 @@
+"""Get and list. Both are linearizable, which satisfies every resourceVersion that is not exact."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+
+from aiohttp import web
+
+from h9s._pb import api_pb2
+from h9s.api import resource_versions
+from h9s.clock import Clock
+from h9s.errors import FutureRevisionError
+from h9s.gateway.objects.cache import SerializationCache
+from h9s.gateway.objects.options import ListOptions, key_of, requested_version
+from h9s.gateway.objects.rendering import Renderer, time_sliced
+from h9s.gateway.objects.subresources import scale_of
+from h9s.gateway.request import ApiRequest
+from h9s.gateway.responses import respond
+
+_PAGE_SIZE = 1000
+
+
+class Reads:
+    """The handlers of get and list."""
+
+    def __init__(self, cache: SerializationCache, *, clock: Clock) -> None:
+        self._cache, self._clock = cache, clock
+
+    async def get(self, request: ApiRequest) -> web.StreamResponse:
+        """One object, or its Scale."""
+        renderer, version = Renderer(request, self._clock), requested_version(request)
+        answer = await request.client.stored.get(api_pb2.GetRequest(key=key_of(request, request.name)))
+        _require_reached(version, answer.revision)
+        entry = self._cache.get(request.resource, answer.object)
+        if request.subresource == "scale":
+            return respond(request, scale_of(entry))
+        return await renderer.send(entry)
+
+    async def list(self, request: ApiRequest) -> web.StreamResponse:
+        """A collection, or one page of it."""
+        renderer, options = Renderer(request, self._clock), ListOptions.of(request)
+        items = []
+        async with aclosing(list_pages(request, options)) as pages:
+            async for page in pages:
+                items += [
+                    renderer.item(self._cache.get(request.resource, stored))
+                    async for stored in time_sliced(page.objects, self._clock)
+                ]
+        return await renderer.send_list(items, list_metadata(page, options))
+
+
+def list_metadata(last_page: api_pb2.ListResponse, options: ListOptions) -> dict[str, str]:
+    """The `metadata` of a list."""
+    version = options.version if options.exact else resource_versions.of_collection(last_page.revision)
+    token = last_page.continue_token
+    return {"resourceVersion": str(version), **({"continue": token} if token else {})}
+
+
+async def list_pages(request: ApiRequest, options: ListOptions) -> AsyncGenerator[api_pb2.ListResponse, None]:
+    """The selected objects up to the limit, all at one revision, in at least one page."""
+
+    def fetch(token: str, count: int) -> asyncio.Task[api_pb2.ListResponse]:
+        wanted = api_pb2.ListRequest(
+            key=key_of(request),
+            label_selector=options.label_selector,
+            field_selector=options.field_selector,
+            limit=min(_PAGE_SIZE, options.limit - count) if options.limit else _PAGE_SIZE,
+            continue_token=token,
+            revision=resource_versions.revision_of(options.version) if options.exact else 0,
+        )
+        return asyncio.create_task(request.client.stored.page(wanted))
+
+    fetching, count, more = fetch(options.continue_token, 0), 0, True
+    try:
+        while more:
+            page = await fetching
+            _require_reached(options.version, page.revision)
+            count += len(page.objects)
+            more = bool(page.continue_token) and not 0 < options.limit <= count
+            if more:
+                # The apiserver builds the next page while the caller works on this one.
+                fetching = fetch(page.continue_token, count)
+            yield page
+    finally:
+        fetching.cancel()
+        await asyncio.gather(fetching, return_exceptions=True)
+
+
+def _require_reached(version: int, revision: int) -> None:
+    if version > (current := resource_versions.of_collection(revision)):
+        raise FutureRevisionError(f"{version}, current: {current}")

@@ -1,0 +1,108 @@
+"""Assembles answers from serialized objects: as they are, as a Table, or as PartialObjectMetadata."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable, Sequence
+from typing import Any, TypeVar
+
+import orjson
+from aiohttp import web
+
+from h9s.clock import Clock
+from h9s.gateway.encoding.tables import column_definitions
+from h9s.gateway.negotiation import METADATA, TABLE, negotiate
+from h9s.gateway.objects.cache import SerializedObject
+from h9s.gateway.request import ApiRequest
+from h9s.gateway.responses import send_json
+from h9s.gateway.status import bad_request
+
+T = TypeVar("T")
+
+#: How long one request may keep the event loop.
+_SLICE_SECONDS = 0.002
+
+
+async def time_sliced(items: Iterable[T], clock: Clock) -> AsyncIterator[T]:
+    """The items; other requests run whenever the caller has worked on them for a moment."""
+    pause_at = clock.monotonic() + _SLICE_SECONDS
+    for item in items:
+        yield item
+        if clock.monotonic() > pause_at:
+            await asyncio.sleep(0)
+            pause_at = clock.monotonic() + _SLICE_SECONDS
+
+
+class Renderer:
+    """Makes JSON in the form that one request accepts."""
+
+    def __init__(self, request: ApiRequest, clock: Clock) -> None:
+        """Raises StatusError if there is no such form: make it before anything is written."""
+        self._request, self._clock = request, clock
+        accept = request.http.headers.get("Accept", "")
+        self.media_type, self._form, form_version = negotiate(accept, with_forms=True)
+        self._include = request.query.get("includeObject") or "Metadata"
+        if self._form == TABLE and self._include not in ("None", "Metadata", "Object"):
+            raise bad_request(f"includeObject is None, Metadata or Object, not {self._include!r}")
+        resource = request.resource
+        self._kind, self._api_version = self._form or resource.kind, form_version or resource.api_version
+        self._object_start = _start(resource.kind, resource.api_version)
+        self._metadata_start = _start(METADATA, form_version)
+        self._has_sent_columns = False
+
+    def item(self, entry: SerializedObject) -> bytes:
+        """The object as an item of a list, or a row of a Table."""
+        if self._form == TABLE:
+            cells = entry.cells.at(self._clock.wall())
+            return b'{"cells":%b,"object":%b}' % (cells, self._row_object(entry))
+        return self._metadata(entry) if self._form else entry.item
+
+    def single(self, entry: SerializedObject) -> bytes:
+        """The object by itself. Of the Tables of a watch, only the first one defines the columns."""
+        if self._form == TABLE:
+            return b"".join(self._list([self.item(entry)], {"resourceVersion": str(entry.version)}))
+        return self._metadata(entry) if self._form else self._object(entry)
+
+    def bookmark(self, metadata: dict[str, Any]) -> bytes:
+        """The object of a bookmark."""
+        if self._form == TABLE:
+            return b"".join(self._list([], {"resourceVersion": metadata["resourceVersion"]}))
+        return b'%b"metadata":%b}' % (_start(self._kind, self._api_version), orjson.dumps(metadata))
+
+    async def send(self, entry: SerializedObject, status: int = 200) -> web.StreamResponse:
+        """Answer with one object."""
+        text = await self._request.compute(lambda: self.single(entry), size=len(entry.value))
+        return await send_json(self._request, [text, b"\n"], media_type=self.media_type, status=status)
+
+    async def send_list(self, items: Sequence[bytes], metadata: dict[str, Any]) -> web.StreamResponse:
+        """Answer with a list of results of `item`."""
+        return await send_json(
+            self._request, [*self._list(items, metadata), b"\n"], media_type=self.media_type
+        )
+
+    def _list(self, items: Sequence[bytes], metadata: dict[str, Any]) -> list[bytes]:
+        if self._form == TABLE:
+            columns = None if self._has_sent_columns else column_definitions(self._request.kind)
+            self._has_sent_columns |= bool(items)
+            kind, key = TABLE, b'"columnDefinitions":%b,"rows"' % orjson.dumps(columns)
+        else:
+            kind, key = f"{self._kind}List", b'"items"'
+        separated = [b","] * (2 * len(items) - 1)
+        separated[::2] = items
+        head = b'%b"metadata":%b,%b:[' % (_start(kind, self._api_version), orjson.dumps(metadata), key)
+        return [head, *separated, b"]}"]
+
+    def _row_object(self, entry: SerializedObject) -> bytes:
+        if self._include == "Metadata":
+            return self._metadata(entry)
+        return self._object(entry) if self._include == "Object" else b"null"
+
+    def _object(self, entry: SerializedObject) -> bytes:
+        return self._object_start + entry.item[1:]
+
+    def _metadata(self, entry: SerializedObject) -> bytes:
+        return b'%b"metadata":%b}' % (self._metadata_start, entry.metadata)
+
+
+def _start(kind: str, api_version: str) -> bytes:
+    return f'{{"kind":"{kind}","apiVersion":"{api_version}",'.encode()

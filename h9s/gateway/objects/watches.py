@@ -1,0 +1,207 @@
+"""Watches: each is one gRPC watch, which moves to another apiserver without the client's notice.
+
+Events are sent in the order of their resourceVersions, initial events too. So a client can resume after any
+event, on any gateway (see `h9s.api.resource_versions`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
+from contextlib import aclosing, suppress
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+import orjson
+from aiohttp import web
+
+from h9s._pb import api_pb2
+from h9s.api import resource_versions
+from h9s.api.fields import FieldRequirement
+from h9s.clock import Clock
+from h9s.errors import CompactedError, H9sError
+from h9s.gateway.encoding import protobuf
+from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
+from h9s.gateway.objects.cache import SerializationCache, SerializedObject
+from h9s.gateway.objects.options import ListOptions, key_of
+from h9s.gateway.objects.reads import list_pages
+from h9s.gateway.objects.rendering import Renderer, time_sliced
+from h9s.gateway.request import ApiRequest
+from h9s.gateway.responses import add_warnings, chunks, write
+from h9s.gateway.status import StatusError, status_of
+from h9s.time_limit import time_limit
+
+BOOKMARK_SECONDS = 20.0
+#: A watch without timeoutSeconds ends after a time in this range, as in Kubernetes.
+_DEFAULT_SECONDS = (1800, 3600)
+_MAX_SECONDS = 365 * 86400
+_BATCH_EVENTS = 100
+_EVENT_TYPES = {number: name for name, number in api_pb2.WatchEvent.Type.items()}
+
+
+class _Event(NamedTuple):
+    type: str
+    #: In JSON.
+    object: bytes
+
+    def as_json(self) -> bytes:
+        return b'{"type":"%b","object":%b}\n' % (self.type.encode(), self.object)
+
+    def as_protobuf(self) -> bytes:
+        return protobuf.encode_watch_event(self.type, orjson.loads(self.object))
+
+
+async def watch(request: ApiRequest, *, cache: SerializationCache, clock: Clock) -> web.StreamResponse:
+    """Stream the changes of a collection, in a chunked response or over a WebSocket."""
+    renderer = Renderer(request, clock)
+    if renderer.media_type == YAML:
+        raise StatusError(406, "NotAcceptable", f"a watch is sent as {JSON} or {PROTOBUF}")
+    async with aclosing(_Watch(request, renderer, cache, clock).batches()) as batches:
+        # An error before the first batch is the status of the response.
+        first = await anext(batches)
+
+        async def forward(send: Callable[[Sequence[_Event]], Awaitable[None]]) -> None:
+            await send(first)
+            async for batch in batches:
+                await send(batch)
+
+        is_websocket = request.http.headers.get("Upgrade", "").lower() == "websocket"
+        return await (_over_websocket if is_websocket else _over_http)(request, renderer.media_type, forward)
+
+
+_Forward = Callable[[Callable[[Sequence[_Event]], Awaitable[None]]], Awaitable[None]]
+
+
+async def _over_http(request: ApiRequest, media_type: str, forward: _Forward) -> web.StreamResponse:
+    is_json = media_type == JSON
+    response = web.StreamResponse(headers={"Content-Type": JSON if is_json else f"{PROTOBUF};stream=watch"})
+    add_warnings(response, request.warnings)
+
+    async def send(events: Sequence[_Event]) -> None:
+        for chunk in chunks(map(_Event.as_json if is_json else _Event.as_protobuf, events)):
+            await write(response, chunk)
+
+    await response.prepare(request.http)
+    await forward(send)
+    return response
+
+
+async def _over_websocket(request: ApiRequest, media_type: str, forward: _Forward) -> web.StreamResponse:
+    socket = web.WebSocketResponse(compress=False, max_msg_size=4096)
+
+    async def send(events: Sequence[_Event]) -> None:
+        for event in events:
+            if media_type == JSON:
+                await socket.send_str(event.as_json().decode())
+            else:
+                # A message has its own length.
+                await socket.send_bytes(event.as_protobuf()[4:])
+
+    async def answer_pings() -> None:
+        async for _ in socket:
+            continue
+
+    await socket.prepare(request.http)
+    tasks = [asyncio.ensure_future(forward(send)), asyncio.ensure_future(answer_pings())]
+    try:
+        await next(iter(asyncio.as_completed(tasks)))
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+    return socket
+
+
+class _Watch:
+    """The events of one watch."""
+
+    def __init__(
+        self, request: ApiRequest, renderer: Renderer, cache: SerializationCache, clock: Clock
+    ) -> None:
+        self._request, self._renderer, self._cache, self._clock = request, renderer, cache, clock
+        options = ListOptions.of(request, watch=True)
+        if request.name:
+            by_name = str(FieldRequirement("metadata.name", True, request.name))
+            options = replace(
+                options, field_selector=",".join(filter(None, (by_name, options.field_selector)))
+            )
+        self._options = options
+        seconds = max(0, request.integer("timeoutSeconds") or 0) or request.client.rng.uniform(
+            *_DEFAULT_SECONDS
+        )
+        self._deadline = clock.monotonic() + min(seconds, _MAX_SECONDS)
+        self._wants_bookmarks = request.flag("allowWatchBookmarks")
+        #: The client has every change up to this resourceVersion.
+        self._version = options.version
+
+    async def batches(self) -> AsyncGenerator[list[_Event], None]:
+        """The first batch comes as soon as the apiservers have accepted the watch, and may be empty. Later
+        errors, and always an expired resourceVersion, are a last event of type ERROR."""
+        has_started = False
+        try:
+            for source in (self._initial_events, self._changes):
+                async with aclosing(source()) as batches:
+                    async for batch in batches:
+                        has_started = True
+                        yield batch
+        except H9sError as error:
+            if not has_started and not isinstance(error, CompactedError):
+                raise
+            yield [_Event("ERROR", orjson.dumps(status_of(error).document()))]
+        else:
+            yield self._bookmark()
+
+    async def _initial_events(self) -> AsyncGenerator[list[_Event], None]:
+        options, request = self._options, self._request
+        if options.version and not options.initial_events:
+            return
+        wanted = options.initial_events is not False
+        added = []
+        async with aclosing(list_pages(request, replace(options, limit=0 if wanted else 1))) as pages:
+            async for page in pages:
+                objects = time_sliced(page.objects if wanted else (), self._clock)
+                added += [("ADDED", self._cache.get(request.resource, stored)) async for stored in objects]
+        added.sort(key=lambda change: change[1].version)
+        for start in range(0, len(added), _BATCH_EVENTS):
+            yield await self._events(added[start : start + _BATCH_EVENTS])
+        self._version = resource_versions.of_collection(page.revision)
+        if options.initial_events:
+            yield self._bookmark(annotations={"k8s.io/initial-events-end": "true"})
+
+    async def _changes(self) -> AsyncGenerator[list[_Event], None]:
+        """Until the watch's time is over."""
+        wanted = api_pb2.WatchRequest(
+            key=key_of(self._request),
+            label_selector=self._options.label_selector,
+            field_selector=self._options.field_selector,
+            after_revision=resource_versions.last_complete_revision(self._version),
+            min_bookmark_interval_ms=int(BOOKMARK_SECONDS * 1000),
+        )
+        async with aclosing(self._request.client.stored.watch(wanted)) as responses:
+            yield await self._advance(await anext(responses))
+            with suppress(TimeoutError):
+                while (remaining := self._deadline - self._clock.monotonic()) > 0:
+                    async with time_limit(remaining):
+                        response = await anext(responses)
+                    yield await self._advance(response) or self._bookmark()
+
+    async def _advance(self, response: api_pb2.WatchResponse) -> list[_Event]:
+        changes = []
+        async for event in time_sliced(response.events, self._clock):
+            deleted = event.type == api_pb2.WatchEvent.DELETED
+            entry = self._cache.get(self._request.resource, event.object, deleted=deleted)
+            if entry.version > self._version:
+                changes.append((_EVENT_TYPES[event.type], entry))
+        self._version = max(self._version, resource_versions.of_collection(response.revision))
+        return await self._events(sorted(changes, key=lambda change: change[1].version))
+
+    async def _events(self, changes: Iterable[tuple[str, SerializedObject]]) -> list[_Event]:
+        sliced = time_sliced(changes, self._clock)
+        return [_Event(event_type, self._renderer.single(entry)) async for event_type, entry in sliced]
+
+    def _bookmark(self, **metadata: Any) -> list[_Event]:
+        if not self._wants_bookmarks:
+            return []
+        return [
+            _Event("BOOKMARK", self._renderer.bookmark({"resourceVersion": str(self._version), **metadata}))
+        ]

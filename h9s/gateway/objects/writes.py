@@ -1,0 +1,190 @@
+"""Create, update, patch and binding.
+
+An update reads the live object, computes the new one, and commits it on condition that the live one is
+unchanged. If another writer was faster, it starts again. Clients see a conflict only for their own
+preconditions.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from weakref import WeakValueDictionary
+
+from aiohttp import web
+
+from h9s._pb import api_pb2, core_pb2
+from h9s.api.kinds import ApiObject, Kind
+from h9s.client import operations
+from h9s.clock import Clock
+from h9s.errors import AlreadyExistsError, ConflictError, FieldFault, NotFoundError
+from h9s.gateway.bodies import parse_json, parse_yaml
+from h9s.gateway.objects import changes
+from h9s.gateway.objects.cache import SerializationCache, SerializedObject
+from h9s.gateway.objects.changes import APPLY_PATCH, JSON_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH, Change
+from h9s.gateway.objects.options import WriteOptions, field_of, key_of
+from h9s.gateway.objects.rendering import Renderer
+from h9s.gateway.objects.subresources import scale_of
+from h9s.gateway.request import ApiRequest
+from h9s.gateway.resources import RESOURCES
+from h9s.gateway.responses import respond
+from h9s.gateway.status import bad_request, conflict, invalid, success
+
+_PATCH_TYPES = (JSON_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH, APPLY_PATCH)
+#: Kubernetes creates objects of these kinds if an update does not find them.
+_CREATED_ON_UPDATE = frozenset(
+    {
+        "ClusterRole",
+        "ClusterRoleBinding",
+        "Endpoints",
+        "Event",
+        "Lease",
+        "LimitRange",
+        "Role",
+        "RoleBinding",
+        "RuntimeClass",
+        "Service",
+    }
+)
+
+_Compute = Callable[[SerializedObject | None], ApiObject]
+
+
+class Writes:
+    """The handlers of requests that store an object."""
+
+    def __init__(self, cache: SerializationCache, *, clock: Clock) -> None:
+        self._cache, self._clock = cache, clock
+        #: Updates of one object take turns. Otherwise all but one of them would start again each time.
+        self._locks: WeakValueDictionary[tuple[Kind, str, str], asyncio.Lock] = WeakValueDictionary()
+
+    async def create(self, request: ApiRequest) -> web.StreamResponse:
+        """POST to a collection."""
+        renderer, options = Renderer(request, self._clock), WriteOptions.of(request)
+        change = Change(request, await request.document(), options, now=self._clock.wall())
+        new = await request.compute(lambda: change.replace(None))
+        request.name = new.metadata.name or new.metadata.generate_name
+        if new.metadata.resource_version not in ("", "0"):
+            raise bad_request("resourceVersion should not be set on objects to be created")
+        return await renderer.send(await self._commit(request, new, None, options), 201)
+
+    async def update(self, request: ApiRequest) -> web.StreamResponse:
+        """PUT of an object or a subresource."""
+        options = WriteOptions.of(request)
+        change = Change(request, await request.document(), options, now=self._clock.wall())
+        return await self._answer(
+            request, change.replace, options, may_create=request.kind.kind in _CREATED_ON_UPDATE
+        )
+
+    async def patch(self, request: ApiRequest) -> web.StreamResponse:
+        """PATCH of an object or a subresource."""
+        if request.content_type not in _PATCH_TYPES:
+            raise request.unsupported_media_type(*_PATCH_TYPES)
+        is_apply = request.content_type == APPLY_PATCH
+        options = WriteOptions.of(request, apply=is_apply)
+        body = await request.parse(parse_yaml if is_apply else parse_json)
+        if request.content_type == JSON_PATCH:
+            if not isinstance(body, list):
+                raise bad_request("a JSON patch must be a list of operations")
+        elif not isinstance(body, dict):
+            raise bad_request(f"a patch of type {request.content_type} must be an object")
+        change = Change(request, body, options, now=self._clock.wall())
+        return await self._answer(
+            request, change.apply if is_apply else change.patch, options, may_create=is_apply
+        )
+
+    async def bind(self, request: ApiRequest) -> web.StreamResponse:
+        """POST of a Binding, which assigns a pod to a node."""
+        options, binding = WriteOptions.of(request), await request.document()
+        changes.require_type(binding, "Binding", "v1")
+        changes.require_name(request, binding)
+        request.resource, request.name = (
+            RESOURCES["v1", "pods"],
+            field_of(binding, "metadata.name", str) or "",
+        )
+        node = field_of(binding, "target.name", str)
+        if not node or field_of(binding, "target.kind", str) not in (None, "", "Node"):
+            raise invalid("", "Binding", request.name, [FieldFault("target", "required: the name of a Node")])
+        annotations = field_of(binding, "metadata.annotations", dict) or {}
+        if not all(isinstance(value, str) for value in annotations.values()):
+            raise bad_request("the values of metadata.annotations must be strings")
+
+        def bound(live: SerializedObject | None) -> ApiObject:
+            changes.require_preconditions(request, binding, live)
+            pod = live.message() if live else None
+            assert isinstance(pod, core_pb2.Pod)
+            if obstacle := _binding_obstacle(pod):
+                raise conflict(request.resource, request.name, f"pod {request.name} {obstacle}")
+            pod.spec.node_name = node
+            pod.metadata.annotations.update(annotations)
+            return pod
+
+        response = respond(request, success(code=201), 201)
+        await self._read_modify_write(request, bound, options, may_create=False)
+        return response
+
+    async def _answer(
+        self, request: ApiRequest, compute: _Compute, options: WriteOptions, *, may_create: bool
+    ) -> web.StreamResponse:
+        renderer = Renderer(request, self._clock)
+        may_create &= not request.subresource
+        entry, created = await self._read_modify_write(request, compute, options, may_create=may_create)
+        if request.subresource == "scale":
+            return respond(request, scale_of(entry))
+        return await renderer.send(entry, 201 if created else 200)
+
+    async def _read_modify_write(
+        self, request: ApiRequest, compute: _Compute, options: WriteOptions, *, may_create: bool
+    ) -> tuple[SerializedObject, bool]:
+        """The stored object, and whether it is new. The request's time limit ends the attempts."""
+        lock = self._locks.setdefault((request.kind, request.namespace, request.name), asyncio.Lock())
+        async with lock:
+            while True:
+                live = await self._read(request, optional=may_create)
+                new = await request.compute(partial(compute, live), size=len(live.value) if live else 0)
+                try:
+                    return await self._commit(request, new, live, options), live is None
+                except (AlreadyExistsError, ConflictError, NotFoundError):
+                    now = await self._read(request, optional=may_create)
+                    # If the object is as it was, the error has another cause, such as a missing namespace.
+                    if (now and now.revision) == (live and live.revision):
+                        raise
+
+    async def _read(self, request: ApiRequest, *, optional: bool) -> SerializedObject | None:
+        try:
+            answer = await request.client.stored.get(api_pb2.GetRequest(key=key_of(request, request.name)))
+        except NotFoundError:
+            if optional:
+                return None
+            raise
+        return self._cache.get(request.resource, answer.object)
+
+    async def _commit(
+        self, request: ApiRequest, new: ApiObject, live: SerializedObject | None, options: WriteOptions
+    ) -> SerializedObject:
+        new.metadata.resource_version = str(live.revision) if live else ""
+        if live is None:
+            operation = operations.create(new)
+        elif request.subresource == "status":
+            operation = operations.update_status(new)
+            operation.with_metadata = True
+        else:
+            operation = operations.update(new)
+        answer = await request.client.commit([operation], dry_run=options.dry_run)
+        request.warnings += (f"{warning.path}: {warning.message}" for warning in answer.warnings)
+        (stored,) = answer.objects
+        if options.dry_run:
+            return SerializedObject(request.resource, live.revision if live else 0, stored.value.value)
+        if not stored.HasField("value"):
+            # A repeated answer for a revision that is compacted: it has only that revision.
+            return SerializedObject(request.resource, stored.mod_revision, operation.object.value)
+        return self._cache.get(request.resource, stored)
+
+
+def _binding_obstacle(pod: core_pb2.Pod) -> str:
+    if pod.spec.node_name:
+        return f'is already assigned to node "{pod.spec.node_name}"'
+    if pod.metadata.HasField("deletion_timestamp"):
+        return "is being deleted"
+    return "still has scheduling gates" if pod.spec.scheduling_gates else ""

@@ -1,0 +1,177 @@
+"""Finds the handler of each request, and turns every error into a Status."""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from aiohttp import web
+
+from h9s.client import Client
+from h9s.clock import Clock
+from h9s.errors import H9sError
+from h9s.gateway import discovery, health, resource_metrics, reviews, streams
+from h9s.gateway.objects.cache import SerializationCache
+from h9s.gateway.objects.deletions import Deletions
+from h9s.gateway.objects.reads import Reads
+from h9s.gateway.objects.watches import watch
+from h9s.gateway.objects.writes import Writes
+from h9s.gateway.request import ApiRequest, ResourcePath, parse_path
+from h9s.gateway.responses import add_warnings
+from h9s.gateway.status import StatusError, bad_request, status_of, status_response, unknown_path
+from h9s.pki import Identity
+from h9s.time_limit import time_limit
+
+logger = logging.getLogger(__name__)
+
+Handler = Callable[[ApiRequest], Awaitable[web.StreamResponse]]
+
+#: The longest time for a request that is no watch and no stream, as in Kubernetes.
+_REQUEST_SECONDS = 60.0
+_OBJECT_VERBS = {"GET": "get", "HEAD": "get", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
+_SUBRESOURCE_VERBS = {**_OBJECT_VERBS, "POST": "create"}
+_COLLECTION_VERBS = {"GET": "list", "HEAD": "list", "POST": "create", "DELETE": "deletecollection"}
+_UNITS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1, "m": 60, "h": 3600}
+_DURATION = re.compile(rf"([0-9]{{1,19}}(?:\.[0-9]{{1,19}})?)({'|'.join(_UNITS)})")
+
+
+class Router:
+    """The REST API. `client` has the gateway's own identity."""
+
+    def __init__(self, client: Client, *, clock: Clock) -> None:
+        self._client = client
+        cache = SerializationCache()
+        reads, writes, deletions = (
+            Reads(cache, clock=clock),
+            Writes(cache, clock=clock),
+            Deletions(cache, clock=clock),
+        )
+        self._by_verb: dict[str, Handler] = {
+            "get": reads.get,
+            "list": reads.list,
+            "watch": partial(watch, cache=cache, clock=clock),
+            "create": writes.create,
+            "update": writes.update,
+            "patch": writes.patch,
+            "delete": deletions.delete,
+            "deletecollection": deletions.delete_collection,
+        }
+        #: For kinds that are not stored.
+        self._by_kind: dict[str, Handler] = {
+            "Binding": writes.bind,
+            "Eviction": deletions.evict,
+            "NodeMetrics": resource_metrics.serve,
+            "PodMetrics": resource_metrics.serve,
+            "SelfSubjectAccessReview": reviews.review,
+            "SelfSubjectReview": reviews.review,
+            "SelfSubjectRulesReview": reviews.review,
+        }
+
+    async def handle(self, http: web.BaseRequest, user: Identity | None) -> web.StreamResponse:
+        """Answer a request. `user`: the owner of its verified client certificate, if it has one."""
+        request = None
+        try:
+            _require_identity(http, user)
+            path = parse_path(http.rel_url.raw_path)
+            if path is None or user is None:
+                return await self._serve_other(http)
+            request = self._request(http, user, path)
+            return await self._serve_resource(request, _verb(request, watch=path.watch))
+        except StatusError as error:
+            status = error
+        except H9sError as error:
+            status = status_of(error, request.resource, request.name) if request else status_of(error)
+        except web.HTTPBadRequest as error:
+            status = bad_request(error.text or error.reason)
+        except ConnectionError as error:
+            status = bad_request(f"the connection broke: {error}")
+        except Exception as error:
+            logger.exception("%s %s failed", http.method, http.rel_url.raw_path)
+            message = f"the request failed inside the gateway: {type(error).__name__}; its log says more"
+            status = StatusError(500, "InternalError", message)
+        if http.writer.output_size and http.transport is not None:
+            # The response has begun. Only a broken connection tells the client that it is incomplete.
+            logger.debug("%s %s was cut off: %s", http.method, http.rel_url.raw_path, status.message)
+            http.transport.abort()
+        response = status_response(status)
+        add_warnings(response, request.warnings if request else ())
+        if not http.content.is_eof():
+            response.force_close()
+        return response
+
+    def _request(self, http: web.BaseRequest, user: Identity, path: ResourcePath) -> ApiRequest:
+        return ApiRequest(
+            http=http,
+            user=user,
+            client=self._client.on_behalf_of(user),
+            resource=path.resource,
+            namespace=path.namespace,
+            name=path.name,
+            subresource=path.subresource,
+            rest=path.rest,
+        )
+
+    async def _serve_other(self, http: web.BaseRequest) -> web.StreamResponse:
+        if _first_segment(http) in health.CHECKS:
+            return await health.serve(http, self._client)
+        response = await discovery.serve(http)
+        if response is None:
+            raise unknown_path()
+        return response
+
+    async def _serve_resource(self, request: ApiRequest, verb: str) -> web.StreamResponse:
+        resource = request.resource
+        target = resource.subresources.get(request.subresource, resource)
+        spans_namespaces = resource.namespaced and not request.namespace
+        is_allowed = verb in target.verbs and (not spans_namespaces or verb in ("list", "watch"))
+        if not is_allowed and request.subresource != "proxy":
+            message = f"the server does not allow the method {request.http.method} on the requested resource"
+            raise StatusError(405, "MethodNotAllowed", message, {})
+        if stream := streams.HANDLERS.get((resource.plural, request.subresource)):
+            return await stream(request)
+        if resource.stored is not None and "beta" in resource.version:
+            current = resource.stored.api_version
+            request.warnings.append(
+                f"{resource.api_version} {resource.kind} is deprecated; use {current} {resource.kind}"
+            )
+        handler = self._by_kind.get(target.kind) or self._by_verb[verb]
+        if verb == "watch":
+            return await handler(request)
+        seconds = _timeout(request.query.get("timeout", ""))
+        try:
+            async with time_limit(seconds):
+                return await handler(request)
+        except TimeoutError:
+            raise StatusError(504, "Timeout", f"the request did not complete within {seconds:g} s") from None
+
+
+def _first_segment(http: web.BaseRequest) -> str:
+    return http.path.strip("/").partition("/")[0]
+
+
+def _require_identity(http: web.BaseRequest, user: Identity | None) -> None:
+    if user is None and _first_segment(http) not in (*health.CHECKS, "version"):
+        raise StatusError(401, "Unauthorized", "the request has no client certificate; h9s accepts no tokens")
+    # Ignoring these headers would run the request with more rights than the client asked for.
+    if any(name.lower().startswith("impersonate-") for name in http.headers):
+        raise StatusError(403, "Forbidden", "h9s does not support impersonation (--as)")
+
+
+def _verb(request: ApiRequest, *, watch: bool) -> str:
+    """Kubernetes' verb for the request; "" if there is none."""
+    method = request.http.method
+    if watch or (method == "GET" and not request.name and request.flag("watch")):
+        return "watch" if method == "GET" else ""
+    if request.subresource:
+        return _SUBRESOURCE_VERBS.get(method, "")
+    return (_OBJECT_VERBS if request.name else _COLLECTION_VERBS).get(method, "")
+
+
+def _timeout(text: str) -> float:
+    """The seconds that a request may take, by its parameter `timeout`, such as `1m30s`."""
+    if text != "0" and _DURATION.sub("", text):
+        raise bad_request(f"the parameter timeout must be a duration such as 30s, not {text!r}")
+    seconds = sum(float(number) * _UNITS[unit] for number, unit in _DURATION.findall(text))
+    return min(seconds or _REQUEST_SECONDS, _REQUEST_SECONDS)
