@@ -19,6 +19,10 @@ _ENV_NAME = re.compile(r"[ -<>-~]+")
 _SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 _SUFFIX_LENGTH = 5
 
+#: The annotation in which kubectl's client-side apply keeps the last configuration.
+LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+
+MAX_ANNOTATIONS_BYTES = 256 * 1024
 MAX_LABEL = 63
 MAX_SUBDOMAIN = 253
 #: How much of `generateName` a generated name keeps.

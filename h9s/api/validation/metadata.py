@@ -7,12 +7,11 @@ from collections.abc import Iterable, Mapping
 from h9s._pb import meta_pb2
 from h9s.api import names
 from h9s.api.kinds import Kind
-from h9s.api.manifests.strategic_merge import LAST_APPLIED
+from h9s.api.names import LAST_APPLIED, MAX_ANNOTATIONS_BYTES
 from h9s.errors import FieldFault
 
 Faults = list[FieldFault]
 
-MAX_ANNOTATIONS_BYTES = 256 * 1024
 REQUIRED = "required"
 
 #: Kinds whose names are not DNS subdomains. An Event is named after its object, which may be a role.

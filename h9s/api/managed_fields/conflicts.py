@@ -1,0 +1,43 @@
+"""The error for an apply that would change the fields of other managers. Clients parse its wording."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+
+from h9s.api.managed_fields.managers import UPDATE, Manager, Managers
+from h9s.api.managed_fields.paths import Path, format_path
+from h9s.errors import ConflictError, FieldFault
+
+
+class ApplyConflictError(ConflictError):
+    """Other managers own fields that an apply would change. Trying again does not help; force does."""
+
+    def __init__(self, message: str, *, faults: Sequence[FieldFault] = ()) -> None:
+        super().__init__(message)
+        self.faults = tuple(faults)
+
+
+def refuse_conflicts(others: Managers, changed: set[Path]) -> None:
+    """Raise ApplyConflictError if one of these managers owns a changed path."""
+    faults, lines = [], []
+    for manager, entry in sorted(others.items()):
+        if paths := [format_path(path) for path in sorted(entry.paths & changed)]:
+            title = _title(manager, entry.api_version)
+            faults += [FieldFault(path, f"conflict with {title}") for path in paths]
+            lines += [f"conflicts with {title}:", *(f"- {path}" for path in paths)]
+    if len(faults) == 1:
+        raise ApplyConflictError(
+            f"Apply failed with 1 conflict: {faults[0].message}: {faults[0].path}", faults=faults
+        )
+    if faults:
+        raise ApplyConflictError(
+            f"Apply failed with {len(faults)} conflicts: " + "\n".join(lines), faults=faults
+        )
+
+
+def _title(manager: Manager, api_version: str) -> str:
+    title = json.dumps(manager.name, ensure_ascii=False)
+    if manager.subresource:
+        title += f' with subresource "{manager.subresource}"'
+    return f"{title} using {api_version}" if manager.operation == UPDATE else title

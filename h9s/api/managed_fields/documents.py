@@ -1,0 +1,58 @@
+"""The part of an object or a configuration that field managers can own."""
+
+from __future__ import annotations
+
+import base64
+from typing import Any
+
+from h9s.api.defaults import set_defaults
+from h9s.api.kinds import ApiObject, Kind, kind_of
+from h9s.api.managed_fields.paths import Document, Values, flatten
+from h9s.api.manifests import json_mapping
+
+_METADATA = ("annotations", "finalizers", "generateName", "labels", "ownerReferences")
+#: The field of the spec that a subresource writes.
+_SPEC_FIELDS = {"ephemeralcontainers": "ephemeralContainers", "finalize": "finalizers", "scale": "replicas"}
+
+
+def object_values(message: ApiObject, subresource: str = "") -> Values:
+    """The values that a write to the subresource would store: with defaults, and quantities in one form."""
+    complete: Any = type(message)()
+    complete.CopyFrom(message)
+    complete.metadata.ClearField("managed_fields")
+    set_defaults(complete)
+    return flatten(_writable(json_mapping.write(complete), kind_of(message), subresource), message.DESCRIPTOR)
+
+
+def writable_config(config: Document, kind: Kind, subresource: str = "") -> Document:
+    """The part of a configuration that the subresource writes.
+
+    A Secret's `stringData` becomes `data`, where it is stored. So its keys can conflict and be removed.
+    """
+    part = _writable(config, kind, subresource)
+    if kind.kind == "Secret" and (texts := _object(part.pop("stringData", None))):
+        part["data"] = _object(part.get("data")) | {
+            key: base64.b64encode(text.encode()).decode()
+            for key, text in texts.items()
+            if isinstance(text, str)
+        }
+    return part
+
+
+def _writable(document: Document, kind: Kind, subresource: str) -> Document:
+    if subresource in _SPEC_FIELDS:
+        return {"spec": _only(document.get("spec"), _SPEC_FIELDS[subresource])}
+    if subresource == "status":
+        names = ("annotations",) if kind.kind == "Deployment" else ("annotations", "labels")
+        return {**_only(document, "status"), "metadata": _only(document.get("metadata"), *names)}
+    part = {**document, "metadata": _only(document.get("metadata"), *_METADATA)}
+    part.pop("status", None)
+    return part
+
+
+def _only(value: Any, *names: str) -> Document:
+    return {name: field for name, field in _object(value).items() if name in names}
+
+
+def _object(value: Any) -> Document:
+    return value if isinstance(value, dict) else {}

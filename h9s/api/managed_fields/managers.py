@@ -1,0 +1,141 @@
+"""Reads and writes `metadata.managedFields`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Set
+from dataclasses import dataclass, field
+from typing import NamedTuple, TypeAlias
+
+from h9s._pb import meta_pb2
+from h9s.api.kinds import ApiObject
+from h9s.api.managed_fields.paths import Path, Values, decode_fields, encode_fields
+
+APPLY = "Apply"
+UPDATE = "Update"
+MAX_UPDATERS = 10
+
+_FIELDS_TYPE = "FieldsV1"
+#: Gets the fields of the oldest updaters when there are too many.
+_ANCIENT = "ancient-changes"
+#: An object of this size still fits into a transaction.
+_MAX_OBJECT_BYTES = 1400 * 1024
+#: Stands for all keys of a map that no other manager names. It is not a valid key itself.
+_OTHER_KEYS = "f:*"
+_LARGE_MAPS = (("f:data",), ("f:binaryData",))
+
+
+class Manager(NamedTuple):
+    """What tells the entries of managedFields apart."""
+
+    name: str
+    operation: str
+    subresource: str = ""
+
+
+@dataclass
+class Entry:
+    """What one manager owns, and when it last changed the object (0: unknown)."""
+
+    api_version: str
+    time: int = 0
+    paths: set[Path] = field(default_factory=set)
+    #: Whether it is stored without paths too, to show that the manager has applied the object.
+    keep_empty: bool = False
+
+
+Managers: TypeAlias = dict[Manager, Entry]
+
+
+def read_managers(entries: Iterable[meta_pb2.ManagedFieldsEntry], live: Values) -> Managers:
+    """The managers of an object with these values. As in Kubernetes, there are none if an entry is invalid."""
+    managers: Managers = {}
+    for each in entries:
+        if each.operation not in (APPLY, UPDATE) or each.fields_type != _FIELDS_TYPE or not each.api_version:
+            return {}
+        try:
+            paths = decode_fields(each.fields_v1.raw)
+        except ValueError:
+            return {}
+        entry = Entry(each.api_version, each.time.seconds, keep_empty=each.operation == APPLY and not paths)
+        managers.setdefault(Manager(each.manager, each.operation, each.subresource), entry).paths |= paths
+    for parent in _LARGE_MAPS:
+        wildcard = (*parent, _OTHER_KEYS)
+        if owner := next((entry for entry in managers.values() if wildcard in entry.paths), None):
+            owner.paths |= {path for path in live if path[:-1] == parent} - owned_paths(managers.values())
+            owner.paths.remove(wildcard)
+    return managers
+
+
+def owned_paths(entries: Iterable[Entry]) -> set[Path]:
+    """The paths of all these entries."""
+    return set().union(*(entry.paths for entry in entries))
+
+
+def release(managers: Managers, paths: Set[Path]) -> None:
+    """Take paths away from all managers."""
+    for entry in managers.values():
+        entry.paths = entry.paths - paths
+
+
+def write_managers(message: ApiObject, managers: Managers, stored: ApiObject | None) -> None:
+    """Set the managedFields of a message that is to replace `stored`."""
+    managers = {manager: entry for manager, entry in managers.items() if entry.paths or entry.keep_empty}
+    if len(managers) > MAX_UPDATERS:
+        _merge_oldest_updaters(managers)
+    _write(message, managers)
+    if message.ByteSize() > _MAX_OBJECT_BYTES:
+        _abbreviate_large_maps(managers)
+        _write(message, managers)
+    if not managers and stored is not None and stored.metadata.managed_fields:
+        # Without any entry, the apiserver would keep the stored ones.
+        message.metadata.managed_fields.add()
+
+
+def _write(message: ApiObject, managers: Managers) -> None:
+    entries = message.metadata.managed_fields
+    del entries[:]
+    for manager in _in_order(managers):
+        entry = managers[manager]
+        written = entries.add(
+            manager=manager.name,
+            operation=manager.operation,
+            subresource=manager.subresource,
+            api_version=entry.api_version,
+            fields_type=_FIELDS_TYPE,
+        )
+        written.fields_v1.raw = encode_fields(entry.paths)
+        if entry.time:
+            written.time.seconds = entry.time
+
+
+def _in_order(managers: Managers) -> list[Manager]:
+    return sorted(managers, key=lambda manager: (manager.operation, managers[manager].time, manager))
+
+
+def _merge_oldest_updaters(managers: Managers) -> None:
+    ancient = Manager(_ANCIENT, UPDATE)
+    updaters = [manager for manager in _in_order(managers) if manager.operation == UPDATE]
+    if len(updaters) <= MAX_UPDATERS:
+        return
+    for manager in [each for each in updaters if each != ancient][: 1 - MAX_UPDATERS]:
+        entry = managers.pop(manager)
+        merged = managers.setdefault(ancient, entry)
+        merged.paths |= entry.paths
+        merged.time = entry.time
+
+
+def _abbreviate_large_maps(managers: Managers) -> None:
+    """Replace the keys of each large map by a wildcard, for the manager with the most of them.
+
+    The keys of a ConfigMap can be most of its size, and then there is no room to name them again. Other
+    managers lose their share in these keys.
+    """
+    for parent in _LARGE_MAPS:
+        keys = {
+            manager: {path for path in managers[manager].paths if path[:-1] == parent}
+            for manager in _in_order(managers)
+        }
+        if any(keys.values()):
+            owner, owned = max(keys.items(), key=lambda item: len(item[1]))
+            release(managers, owned)
+            managers[owner].paths.add((*parent, _OTHER_KEYS))

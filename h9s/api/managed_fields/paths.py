@@ -1,0 +1,155 @@
+"""The fields of a document as paths, and sets of paths in Kubernetes' format FieldsV1.
+
+A step of a path is written as in FieldsV1: `f:name` for a field or map entry, `k:{"name":"web"}` for an item
+of a keyed list, and `v:"text"` for an item of a set.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, TypeAlias
+
+import orjson
+from google.protobuf.descriptor import Descriptor
+
+from h9s.api.manifests.merge_rules import KEY_DEFAULTS, Rule, Shape, message_rule, rules_of
+
+Document: TypeAlias = dict[str, Any]
+Path: TypeAlias = tuple[str, ...]
+#: The value at each path. For a value with parts, it is its `Shape`.
+Values: TypeAlias = dict[Path, Any]
+
+#: Structs that Kubernetes' objects have even when they are empty.
+_PERMANENT = frozenset({"f:jobTemplate", "f:metadata", "f:spec", "f:status", "f:template"})
+_MAX_DEPTH = 64
+
+
+class Duplicates(list[Any]):
+    """The items of a list that have the same key. Together they count as one value."""
+
+
+def flatten(document: Document, descriptor: Descriptor) -> Values:
+    """The value at every path of a document. Skips unknown fields and values of the wrong shape."""
+    values: Values = {}
+    _flatten(document, message_rule(descriptor), (), values)
+    del values[()]
+    return values
+
+
+def _flatten(value: Any, rule: Rule, path: Path, values: Values) -> None:
+    shape = rule.shape
+    if shape is Shape.ATOMIC:
+        values[path] = value
+    elif shape is Shape.STRUCT and isinstance(value, dict):
+        values[path] = shape
+        rules = rules_of(rule.message)
+        for name, field in value.items():
+            if name in rules:
+                _flatten(field, rules[name], (*path, f"f:{name}"), values)
+    elif shape is Shape.MAP and isinstance(value, dict):
+        values[path] = shape
+        for name, entry in value.items():
+            values[(*path, f"f:{name}")] = entry
+    elif shape in (Shape.KEYED_LIST, Shape.SET) and isinstance(value, list) and value:
+        values[path] = shape
+        for step, items in items_by_step(value, rule).items():
+            if len(items) == 1:
+                _flatten(items[0], message_rule(rule.message), (*path, step), values)
+            else:
+                values[(*path, step)] = Duplicates(items)
+
+
+def items_by_step(items: list[Any], rule: Rule) -> dict[str, list[Any]]:
+    """Group the items of a keyed list or a set."""
+    groups: dict[str, list[Any]] = {}
+    for item in items:
+        groups.setdefault(item_step(item, rule), []).append(item)
+    return groups
+
+
+def item_step(item: Any, rule: Rule) -> str:
+    """The step from a keyed list or a set to one of its items."""
+    if not isinstance(item, dict):
+        return "v:" + orjson.dumps(item).decode()
+    key = {}
+    for name in rule.keys:
+        if value := item.get(name) or KEY_DEFAULTS.get(name):
+            key[name] = int(value) if isinstance(value, float) and abs(value) < 2**31 else value
+    return "k:" + orjson.dumps(key, option=orjson.OPT_SORT_KEYS).decode()
+
+
+def is_permanent(path: Path) -> bool:
+    """Whether the path leads to a struct such as `spec`, which nobody adds or removes."""
+    return _PERMANENT.issuperset(path)
+
+
+def is_item_key(path: Path) -> bool:
+    """Whether a path of a document leads to a field that identifies a list item."""
+    return len(path) > 1 and path[-2][0] == "k" and path[-1][2:] in orjson.loads(path[-2][2:])
+
+
+def changed_paths(before: Values, after: Values) -> set[Path]:
+    """The paths that were added or have another value."""
+    return {path for path, value in after.items() if before.get(path) != value and not is_permanent(path)}
+
+
+def applied_paths(config: Values) -> set[Path]:
+    """What the applier of a configuration manages: its leaves and list items."""
+    parents = {path[:-1] for path in config}
+    return {path for path in config if (path not in parents or path[-1][0] == "k") and not is_permanent(path)}
+
+
+def with_parent_fields(paths: Iterable[Path]) -> set[Path]:
+    """Add the fields that lead to the paths. List items are not added: they have managers of their own."""
+    result = set(paths)
+    for parent in {path[:-1] for path in result}:
+        result.update(parent[: index + 1] for index, step in enumerate(parent) if step[0] == "f")
+    return result
+
+
+def encode_fields(paths: Iterable[Path]) -> bytes:
+    """A set of paths as FieldsV1, in compact JSON with sorted keys."""
+    root: Document = {}
+    # Children come first, so that a path knows whether it needs the mark ".".
+    for path in sorted(paths, key=len, reverse=True):
+        node = root
+        for step in path:
+            node = node.setdefault(step, {})
+        if node:
+            node["."] = {}
+    return orjson.dumps(root, option=orjson.OPT_SORT_KEYS)
+
+
+def decode_fields(raw: bytes) -> set[Path]:
+    """The paths in a FieldsV1. Raises ValueError."""
+    paths: set[Path] = set()
+    _decode(orjson.loads(raw or b"{}"), (), paths)
+    paths.discard(())
+    return paths
+
+
+def _decode(node: Any, path: Path, paths: set[Path]) -> None:
+    if not isinstance(node, dict) or len(path) > _MAX_DEPTH:
+        raise ValueError("not a set of fields")
+    if not node:
+        paths.add(path)
+    for step, child in node.items():
+        if step == ".":
+            paths.add(path)
+        elif step.startswith(("f:", "k:", "v:", "i:")):
+            _decode(child, (*path, step), paths)
+        else:
+            raise ValueError("not a step of a path")
+
+
+def format_path(path: Path) -> str:
+    """A path of a document as Kubernetes shows it: `.spec.containers[name="web"].image`."""
+    return "".join(map(_format_step, path))
+
+
+def _format_step(step: str) -> str:
+    prefix, _, text = step.partition(":")
+    if prefix == "k":
+        keys = (f"{name}={orjson.dumps(value).decode()}" for name, value in orjson.loads(text).items())
+        return f"[{','.join(keys)}]"
+    return f".{text}" if prefix == "f" else f"[={text}]"

@@ -1,0 +1,168 @@
+"""Server-side apply: makes an object as one manager's configuration says, and keeps the fields of others."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from h9s.api.kinds import ApiObject, Kind
+from h9s.api.managed_fields.conflicts import refuse_conflicts
+from h9s.api.managed_fields.documents import object_values, writable_config
+from h9s.api.managed_fields.last_applied import LAST_APPLIED_PATH, last_applied_values, update_last_applied
+from h9s.api.managed_fields.managers import (
+    APPLY,
+    UPDATE,
+    Entry,
+    Manager,
+    Managers,
+    owned_paths,
+    read_managers,
+    release,
+    write_managers,
+)
+from h9s.api.managed_fields.merge import merge, remove
+from h9s.api.managed_fields.paths import (
+    Document,
+    Duplicates,
+    Path,
+    applied_paths,
+    changed_paths,
+    flatten,
+    format_path,
+    is_item_key,
+    is_permanent,
+    with_parent_fields,
+)
+from h9s.api.managed_fields.updates import initial_managers
+from h9s.api.manifests.codec import from_dict, to_dict
+from h9s.api.manifests.merge_rules import Shape, message_rule
+from h9s.errors import FieldFault, InvalidError
+
+#: The manager of `kubectl apply --server-side`, which takes over from kubectl's client-side apply.
+_KUBECTL = "kubectl"
+#: Only their items are removed, since controllers add items that have no manager.
+_COLLECTIONS = (Shape.MAP, Shape.KEYED_LIST, Shape.SET)
+
+
+def apply(
+    live: ApiObject | None,
+    config: Document,
+    kind: Kind,
+    *,
+    manager: str,
+    force: bool,
+    now: float,
+    subresource: str = "",
+) -> ApiObject:
+    """Return the object to store; `live` is None if there is none yet.
+
+    Fields that the manager applied before and now leaves out are removed, unless others own them too. The
+    result has the configuration's name, namespace, uid and resourceVersion, if it sets them. Raises
+    InvalidError, and ApplyConflictError unless `force`.
+    """
+    applier = Applier(live, config, kind, Manager(manager, APPLY, subresource), now)
+    applier.refuse_duplicates()
+    result = applier.merge(keep=applier.others.values())
+    follows_client_side_apply = manager == _KUBECTL and not subresource
+    applier.take_ownership(result, force=force, from_last_applied=follows_client_side_apply)
+    if follows_client_side_apply:
+        update_last_applied(result, config)
+    return result
+
+
+class Applier:
+    """The steps of one apply: first `merge`, then `take_ownership`."""
+
+    def __init__(
+        self, live: ApiObject | None, config: Document, kind: Kind, manager: Manager, now: float
+    ) -> None:
+        self._live, self._kind, self._manager, self._now = live, kind, manager, int(now)
+        config = {**config, "apiVersion": kind.api_version, "kind": kind.kind}
+        if manager.subresource == "scale":
+            # The status of a Scale is not that of the object.
+            config.pop("status", None)
+        # Reading it checks all types, which the steps rely on.
+        self._metadata = from_dict(config).metadata
+        if self._metadata.managed_fields:
+            raise InvalidError("metadata.managedFields must be nil")
+        self._config = writable_config(config, kind, manager.subresource)
+        #: The values of the configuration.
+        self.wanted = flatten(self._config, kind.message.DESCRIPTOR)
+        self._before = {} if live is None else object_values(live, manager.subresource)
+        self.others: Managers = {}
+        if live is not None:
+            self.others = read_managers(live.metadata.managed_fields, self._before) or initial_managers(
+                live, now
+            )
+        #: What the manager has applied before.
+        self.entry = self.others.pop(manager, Entry(kind.api_version, self._now))
+
+    def refuse_duplicates(self) -> None:
+        """Raise InvalidError if two items of a list in the configuration have the same key."""
+        faults = [
+            FieldFault(format_path(path[:-1]), f"duplicate entries for key {format_path(path[-1:])}")
+            for path, value in self.wanted.items()
+            if isinstance(value, Duplicates)
+        ]
+        if faults:
+            raise InvalidError("; ".join(map(str, faults)), faults=faults)
+
+    def merge(self, *, keep: Iterable[Entry], clear_unions: bool = False) -> ApiObject:
+        """The live object with the configuration, and without what the manager no longer applies, except
+        for the fields in `keep`."""
+        dropped = with_parent_fields(self.entry.paths) - with_parent_fields(owned_paths(keep))
+        dropped = {
+            path
+            for path in dropped - self.wanted.keys()
+            if path in self._before
+            and self._before[path] not in _COLLECTIONS
+            and not is_permanent(path)
+            and not self._is_set_with_item(path)
+        }
+        rule = message_rule(self._kind.message.DESCRIPTOR)
+        document = to_dict(self._kind.message() if self._live is None else self._live)
+        document.get("metadata", {}).pop("managedFields", None)
+        merged = merge(document, self._config, rule, clear_unions=clear_unions)
+        result = from_dict(remove(merged, dropped, rule))
+        for name in ("name", "namespace", "uid", "resource_version"):
+            if value := getattr(self._metadata, name):
+                setattr(result.metadata, name, value)
+        return result
+
+    def _is_set_with_item(self, path: Path) -> bool:
+        """Whether the path is the key of a list item, or inside duplicates that the configuration replaces."""
+        return is_item_key(path) or any(
+            isinstance(self.wanted.get(path[:end]), Duplicates) for end in range(len(path))
+        )
+
+    def take_ownership(self, result: ApiObject, *, force: bool, from_last_applied: bool = False) -> None:
+        """Set the result's managedFields. Raises ApplyConflictError unless `force`.
+
+        `from_last_applied`: fields that are still as the last-applied annotation has them are no conflicts.
+        """
+        before, after = self._before, object_values(result, self._manager.subresource)
+        applied = applied_paths(self.wanted)
+        added = after.keys() - before.keys()
+        # An updater can still name a field that a controller has removed without recording it.
+        release(
+            {manager: entry for manager, entry in self.others.items() if manager.operation == UPDATE}, added
+        )
+        changed, removed = changed_paths(before, after), before.keys() - after.keys()
+        if not force:
+            contested = {
+                path for path in applied & (changed | removed) if self.wanted[path] not in _COLLECTIONS
+            }
+            refuse_conflicts(
+                self.others, contested - self._as_last_applied() if from_last_applied else contested
+            )
+        release(self.others, changed | removed)
+        # The apiserver restores some empty fields, such as `clusterIP: ""`, so those may be no change.
+        if changed or (removed and applied != self.entry.paths):
+            self.entry.time = self._now
+        self.entry.paths, self.entry.api_version = applied, self._kind.api_version
+        write_managers(result, {**self.others, self._manager: self.entry}, self._live)
+
+    def _as_last_applied(self) -> set[Path]:
+        values = {} if self._live is None else last_applied_values(self._live)
+        return {LAST_APPLIED_PATH} | {
+            path for path, value in values.items() if self._before.get(path) == value
+        }
