@@ -157,7 +157,7 @@ def require_name(request: ApiRequest, document: dict[str, Any]) -> None:
         )
     if request.namespace and namespace and namespace != request.namespace:
         raise bad_request(
-            f"the namespace of the object ({namespace}) does not match the namespace on the URL ({request.namespace})"
+            f"the namespace of the object ({namespace}) does not match that on the URL ({request.namespace})"
         )
 
 

@@ -92,7 +92,7 @@ class Deletions:
         if not policy and request.kind.kind in _ORPHANING:
             policy = "Orphan"
             request.warnings.append(
-                f"the pods of a deleted {request.kind.kind} stay: set propagationPolicy=Background to delete them"
+                f"the pods of a deleted {request.kind.kind} stay; propagationPolicy=Background deletes them"
             )
         operation = operations.delete(
             request.kind.message,

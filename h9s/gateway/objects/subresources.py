@@ -15,7 +15,7 @@ from h9s.gateway.status import invalid
 
 #: What a write to each subresource takes from the client's object.
 _WRITTEN = {
-    "status": ("status", "metadata.labels", "metadata.annotations", "metadata.finalizers"),
+    "status": ("status", "metadata.labels", "metadata.annotations"),
     "scale": ("spec.replicas",),
     "finalize": ("spec.finalizers",),
     "ephemeralcontainers": ("spec.ephemeral_containers",),

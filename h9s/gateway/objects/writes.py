@@ -172,7 +172,10 @@ class Writes:
         else:
             operation = operations.update(new)
         answer = await request.client.commit([operation], dry_run=options.dry_run)
-        request.warnings += (f"{warning.path}: {warning.message}" for warning in answer.warnings)
+        request.warnings += (
+            f"{request.kind.kind} {each.message}" if each.path == "kind" else f"{each.path}: {each.message}"
+            for each in answer.warnings
+        )
         (stored,) = answer.objects
         if options.dry_run:
             return SerializedObject(request.resource, live.revision if live else 0, stored.value.value)

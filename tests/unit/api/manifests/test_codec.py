@@ -123,10 +123,13 @@ spec:
     assert [(c.name, c.image) for c in message.spec.containers] == [("a", "x"), ("b", "x")]
 
 
-def test_a_nested_alias_is_built_once_and_not_once_per_use():
+def test_aliases_of_aliases_are_refused_before_they_are_expanded():
     lines = ["a0: &a0 [x]"] + [f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 10)}]" for n in range(1, 40)]
-    with pytest.raises(InvalidError, match="kind: required"):
+    with pytest.raises(InvalidError, match="aliases repeat more than"):
         load_manifests("\n".join(lines))
+    merges = ["a0: &a0 {x: y}"] + [f"a{n}: &a{n} {{<<: [*a{n - 1}, *a{n - 1}]}}" for n in range(1, 60)]
+    with pytest.raises(InvalidError, match="aliases repeat more than"):
+        load_manifests("\n".join(merges))
 
 
 def test_nothing_that_looks_like_a_date_or_a_time_of_day_becomes_one():
