@@ -11,6 +11,7 @@ import datetime
 import gc
 import logging
 import os
+import resource
 import signal
 import sys
 import time
@@ -76,6 +77,12 @@ def freeze_startup_objects() -> None:
     gc.collect()
     gc.freeze()
     gc.set_threshold(*_GC_THRESHOLDS)
+
+
+def raise_file_limit() -> None:
+    """Allow as many open files as the system does, for a process with many connections."""
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
 def run_daemon(main: Callable[[], Coroutine[Any, Any, None]], *, name: str, level: str = "") -> NoReturn:

@@ -22,6 +22,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from h9s.addresses import is_ip
 from h9s.clock import Clock, SystemClock
 from h9s.errors import InvalidError, UsageError
 from h9s.server_names import APISERVER_NAME as APISERVER_NAME
@@ -31,6 +32,13 @@ ROLE_ADMIN = "h9s:admin"
 ROLE_REPLICA = "h9s:replica"
 ROLE_COMPONENT = "h9s:component"
 ROLE_NODE = "h9s:node"
+ROLE_GATEWAY = "h9s:gateway"
+
+#: Under these, every gateway is reached from its own machine and from pods.
+_GATEWAY_HOSTS = (
+    *("localhost", "127.0.0.1", "::1"),
+    *("kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"),
+)
 
 #: The validity of a certificate begins this long before it is created, because clocks differ.
 BACKDATE_SECONDS = 600.0
@@ -138,6 +146,27 @@ def issue(
         clock=clock,
     )
     return Credential(certificate=certificate, key=key)
+
+
+def issue_gateway(
+    ca: Credential, name: str, *, hosts: Sequence[str] = (), days: int = 365, clock: Clock = _SYSTEM_CLOCK
+) -> Credential:
+    """The key and certificate of a gateway that is reached under the usual names, and under `hosts` (names
+    and IP addresses). Raises InvalidError for a name with which it could pose as another server."""
+    names = dict.fromkeys(host.lower() for host in (*_GATEWAY_HOSTS, *hosts))
+    for reserved in (APISERVER_NAME, HOWBELET_NAME):
+        if reserved in names:
+            raise InvalidError(f"a gateway cannot have the name {reserved}: other servers are known by it")
+    return issue(
+        ca,
+        common_name=name,
+        organization=ROLE_GATEWAY,
+        dns_names=[host for host in names if not is_ip(host)],
+        ip_addresses=[host for host in names if is_ip(host)],
+        server=True,
+        days=days,
+        clock=clock,
+    )
 
 
 def is_pair(certificate: bytes, key: bytes) -> bool:

@@ -59,6 +59,16 @@ class ClusterStub(object):
                 request_serializer=h9s_dot_v1_dot_cluster__pb2.CertificatesRequest.SerializeToString,
                 response_deserializer=h9s_dot_v1_dot_cluster__pb2.CertificatesResponse.FromString,
                 _registered_method=True)
+        self.AnnounceGateway = channel.unary_unary(
+                '/h9s.v1.Cluster/AnnounceGateway',
+                request_serializer=h9s_dot_v1_dot_cluster__pb2.AnnounceGatewayRequest.SerializeToString,
+                response_deserializer=h9s_dot_v1_dot_cluster__pb2.AnnounceGatewayResponse.FromString,
+                _registered_method=True)
+        self.ReviewSelf = channel.unary_unary(
+                '/h9s.v1.Cluster/ReviewSelf',
+                request_serializer=h9s_dot_v1_dot_cluster__pb2.ReviewSelfRequest.SerializeToString,
+                response_deserializer=h9s_dot_v1_dot_cluster__pb2.ReviewSelfResponse.FromString,
+                _registered_method=True)
 
 
 class ClusterServicer(object):
@@ -98,6 +108,20 @@ class ClusterServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AnnounceGateway(self, request, context):
+        """A gateway tells the leader that it serves, every second. Gateways only.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReviewSelf(self, request, context):
+        """Who the caller is, and what it may do. Any replica answers.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ClusterServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -125,6 +149,16 @@ def add_ClusterServicer_to_server(servicer, server):
                     servicer.Certificates,
                     request_deserializer=h9s_dot_v1_dot_cluster__pb2.CertificatesRequest.FromString,
                     response_serializer=h9s_dot_v1_dot_cluster__pb2.CertificatesResponse.SerializeToString,
+            ),
+            'AnnounceGateway': grpc.unary_unary_rpc_method_handler(
+                    servicer.AnnounceGateway,
+                    request_deserializer=h9s_dot_v1_dot_cluster__pb2.AnnounceGatewayRequest.FromString,
+                    response_serializer=h9s_dot_v1_dot_cluster__pb2.AnnounceGatewayResponse.SerializeToString,
+            ),
+            'ReviewSelf': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReviewSelf,
+                    request_deserializer=h9s_dot_v1_dot_cluster__pb2.ReviewSelfRequest.FromString,
+                    response_serializer=h9s_dot_v1_dot_cluster__pb2.ReviewSelfResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -262,6 +296,60 @@ class Cluster(object):
             '/h9s.v1.Cluster/Certificates',
             h9s_dot_v1_dot_cluster__pb2.CertificatesRequest.SerializeToString,
             h9s_dot_v1_dot_cluster__pb2.CertificatesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AnnounceGateway(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/h9s.v1.Cluster/AnnounceGateway',
+            h9s_dot_v1_dot_cluster__pb2.AnnounceGatewayRequest.SerializeToString,
+            h9s_dot_v1_dot_cluster__pb2.AnnounceGatewayResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReviewSelf(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/h9s.v1.Cluster/ReviewSelf',
+            h9s_dot_v1_dot_cluster__pb2.ReviewSelfRequest.SerializeToString,
+            h9s_dot_v1_dot_cluster__pb2.ReviewSelfResponse.FromString,
             options,
             channel_credentials,
             insecure,

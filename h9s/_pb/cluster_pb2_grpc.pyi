@@ -40,6 +40,10 @@ class ClusterStub:
     """A new certificate for the caller's identity, which its present certificate proves. Any replica answers."""
     Certificates: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.CertificatesRequest, _cluster_pb2.CertificatesResponse]
     """Which authorities this replica trusts, and the certificates that it knows of."""
+    AnnounceGateway: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.AnnounceGatewayRequest, _cluster_pb2.AnnounceGatewayResponse]
+    """A gateway tells the leader that it serves, every second. Gateways only."""
+    ReviewSelf: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.ReviewSelfRequest, _cluster_pb2.ReviewSelfResponse]
+    """Who the caller is, and what it may do. Any replica answers."""
 
 @_typing.type_check_only
 class ClusterAsyncStub(ClusterStub):
@@ -53,6 +57,10 @@ class ClusterAsyncStub(ClusterStub):
     """A new certificate for the caller's identity, which its present certificate proves. Any replica answers."""
     Certificates: _aio.UnaryUnaryMultiCallable[_cluster_pb2.CertificatesRequest, _cluster_pb2.CertificatesResponse]  # type: ignore[assignment]
     """Which authorities this replica trusts, and the certificates that it knows of."""
+    AnnounceGateway: _aio.UnaryUnaryMultiCallable[_cluster_pb2.AnnounceGatewayRequest, _cluster_pb2.AnnounceGatewayResponse]  # type: ignore[assignment]
+    """A gateway tells the leader that it serves, every second. Gateways only."""
+    ReviewSelf: _aio.UnaryUnaryMultiCallable[_cluster_pb2.ReviewSelfRequest, _cluster_pb2.ReviewSelfResponse]  # type: ignore[assignment]
+    """Who the caller is, and what it may do. Any replica answers."""
 
 class ClusterServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -93,6 +101,22 @@ class ClusterServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_cluster_pb2.CertificatesResponse, _abc.Awaitable[_cluster_pb2.CertificatesResponse]]:
         """Which authorities this replica trusts, and the certificates that it knows of."""
+
+    @_abc_1.abstractmethod
+    def AnnounceGateway(
+        self,
+        request: _cluster_pb2.AnnounceGatewayRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_cluster_pb2.AnnounceGatewayResponse, _abc.Awaitable[_cluster_pb2.AnnounceGatewayResponse]]:
+        """A gateway tells the leader that it serves, every second. Gateways only."""
+
+    @_abc_1.abstractmethod
+    def ReviewSelf(
+        self,
+        request: _cluster_pb2.ReviewSelfRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_cluster_pb2.ReviewSelfResponse, _abc.Awaitable[_cluster_pb2.ReviewSelfResponse]]:
+        """Who the caller is, and what it may do. Any replica answers."""
 
 def add_ClusterServicer_to_server(servicer: ClusterServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 

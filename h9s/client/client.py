@@ -6,7 +6,7 @@ import copy
 import random
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Sequence
 from types import TracebackType
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 from h9s._pb import api_pb2, cluster_pb2
 from h9s.api.kinds import ApiObject, M, kind_of
@@ -14,7 +14,7 @@ from h9s.client import operations as ops
 from h9s.client import transport as methods
 from h9s.client.calls import Calls, WriteAttempts, watch
 from h9s.client.control_plane import Certificates, MemberDiscovery, Members
-from h9s.client.grpc_transport import GrpcTransport
+from h9s.client.grpc_transport import GrpcTransport, ImpersonatingTransport
 from h9s.client.heartbeats import HeartbeatStreams
 from h9s.client.history import History
 from h9s.client.proxies import Proxies
@@ -26,6 +26,10 @@ from h9s.client.transport import CallObserver, Duplex, Transport
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import InvalidError, NotFoundError, RequestExpiredError
+
+if TYPE_CHECKING:
+    # It imports cryptography, without which commands start faster.
+    from h9s.pki import Identity
 
 #: How many objects one page of a list has.
 PAGE_SIZE = 500
@@ -60,11 +64,14 @@ class Client:
         self._calls = Calls(
             self._transport, servers, policy=retry, clock=clock, rng=rng, name=name, observer=observer
         )
+        self._discovery = MemberDiscovery(self._calls, lambda: self.config)
+        self._add_services()
+
+    def _add_services(self) -> None:
         #: Past revisions; `get` and `list` read single ones with their argument `revision`.
         self.history = History(self._calls)
         #: Reads that leave objects undecoded.
         self.stored = StoredObjects(self._calls)
-        self._discovery = MemberDiscovery(self._calls, lambda: self.config)
         #: The replicas of the control plane.
         self.members = Members(self._calls, self._discovery)
         #: Heartbeats of nodes.
@@ -92,6 +99,19 @@ class Client:
         self.config = config
         if isinstance(self._transport, GrpcTransport):
             self._transport.use(config)
+
+    def on_behalf_of(self, user: Identity) -> Client:
+        """A client whose calls are authorized and recorded as the user's. Its calls raise ForbiddenError
+        unless this client is a gateway, and the user a person or a program.
+
+        It uses this client's connections and present certificate. It is cheap enough to make one for each
+        request, and need not be closed.
+        """
+        if not isinstance(self._transport, GrpcTransport):
+            raise TypeError("only a client with gRPC channels of its own can act on behalf of a user")
+        return _ImpersonatingClient(
+            self, ImpersonatingTransport(self._transport, name=user.name, role=user.role)
+        )
 
     @property
     def servers(self) -> tuple[str, ...]:
@@ -366,6 +386,18 @@ class Client:
         limit = self._calls.policy.patience(1) if timeout is None else timeout
         return await self._transport.unary(server, methods.STATUS, request, timeout=limit)
 
+    async def announce_gateway(self, address: str, *, stopping: bool = False, timeout: float) -> None:
+        """Tell the leader that this gateway serves at "host:port", or that it stops."""
+        request = cluster_pb2.AnnounceGatewayRequest(address=address, stopping=stopping)
+        await self._calls.call_leader(methods.ANNOUNCE_GATEWAY, request, timeout=timeout)
+
+    async def review_self(
+        self, access: cluster_pb2.ResourceAccess | None = None, *, list_rules: bool = False
+    ) -> cluster_pb2.ReviewSelfResponse:
+        """Who this client is for the apiservers, whether it has this access, and all that it may do."""
+        request = cluster_pb2.ReviewSelfRequest(access=access, list_rules=list_rules)
+        return await self._calls.call_any(methods.REVIEW_SELF, request)
+
     async def create_join_token(self, ttl_seconds: int = 0) -> cluster_pb2.CreateJoinTokenResponse:
         """A token that lets machines join; 0: valid for an hour."""
         request = cluster_pb2.CreateJoinTokenRequest(ttl_seconds=ttl_seconds)
@@ -384,3 +416,16 @@ class Client:
 
     async def _live_server(self) -> str:
         return await self._calls.live_server(methods.STATUS, cluster_pb2.ClusterStatusRequest())
+
+
+class _ImpersonatingClient(Client):
+    """Shares everything with another client but the transport."""
+
+    def __init__(self, shared: Client, transport: Transport) -> None:
+        vars(self).update(vars(shared))
+        self._calls = copy.copy(shared._calls)
+        self._transport = self._calls.transport = transport
+        self._add_services()
+
+    async def close(self) -> None:
+        """Does nothing: the connections belong to the other client."""

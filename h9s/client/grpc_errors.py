@@ -48,6 +48,8 @@ _BROKEN_CALL = "Internal error from Core"
 #: What it says if a connection ends during the TLS handshake, and of a key that it cannot use. A server that
 #: does not accept a client's certificate only closes the connection.
 _HANDSHAKE_FAILED = ("Socket closed", "Connection reset by peer", "Failed to create security handshaker")
+#: What an apiserver of an earlier version says to a gateway. During an upgrade, another one may serve it.
+_GATEWAYS_UNKNOWN = "organization is 'h9s:gateway'"
 
 _BY_CODE: dict[grpc.StatusCode, type[H9sError]] = {
     grpc.StatusCode.UNAVAILABLE: UnavailableError,
@@ -81,7 +83,10 @@ def error_of_call(error: grpc.aio.AioRpcError, server: str) -> H9sError:
     """What the server raised, or what happened to the connection."""
     for key, value in error.trailing_metadata() or ():
         if key == TRAILER and isinstance(value, bytes):
-            return to_error(api_pb2.ErrorDetail.FromString(value))
+            raised = to_error(api_pb2.ErrorDetail.FromString(value))
+            if isinstance(raised, UnauthenticatedError) and _GATEWAYS_UNKNOWN in raised.message:
+                return NotConnectedError(f"{server} is too old for gateways: upgrade it")
+            return raised
     details = error.details() or error.code().name
     if details == _BROKEN_CALL:
         return UnavailableError(f"{server}: the connection broke")

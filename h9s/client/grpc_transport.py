@@ -17,13 +17,22 @@ from google.protobuf.message import Message
 from h9s._pb import api_pb2
 from h9s.client.grpc_errors import translate
 from h9s.client.shared_commit_stream import SharedCommitStream
-from h9s.client.transport import COMMIT_STREAM, ClientClosedError, Duplex, Method
+from h9s.client.transport import (
+    COMMIT_STREAM,
+    USER_NAME_KEY,
+    USER_ROLE_KEY,
+    ClientClosedError,
+    Duplex,
+    Method,
+)
 from h9s.clock import Clock, SystemClock
 from h9s.config import ClientConfig
 from h9s.server_names import APISERVER_NAME
 
 Q = TypeVar("Q", bound=Message)
 R = TypeVar("R", bound=Message)
+
+Metadata = tuple[tuple[str, bytes], ...]
 
 _SYSTEM_CLOCK = SystemClock()
 
@@ -77,6 +86,8 @@ _CALL_ERRORS = (
 
 #: How long a call on a replaced channel may last, in seconds.
 _DRAIN_SECONDS = 3600.0
+#: A gateway has a stream for each user that writes. Above this number, the least recently used is closed.
+MAX_COMMIT_STREAMS = 256
 
 
 def open_channel(
@@ -147,22 +158,29 @@ class GrpcTransport:
         self._changed_options = changed_options
         self._channels: dict[str, grpc.aio.Channel] = {}
         self._callables: dict[tuple[str, str], Any] = {}
-        self._commit_streams: dict[str, SharedCommitStream] = {}
+        self._commit_streams: dict[tuple[str, Metadata], SharedCommitStream] = {}
         self._closed = False
 
-    async def unary(self, server: str, method: Method[Q, R], request: Q, *, timeout: float) -> R:
+    async def unary(
+        self, server: str, method: Method[Q, R], request: Q, *, timeout: float, metadata: Metadata = ()
+    ) -> R:
         """Commits in quick succession share a stream."""
         if isinstance(request, api_pb2.CommitRequest):
-            commits = self._commit_stream(server)
+            commits = self._commit_stream(server, metadata)
             if commits.accepts(request):
                 return cast(R, await commits.send(request, timeout=timeout))
         try:
-            return cast(R, await self._callable(server, method, "unary_unary")(request, timeout=timeout))
+            call = self._callable(server, method, "unary_unary")
+            return cast(R, await call(request, timeout=timeout, metadata=metadata))
         except _CALL_ERRORS as error:
             raise self._translated(error, server) from error
 
-    async def stream(self, server: str, method: Method[Q, R], request: Q) -> AsyncGenerator[R, None]:
-        call: grpc.aio.UnaryStreamCall[Q, R] = self._callable(server, method, "unary_stream")(request)
+    async def stream(
+        self, server: str, method: Method[Q, R], request: Q, *, metadata: Metadata = ()
+    ) -> AsyncGenerator[R, None]:
+        call: grpc.aio.UnaryStreamCall[Q, R] = self._callable(server, method, "unary_stream")(
+            request, metadata=metadata
+        )
         try:
             async for response in call:
                 yield response
@@ -171,8 +189,9 @@ class GrpcTransport:
         finally:
             call.cancel()
 
-    def duplex(self, server: str, method: Method[Q, R]) -> Duplex[Q, R]:
-        return _GrpcDuplex(self._callable(server, method, "stream_stream")(), server, self._translated)
+    def duplex(self, server: str, method: Method[Q, R], *, metadata: Metadata = ()) -> Duplex[Q, R]:
+        call = self._callable(server, method, "stream_stream")(metadata=metadata)
+        return _GrpcDuplex(call, server, self._translated)
 
     def use(self, config: ClientConfig) -> None:
         """Use this certificate and trust these CAs from the next call on. Calls in progress continue."""
@@ -196,12 +215,15 @@ class GrpcTransport:
     def _translated(self, error: BaseException, server: str) -> BaseException:
         return translate(error, server, self._config, clock=self._clock)
 
-    def _commit_stream(self, server: str) -> SharedCommitStream:
-        commits = self._commit_streams.get(server)
+    def _commit_stream(self, server: str, metadata: Metadata) -> SharedCommitStream:
+        streams = self._commit_streams
+        commits = streams.pop((server, metadata), None)
         if commits is None:
-            open_stream = partial(self.duplex, server, COMMIT_STREAM)
+            if len(streams) >= MAX_COMMIT_STREAMS:
+                streams.pop(next(iter(streams))).drain()
+            open_stream = partial(self.duplex, server, COMMIT_STREAM, metadata=metadata)
             commits = SharedCommitStream(open_stream, server, clock=self._clock)
-            self._commit_streams[server] = commits
+        streams[server, metadata] = commits
         return commits
 
     def _callable(self, server: str, method: Method[Q, R], shape: str) -> Any:
@@ -223,6 +245,26 @@ class GrpcTransport:
             )
             self._callables[server, method.path] = found
         return found
+
+
+class ImpersonatingTransport:
+    """Names a user in every call, on the channels of another transport."""
+
+    def __init__(self, shared: GrpcTransport, *, name: str, role: str) -> None:
+        self._shared = shared
+        self._metadata = ((USER_NAME_KEY, name.encode()), (USER_ROLE_KEY, role.encode()))
+
+    async def unary(self, server: str, method: Method[Q, R], request: Q, *, timeout: float) -> R:
+        return await self._shared.unary(server, method, request, timeout=timeout, metadata=self._metadata)
+
+    def stream(self, server: str, method: Method[Q, R], request: Q) -> AsyncGenerator[R, None]:
+        return self._shared.stream(server, method, request, metadata=self._metadata)
+
+    def duplex(self, server: str, method: Method[Q, R]) -> Duplex[Q, R]:
+        return self._shared.duplex(server, method, metadata=self._metadata)
+
+    async def close(self) -> None:
+        """Does nothing: the channels belong to the other transport."""
 
 
 class _GrpcDuplex(Generic[Q, R]):

@@ -16,7 +16,7 @@ from h9s._pb import cluster_pb2
 from h9s.certificates import CertificateInfo, infos
 from h9s.client import join_tokens
 from h9s.client.calls import Calls
-from h9s.client.grpc_transport import GrpcTransport
+from h9s.client.grpc_transport import GrpcTransport, Metadata
 from h9s.client.join_tokens import SERVER, WORKER
 from h9s.client.retry import DEFAULT_POLICY, RetryPolicy
 from h9s.client.servers import Servers
@@ -194,7 +194,9 @@ class _JoinTransport(GrpcTransport):
         self._logged: dict[str, str] = {}
         self._closed_in_a_row = 0
 
-    async def unary(self, server: str, method: Method[Q, R], request: Q, *, timeout: float) -> R:
+    async def unary(
+        self, server: str, method: Method[Q, R], request: Q, *, timeout: float, metadata: Metadata = ()
+    ) -> R:
         try:
             if not self._verifies:
                 certificate = await fetch_certificate(server, timeout=timeout)
@@ -203,7 +205,7 @@ class _JoinTransport(GrpcTransport):
                     # gRPC would refuse the certificate. It was signed later than its validity begins.
                     self._check_clock(self._wall() - begin - BACKDATE_SECONDS)
                 self.use(_config(certificate))
-            return await super().unary(server, method, request, timeout=timeout)
+            return await super().unary(server, method, request, timeout=timeout, metadata=metadata)
         except UntrustedServerError:
             raise
         except (NotConnectedError, TimeoutExpiredError) as error:

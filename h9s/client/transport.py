@@ -91,10 +91,20 @@ RENEW_CERTIFICATE = Method(
 CERTIFICATES = Method(
     "/h9s.v1.Cluster/Certificates", cluster_pb2.CertificatesRequest, cluster_pb2.CertificatesResponse
 )
+ANNOUNCE_GATEWAY = Method(
+    "/h9s.v1.Cluster/AnnounceGateway", cluster_pb2.AnnounceGatewayRequest, cluster_pb2.AnnounceGatewayResponse
+)
+REVIEW_SELF = Method(
+    "/h9s.v1.Cluster/ReviewSelf", cluster_pb2.ReviewSelfRequest, cluster_pb2.ReviewSelfResponse
+)
 BACKUP = Method("/h9s.v1.Cluster/Backup", cluster_pb2.BackupRequest, cluster_pb2.BackupChunk)
 INTRODUCE = Method("/h9s.v1.Join/Introduce", cluster_pb2.IntroduceRequest, cluster_pb2.IntroduceResponse)
 JOIN = Method("/h9s.v1.Join/Join", cluster_pb2.JoinRequest, cluster_pb2.JoinResponse)
 JOIN_SERVER = Method("/h9s.v1.Join/JoinServer", cluster_pb2.JoinServerRequest, cluster_pb2.JoinServerResponse)
+
+#: The keys in a call's metadata with which a gateway names the user that it asks for. Values are UTF-8.
+USER_NAME_KEY = "h9s-user-name-bin"
+USER_ROLE_KEY = "h9s-user-role-bin"
 
 
 class NotConnectedError(UnavailableError):

@@ -11,6 +11,8 @@
   the status of Ingresses. Of Leases, only those of virtual addresses and upgrades: who holds others runs the
   scheduler and the controllers.
 - replica: reads, but no join tokens, ConfigMaps or Secrets.
+- gateway: by itself, no object at all (`authorize_method`). What it asks for a user is authorized as that
+  user's call.
 """
 
 from __future__ import annotations
@@ -36,7 +38,7 @@ from h9s.api.virtual_ips import LEASE_PREFIX
 from h9s.apiserver.auth.authentication import SYSTEM
 from h9s.apiserver.auth.component_permissions import permissions_of
 from h9s.errors import ForbiddenError
-from h9s.pki import ROLE_ADMIN, ROLE_COMPONENT, ROLE_NODE, ROLE_REPLICA, Identity
+from h9s.pki import ROLE_ADMIN, ROLE_COMPONENT, ROLE_GATEWAY, ROLE_NODE, ROLE_REPLICA, Identity
 from h9s.store.protocol import View
 
 JOIN_TOKEN_GROUP = "h9s.io"
@@ -54,6 +56,25 @@ _EVENT_KIND = kind_of(core_pb2.Event)
 _LEASE_KIND = kind_of(coordination_pb2.Lease)
 _UNRESTRICTED = frozenset({ROLE_ADMIN, SYSTEM.role})
 _WRITERS = frozenset({*_UNRESTRICTED, ROLE_COMPONENT})
+_GATEWAY_METHODS = frozenset({"Status", "Certificates", "RenewCertificate", "AnnounceGateway"})
+
+
+def authorize_method(caller: Identity, method: str) -> None:
+    """Every call, before any other check. So a new method is closed to gateways until it is listed."""
+    if caller.role == ROLE_GATEWAY and method not in _GATEWAY_METHODS:
+        raise _forbidden(caller, f"call {method} except on behalf of a user")
+
+
+def authorize_announcement(caller: Identity) -> None:
+    """AnnounceGateway: the announced address gets requests for the API."""
+    if caller.role != ROLE_GATEWAY:
+        raise _forbidden(caller, "announce a gateway")
+
+
+def authorize_renewal(caller: Identity, holder: Identity) -> None:
+    """RenewCertificate, with the certificate of `holder`."""
+    if caller != holder:
+        raise _forbidden(holder, "renew a certificate on behalf of a user")
 
 
 def may_read_join_tokens(caller: Identity) -> bool:

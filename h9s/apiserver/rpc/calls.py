@@ -13,6 +13,7 @@ from typing import Any, Concatenate, Protocol, TypedDict, TypeVar, Unpack
 import grpc.aio
 
 from h9s.apiserver import metrics
+from h9s.apiserver.auth.authorization import authorize_method
 from h9s.apiserver.errors import as_h9s_error
 from h9s.apiserver.rpc.error_mapping import abort
 from h9s.clock import Clock
@@ -26,7 +27,7 @@ class CallAuthenticator(Protocol):
     """Identifies callers."""
 
     def identify(self, context: ServicerContext) -> Identity:
-        """Raises UnauthenticatedError."""
+        """Raises UnauthenticatedError, ForbiddenError."""
         ...
 
 
@@ -74,7 +75,9 @@ def grpc_method(handler: _Handler[S, Request, Response]) -> _Served[S, Response]
         clock = self.clock
         start = clock.monotonic()
         try:
-            response = await handler(self, request, self.authenticator.identify(context), context)
+            caller = self.authenticator.identify(context)
+            authorize_method(caller, method)
+            response = await handler(self, request, caller, context)
         except Exception as error:  # noqa: BLE001  the caller gets an answer, whatever it is
             failure = as_h9s_error(error, doing=method)
         else:

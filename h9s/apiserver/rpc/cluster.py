@@ -18,7 +18,12 @@ from h9s.api.backup_file import FORMAT_VERSION
 from h9s.api.kinds import kind_of
 from h9s.api.objects import collection_prefix, object_key, to_any
 from h9s.apiserver.auth.authentication import SYSTEM, author_of, certificate_of
-from h9s.apiserver.auth.authorization import authorize_backup, authorize_join_tokens, may_see_certificates
+from h9s.apiserver.auth.authorization import (
+    authorize_backup,
+    authorize_join_tokens,
+    authorize_renewal,
+    may_see_certificates,
+)
 from h9s.apiserver.auth.server_certificate import ServerIdentity
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import NODE
@@ -124,11 +129,13 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
         self, request: cluster_pb2.RenewCertificateRequest, caller: Identity, context: ServicerContext
     ) -> cluster_pb2.RenewCertificateResponse:
         """A certificate for a new key, otherwise like the one that the caller uses."""
+        present = certificate_of(context)
+        authorize_renewal(caller, Identity.of_certificate(present))
         pki = self._identity.current
         certificate = renew_csr(
             pki.ca,
             request.certificate_signing_request_pem,
-            present=certificate_of(context),
+            present=present,
             clock=self.clock,
         )
         logger.info("%s renews its certificate", author_of(caller))

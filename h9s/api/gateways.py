@@ -1,0 +1,37 @@
+"""How gateways are found: they are the endpoints of the port `https` of the Service `default/kubernetes`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from h9s._pb import services_pb2
+
+API_SERVICE, API_NAMESPACE = "kubernetes", "default"
+#: The names of its ports: to the gateways, and to the apiservers.
+HTTPS_PORT_NAME, GRPC_PORT_NAME = "https", "grpc"
+#: The names of the gateways' slices start with this. In earlier versions the port `https` led to the
+#: apiservers, in slices with other names.
+SLICE_PREFIX = f"{API_SERVICE}-{HTTPS_PORT_NAME}-"
+#: How often a gateway tells the leader that it serves.
+ANNOUNCE_SECONDS = 1.0
+
+
+class ApiEndpoint(NamedTuple):
+    """Where a gateway or an apiserver is reached."""
+
+    address: str
+    port: int
+    ready: bool
+
+
+def gateways_in(slices: Iterable[services_pb2.EndpointSlice]) -> list[ApiEndpoint]:
+    """The gateways in these slices, sorted."""
+    return sorted(
+        ApiEndpoint(address, port.port, endpoint.conditions.ready)
+        for each in slices
+        if each.metadata.namespace == API_NAMESPACE and each.metadata.name.startswith(SLICE_PREFIX)
+        for port in each.ports
+        for endpoint in each.endpoints
+        for address in endpoint.addresses
+    )

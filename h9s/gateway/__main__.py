@@ -1,0 +1,137 @@
+"""`howbe-gateway`: serves Kubernetes' REST API, as a client of the apiservers."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any, NoReturn
+
+import click
+
+from h9s import __version__
+from h9s.addresses import format_address
+from h9s.api.gateways import ANNOUNCE_SECONDS
+from h9s.client import Client
+from h9s.client.certificate_renewal import CertificateRenewal
+from h9s.client.configuration import load_checked
+from h9s.clock import SystemClock, system_random
+from h9s.config import ClientConfig
+from h9s.daemon import raise_file_limit, run_daemon
+from h9s.errors import H9sError, UnavailableError, UsageError
+from h9s.gateway.router import Router
+from h9s.gateway.server import Server
+from h9s.gateway.tls import listen
+from h9s.metrics import serve_metrics
+from h9s.periods import sleep_until_next
+from h9s.pki import ROLE_GATEWAY, Identity
+
+logger = logging.getLogger(__name__)
+
+COMPONENT = "howbe-gateway"
+_EVERY_ADDRESS = ("0.0.0.0", "::")
+_TIMEOUT_SECONDS = 3.0
+_STOP_SECONDS = 0.5
+
+
+@dataclass(frozen=True)
+class Arguments:
+    """The command line."""
+
+    client_config: Path
+    address: tuple[str, int]
+    advertise_address: tuple[str, int] | None
+    metrics_address: str
+
+
+def _host_and_port(text: str) -> tuple[str, int]:
+    host, _, port = text.rpartition(":")
+    if not host or not port.isdecimal() or int(port) > 65535:
+        raise ValueError(f"{text!r} is not of the form HOST:PORT")
+    return host.strip("[]"), int(port)
+
+
+@click.command()
+@click.version_option(__version__)
+@click.option(
+    "--client-config",
+    type=click.Path(path_type=Path, dir_okay=False),
+    required=True,
+    help="The client configuration file, with a gateway's certificate.",
+)
+@click.option("--address", type=_host_and_port, metavar="HOST:PORT", required=True, help="Where to listen.")
+@click.option(
+    "--advertise-address",
+    type=_host_and_port,
+    metavar="HOST:PORT",
+    help="Where pods and other machines reach this gateway. Default: --address.",
+)
+@click.option("--metrics-address", default="", help="HOST:PORT for /metrics.")
+def main(**options: Any) -> None:
+    """Serve Kubernetes' REST API, for kubectl, Helm and client libraries."""
+    arguments = Arguments(**options)
+    host, _ = arguments.advertise_address or arguments.address
+    if host in _EVERY_ADDRESS:
+        raise click.UsageError(f"others cannot connect to {host}: set --advertise-address to a real address")
+    try:
+        config = _load(arguments.client_config)
+    except H9sError as error:
+        raise click.ClickException(error.message) from error
+    raise_file_limit()
+    run_daemon(partial(_serve, arguments, config), name=COMPONENT)
+
+
+def _load(path: Path) -> ClientConfig:
+    config = load_checked(path)
+    role = Identity.of_certificate(config.certificate).role if config.certificate else "none"
+    if role != ROLE_GATEWAY:
+        raise UsageError(f"{path}: a gateway needs a certificate with the role {ROLE_GATEWAY}, found {role}")
+    return config
+
+
+async def _serve(arguments: Arguments, config: ClientConfig) -> None:
+    clock = SystemClock()
+    async with Client(config, clock=clock, rng=system_random(), name=COMPONENT) as client:
+        server = Server(Router(client, clock=clock).handle, config, clock=clock)
+        listening = listen(*arguments.address)
+        bound = listening.getsockname()[1]
+        host, port = arguments.advertise_address or arguments.address
+        if arguments.metrics_address:
+            serve_metrics(arguments.metrics_address, ready=partial(_require_leader, client))
+        logger.info("serving Kubernetes' API on port %d", bound)
+        async with asyncio.TaskGroup() as group:
+            renewal = CertificateRenewal(arguments.client_config, client, on_change=server.use)
+            group.create_task(renewal.run(), name="certificate")
+            group.create_task(server.run(listening), name="server")
+            group.create_task(_announce(client, format_address(host, port or bound)), name="announcements")
+
+
+async def _require_leader(client: Client) -> None:
+    if not (await client.cluster_status(timeout=_TIMEOUT_SECONDS)).leader_id:
+        raise UnavailableError("the apiservers have no leader")
+
+
+async def _announce(client: Client, address: str) -> NoReturn:
+    """Keep this gateway in the endpoints of the Service `kubernetes`, until cancelled."""
+    last_failure = ""
+    try:
+        while True:
+            try:
+                await client.announce_gateway(address, timeout=_TIMEOUT_SECONDS)
+                last_failure = ""
+            except H9sError as error:
+                if error.reason != last_failure:
+                    logger.warning("cannot announce this gateway, trying again: %s", error.message)
+                last_failure = error.reason
+            await sleep_until_next(ANNOUNCE_SECONDS)
+    finally:
+        try:
+            await client.announce_gateway(address, stopping=True, timeout=_STOP_SECONDS)
+        except H9sError as error:
+            logger.info("cannot tell the leader that this gateway stops: %s", error.message)
+
+
+if __name__ == "__main__":
+    main()

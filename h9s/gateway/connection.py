@@ -1,0 +1,183 @@
+"""One HTTP connection: aiohttp's, with limits for the head of a request and a Status for each refusal."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from http import HTTPStatus
+from typing import Any
+
+import orjson
+from aiohttp import StreamReader, web
+from aiohttp.http_exceptions import HttpProcessingError, LineTooLong
+from prometheus_client import Counter
+
+from h9s.metrics import REGISTRY
+
+logger = logging.getLogger(__name__)
+
+#: Selectors and the commands of exec are in the URL.
+MAX_URL_BYTES = 1024 * 1024
+MAX_HEADER_BYTES = 64 * 1024
+MAX_HEADERS = 100
+#: How long input is read and dropped after a refusal. To close with unread input resets the connection, and
+#: the client may lose the answer.
+LINGER_SECONDS = 1.0
+#: Longer than Go's clients keep an idle connection, so that they close it first.
+_IDLE_SECONDS = 120.0
+_MAX_CAUSE_LENGTH = 200
+_REASONS = {400: "BadRequest", 408: "Timeout", 431: "RequestEntityTooLarge", 500: "InternalError"}
+
+_REFUSALS = Counter(
+    "h9s_gateway_refused_connections_total",
+    "Connections that were closed with an error at the level of HTTP, by status code",
+    ["code"],
+    registry=REGISTRY,
+)
+
+
+def refusal(code: int, message: str) -> bytes:
+    """The whole last response of a connection. It is counted in the metrics."""
+    body = _status(code, message)
+    head = (
+        f"HTTP/1.1 {code} {HTTPStatus(code).phrase}\r\nContent-Type: application/json\r\n"
+        f"Content-Length: {len(body)}\r\nConnection: close\r\n\r\n"
+    )
+    return head.encode() + body
+
+
+def _status(code: int, message: str) -> bytes:
+    _REFUSALS.labels(code).inc()
+    status = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure"}
+    return orjson.dumps({**status, "message": message, "reason": _REASONS[code], "code": code})
+
+
+def _explain(error: BaseException) -> tuple[int, str]:
+    """The status code and the message for what the parser has raised."""
+    if isinstance(error, LineTooLong):
+        what = "the URL" if int(error.args[1]) == MAX_URL_BYTES else "a header"
+        return 431, f"{what} is longer than {error.args[1]} bytes"
+    cause = error.message if isinstance(error, HttpProcessingError) else str(error)
+    if cause.startswith("Too many headers"):
+        return 431, f"the request has more than {MAX_HEADERS} headers"
+    cause = cause[:_MAX_CAUSE_LENGTH].partition("\n")[0].rstrip(":")
+    return 400, f"the request is not valid HTTP: {cause.encode('ascii', 'backslashreplace').decode()}"
+
+
+class Connection(web.RequestHandler):
+    """No input makes it raise: the process would end (see `h9s.daemon`)."""
+
+    def __init__(self, server: web.Server, *, head_seconds: float) -> None:
+        """`head_seconds`: how long the URL and the headers of a request may take."""
+        super().__init__(
+            server,
+            loop=asyncio.get_running_loop(),
+            logger=logger,
+            access_log=None,  # type: ignore[arg-type]  # the documented way to have none
+            keepalive_timeout=_IDLE_SECONDS,
+            max_line_size=MAX_URL_BYTES,
+            max_field_size=MAX_HEADER_BYTES,
+            max_headers=MAX_HEADERS,
+            auto_decompress=False,
+        )
+        #: From the end of a request's head to the end of its response.
+        self.is_busy = False
+        self._last_body: StreamReader | None = None
+        self._head_seconds = head_seconds
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_refused = False
+
+    def begin_request(self, request: web.BaseRequest) -> None:
+        """The head of a request is complete."""
+        self.is_busy = True
+        self._last_body = request.content
+        self._cancel_timer()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        self._expect_head()
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        self._cancel_timer()
+        super().connection_lost(exc)
+
+    def data_received(self, data: bytes) -> None:
+        if self._is_refused:
+            return
+        if data and not self.is_busy and (self._last_body is None or self._last_body.is_eof()):
+            self._expect_head()
+        try:
+            super().data_received(data)
+        except ValueError as error:
+            # aiohttp lets some errors of its URL parser through, here and in `start`.
+            self._refuse(*_explain(error))
+        except Exception:
+            logger.exception("cannot read from a connection")
+            self.force_close()
+
+    async def start(self) -> None:
+        try:
+            await super().start()
+        except ValueError as error:
+            self._refuse(*_explain(error))
+        except Exception:
+            # aiohttp also fails if the connection was lost before this task began.
+            if self.transport is not None:
+                logger.exception("cannot serve a connection")
+                self.force_close()
+
+    async def finish_response(
+        self, request: web.BaseRequest, resp: web.StreamResponse, start_time: float | None
+    ) -> tuple[web.StreamResponse, bool]:
+        result = await super().finish_response(request, resp, start_time)
+        self.is_busy = False
+        if self._is_refused:
+            await asyncio.sleep(LINGER_SECONDS)
+        return result
+
+    def handle_error(
+        self,
+        request: web.BaseRequest,
+        status: int = 500,
+        exc: BaseException | None = None,
+        message: str | None = None,
+    ) -> web.StreamResponse:
+        """The response to a request that cannot be parsed, or whose handler has failed."""
+        if isinstance(exc, HttpProcessingError | web.RequestPayloadError):
+            status, message = _explain(exc)
+        elif isinstance(exc, ConnectionError):
+            raise exc
+        else:
+            logger.error("%s %.200s failed", request.method, request.rel_url.raw_path, exc_info=exc or True)
+            status, message = 500, "the gateway has failed: see its log"
+        if request.writer.output_size:
+            raise ConnectionError("a part of another response is sent already")
+        self._is_refused = True
+        self._cancel_timer()
+        response = web.Response(status=status, body=_status(status, message), content_type="application/json")
+        response.force_close()
+        return response
+
+    def log_exception(self, *args: Any, **kw: Any) -> None:
+        """A damaged body that no handler has read is the client's fault."""
+        is_input = isinstance(kw.get("exc_info"), HttpProcessingError | web.RequestPayloadError | OSError)
+        logger.log(logging.DEBUG if is_input else logging.ERROR, *args, **kw)
+
+    def _expect_head(self) -> None:
+        if self._timer is None:
+            message = f"the request's headers did not arrive within {self._head_seconds:g} s"
+            self._timer = asyncio.get_running_loop().call_later(
+                self._head_seconds, self._refuse, 408, message
+            )
+
+    def _refuse(self, code: int, message: str) -> None:
+        self._is_refused = True
+        self._cancel_timer()
+        if self.transport is not None and not self.transport.is_closing() and not self.is_busy:
+            self.transport.write(refusal(code, message))
+        self._timer = asyncio.get_running_loop().call_later(LINGER_SECONDS, self.force_close)
+
+    def _cancel_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None

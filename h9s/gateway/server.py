@@ -1,0 +1,161 @@
+"""The gateway's HTTPS server: passes each request and its user to a handler, and measures it."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import NoReturn, cast
+from weakref import WeakKeyDictionary
+
+from aiohttp import web
+from prometheus_client import Gauge, Histogram
+
+from h9s.certificates import infos
+from h9s.clock import Clock
+from h9s.config import ClientConfig
+from h9s.gateway.connection import Connection
+from h9s.gateway.tls import ClientCertificate, TlsAcceptor, server_context
+from h9s.metrics import LATENCY_BUCKETS, REGISTRY
+from h9s.pki import Identity
+
+#: The user is None if the client has no valid certificate. A handler is cancelled when its client leaves.
+Handler = Callable[[web.BaseRequest, Identity | None], Awaitable[web.StreamResponse]]
+
+_METHODS = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"})
+_WATCH, _CONNECT = "WATCH", "CONNECT"
+#: In metrics, the code of a request that was cancelled. Proxies use the same.
+_CANCELLED = 499
+#: How long cancelled handlers may take to clean up when the server stops.
+_CLEANUP_SECONDS = 0.5
+
+_REQUEST_SECONDS = Histogram(
+    "h9s_gateway_request_seconds",
+    "How long requests took, by verb (the HTTP method, WATCH or CONNECT) and status code (499: cancelled)",
+    ["verb", "code"],
+    buckets=LATENCY_BUCKETS,
+    registry=REGISTRY,
+)
+_IN_PROGRESS = Gauge(
+    "h9s_gateway_requests_in_progress", "Requests that are being served, by verb", ["verb"], registry=REGISTRY
+)
+_CONNECTIONS = Gauge("h9s_gateway_connections", "Open connections of clients", registry=REGISTRY)
+
+
+@dataclass(frozen=True)
+class Limits:
+    """What slow clients may take."""
+
+    handshake_seconds: float = 10.0
+    #: With more handshakes in progress, the oldest is ended.
+    handshakes: int = 1024
+    #: For the URL and the headers of one request.
+    head_seconds: float = 32.0
+    #: For requests in progress when the server stops. Watches and streams end at once.
+    stop_seconds: float = 2.0
+
+
+class Server:
+    """Belongs to one event loop."""
+
+    def __init__(
+        self, handler: Handler, config: ClientConfig, *, clock: Clock, limits: Limits = Limits()
+    ) -> None:
+        """`config`: the certificate to show, and the CAs of clients. Raises UsageError."""
+        self._handler = handler
+        self._clock = clock
+        self._limits = limits
+        self._http = web.Server(self._handle, handler_cancellation=True)
+        self._acceptor = TlsAcceptor(
+            server_context(config),
+            lambda: Connection(self._http, head_seconds=limits.head_seconds),
+            handshake_seconds=limits.handshake_seconds,
+            max_handshakes=limits.handshakes,
+            clock=clock,
+        )
+        self._trusted = config.ca
+        #: The key ids of CAs that were trusted earlier.
+        self._removed_cas: set[str] = set()
+        self._certificates: WeakKeyDictionary[Connection, ClientCertificate | None] = WeakKeyDictionary()
+        #: The verbs of the requests in progress. Their tasks also send the responses.
+        self._requests: dict[asyncio.Task[object], str] = {}
+        self._is_stopping = False
+
+    def use(self, config: ClientConfig) -> None:
+        """Use this certificate and these CAs from now on. Running requests continue. Raises UsageError."""
+        self._acceptor.context = server_context(config)
+        self._removed_cas |= {info.key_id for info in infos(self._trusted)}
+        self._removed_cas -= {info.key_id for info in infos(config.ca)}
+        self._trusted = config.ca
+
+    async def run(self, listening: socket.socket) -> NoReturn:
+        """Serve until cancelled, then close the socket and all connections."""
+        _CONNECTIONS.set_function(lambda: len(self._http.connections))
+        try:
+            await self._acceptor.run(listening)
+        finally:
+            await self._stop()
+
+    async def _stop(self) -> None:
+        self._is_stopping = True
+        transports = [each.transport for each in self._http.connections if each.transport is not None]
+        for connection in self._http.connections:
+            if not cast(Connection, connection).is_busy:
+                connection.force_close()
+        for task, verb in self._requests.items():
+            if verb in (_WATCH, _CONNECT):
+                task.cancel()
+        if self._requests:
+            await asyncio.wait(self._requests, timeout=self._limits.stop_seconds)
+        for task in self._requests:
+            task.cancel()
+        await self._http.shutdown(_CLEANUP_SECONDS)
+        for transport in transports:
+            # Otherwise TLS waits for the client to close too.
+            transport.abort()
+        await asyncio.sleep(0)
+
+    async def _handle(self, http: web.BaseRequest) -> web.StreamResponse:
+        connection = cast(Connection, http.protocol)
+        connection.begin_request(http)
+        verb, code, started = _verb(http), 500, self._clock.monotonic()
+        task = asyncio.current_task()
+        assert task is not None
+        self._requests[task] = verb
+        task.add_done_callback(self._requests.pop)
+        try:
+            with _IN_PROGRESS.labels(verb).track_inprogress():
+                response = await self._handler(http, self._user(connection))
+            code = response.status
+            if self._is_stopping or code == web.HTTPUnauthorized.status_code:
+                # A client can show another certificate only on a new connection.
+                response.force_close()
+            return response
+        except (asyncio.CancelledError, ConnectionError):
+            code = _CANCELLED
+            if self._is_stopping and verb == _WATCH and http.writer.output_size:
+                # After a regular end, clients watch again. Some take a broken connection for an error.
+                await http.writer.write_eof()
+            raise
+        finally:
+            _REQUEST_SECONDS.labels(verb, code).observe(self._clock.monotonic() - started)
+
+    def _user(self, connection: Connection) -> Identity | None:
+        """A connection may last longer than its certificate, or than the trust in its CA."""
+        if connection not in self._certificates:
+            if connection.transport is None or connection.transport.is_closing():
+                raise ConnectionResetError("the client has left")
+            self._certificates[connection] = ClientCertificate.of(connection.transport)
+        shown = self._certificates[connection]
+        if shown is None or shown.info.authority_key_id in self._removed_cas:
+            return None
+        return shown.user if self._clock.wall() <= shown.info.not_after else None
+
+
+def _verb(http: web.BaseRequest) -> str:
+    if "Upgrade" in http.headers:
+        return _CONNECT
+    if http.method == "GET" and http.query.get("watch", "0").lower() not in ("0", "false"):
+        return _WATCH
+    return http.method if http.method in _METHODS else "other"

@@ -1,0 +1,212 @@
+"""The gateway's TLS port: accepts connections, and tells who is at their other end."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import socket
+import ssl
+import tempfile
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import IO, NoReturn
+
+from h9s.certificates import TLS_FAILURES, CertificateInfo
+from h9s.clock import Clock
+from h9s.config import ClientConfig
+from h9s.errors import InvalidError, UsageError
+from h9s.gateway.connection import LINGER_SECONDS, refusal
+from h9s.pki import Identity
+from h9s.time_limit import time_limit
+
+logger = logging.getLogger(__name__)
+
+#: The first byte of every TLS connection.
+_HANDSHAKE_RECORD = b"\x16"
+_BACKLOG = 4096
+#: How many connections are accepted before other work gets a turn.
+_ACCEPT_BATCH = 16
+_ACCEPT_RETRY_SECONDS = 0.2
+#: How long a client may take to read the rest of a connection that is closed.
+_SHUTDOWN_SECONDS = 60.0
+#: Anybody can cause failures, so only one is logged in this time.
+_WARNING_SECONDS = 10.0
+#: A client whose machine is gone is detected after a minute. Connections inherit these from the port.
+_KEEPALIVE = ((socket.TCP_KEEPIDLE, 30), (socket.TCP_KEEPINTVL, 10), (socket.TCP_KEEPCNT, 3))
+
+
+@dataclass(frozen=True)
+class ClientCertificate:
+    """A certificate that TLS has verified."""
+
+    user: Identity
+    info: CertificateInfo
+
+    @classmethod
+    def of(cls, transport: asyncio.BaseTransport) -> ClientCertificate | None:
+        """None if the client has shown none, or one without a name and a role."""
+        der = transport.get_extra_info("ssl_object").getpeercert(binary_form=True)
+        if der is None:
+            return None
+        pem = ssl.DER_cert_to_PEM_cert(der).encode()
+        try:
+            return cls(Identity.of_certificate(pem), CertificateInfo.of(pem))
+        except InvalidError as error:
+            logger.debug("a client certificate has no identity: %s", error.message)
+            return None
+
+
+def server_context(config: ClientConfig) -> ssl.SSLContext:
+    """Shows the configuration's certificate, and asks clients for one of its CAs. Raises UsageError."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.verify_mode = ssl.CERT_OPTIONAL
+    context.options |= ssl.OP_NO_RENEGOTIATION
+    context.set_alpn_protocols(["http/1.1"])
+    try:
+        context.load_verify_locations(cadata=config.ca.decode("ascii"))
+        # Python reads keys only from files.
+        with _unnamed_file() as file:
+            file.write(config.certificate + b"\n" + config.key)
+            file.flush()
+            context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
+    except (OSError, ValueError) as error:
+        raise UsageError(f"cannot serve TLS with this certificate: {error}") from error
+    return context
+
+
+def _unnamed_file() -> IO[bytes]:
+    """In memory where Python was built for that, so that a full or read-only disk does not matter."""
+    if hasattr(os, "memfd_create"):
+        return os.fdopen(os.memfd_create("certificate"), "wb")
+    return tempfile.TemporaryFile()
+
+
+def listen(host: str, port: int) -> socket.socket:
+    """A listening socket. Raises UsageError."""
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    try:
+        made = socket.create_server(
+            (host, port), family=family, backlog=_BACKLOG, dualstack_ipv6=host == "::"
+        )
+    except (OSError, ValueError, TypeError) as error:
+        raise UsageError(f"cannot listen on port {port} of {host}: {error}") from error
+    made.setblocking(False)
+    for option, value in _KEEPALIVE:
+        made.setsockopt(socket.IPPROTO_TCP, option, value)
+    return made
+
+
+class TlsAcceptor:
+    """Gives each connection to a new protocol after its handshake.
+
+    asyncio's own server can neither change its context nor answer a client that does not speak TLS.
+    """
+
+    def __init__(
+        self,
+        context: ssl.SSLContext,
+        new_protocol: Callable[[], asyncio.Protocol],
+        *,
+        handshake_seconds: float,
+        max_handshakes: int,
+        clock: Clock,
+    ) -> None:
+        #: For the next connections.
+        self.context = context
+        self._new_protocol = new_protocol
+        self._handshake_seconds = handshake_seconds
+        self._max_handshakes = max_handshakes
+        self._clock = clock
+        #: Oldest first.
+        self._handshakes: dict[asyncio.Task[None], socket.socket] = {}
+        self._next_warning = clock.monotonic()
+
+    async def run(self, listening: socket.socket) -> NoReturn:
+        """Accept connections until cancelled, then close the socket."""
+        try:
+            while True:
+                await _readable(listening)
+                try:
+                    for _ in range(_ACCEPT_BATCH):
+                        self._accept(listening)
+                except (BlockingIOError, ConnectionAbortedError):
+                    continue
+                except OSError as error:
+                    self._warn(f"cannot accept connections: {error}")
+                    await asyncio.sleep(_ACCEPT_RETRY_SECONDS)
+        finally:
+            listening.close()
+            for connection in self._handshakes.values():
+                _disconnect(connection)
+            if self._handshakes:
+                await asyncio.wait(self._handshakes)
+
+    def _accept(self, listening: socket.socket) -> None:
+        connection, (host, *_) = listening.accept()
+        connection.setblocking(False)
+        if len(self._handshakes) >= self._max_handshakes:
+            self._warn("too many TLS handshakes are in progress: ending the oldest")
+            _disconnect(self._handshakes.pop(next(iter(self._handshakes))))
+        task = asyncio.create_task(self._handshake(connection, host), name="tls-handshake")
+        self._handshakes[task] = connection
+        task.add_done_callback(lambda done: self._handshakes.pop(done, None))
+
+    async def _handshake(self, connection: socket.socket, host: str) -> None:
+        try:
+            with connection:
+                async with time_limit(self._handshake_seconds):
+                    await _readable(connection)
+                first = connection.recv(1, socket.MSG_PEEK)
+                if first == _HANDSHAKE_RECORD:
+                    # The transport owns a copy: event loops differ in what they close after a failure.
+                    await asyncio.get_running_loop().connect_accepted_socket(
+                        self._new_protocol,
+                        connection.dup(),
+                        ssl=self.context,
+                        ssl_handshake_timeout=self._handshake_seconds,
+                        ssl_shutdown_timeout=_SHUTDOWN_SECONDS,
+                    )
+                elif first:
+                    await _refuse_plain_text(connection)
+        except ssl.SSLCertVerificationError as error:
+            TLS_FAILURES.labels("client").inc()
+            self._warn(f"refused the certificate of a client at {host}: {error.verify_message}")
+        except ssl.SSLError as error:
+            self._warn(f"the TLS handshake with {host} failed: {error}")
+        except OSError as error:
+            logger.debug("the connection from %s ended before its handshake: %r", host, error)
+
+    def _warn(self, message: str) -> None:
+        now = self._clock.monotonic()
+        if now >= self._next_warning:
+            self._next_warning = now + _WARNING_SECONDS
+            logger.warning("%s", message)
+
+
+def _disconnect(connection: socket.socket) -> None:
+    """End a handshake, at whatever step it is."""
+    try:
+        connection.shutdown(socket.SHUT_RDWR)
+    except OSError as error:
+        logger.debug("a connection has ended already: %s", error)
+
+
+async def _refuse_plain_text(connection: socket.socket) -> None:
+    connection.send(refusal(400, "the client sent an HTTP request to an HTTPS server: use https://"))
+    connection.shutdown(socket.SHUT_WR)
+    async with time_limit(LINGER_SECONDS):
+        while True:
+            await _readable(connection)
+            if not connection.recv(65536):
+                return
+
+
+async def _readable(source: socket.socket) -> None:
+    loop, ready = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(source.fileno(), ready.set)
+    try:
+        await ready.wait()
+    finally:
+        loop.remove_reader(source.fileno())
