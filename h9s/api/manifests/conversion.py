@@ -1,4 +1,4 @@
-"""Manifests of API versions that are old or gone, as those that came after them.
+"""Manifests of API versions that are old or gone, as those that came after them, and back.
 
 Pure, on manifests as they are written: what is not understood is left for the reader to name. The
 defaults of an old version that differ from today's are written out.
@@ -10,9 +10,13 @@ import copy
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
+from h9s.api.manifests import autoscaler_versions
 from h9s.api.manifests.source_positions import Mark, MarkedDict
 
 Document = dict[str, Any]
+_Edit = Callable[[Document], None]
+
+_TOPOLOGY_LABELS = {"nodeName": "kubernetes.io/hostname", "zone": "topology.kubernetes.io/zone"}
 
 
 class Conversion(NamedTuple):
@@ -33,10 +37,17 @@ def convert(document: Document) -> Conversion:
     today, change = found
     converted = copy.deepcopy(document)
     _set(converted, "apiVersion", today)
-    spec = converted.get("spec")
-    if change is not None and isinstance(spec, dict):
-        change(spec)
+    if change is not None:
+        change.read(converted)
     return Conversion(converted, f"{version} {name} is an old version: read as {today}")
+
+
+def write_as(document: Document, old_version: str) -> None:
+    """Change a well-formed document of today into one of an old version, in place. `convert` undoes it."""
+    _, change = _CONVERSIONS[old_version, document["kind"]]
+    document["apiVersion"] = old_version
+    if change is not None and change.write is not None:
+        change.write(document)
 
 
 def _selects_its_template(spec: Document) -> None:
@@ -52,7 +63,7 @@ def _selects_its_template(spec: Document) -> None:
 def _waits_for_deletion(spec: Document) -> None:
     """The same, and pods were only replaced once somebody deleted them."""
     _selects_its_template(spec)
-    if spec.get("updateStrategy") is None:
+    if spec.get("updateStrategy") in (None, {}):
         _set(spec, "updateStrategy", {"type": "OnDelete"})
 
 
@@ -61,29 +72,41 @@ def _budget(spec: Document) -> None:
     selector = spec.get("selector")
     if isinstance(selector, dict) and not any(selector.values()):
         del spec["selector"]
+    elif selector == _all_pods():
+        spec["selector"] = {}
 
 
-def _autoscaler_by_cpu(spec: Document) -> None:
-    """autoscaling/v1 knew cpu only."""
-    if "targetCPUUtilizationPercentage" in spec:
-        target = spec.pop("targetCPUUtilizationPercentage")
-        _set(spec, "metrics", [_resource_metric("cpu", {"targetAverageUtilization": target})])
+def _old_budget(spec: Document) -> None:
+    if spec.get("selector") == {}:
+        spec["selector"] = _all_pods()
 
 
-def _autoscaler_of_v2beta1(spec: Document) -> None:
-    metrics = spec.get("metrics")
-    for metric in metrics if isinstance(metrics, list) else ():
-        resource = _map(_map(metric).get("resource"))
-        if "targetAverageUtilization" in resource or "targetAverageValue" in resource:
-            _set(metric, "resource", _resource_metric(resource.get("name"), resource)["resource"])
+def _all_pods() -> Document:
+    """How Kubernetes writes the selector of all pods in policy/v1beta1."""
+    key = "pdb.kubernetes.io/deprecated-v1beta1-empty-selector-match"
+    return {"matchExpressions": [{"key": key, "operator": "DoesNotExist"}]}
 
 
-def _resource_metric(name: Any, old: Document) -> Document:
-    if "targetAverageUtilization" in old:
-        target = {"type": "Utilization", "averageUtilization": old["targetAverageUtilization"]}
-    else:
-        target = {"type": "AverageValue", "averageValue": old["targetAverageValue"]}
-    return {"type": "Resource", "resource": {"name": name, "target": target}}
+def _endpoint_slice(document: Document) -> None:
+    """An endpoint's zone and node were entries of its topology."""
+    endpoints = document.get("endpoints")
+    for endpoint in endpoints if isinstance(endpoints, list) else ():
+        if "topology" not in _map(endpoint):
+            continue
+        _set(endpoint, "deprecatedTopology", endpoint.pop("topology"))
+        topology = _map(endpoint["deprecatedTopology"])
+        for name, label in _TOPOLOGY_LABELS.items():
+            if label in topology and endpoint.get(name) in (None, topology[label]):
+                _set(endpoint, name, topology.pop(label))
+
+
+def _old_endpoint_slice(document: Document) -> None:
+    for endpoint in document.get("endpoints", ()):
+        topology = {label: endpoint[name] for name, label in _TOPOLOGY_LABELS.items() if name in endpoint}
+        topology |= endpoint.pop("deprecatedTopology", {})
+        endpoint.pop("zone", None)
+        if topology:
+            endpoint["topology"] = topology
 
 
 def _ingress(spec: Document) -> None:
@@ -106,18 +129,32 @@ def _ingress_paths(spec: Document) -> Iterator[Document]:
 
 
 def _ingress_backend(backend: Any) -> Any:
-    if not isinstance(backend, dict) or "serviceName" not in backend:
+    if not isinstance(backend, dict) or not backend.keys() & {"serviceName", "servicePort"}:
         return backend
     converted = _like(backend)
     for key, value in backend.items():
         if key not in ("serviceName", "servicePort"):
             _set(converted, key, value)
     port = backend.get("servicePort")
-    service: Document = {"name": backend["serviceName"]}
+    if not port and not backend.get("serviceName"):
+        # Go clients send port 0 for a backend that is not a service.
+        return converted
+    service: Document = {"name": backend.get("serviceName")}
     if port is not None:
         service["port"] = {"name": port} if isinstance(port, str) else {"number": port}
     _set(converted, "service", service)
     return converted
+
+
+def _old_ingress(spec: Document) -> None:
+    if "defaultBackend" in spec:
+        spec["backend"] = spec.pop("defaultBackend")
+    for holder in (spec, *_ingress_paths(spec)):
+        backend = holder.get("backend", {})
+        if (service := backend.pop("service", None)) is not None:
+            port = service.get("port", {})
+            backend["serviceName"] = service.get("name", "")
+            backend["servicePort"] = port.get("name") or port.get("number", 0)
 
 
 def _like(mapping: Document) -> Document:
@@ -135,29 +172,46 @@ def _map(value: Any) -> Document:
     return value if isinstance(value, dict) else {}
 
 
-_Change = Callable[[Document], None] | None
-#: (apiVersion, kind) as it was -> what it is read as, and what of its spec was written differently.
-_CONVERSIONS: dict[tuple[str, str], tuple[str, _Change]] = {
-    ("apps/v1beta1", "Deployment"): ("apps/v1", _selects_its_template),
-    ("apps/v1beta1", "StatefulSet"): ("apps/v1", _waits_for_deletion),
+def _in_spec(edit: _Edit) -> _Edit:
+    return lambda document: edit(_map(document.get("spec")))
+
+
+class _Change(NamedTuple):
+    """What makes an old document into one of today, and the reverse if the old version needs it."""
+
+    read: _Edit
+    write: _Edit | None = None
+
+
+_OPEN_SELECTOR = _Change(_in_spec(_selects_its_template))
+_ON_DELETE = _Change(_in_spec(_waits_for_deletion))
+_AUTOSCALER_V1 = _Change(autoscaler_versions.read_v1, autoscaler_versions.write_v1)
+_AUTOSCALER_V2BETA1 = _Change(autoscaler_versions.read_v2beta1, autoscaler_versions.write_v2beta1)
+_BUDGET = _Change(_in_spec(_budget), _in_spec(_old_budget))
+_ENDPOINT_SLICE = _Change(_endpoint_slice, _old_endpoint_slice)
+_INGRESS = _Change(_in_spec(_ingress), _in_spec(_old_ingress))
+#: (apiVersion, kind) as it was -> what it is read as, and what was written differently.
+_CONVERSIONS: dict[tuple[str, str], tuple[str, _Change | None]] = {
+    ("apps/v1beta1", "Deployment"): ("apps/v1", _OPEN_SELECTOR),
+    ("apps/v1beta1", "StatefulSet"): ("apps/v1", _ON_DELETE),
     ("apps/v1beta2", "DaemonSet"): ("apps/v1", None),
     ("apps/v1beta2", "Deployment"): ("apps/v1", None),
     ("apps/v1beta2", "ReplicaSet"): ("apps/v1", None),
     ("apps/v1beta2", "StatefulSet"): ("apps/v1", None),
-    ("autoscaling/v1", "HorizontalPodAutoscaler"): ("autoscaling/v2", _autoscaler_by_cpu),
-    ("autoscaling/v2beta1", "HorizontalPodAutoscaler"): ("autoscaling/v2", _autoscaler_of_v2beta1),
+    ("autoscaling/v1", "HorizontalPodAutoscaler"): ("autoscaling/v2", _AUTOSCALER_V1),
+    ("autoscaling/v2beta1", "HorizontalPodAutoscaler"): ("autoscaling/v2", _AUTOSCALER_V2BETA1),
     ("autoscaling/v2beta2", "HorizontalPodAutoscaler"): ("autoscaling/v2", None),
     ("batch/v1beta1", "CronJob"): ("batch/v1", None),
     ("coordination.k8s.io/v1beta1", "Lease"): ("coordination.k8s.io/v1", None),
-    ("discovery.k8s.io/v1beta1", "EndpointSlice"): ("discovery.k8s.io/v1", None),
-    ("extensions/v1beta1", "DaemonSet"): ("apps/v1", _waits_for_deletion),
-    ("extensions/v1beta1", "Deployment"): ("apps/v1", _selects_its_template),
-    ("extensions/v1beta1", "Ingress"): ("networking.k8s.io/v1", _ingress),
+    ("discovery.k8s.io/v1beta1", "EndpointSlice"): ("discovery.k8s.io/v1", _ENDPOINT_SLICE),
+    ("extensions/v1beta1", "DaemonSet"): ("apps/v1", _ON_DELETE),
+    ("extensions/v1beta1", "Deployment"): ("apps/v1", _OPEN_SELECTOR),
+    ("extensions/v1beta1", "Ingress"): ("networking.k8s.io/v1", _INGRESS),
     ("extensions/v1beta1", "NetworkPolicy"): ("networking.k8s.io/v1", None),
-    ("extensions/v1beta1", "ReplicaSet"): ("apps/v1", _selects_its_template),
-    ("networking.k8s.io/v1beta1", "Ingress"): ("networking.k8s.io/v1", _ingress),
+    ("extensions/v1beta1", "ReplicaSet"): ("apps/v1", _OPEN_SELECTOR),
+    ("networking.k8s.io/v1beta1", "Ingress"): ("networking.k8s.io/v1", _INGRESS),
     ("networking.k8s.io/v1beta1", "IngressClass"): ("networking.k8s.io/v1", None),
-    ("policy/v1beta1", "PodDisruptionBudget"): ("policy/v1", _budget),
+    ("policy/v1beta1", "PodDisruptionBudget"): ("policy/v1", _BUDGET),
     ("storage.k8s.io/v1beta1", "StorageClass"): ("storage.k8s.io/v1", None),
 }
 #: What is converted, for documents.

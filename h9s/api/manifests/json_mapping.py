@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import base64
 import binascii
+import json
+from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, NamedTuple, cast
 
@@ -21,75 +23,24 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from h9s._pb import meta_pb2
 from h9s.api import quantity
 from h9s.api.manifests import unsupported_fields
+from h9s.api.manifests.json_writer import Writer, map_value, plain
 from h9s.api.manifests.source_positions import MarkedDict
 from h9s.api.suggestions import suggestion
 from h9s.errors import InvalidError
 
-__all__ = ["ReadFault", "plain", "read", "write"]
+__all__ = ["QUANTITIES", "ReadFault", "Reader", "plain", "read", "write"]
 
-#: Fields that Kubernetes writes even where they are empty, so that scripts can rely on them.
-_ALWAYS_WRITTEN = frozenset(
-    {
-        "h9s.v1.ContainerStatus.ready",
-        "h9s.v1.ContainerStatus.restart_count",
-        "h9s.v1.ContainerStatus.image",
-        "h9s.v1.ContainerStatus.image_id",
-        "h9s.v1.ContainerStateTerminated.exit_code",
-        "h9s.v1.ReplicaSetStatus.replicas",
-    }
-)
+_WRITER = Writer()
 
 
 def write(message: Message) -> dict[str, Any]:
     """The JSON object of a message: fields in the order of the contract, unset ones left out."""
-    written = dict(message.ListFields())
-    return {
-        field.json_name: _plain(field, written[field]) if field in written else field.default_value
-        for field in message.DESCRIPTOR.fields
-        if field in written or field.full_name in _ALWAYS_WRITTEN
-    }
-
-
-def plain(struct: Struct) -> dict[str, Any]:
-    """The JSON object that a Struct holds; whole numbers come back as integers."""
-    return cast(dict[str, Any], _with_whole_numbers(json_format.MessageToDict(struct)))
-
-
-def _plain(field: FieldDescriptor, value: Any) -> Any:
-    if field.message_type is None:
-        if field.cpp_type == FieldDescriptor.CPPTYPE_STRING and field.type == FieldDescriptor.TYPE_BYTES:
-            return base64.b64encode(value).decode()
-        return list(value) if field.is_repeated else value
-    if field.message_type.GetOptions().map_entry:
-        value_field = field.message_type.fields_by_name["value"]
-        return {key: _plain(value_field, value[key]) for key in sorted(value)}
-    if field.is_repeated:
-        return [_plain_message(item) for item in value]
-    return _plain_message(value)
-
-
-def _plain_message(message: Message) -> Any:
-    if isinstance(message, Timestamp):
-        return message.ToJsonString()
-    if isinstance(message, meta_pb2.IntOrString):
-        return message.string_value if message.WhichOneof("value") == "string_value" else message.int_value
-    if isinstance(message, Struct):
-        return plain(message)
-    return write(message)
-
-
-def _with_whole_numbers(value: Any) -> Any:
-    """A Struct has floating point numbers only. Its keys come in another order in each process."""
-    if isinstance(value, dict):
-        return {key: _with_whole_numbers(value[key]) for key in sorted(value)}
-    if isinstance(value, list):
-        return [_with_whole_numbers(item) for item in value]
-    return int(value) if isinstance(value, float) and value.is_integer() else value
+    return _WRITER.write(message)
 
 
 _INTEGERS = frozenset({FieldDescriptor.CPPTYPE_INT32, FieldDescriptor.CPPTYPE_INT64})
 #: Quantities, and maps of them: they may be given as numbers.
-_QUANTITIES = frozenset(
+QUANTITIES = frozenset(
     f"h9s.v1.{name}"
     for name in (
         "EmptyDirVolumeSource.size_limit",
@@ -138,7 +89,7 @@ def read(
 ) -> list[ReadFault]:
     """Fill an empty message from a JSON object, but for the keys to ignore. Returns all faults; if
     there are any, the message is incomplete. To `dropped` is added what was left out."""
-    reader = _Reader()
+    reader = Reader()
     reader.fill(message, value, "", 0, ignore)
     if dropped is not None:
         dropped.extend(reader.dropped)
@@ -150,7 +101,19 @@ def _fields(descriptor: Descriptor) -> dict[str, FieldDescriptor]:
     return {field.json_name: field for field in descriptor.fields}
 
 
-class _Reader:
+@lru_cache(maxsize=512)
+def _simple_fields(descriptor: Descriptor) -> dict[str, tuple[str, type]]:
+    """By JSON name: the fields that take a JSON value as it is, with their own name and the value's type."""
+    return {
+        field.json_name: (field.name, type(field.default_value))
+        for field in descriptor.fields
+        if not field.is_repeated
+        and isinstance(field.default_value, str | int)
+        and field.full_name not in QUANTITIES
+    }
+
+
+class Reader:
     """One pass over a value, collecting faults. Every method has the value's path and line."""
 
     def __init__(self) -> None:
@@ -163,30 +126,40 @@ class _Reader:
     def fill(
         self, message: Message, value: Any, path: str, line: int, ignore: frozenset[str] = frozenset()
     ) -> None:
-        if isinstance(message, Timestamp):
-            self.fill_time(message, value, path, line)
-        elif isinstance(message, meta_pb2.IntOrString):
-            self.fill_int_or_string(message, value, path, line)
-        elif isinstance(message, Struct):
-            self.fill_struct(message, value, path, line)
+        fill_special = _SPECIAL_TYPES.get(type(message))
+        if fill_special is not None:
+            fill_special(self, message, value, path, line)
         elif isinstance(value, dict):
-            message.SetInParent()
-            fields = _fields(message.DESCRIPTOR)
-            if path and "metadata" in fields:
-                ignore |= _KIND_KEYS
-            for name, item in value.items():
-                if name in ignore:
-                    continue
-                item_path, item_line, text = _place(path, line, value, name)
-                field = fields.get(name)
-                if field is None:
-                    self.unknown(message, str(name), item_path, item_line)
-                elif item is not None:
-                    self.fill_field(message, field, item, item_path, item_line, text)
+            self.fill_object(message, value, path, line, ignore)
         else:
             self.fault(path, line, f"expected an object, got {_described(value)}")
 
-    def unknown(self, message: Message, name: str, path: str, line: int) -> None:
+    def fill_object(
+        self, message: Message, value: dict[str, Any], path: str, line: int, ignore: frozenset[str]
+    ) -> None:
+        message.SetInParent()
+        descriptor = message.DESCRIPTOR
+        fields, simple_fields = _fields(descriptor), _simple_fields(descriptor)
+        if path and "metadata" in fields:
+            ignore |= _KIND_KEYS
+        for name, item in value.items():
+            if name in ignore:
+                continue
+            simple = simple_fields.get(name)
+            if simple is not None and type(item) is simple[1]:
+                try:
+                    setattr(message, simple[0], item)
+                except ValueError:
+                    self.unassignable(item, *_place(path, line, value, name)[:2])
+                continue
+            item_path, item_line, text = _place(path, line, value, name)
+            field = fields.get(name)
+            if field is None:
+                self.unknown(message, str(name), item, item_path, item_line)
+            elif item is not None:
+                self.fill_field(message, field, item, item_path, item_line, text)
+
+    def unknown(self, message: Message, name: str, _value: Any, path: str, line: int, /) -> None:
         """A field that the contract has not: Kubernetes may have it."""
         known = f"{message.DESCRIPTOR.name}.{name}"
         if known in unsupported_fields.REFUSED:
@@ -199,7 +172,7 @@ class _Reader:
     def fill_field(
         self, message: Message, field: FieldDescriptor, value: Any, path: str, line: int, text: str
     ) -> None:
-        if field.message_type is not None and field.message_type.GetOptions().map_entry:
+        if field.is_repeated and map_value(field) is not None:
             self.fill_map(getattr(message, field.name), field, value, path, line, text)
         elif field.is_repeated:
             if not isinstance(value, list):
@@ -215,7 +188,7 @@ class _Reader:
                     self.assign(container.append, scalar, item_path, item_line)
         elif field.message_type is not None:
             self.fill(getattr(message, field.name), value, path, line)
-        elif field.full_name in _QUANTITIES and _is_number(value):
+        elif field.full_name in QUANTITIES and _is_number(value):
             if (text := self.quantity(value, path, line) or "") != "":
                 setattr(message, field.name, text)
         elif (scalar := self.scalar(field, value, path, line, text)) is not None:
@@ -231,7 +204,7 @@ class _Reader:
         for key, item in value.items():
             _, item_line, item_text = _place(path, line, value, key)
             item_path = f"{path}[{key}]"
-            if field.full_name in _QUANTITIES and _is_number(item):
+            if field.full_name in QUANTITIES and _is_number(item):
                 item = self.quantity(item, item_path, item_line)
             if item is None:
                 continue
@@ -251,6 +224,15 @@ class _Reader:
             json_format.ParseDict(value, message)
             message.SetInParent()
         except json_format.ParseError as error:
+            self.fault(path, line, f"not a JSON object: {error}")
+
+    def fill_fields_v1(self, message: meta_pb2.FieldsV1, value: Any, path: str, line: int) -> None:
+        if not isinstance(value, dict):
+            self.fault(path, line, f"expected an object, got {_described(value)}")
+            return
+        try:
+            message.raw = _COMPACT_JSON.encode(value).encode()
+        except (ValueError, TypeError) as error:
             self.fault(path, line, f"not a JSON object: {error}")
 
     def fill_time(self, message: Timestamp, value: Any, path: str, line: int) -> None:
@@ -281,6 +263,8 @@ class _Reader:
 
     def scalar(self, field: FieldDescriptor, value: Any, path: str, line: int, text: str) -> Any:
         """The value as the field's type, or None with a fault."""
+        if isinstance(value, str) and field.type == FieldDescriptor.TYPE_STRING:
+            return value
         got = _described(value, text)
         if field.type == FieldDescriptor.TYPE_BYTES:
             if isinstance(value, str):
@@ -291,8 +275,6 @@ class _Reader:
                     return None
             self.fault(path, line, f"expected base64 text, got {got}")
         elif field.cpp_type == FieldDescriptor.CPPTYPE_STRING:
-            if isinstance(value, str):
-                return value
             hint = " (quote it)" if isinstance(value, bool) or _is_number(value) else ""
             self.fault(path, line, f"expected a string, got {got}{hint}")
         elif field.cpp_type == FieldDescriptor.CPPTYPE_BOOL:
@@ -314,11 +296,21 @@ class _Reader:
         try:
             setter(value)
         except ValueError:
-            self.fault(
-                path,
-                line,
-                f"{_described(value)} is out of range" if _is_number(value) else "not Unicode text",
-            )
+            self.unassignable(value, path, line)
+
+    def unassignable(self, value: Any, path: str, line: int) -> None:
+        reason = f"{_described(value)} is out of range" if _is_number(value) else "not Unicode text"
+        self.fault(path, line, reason)
+
+
+#: The messages whose JSON is not an object of their fields.
+_SPECIAL_TYPES: dict[type, Callable[[Reader, Any, Any, str, int], None]] = {
+    Timestamp: Reader.fill_time,
+    Struct: Reader.fill_struct,
+    meta_pb2.IntOrString: Reader.fill_int_or_string,
+    meta_pb2.FieldsV1: Reader.fill_fields_v1,
+}
+_COMPACT_JSON = json.JSONEncoder(ensure_ascii=False, allow_nan=False, sort_keys=True, separators=(",", ":"))
 
 
 def _place(path: str, line: int, mapping: dict[str, Any], name: str) -> tuple[str, int, str]:

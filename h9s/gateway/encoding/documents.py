@@ -1,14 +1,26 @@
-"""Converts between stored messages and the JSON documents of Kubernetes' API."""
+"""Converts between stored messages and the JSON documents of Kubernetes' API, in every served version."""
 
 from __future__ import annotations
 
 from typing import Any, NamedTuple
 
+import orjson
+from google.protobuf.message import Message
+
+from h9s._pb import apps_pb2, autoscaling_pb2, core_pb2
 from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.manifests import conversion, json_mapping
+from h9s.api.manifests.json_writer import map_value
 from h9s.errors import FieldFault, InvalidError
+from h9s.gateway.encoding import events
+from h9s.gateway.encoding.kubernetes_json import KubernetesReader, KubernetesWriter
 
 Document = dict[str, Any]
+
+_WRITER = KubernetesWriter()
+_TYPE_FIELDS = frozenset({"apiVersion", "kind"})
+_MAX_FAULTS = 100
+_TOO_DEEP = "the object is nested too deeply"
 
 
 class Decoded(NamedTuple):
@@ -19,20 +31,124 @@ class Decoded(NamedTuple):
 
 
 def to_document(message: ApiObject, api_version: str) -> Document:
-    """The object as Kubernetes writes it in this version."""
-    return {"kind": kind_of(message).kind, "apiVersion": api_version, **json_mapping.write(message)}
+    """The object as Kubernetes writes it in this version. The caller may change the result."""
+    kind = kind_of(message)
+    document = {"kind": kind.kind, "apiVersion": kind.api_version, **_WRITER.write(message)}
+    if isinstance(message, apps_pb2.ControllerRevision):
+        _rewrite_template(document.get("data", {}).get("spec"))
+    elif isinstance(message, autoscaling_pb2.HorizontalPodAutoscaler):
+        _add_zero_utilization(document)
+    if api_version == events.API_VERSION:
+        return events.from_core(document)
+    if api_version != kind.api_version:
+        conversion.write_as(document, api_version)
+    return document
 
 
 def from_document(document: Document, kind: Kind) -> Decoded:
-    """The object of a document in any served version. Raises InvalidError."""
-    message = kind.message()
-    found = json_mapping.read(message, to_stored_version(document), ignore=frozenset({"apiVersion", "kind"}))
-    unknown = [fault.path for fault in found if fault.message.startswith("unknown field")]
-    if faults := [FieldFault(fault.path, fault.message) for fault in found if fault.path not in unknown]:
+    """The object of a document in any served version. Raises InvalidError for values of the wrong type and
+    for fields that h9s refuses."""
+    message, reader = _read(document, kind)
+    as_sent = events.path_from_core if document.get("apiVersion") == events.API_VERSION else str
+    if faults := [FieldFault(as_sent(fault.path), fault.message) for fault in reader.faults[:_MAX_FAULTS]]:
         raise InvalidError(", ".join(map(str, faults)), faults=faults)
-    return Decoded(message, unknown)
+    return Decoded(message, [as_sent(path) for path in reader.unknown_paths])
 
 
 def to_stored_version(document: Document) -> Document:
     """The document in the version that is stored. The given one is not changed."""
-    return conversion.convert(document).document
+    if document.get("apiVersion") == events.API_VERSION:
+        return events.to_core(document)
+    try:
+        return conversion.convert(document).document
+    except RecursionError:
+        raise InvalidError(_TOO_DEEP) from None
+
+
+def stored_field_selector(api_version: str, kind_name: str, selector: str) -> str:
+    """A field selector for this version, with the names that the fields have in the stored one."""
+    is_renamed = (api_version, kind_name) == (events.API_VERSION, "Event")
+    return events.core_field_selector(selector) if is_renamed else selector
+
+
+def keep_unchanged(new: ApiObject, live: ApiObject, api_version: str) -> None:
+    """Give each field of `new` that the client has not changed the exact value of `live`, in place.
+
+    A document does not show all that is stored: fractions of seconds, or whether an empty object is set.
+    Without this, writing back what was read could start a rollout or change an immutable field.
+    """
+    shown, _ = _read(to_document(live, api_version), kind_of(live))
+    _restore(new, shown, live)
+
+
+def _read(document: Document, kind: Kind) -> tuple[ApiObject, KubernetesReader]:
+    message, reader = kind.message(), KubernetesReader()
+    try:
+        reader.fill(message, to_stored_version({**document, "kind": kind.kind}), "", 0, _TYPE_FIELDS)
+    except RecursionError:
+        raise InvalidError(_TOO_DEEP) from None
+    return message, reader
+
+
+def _restore(new: Message, shown: Message, live: Message) -> None:
+    """`shown` is what a client that changes nothing sends back for `live`."""
+    if shown == live:
+        return
+    if new == shown:
+        new.CopyFrom(live)
+        return
+    if new.DESCRIPTOR.file.package == "google.protobuf":
+        # A time or a Struct is one value.
+        return
+    new_values, shown_values, live_values = (dict(each.ListFields()) for each in (new, shown, live))
+    for field in shown_values.keys() | live_values.keys():
+        sent, seen, stored = new_values.get(field), shown_values.get(field), live_values.get(field)
+        if _same(seen, stored):
+            continue
+        if _same(sent, seen):
+            new.ClearField(field.name)
+            new.MergeFrom(type(new)(**{field.name: stored}))
+        elif sent is None or seen is None or stored is None or field.message_type is None:
+            continue
+        elif not field.is_repeated:
+            _restore(sent, seen, stored)
+        elif map_value(field) is None:
+            _restore_items(sent, seen, stored)
+
+
+def _restore_items(new: Any, shown: Any, live: Any) -> None:
+    """Items are matched by name, and conditions by type. Other items of a changed list stay as sent."""
+    descriptor = live[0].DESCRIPTOR
+    key = "type" if descriptor.name == "Condition" else "name"
+    if key in descriptor.fields_by_name:
+        before = {getattr(seen, key): (seen, stored) for seen, stored in zip(shown, live, strict=True)}
+        for item in new:
+            if getattr(item, key) in before:
+                _restore(item, *before[getattr(item, key)])
+
+
+def _same(a: Any, b: Any) -> bool:
+    return a is b if a is None or b is None else bool(a == b)
+
+
+def _rewrite_template(spec: Any) -> None:
+    """Write the pod template in a revision's data as Kubernetes' controllers do: Go clients find the
+    current revision by comparing bytes. Other data stays as it is."""
+    stored = spec.get("template") if isinstance(spec, dict) else None
+    if not isinstance(stored, dict) or stored.get("$patch") != "replace":
+        return
+    template = core_pb2.PodTemplateSpec()
+    if not json_mapping.read(template, stored, ignore=frozenset({"$patch"})):
+        written = {"$patch": "replace", **_WRITER.write(template)}
+        written["metadata"].setdefault("creationTimestamp", None)
+        spec["template"] = orjson.loads(orjson.dumps(written, option=orjson.OPT_SORT_KEYS))
+
+
+def _add_zero_utilization(autoscaler: Document) -> None:
+    """A measured utilization of 0 is stored as none, which clients show as unknown."""
+    for source in ("resource", "containerResource"):
+        targets = [metric[source] for metric in autoscaler["spec"].get("metrics", ()) if source in metric]
+        names = {each["name"] for each in targets if "averageUtilization" in each["target"]}
+        for metric in autoscaler["status"]["currentMetrics"]:
+            if source in metric and metric[source]["name"] in names and metric[source]["current"]:
+                metric[source]["current"].setdefault("averageUtilization", 0)

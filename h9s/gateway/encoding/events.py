@@ -1,0 +1,52 @@
+"""Events of events.k8s.io/v1. They are the core group's events, with other names for some fields."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+API_VERSION = "events.k8s.io/v1"
+
+_CORE_NAMES = {
+    "regarding": "involvedObject",
+    "note": "message",
+    "reportingController": "reportingComponent",
+    "deprecatedSource": "source",
+    "deprecatedFirstTimestamp": "firstTimestamp",
+    "deprecatedLastTimestamp": "lastTimestamp",
+    "deprecatedCount": "count",
+}
+#: Both ways, so that a field under the other group's name stays unknown.
+_SWAPPED = _CORE_NAMES | {core: name for name, core in _CORE_NAMES.items()}
+#: A requirement of a field selector: the first part of its field, and the rest up to an unescaped comma.
+_REQUIREMENT = re.compile(r"(\w+)((?:\\.|[^,])*)")
+
+
+def to_core(document: dict[str, Any]) -> dict[str, Any]:
+    """The event in the core group."""
+    return _swapped(document) | {"apiVersion": "v1"}
+
+
+def from_core(document: dict[str, Any]) -> dict[str, Any]:
+    """The event in events.k8s.io/v1."""
+    event = {name: value for name, value in _swapped(document).items() if value != ""}
+    first_seen = document["firstTimestamp"] or document["metadata"].get("creationTimestamp")
+    if event["eventTime"] is None and first_seen:
+        # Python's typed clients refuse a list in which one event has no eventTime.
+        event["eventTime"] = first_seen.replace("Z", ".000000Z")
+    return event | {"apiVersion": API_VERSION}
+
+
+def path_from_core(path: str) -> str:
+    """The path in events.k8s.io/v1 of a field of a core event."""
+    first, dot, rest = path.partition(".")
+    return _SWAPPED.get(first, first) + dot + rest
+
+
+def core_field_selector(selector: str) -> str:
+    """The selector with the names that its fields have in the core group."""
+    return _REQUIREMENT.sub(lambda found: _CORE_NAMES.get(found[1], found[1]) + found[2], selector)
+
+
+def _swapped(document: dict[str, Any]) -> dict[str, Any]:
+    return {_SWAPPED.get(name, name): value for name, value in document.items()}

@@ -1,0 +1,158 @@
+"""The JSON mapping of messages, changed by `field_rules` into what Kubernetes and its clients exchange."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cache, partial
+from typing import Any
+
+import orjson
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
+from google.protobuf.message import Message
+from google.protobuf.message_factory import GetMessageClass
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb import meta_pb2
+from h9s.api import quantity
+from h9s.api.manifests import unsupported_fields
+from h9s.api.manifests.json_mapping import QUANTITIES, Reader
+from h9s.api.manifests.json_writer import Convert, EmptyValues, Writer, embedded_object, map_value
+from h9s.errors import InvalidError
+from h9s.gateway.encoding import field_rules
+from h9s.gateway.encoding.times import format_micro_time, format_time
+
+_EMPTY: tuple[object, ...] = (None, "", 0, [], {})
+
+
+class KubernetesWriter(Writer):
+    """Writes messages as a Kubernetes apiserver would."""
+
+    ordered = False
+
+    def empty_values(self, descriptor: Descriptor) -> EmptyValues:
+        fields = (*_listed(field_rules.ALWAYS_WRITTEN, descriptor), *_embedded(descriptor))
+        values: EmptyValues = dict.fromkeys(field_rules.NOT_STORED.get(descriptor.name, ()), str)
+        return values | {field.json_name: self._empty_value(field) for field in fields}
+
+    def value_converter(self, field: FieldDescriptor) -> Convert | None:
+        owner = field.full_name.split(".")[-2]
+        value_type = (map_value(field) or field).message_type
+        if field.json_name in field_rules.MICRO_TIMES.get(owner, ()):
+            return lambda time: format_micro_time(time.seconds, time.nanos)
+        if value_type is Timestamp.DESCRIPTOR:
+            return lambda time: format_time(time.seconds)
+        if value_type is meta_pb2.Condition.DESCRIPTOR:
+            return self._condition_converter(owner)
+        if value_type is meta_pb2.FieldsV1.DESCRIPTOR:
+            return lambda fields: embedded_object(fields.raw, orjson.loads)
+        if field.full_name in QUANTITIES:
+            return _quantity
+        return super().value_converter(field)
+
+    def _empty_value(self, field: FieldDescriptor) -> Callable[[], Any]:
+        if field.is_repeated:
+            return list
+        if field.message_type is None:
+            return type(field.default_value)
+        if field.message_type is Timestamp.DESCRIPTOR:
+            return lambda: None
+        empty = partial(self.message_converter(field.message_type), GetMessageClass(field.message_type)())
+        return dict if empty() == {} else empty
+
+    def _condition_converter(self, owner: str) -> Convert:
+        write = self.message_converter(meta_pb2.Condition.DESCRIPTOR)
+        own = field_rules.CONDITION_FIELDS.get(owner, ())
+        foreign = [name for name in field_rules.OPTIONAL_CONDITION_FIELDS if name not in own]
+        empty = {"type": "", "status": ""} | dict.fromkeys(
+            name for name in (*own, "lastTransitionTime") if name.endswith("Time")
+        )
+        if owner in field_rules.STANDARD_CONDITIONS:
+            empty |= {"lastTransitionTime": format_time(0), "reason": "", "message": ""}
+
+        def convert(condition: meta_pb2.Condition) -> Any:
+            written = empty | write(condition)
+            for name in foreign:
+                if name in written:
+                    del written[name]
+            return written
+
+        return convert
+
+
+class KubernetesReader(Reader):
+    """Reads what Kubernetes' clients send. Unknown fields are not faults: the request decides about them."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.unknown_paths: list[str] = []
+
+    def fill_object(
+        self, message: Message, value: dict[str, Any], path: str, line: int, ignore: frozenset[str]
+    ) -> None:
+        super().fill_object(message, value, path, line, ignore)
+        embedded, zero_is_unset, quantities = _read_rules(message.DESCRIPTOR)
+        for field in embedded:
+            if not getattr(message, field.name).ListFields():
+                message.ClearField(field.name)
+        for field in zero_is_unset:
+            given = value.get(field.json_name)
+            if given in (0, "") or (given == "0" and field in quantities):
+                message.ClearField(field.name)
+        for field in quantities:
+            if field.json_name in value:
+                self._check_quantities(getattr(message, field.name), f"{path}.{field.json_name}")
+
+    def fill_map(
+        self, entries: Any, field: FieldDescriptor, value: Any, path: str, line: int, text: str
+    ) -> None:
+        if isinstance(value, dict) and None in value.values() and _is_map_of_text(field):
+            # Charts leave values open, and pods still refer to their keys.
+            value = {key: "" if item is None else item for key, item in value.items()}
+        super().fill_map(entries, field, value, path, line, text)
+
+    def unknown(self, message: Message, name: str, value: Any, path: str, line: int, /) -> None:
+        known = f"{message.DESCRIPTOR.name}.{name}"
+        if known not in unsupported_fields.REFUSED and known not in unsupported_fields.DROPPED:
+            self.unknown_paths.append(path)
+        # A volume whose only source is left out would become an emptyDir.
+        elif value not in _EMPTY or (value is not None and message.DESCRIPTOR.name == "Volume"):
+            super().unknown(message, name, value, path, line)
+
+    def _check_quantities(self, value: Any, path: str) -> None:
+        if not isinstance(value, str):
+            for key in sorted(value):
+                self._check_quantities(value[key], f"{path}[{key}]")
+        elif value:
+            try:
+                quantity.parse(value)
+            except InvalidError as error:
+                self.fault(path, 0, error.message)
+
+
+def _quantity(text: str) -> str:
+    """Go clients send a quantity back in its canonical form, which must not look like a change."""
+    try:
+        return quantity.canonical(text)
+    except InvalidError:
+        # A status is stored unchecked, and Go clients refuse a whole list for one bad quantity.
+        return "0"
+
+
+def _is_map_of_text(field: FieldDescriptor) -> bool:
+    return (map_value(field) or field).message_type is None and field.full_name not in QUANTITIES
+
+
+def _listed(table: dict[str, tuple[str, ...]], descriptor: Descriptor) -> list[FieldDescriptor]:
+    return [field for field in descriptor.fields if field.json_name in table.get(descriptor.name, ())]
+
+
+def _embedded(descriptor: Descriptor) -> list[FieldDescriptor]:
+    fields = descriptor.fields_by_name
+    parts = ("metadata", "spec", "status") if "metadata" in fields else ()
+    return [fields[name] for name in parts if name in fields] + _listed(field_rules.EMBEDDED, descriptor)
+
+
+@cache
+def _read_rules(descriptor: Descriptor) -> tuple[list[FieldDescriptor], ...]:
+    quantities = [field for field in descriptor.fields if field.full_name in QUANTITIES]
+    return _embedded(descriptor), _listed(field_rules.ZERO_IS_UNSET, descriptor), quantities

@@ -1,0 +1,85 @@
+"""Kubernetes' protobuf encoding of documents: a prefix, then an envelope with the kind and the object."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from google.protobuf.message import DecodeError
+
+from h9s.errors import InvalidError
+from h9s.gateway.encoding.protobuf_schema import message_class, messages
+from h9s.gateway.encoding.protobuf_values import codec
+
+Document = dict[str, Any]
+
+_PREFIX = b"k8s\0"
+#: Clients send and expect these under the version of any group.
+META_KINDS = frozenset({"DeleteOptions", "PartialObjectMetadata", "PartialObjectMetadataList", "Status"})
+_SAME_MESSAGES = {"autoscaling/v2beta2": "autoscaling/v2"}
+
+
+def supports(api_version: str, kind: str) -> bool:
+    """Whether the kind has a protobuf encoding. Tables and h9s' own kinds have none."""
+    fields = messages().get(_message_name(api_version, kind), ())
+    return kind in META_KINDS or any(field.name == "metadata" for field in fields)
+
+
+def decode(body: bytes) -> Document:
+    """The document in a body. Raises InvalidError.
+
+    Numbers and booleans that the client did not set may be present as 0 and false. Fields of newer clients
+    are left out, as Kubernetes does it.
+    """
+    if not body.startswith(_PREFIX):
+        raise InvalidError(r"the body is not Kubernetes protobuf: it does not start with 'k8s\x00'")
+    try:
+        envelope: Any = message_class("meta.Unknown").FromString(body[len(_PREFIX) :])
+        document: Document = codec("meta.TypeMeta").decode(envelope.typeMeta)
+        name = _message_of(document)
+        document.update(codec(name).decode(message_class(name).FromString(envelope.raw)))
+    except (DecodeError, ValueError) as error:
+        raise InvalidError(f"the body is not valid protobuf: {error}") from None
+    return document
+
+
+def encode(document: Document) -> bytes:
+    """The body for a well-formed document. Raises InvalidError if its kind has no protobuf encoding."""
+    return _enveloped(document, encode_item(document))
+
+
+def encode_item(document: Document) -> bytes:
+    """A document without its envelope, for `encode_list`."""
+    name = _message_of(document)
+    return _serialized(name, **codec(name).encode(document))
+
+
+def encode_list(head: Document, items: Iterable[bytes]) -> bytes:
+    """The body for a list, from its kind, apiVersion and metadata, and from results of `encode_item`."""
+    return _enveloped(head, encode_item(head) + _serialized("meta.EncodedItems", items=items))
+
+
+def encode_watch_event(event_type: str, document: Document) -> bytes:
+    """One frame of a watch: its length, then the event."""
+    event = _serialized("meta.WatchEvent", type=event_type, object={"raw": encode(document)})
+    return len(event).to_bytes(4, "big") + event
+
+
+def _enveloped(document: Document, raw: bytes) -> bytes:
+    type_meta = {"apiVersion": document["apiVersion"], "kind": document["kind"]}
+    return _PREFIX + _serialized("meta.Unknown", typeMeta=type_meta, raw=raw)
+
+
+def _serialized(message_name: str, /, **values: Any) -> bytes:
+    return message_class(message_name)(**values).SerializeToString()
+
+
+def _message_name(api_version: str, kind: str) -> str:
+    return f"meta.{kind}" if kind in META_KINDS else f"{_SAME_MESSAGES.get(api_version, api_version)}.{kind}"
+
+
+def _message_of(document: Document) -> str:
+    api_version, kind = document.get("apiVersion", ""), document.get("kind", "")
+    if not supports(api_version, kind):
+        raise InvalidError(f"kind {kind[:100]!r} of {api_version[:100]!r} has no protobuf encoding: use JSON")
+    return _message_name(api_version, kind)

@@ -1,0 +1,130 @@
+"""Converts between JSON values and the messages of Kubernetes' protobuf encoding."""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Callable
+from datetime import datetime, timedelta
+from fractions import Fraction
+from functools import cache
+from typing import Any, NamedTuple
+
+import orjson
+
+from h9s.gateway.encoding.protobuf_schema import INLINE, LIST, MAP, Field, messages
+from h9s.gateway.encoding.times import EPOCH, format_micro_time, format_time
+
+#: Go sends every string that is not a pointer, empty or not. In these fields empty differs from unset.
+_MEANINGFUL_WHEN_EMPTY = frozenset({"appProtocol", "ingressClassName", "storageClassName"})
+_NANOSECONDS = {
+    "ns": 1,
+    "us": 10**3,
+    "µs": 10**3,
+    "ms": 10**6,
+    "s": 10**9,
+    "m": 60 * 10**9,
+    "h": 3600 * 10**9,
+}
+
+
+class Codec(NamedTuple):
+    """`decode` makes a parsed value into JSON, or raises ValueError. `encode` makes JSON into what the
+    constructor of a message takes."""
+
+    decode: Callable[[Any], Any]
+    encode: Callable[[Any], Any]
+
+
+@cache
+def codec(type_name: str) -> Codec:
+    """The codec of a scalar type or a message. Fields that the message does not have are left out."""
+    if type_name in _SPECIAL:
+        return _SPECIAL[type_name]
+    codecs = {field.name: _field_codec(field) for field in messages()[type_name]}
+    encoders = {name: each.encode for name, each in codecs.items()}
+    encode_inline = encoders.pop(INLINE, None)
+
+    def decode(message: Any) -> dict[str, Any]:
+        document: dict[str, Any] = {}
+        for field, parsed in message.ListFields():
+            name = field.name
+            value = codecs[name].decode(parsed)
+            if name == INLINE:
+                document |= value
+            elif value is not None and (value != "" or name in _MEANINGFUL_WHEN_EMPTY):
+                document[name] = value
+        return document
+
+    def encode(document: dict[str, Any]) -> dict[str, Any]:
+        values = {
+            name: encoders[name](value)
+            for name, value in document.items()
+            if value is not None and name in encoders
+        }
+        if encode_inline is not None:
+            values[INLINE] = encode_inline(document)
+        return values
+
+    return Codec(decode, encode)
+
+
+def _field_codec(field: Field) -> Codec:
+    decode, encode = codec(field.type)
+    if field.shape == LIST:
+        return Codec(lambda items: list(map(decode, items)), lambda items: list(map(encode, items)))
+    if field.shape == MAP:
+        return Codec(
+            lambda entries: {_text(entry.key): decode(entry.value) for entry in entries},
+            lambda entries: [{"key": key, "value": encode(value)} for key, value in entries.items()],
+        )
+    return Codec(decode, encode)
+
+
+def _text(value: str | bytes) -> str:
+    """The library returns bytes for a string that is not UTF-8; decoding them says what is wrong."""
+    return value if isinstance(value, str) else value.decode()
+
+
+def _encode_time(text: str) -> dict[str, int]:
+    seconds, rest = divmod(datetime.fromisoformat(text) - EPOCH, timedelta(seconds=1))
+    return {"seconds": seconds, "nanos": rest.microseconds * 1000}
+
+
+def _encode_duration(text: str) -> dict[str, int]:
+    parts = re.findall(r"([\d.]+)([^\d.]+)", text)
+    return {"duration": int(sum(Fraction(number) * _NANOSECONDS[unit] for number, unit in parts))}
+
+
+def _encode_json(value: Any) -> dict[str, bytes]:
+    """Escaped as Go does it, because clients compare these bytes with their own."""
+    raw = orjson.dumps(value)
+    return {"raw": raw.replace(b"&", rb"\u0026").replace(b"<", rb"\u003c").replace(b">", rb"\u003e")}
+
+
+_JSON = Codec(lambda value: orjson.loads(value.raw) if value.raw else None, _encode_json)
+_STRINGS = Codec(lambda value: list(map(_text, value.items)), lambda items: {"items": items})
+#: The types whose JSON is not an object of their fields.
+_SPECIAL = {
+    "bool": Codec(bool, bool),
+    "int32": Codec(int, int),
+    "int64": Codec(int, int),
+    "string": Codec(_text, str),
+    "bytes": Codec(lambda value: base64.b64encode(value).decode(), base64.b64decode),
+    "meta.Time": Codec(lambda time: format_time(time.seconds) if time.ByteSize() else None, _encode_time),
+    "meta.MicroTime": Codec(
+        lambda time: format_micro_time(time.seconds, time.nanos) if time.ByteSize() else None, _encode_time
+    ),
+    "meta.Duration": Codec(
+        lambda value: f"{value.duration / 1e9:.9f}".rstrip("0").rstrip(".") + "s", _encode_duration
+    ),
+    "meta.Quantity": Codec(lambda value: _text(value.string), lambda value: {"string": str(value)}),
+    "meta.IntOrString": Codec(
+        lambda value: _text(value.strVal) if value.type else value.intVal,
+        lambda value: {"type": 1, "strVal": value} if isinstance(value, str) else {"intVal": value},
+    ),
+    "meta.FieldsV1": _JSON,
+    "meta.RawExtension": _JSON,
+    "authentication.k8s.io/v1.ExtraValue": _STRINGS,
+    "authorization.k8s.io/v1.ExtraValue": _STRINGS,
+}
