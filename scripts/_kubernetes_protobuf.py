@@ -27,7 +27,7 @@ JSON_NAMES = {
     ("persistentVolumeSource", "PersistentVolumeSource"): INLINE,
     ("volumeSource", "VolumeSource"): INLINE,
     ("Raw", "bytes"): "raw",
-    ("uID", "string"): "uid",
+    ("aPIGroup", "string"): "apiGroup",
 }
 GROUPS = {resource.group.partition(".")[0] or "core": resource.group for resource in RESOURCES.values()}
 FIELD = re.compile(r"(optional|repeated|map<string,) \.?([\w.]+)>? (\w+) = (\d+)")

@@ -56,6 +56,7 @@ QUANTITIES = frozenset(
         "MetricValueStatus.value",
         "NodeStatus.allocatable",
         "NodeStatus.capacity",
+        "Overhead.pod_fixed",
         "PersistentVolumeClaimStatus.capacity",
         "PersistentVolumeSpec.capacity",
         "ResourceFieldSelector.divisor",

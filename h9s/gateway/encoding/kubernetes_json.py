@@ -31,8 +31,7 @@ class KubernetesWriter(Writer):
 
     def empty_values(self, descriptor: Descriptor) -> EmptyValues:
         fields = (*_listed(field_rules.ALWAYS_WRITTEN, descriptor), *_embedded(descriptor))
-        values: EmptyValues = dict.fromkeys(field_rules.NOT_STORED.get(descriptor.name, ()), str)
-        return values | {field.json_name: self._empty_value(field) for field in fields}
+        return {field.json_name: self._empty_value(field) for field in fields}
 
     def value_converter(self, field: FieldDescriptor) -> Convert | None:
         owner = field.full_name.split(".")[-2]
