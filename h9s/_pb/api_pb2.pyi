@@ -840,6 +840,8 @@ class LogsRequest(_message.Message):
     TIMESTAMPS_FIELD_NUMBER: _builtins.int
     TAIL_LINES_FIELD_NUMBER: _builtins.int
     SINCE_SECONDS_FIELD_NUMBER: _builtins.int
+    SINCE_MS_FIELD_NUMBER: _builtins.int
+    CONFIRM_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     pod: _builtins.str
     container: _builtins.str
@@ -850,6 +852,10 @@ class LogsRequest(_message.Message):
     timestamps: _builtins.bool
     tail_lines: _builtins.int
     since_seconds: _builtins.int
+    since_ms: _builtins.int
+    """Instead of since_seconds: lines from this time on, milliseconds since 1970."""
+    confirm: _builtins.bool
+    """Send an empty response as soon as the log is found."""
     def __init__(
         self,
         *,
@@ -861,15 +867,21 @@ class LogsRequest(_message.Message):
         timestamps: _builtins.bool = ...,
         tail_lines: _builtins.int | None = ...,
         since_seconds: _builtins.int | None = ...,
+        since_ms: _builtins.int | None = ...,
+        confirm: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_since_seconds", b"_since_seconds", "_tail_lines", b"_tail_lines", "since_seconds", b"since_seconds", "tail_lines", b"tail_lines"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_since_seconds", b"_since_seconds", "_tail_lines", b"_tail_lines", "since_ms", b"since_ms", "since_seconds", b"since_seconds", "tail_lines", b"tail_lines"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_seconds", b"_since_seconds", "_tail_lines", b"_tail_lines", "container", b"container", "follow", b"follow", "namespace", b"namespace", "pod", b"pod", "previous", b"previous", "since_seconds", b"since_seconds", "tail_lines", b"tail_lines", "timestamps", b"timestamps"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_since_seconds", b"_since_seconds", "_tail_lines", b"_tail_lines", "confirm", b"confirm", "container", b"container", "follow", b"follow", "namespace", b"namespace", "pod", b"pod", "previous", b"previous", "since_ms", b"since_ms", "since_seconds", b"since_seconds", "tail_lines", b"tail_lines", "timestamps", b"timestamps"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
+    _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
     _WhichOneofReturnType__since_seconds: _TypeAlias = _typing.Literal["since_seconds"]  # noqa: Y015
     _WhichOneofArgType__since_seconds: _TypeAlias = _typing.Literal["_since_seconds", b"_since_seconds"]  # noqa: Y015
     _WhichOneofReturnType__tail_lines: _TypeAlias = _typing.Literal["tail_lines"]  # noqa: Y015
     _WhichOneofArgType__tail_lines: _TypeAlias = _typing.Literal["_tail_lines", b"_tail_lines"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__since_ms) -> _WhichOneofReturnType__since_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__since_seconds) -> _WhichOneofReturnType__since_seconds | None: ...
     @_typing.overload
@@ -914,6 +926,8 @@ class ExecRequest(_message.Message):
         TTY_FIELD_NUMBER: _builtins.int
         SIZE_FIELD_NUMBER: _builtins.int
         LOGS_FIELD_NUMBER: _builtins.int
+        DRY_RUN_FIELD_NUMBER: _builtins.int
+        KEEP_OPEN_FIELD_NUMBER: _builtins.int
         namespace: _builtins.str
         pod: _builtins.str
         container: _builtins.str
@@ -921,6 +935,12 @@ class ExecRequest(_message.Message):
         tty: _builtins.bool
         logs: _builtins.bool
         """Attach: first what was written before; also of a program that has ended."""
+        dry_run: _builtins.bool
+        """Only for apiservers: make the checks, then end the call without asking the howbelet."""
+        keep_open: _builtins.bool
+        """After the exit code the call lasts until the caller cancels it. For callers that may still be writing:
+        when a write meets the end of a call, gRPC drops the responses that were not read yet.
+        """
         @_builtins.property
         def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
         @_builtins.property
@@ -936,10 +956,12 @@ class ExecRequest(_message.Message):
             tty: _builtins.bool = ...,
             size: Global___TerminalSize | None = ...,
             logs: _builtins.bool = ...,
+            dry_run: _builtins.bool = ...,
+            keep_open: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["size", b"size"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "container", b"container", "logs", b"logs", "namespace", b"namespace", "pod", b"pod", "size", b"size", "stdin", b"stdin", "tty", b"tty"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "container", b"container", "dry_run", b"dry_run", "keep_open", b"keep_open", "logs", b"logs", "namespace", b"namespace", "pod", b"pod", "size", b"size", "stdin", b"stdin", "tty", b"tty"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1034,19 +1056,23 @@ class PortForwardRequest(_message.Message):
         NAMESPACE_FIELD_NUMBER: _builtins.int
         POD_FIELD_NUMBER: _builtins.int
         PORT_FIELD_NUMBER: _builtins.int
+        DRY_RUN_FIELD_NUMBER: _builtins.int
         namespace: _builtins.str
         pod: _builtins.str
         port: _builtins.int
+        dry_run: _builtins.bool
+        """As in ExecRequest. The port may be left out."""
         def __init__(
             self,
             *,
             namespace: _builtins.str = ...,
             pod: _builtins.str = ...,
             port: _builtins.int = ...,
+            dry_run: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "pod", b"pod", "port", b"port"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "namespace", b"namespace", "pod", b"pod", "port", b"port"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1103,6 +1129,58 @@ class PortForwardResponse(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType_message) -> _WhichOneofReturnType_message | None: ...
 
 Global___PortForwardResponse: _TypeAlias = PortForwardResponse  # noqa: Y015
+
+@_typing.final
+class InspectNodeRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_NAME_FIELD_NUMBER: _builtins.int
+    METRICS_FIELD_NUMBER: _builtins.int
+    PODS_FIELD_NUMBER: _builtins.int
+    node_name: _builtins.str
+    metrics: _builtins.bool
+    """What to answer with. Neither: only show that the howbelet answers."""
+    pods: _builtins.bool
+    def __init__(
+        self,
+        *,
+        node_name: _builtins.str = ...,
+        metrics: _builtins.bool = ...,
+        pods: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["metrics", b"metrics", "node_name", b"node_name", "pods", b"pods"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___InspectNodeRequest: _TypeAlias = InspectNodeRequest  # noqa: Y015
+
+@_typing.final
+class InspectNodeResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    METRICS_FIELD_NUMBER: _builtins.int
+    PODS_FIELD_NUMBER: _builtins.int
+    metrics: _builtins.str
+    """In Prometheus' text format."""
+    @_builtins.property
+    def pods(self) -> _containers.RepeatedCompositeFieldContainer[_any_pb2.Any]:
+        """The pods that the howbelet knows to be its own."""
+
+    def __init__(
+        self,
+        *,
+        metrics: _builtins.str = ...,
+        pods: _abc.Iterable[_any_pb2.Any] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["metrics", b"metrics", "pods", b"pods"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___InspectNodeResponse: _TypeAlias = InspectNodeResponse  # noqa: Y015
 
 @_typing.final
 class UsageRequest(_message.Message):

@@ -463,6 +463,11 @@ class PodsStub(object):
                 request_serializer=h9s_dot_v1_dot_api__pb2.PortForwardRequest.SerializeToString,
                 response_deserializer=h9s_dot_v1_dot_api__pb2.PortForwardResponse.FromString,
                 _registered_method=True)
+        self.InspectNode = channel.unary_unary(
+                '/h9s.v1.Pods/InspectNode',
+                request_serializer=h9s_dot_v1_dot_api__pb2.InspectNodeRequest.SerializeToString,
+                response_deserializer=h9s_dot_v1_dot_api__pb2.InspectNodeResponse.FromString,
+                _registered_method=True)
 
 
 class PodsServicer(object):
@@ -495,6 +500,13 @@ class PodsServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def InspectNode(self, request, context):
+        """What a howbelet says about itself.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_PodsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -517,6 +529,11 @@ def add_PodsServicer_to_server(servicer, server):
                     servicer.PortForward,
                     request_deserializer=h9s_dot_v1_dot_api__pb2.PortForwardRequest.FromString,
                     response_serializer=h9s_dot_v1_dot_api__pb2.PortForwardResponse.SerializeToString,
+            ),
+            'InspectNode': grpc.unary_unary_rpc_method_handler(
+                    servicer.InspectNode,
+                    request_deserializer=h9s_dot_v1_dot_api__pb2.InspectNodeRequest.FromString,
+                    response_serializer=h9s_dot_v1_dot_api__pb2.InspectNodeResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -628,6 +645,33 @@ class Pods(object):
             '/h9s.v1.Pods/PortForward',
             h9s_dot_v1_dot_api__pb2.PortForwardRequest.SerializeToString,
             h9s_dot_v1_dot_api__pb2.PortForwardResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def InspectNode(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/h9s.v1.Pods/InspectNode',
+            h9s_dot_v1_dot_api__pb2.InspectNodeRequest.SerializeToString,
+            h9s_dot_v1_dot_api__pb2.InspectNodeResponse.FromString,
             options,
             channel_credentials,
             insecure,

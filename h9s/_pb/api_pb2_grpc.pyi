@@ -158,6 +158,8 @@ class PodsStub:
     """The standard streams of a container's own program; its exit code when it ends. The start has no command."""
     PortForward: _grpc.StreamStreamMultiCallable[_api_pb2.PortForwardRequest, _api_pb2.PortForwardResponse]
     """One TCP connection to a port of a pod."""
+    InspectNode: _grpc.UnaryUnaryMultiCallable[_api_pb2.InspectNodeRequest, _api_pb2.InspectNodeResponse]
+    """What a howbelet says about itself."""
 
 @_typing.type_check_only
 class PodsAsyncStub(PodsStub):
@@ -170,6 +172,8 @@ class PodsAsyncStub(PodsStub):
     """The standard streams of a container's own program; its exit code when it ends. The start has no command."""
     PortForward: _aio.StreamStreamMultiCallable[_api_pb2.PortForwardRequest, _api_pb2.PortForwardResponse]  # type: ignore[assignment]
     """One TCP connection to a port of a pod."""
+    InspectNode: _aio.UnaryUnaryMultiCallable[_api_pb2.InspectNodeRequest, _api_pb2.InspectNodeResponse]  # type: ignore[assignment]
+    """What a howbelet says about itself."""
 
 class PodsServicer(metaclass=_abc_1.ABCMeta):
     """Served by every howbelet for its own pods, and by every apiserver, which forwards to the howbelet."""
@@ -203,6 +207,14 @@ class PodsServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_api_pb2.PortForwardResponse], _abc.AsyncIterator[_api_pb2.PortForwardResponse]]:
         """One TCP connection to a port of a pod."""
+
+    @_abc_1.abstractmethod
+    def InspectNode(
+        self,
+        request: _api_pb2.InspectNodeRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_api_pb2.InspectNodeResponse, _abc.Awaitable[_api_pb2.InspectNodeResponse]]:
+        """What a howbelet says about itself."""
 
 def add_PodsServicer_to_server(servicer: PodsServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 

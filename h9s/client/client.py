@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 import random
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncGenerator, Iterable, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
@@ -331,7 +331,14 @@ class Client:
         request = api_pb2.UsageRequest(namespace=namespace, node_name=node_name)
         return await self._calls.call_any(methods.USAGE, request)
 
-    async def logs(self, request: api_pb2.LogsRequest) -> AsyncIterator[api_pb2.LogsResponse]:
+    async def inspect_node(
+        self, name: str, *, metrics: bool = False, pods: bool = False
+    ) -> api_pb2.InspectNodeResponse:
+        """What a node's howbelet says about itself. Raises RefusedError if it does not answer."""
+        request = api_pb2.InspectNodeRequest(node_name=name, metrics=metrics, pods=pods)
+        return await self._calls.call_any(methods.INSPECT_NODE, request)
+
+    async def logs(self, request: api_pb2.LogsRequest) -> AsyncGenerator[api_pb2.LogsResponse, None]:
         """A container's output, through any replica. Ends if the connection breaks."""
         server = await self._live_server()
         stream = self._transport.stream(server, methods.LOGS, request)

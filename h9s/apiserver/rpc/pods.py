@@ -58,14 +58,16 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         self, requests: AsyncIterator[api_pb2.ExecRequest], caller: Identity, context: ServicerContext
     ) -> None:
         """Run a command in a container. Raises InvalidError if it does not run."""
-        authorize_pod_access(caller, "run commands in")
-        first = await anext(aiter(requests), None)
+        first = await _first_request(requests, caller, "run commands in")
         if first is None or not first.HasField("start"):
             raise InvalidError("the first message of an exec must have start")
         view = await self._view(context)
         pod = _pod(view, first.start.namespace, first.start.pod)
         first.start.container = choose_container(pod, first.start.container)
         require_running(pod, first.start.container)
+        if first.start.dry_run:
+            _node(view, pod)
+            return
         outgoing = _with_first(first, requests)
         await self._forward(view, pod, context, lambda howbelet: howbelet.Exec(outgoing))
 
@@ -75,8 +77,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
     ) -> None:
         """Attach to the main process of a container. Raises InvalidError if it does not run, or, with `logs`,
         if it has never run."""
-        authorize_pod_access(caller, "attach to")
-        first = await anext(aiter(requests), None)
+        first = await _first_request(requests, caller, "attach to")
         if first is None or not first.HasField("start") or first.start.command:
             raise InvalidError("the first message of an attach must have start, without a command")
         view = await self._view(context)
@@ -84,6 +85,9 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         first.start.container = choose_container(pod, first.start.container)
         require = require_started if first.start.logs else require_running
         require(pod, first.start.container)
+        if first.start.dry_run:
+            _node(view, pod)
+            return
         outgoing = _with_first(first, requests)
         await self._forward(view, pod, context, lambda howbelet: howbelet.Attach(outgoing))
 
@@ -96,18 +100,40 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
     ) -> None:
         """One TCP connection to a port of a pod. Raises RefusedError if the pod does not run, or nothing
         listens."""
-        authorize_pod_access(caller, "forward ports of")
-        first = await anext(aiter(requests), None)
+        first = await _first_request(requests, caller, "forward ports of")
         if first is None or not first.HasField("start"):
             raise InvalidError("the first message of a port-forward must have start")
-        if not 1 <= first.start.port <= _MAX_PORT:
+        if not (1 <= first.start.port <= _MAX_PORT or first.start.dry_run):
             raise InvalidError(f"{first.start.port} is no port: there are 1 to {_MAX_PORT}")
         view = await self._view(context)
         pod = _pod(view, first.start.namespace, first.start.pod)
         if pods.is_terminal(pod):
             raise RefusedError(f"pod {pod.metadata.name!r} has ended ({pod.status.phase})")
+        if first.start.dry_run:
+            _node(view, pod)
+            return
         outgoing = _with_first(first, requests)
         await self._forward(view, pod, context, lambda howbelet: howbelet.PortForward(outgoing))
+
+    @grpc_method
+    async def InspectNode(
+        self, request: api_pb2.InspectNodeRequest, caller: Identity, context: ServicerContext
+    ) -> api_pb2.InspectNodeResponse:
+        """What a howbelet says about itself. Raises RefusedError if it does not answer: callers would take
+        UnavailableError for a fault of this replica."""
+        authorize_pod_access(caller, "ask nodes about their")
+        found = (await self._view(context)).get(object_key(NODE, "", request.node_name))
+        if found is None:
+            raise not_found(NODE, "", request.node_name)
+        node = core_pb2.Node.FromString(found.value)
+        try:
+            address = address_of(node)
+            howbelet = api_pb2_grpc.PodsStub(self._channels.to(address))
+            return await howbelet.InspectNode(request, timeout=self.timeout(context))
+        except UnavailableError as error:
+            raise RefusedError(error.message) from error
+        except grpc.aio.AioRpcError as error:
+            raise RefusedError(_forwarded_error(error, node, address).message) from error
 
     async def _view(self, context: ServicerContext) -> View:
         await self._store.read_barrier(timeout=min(self.request_timeout, self.timeout(context)))
@@ -164,6 +190,13 @@ def _forwarded_error(error: grpc.aio.AioRpcError, node: core_pb2.Node, address: 
     if error.code() is grpc.StatusCode.UNAVAILABLE and not is_from_howbelet:
         return unreachable(node, address, error.details() or "no connection")
     return error_of_call(error, f"the howbelet of node {node.metadata.name!r}")
+
+
+async def _first_request(requests: AsyncIterator[T], caller: Identity, action: str) -> T | None:
+    """Raises ForbiddenError, but reads first: a caller that is still writing would not get the error."""
+    first = await anext(aiter(requests), None)
+    authorize_pod_access(caller, action)
+    return first
 
 
 async def _with_first(first: T, others: AsyncIterator[T]) -> AsyncIterator[T]:

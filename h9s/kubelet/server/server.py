@@ -6,6 +6,7 @@ callers here must be an apiserver or an administrator of the same cluster.
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import os
 import socket
@@ -15,6 +16,7 @@ from typing import Any, NoReturn
 
 import grpc
 import grpc.aio
+from prometheus_client import generate_latest
 
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
 from h9s.client.grpc_errors import TRAILER
@@ -44,6 +46,7 @@ from h9s.kubelet.runtime import (
     Runtime,
 )
 from h9s.kubelet.server.streaming import drain_requests, relay, relay_exec
+from h9s.metrics import REGISTRY
 from h9s.pki import ROLE_ADMIN, ROLE_REPLICA, Identity
 
 logger = logging.getLogger(__name__)
@@ -71,6 +74,8 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         try:
             self._authorize(context)
             container = await self._container_with_output(request)
+            if request.confirm:
+                await context.write(api_pb2.LogsResponse())
             async with aclosing(self._runtime.logs(container.id, self._options(request))) as pieces:
                 async for piece in pieces:
                     await context.write(api_pb2.LogsResponse(data=piece))
@@ -91,7 +96,7 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         except H9sError as error:
             await drain_requests(requests)
             await _abort(context, error)
-        await _relay_exec(session, requests, context)
+        await _relay_exec(session, requests, context, keep_open=first.start.keep_open)
 
     async def Attach(  # type: ignore[override]  # grpc.aio also takes coroutines that write
         self, requests: AsyncIterator[api_pb2.ExecRequest], context: _Context
@@ -106,7 +111,7 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         except H9sError as error:
             await drain_requests(requests)
             await _abort(context, error)
-        await _relay_exec(session, requests, context)
+        await _relay_exec(session, requests, context, keep_open=first.start.keep_open)
 
     async def _join(self, start: api_pb2.ExecRequest.Start) -> ExecSession:
         runs = await self._runs(start.namespace, start.pod, start.container)
@@ -135,6 +140,22 @@ class PodsServer(api_pb2_grpc.PodsServicer):
                 raise UnavailableError(f"the connection to {where} broke: {_reason(error)}") from error
         except H9sError as error:
             await _abort(context, error)
+
+    async def InspectNode(
+        self, request: api_pb2.InspectNodeRequest, context: _Context
+    ) -> api_pb2.InspectNodeResponse:
+        """This process's metrics, and the pods that it knows."""
+        try:
+            self._authorize(context)
+        except H9sError as error:
+            await _abort(context, error)
+        response = api_pb2.InspectNodeResponse()
+        if request.metrics:
+            response.metrics = generate_latest(REGISTRY).decode()
+        if request.pods:
+            for pod in filter(None, map(self._desired.get, sorted(self._desired.uids()))):
+                response.pods.add().Pack(pod)
+        return response
 
     async def _connect(self, start: api_pb2.PortForwardRequest.Start) -> socket.socket:
         observed = await self._runtime.observe(self._pod(start.namespace, start.pod).metadata.uid)
@@ -169,7 +190,7 @@ class PodsServer(api_pb2_grpc.PodsServicer):
             follow=request.follow and not request.previous,
             timestamps=request.timestamps,
             tail_lines=max(request.tail_lines, 0) if request.HasField("tail_lines") else None,
-            since=since,
+            since=request.since_ms / 1000 if request.HasField("since_ms") else since,
         )
 
     async def _container_with_output(self, request: api_pb2.LogsRequest) -> ObservedContainer:
@@ -254,14 +275,17 @@ def _choose(pod: core_pb2.Pod, container: str) -> str:
 
 
 async def _relay_exec(
-    session: ExecSession, requests: AsyncIterator[api_pb2.ExecRequest], context: _Context
+    session: ExecSession, requests: AsyncIterator[api_pb2.ExecRequest], context: _Context, *, keep_open: bool
 ) -> None:
     try:
         await relay_exec(session, requests, context)
     except H9sError as error:
         await _abort(context, error)
     finally:
-        await session.close()
+        # The caller may cancel the call as soon as it has the exit code.
+        await asyncio.shield(session.close())
+    if keep_open:
+        await asyncio.Event().wait()
 
 
 async def _abort(context: _Context, error: H9sError) -> NoReturn:

@@ -1,0 +1,70 @@
+"""Streams of bytes, and the tasks that copy between them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Coroutine
+from contextlib import asynccontextmanager
+from typing import Any, Protocol, TypeVar, cast
+
+T = TypeVar("T")
+
+#: How much is read, buffered or sent at a time.
+CHUNK_BYTES = 64 * 1024
+
+
+class ProtocolError(Exception):
+    """The client broke the protocol of its connection. The text says how."""
+
+
+class ByteStream(Protocol):
+    """One task may read while others write."""
+
+    async def read(self) -> bytes:
+        """The next bytes; empty at the end."""
+        ...
+
+    async def write(self, data: bytes) -> None:
+        """Returns when there is room for more."""
+        ...
+
+
+async def copy(source: ByteStream, target: ByteStream) -> None:
+    """Copy until `source` ends, no faster than `target` takes it."""
+    while data := await source.read():
+        await target.write(data)
+
+
+async def discard(source: ByteStream) -> None:
+    """Read until `source` ends."""
+    while await source.read():
+        pass
+
+
+@asynccontextmanager
+async def running(*work: Coroutine[Any, Any, object]) -> AsyncIterator[list[asyncio.Task[object]]]:
+    """Tasks that end with the block. The block has to ask them for their errors."""
+    tasks = [asyncio.create_task(each) for each in work]
+    try:
+        yield tasks
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def until_first_ends(*work: Coroutine[Any, Any, object]) -> None:
+    """Run all until one ends, and raise its error."""
+    async with running(*work) as tasks:
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        next(task for task in tasks if task.done()).result()
+
+
+async def run_with(main: Coroutine[Any, Any, T], *helpers: Coroutine[Any, Any, object]) -> T:
+    """Run all until `main` ends, and return its result. Raises the first error of any of them."""
+    async with running(main, *helpers) as tasks:
+        for finished in asyncio.as_completed(tasks):
+            await finished
+            if tasks[0].done():
+                break
+        return cast(T, tasks[0].result())

@@ -1,0 +1,52 @@
+"""Rewrites a pod's links to itself, so that they lead through the proxy."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from dataclasses import dataclass
+
+# Once started, these patterns cannot fail. So they take linear time on any page.
+_TAG = re.compile(r"""<!--.*?(?:-->|\Z)|<([a-zA-Z]\w*)((?:[^>"']+|"[^"]*"?|'[^']*'?){0,1000})""", re.DOTALL)
+_ATTRIBUTE = re.compile(r"""([^\s=/]+)(?:\s*=\s*(?:"([^"]*)"?|'([^']*)'?|(\S*)))?""")
+_ORIGIN = re.compile(r"(?:https?:)?//([^/?#]*)", re.IGNORECASE)
+#: The ends of elements whose content is not HTML.
+_END_OF_TEXT = {
+    name: re.compile(f"</{name}", re.IGNORECASE) for name in ("script", "style", "textarea", "title")
+}
+_URL_ATTRIBUTES = frozenset(
+    {"action", "background", "cite", "data", "formaction", "href", "longdesc", "manifest", "poster", "src"}
+)
+
+
+@dataclass(frozen=True)
+class LinkRewriter:
+    """`prefix`: the proxy's path, without a slash at its end. `hosts`: what the pod may call itself."""
+
+    prefix: str
+    hosts: Collection[str]
+
+    def url(self, url: str) -> str:
+        """Relative links and those to other hosts stay as they are."""
+        if origin := _ORIGIN.match(url):
+            if origin[1] not in self.hosts:
+                return url
+            url = "/" + url[origin.end() :].removeprefix("/")
+        return self.prefix + url if url.startswith("/") and not url.startswith(self.prefix) else url
+
+    def html(self, page: bytes) -> bytes:
+        """Changes no byte outside of links, whatever the page's encoding."""
+        text, parts, copied, position = page.decode("latin-1"), [], 0, 0
+        while tag := _TAG.search(text, position):
+            position = tag.end()
+            if tag[1] is None:
+                continue
+            for attribute in _ATTRIBUTE.finditer(text, *tag.span(2)):
+                value = attribute.lastindex or 1
+                if value > 1 and attribute[1].lower() in _URL_ATTRIBUTES:
+                    parts += [text[copied : attribute.start(value)], self.url(attribute[value])]
+                    copied = attribute.end(value)
+            if pattern := _END_OF_TEXT.get(tag[1].lower()):
+                end = pattern.search(text, position)
+                position = end.start() if end else len(text)
+        return "".join([*parts, text[copied:]]).encode("latin-1")
