@@ -1,0 +1,137 @@
+"""metrics.k8s.io, which `kubectl top` reads: what nodes and pods use, as their howbelets measure it now."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import orjson
+from aiohttp import web
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb import api_pb2, core_pb2, meta_pb2
+from h9s.api import quantity
+from h9s.api.kinds import M
+from h9s.errors import NotFoundError
+from h9s.gateway.negotiation import TABLE, negotiate
+from h9s.gateway.request import ApiRequest
+from h9s.gateway.responses import send_json
+from h9s.gateway.status import not_found
+
+Document = dict[str, Any]
+_Usage = api_pb2.NodeUsage | api_pb2.ContainerUsage
+
+
+async def serve(request: ApiRequest) -> web.StreamResponse:
+    """Get or list NodeMetrics or PodMetrics. What is not measured is left out; a warning names each node
+    that did not answer."""
+    accepted = negotiate(request.http.headers.get("Accept", ""), with_forms=True)
+    resource = request.resource
+    items = await (_pods(request) if resource.namespaced else _nodes(request))
+    if request.name and not items:
+        raise not_found(resource, request.name)
+    kind, api_version = accepted.form or resource.kind, accepted.form_version or resource.api_version
+    if kind == TABLE:
+        content = _table(items, api_version)
+    else:
+        if accepted.form:
+            items = [_partial(item, api_version) for item in items]
+        kind, content = (
+            (kind, items[0]) if request.name else (f"{kind}List", {"metadata": {}, "items": items})
+        )
+    body = orjson.dumps({"kind": kind, "apiVersion": api_version, **content})
+    return await send_json(request, [body], media_type=accepted.media_type)
+
+
+async def _nodes(request: ApiRequest) -> list[Document]:
+    nodes = await _selected(request, core_pb2.Node)
+    usage = await _measure(request, {node.metadata.name for node in nodes})
+    by_name = {each.name: each for each in usage.nodes}
+    return [
+        {"metadata": _metadata(node.metadata), "usage": _amounts(used)}
+        for node in nodes
+        if (used := by_name.get(node.metadata.name)) is not None
+    ]
+
+
+async def _pods(request: ApiRequest) -> list[Document]:
+    pods = await _selected(request, core_pb2.Pod)
+    usage = await _measure(request, {pod.spec.node_name for pod in pods if pod.spec.node_name})
+    by_uid = {each.uid: each.containers for each in usage.pods}
+    return [
+        {
+            "metadata": _metadata(pod.metadata),
+            **_period(containers[0]),
+            "containers": [{"name": each.name, "usage": _amounts(each)} for each in containers],
+        }
+        for pod in pods
+        if (containers := by_uid.get(pod.metadata.uid))
+    ]
+
+
+async def _selected(request: ApiRequest, cls: type[M]) -> Sequence[M]:
+    if request.name:
+        try:
+            return [await request.client.get(cls, request.name, request.namespace)]
+        except NotFoundError:
+            raise not_found(request.resource, request.name) from None
+    labels, fields = (request.query.get(name, "") for name in ("labelSelector", "fieldSelector"))
+    return (
+        await request.client.list(cls, request.namespace, label_selector=labels, field_selector=fields)
+    ).items
+
+
+async def _measure(request: ApiRequest, nodes: set[str]) -> api_pb2.UsageResponse:
+    if not nodes:
+        return api_pb2.UsageResponse()
+    usage = await request.client.usage(request.namespace, node_name=min(nodes) if len(nodes) == 1 else "")
+    for name in sorted(nodes.intersection(usage.missing)):
+        request.warnings.append(f"node {name} did not answer: {usage.missing[name]}")
+    return usage
+
+
+def _metadata(metadata: meta_pb2.ObjectMeta) -> Document:
+    fields = {
+        "name": metadata.name,
+        "namespace": metadata.namespace,
+        "creationTimestamp": _time(metadata.creation_timestamp.seconds),
+        "labels": dict(sorted(metadata.labels.items())),
+    }
+    return {key: value for key, value in fields.items() if value}
+
+
+def _time(seconds: int) -> str:
+    return Timestamp(seconds=seconds).ToJsonString()
+
+
+def _period(used: _Usage) -> Document:
+    return {"timestamp": _time(used.measured_at_ms // 1000), "window": f"{used.window_ms / 1000}s"}
+
+
+def _amounts(used: _Usage) -> dict[str, str]:
+    return _quantities(used.cpu_millis, used.memory_bytes)
+
+
+def _quantities(cpu_millis: int, memory_bytes: int) -> dict[str, str]:
+    return {"cpu": quantity.format_millis(cpu_millis), "memory": quantity.format_bytes(memory_bytes)}
+
+
+def _partial(item: Document, api_version: str) -> Document:
+    return {"kind": "PartialObjectMetadata", "apiVersion": api_version, "metadata": item["metadata"]}
+
+
+def _table(items: list[Document], api_version: str) -> Document:
+    formats = {"Name": "name", "cpu": "quantity", "memory": "quantity", "Window": "duration"}
+    columns = [
+        {"name": name, "type": "string", "format": form, "description": "", "priority": 0}
+        for name, form in formats.items()
+    ]
+    rows = [{"cells": _cells(item), "object": _partial(item, api_version)} for item in items]
+    return {"metadata": {}, "columnDefinitions": columns, "rows": rows}
+
+
+def _cells(item: Document) -> list[str]:
+    parts = [each["usage"] for each in item.get("containers", [item])]
+    cpu = sum(quantity.cpu_millis(part["cpu"]) for part in parts)
+    memory = sum(quantity.byte_count(part["memory"]) for part in parts)
+    return [item["metadata"]["name"], *_quantities(cpu, memory).values(), item["window"]]
