@@ -12,7 +12,12 @@ from h9s.api.columns.column import NONE, Cell, Column, cell_text, name, since
 
 def event_time(event: core_pb2.Event) -> Timestamp:
     """Return when the event last happened."""
-    for timestamp in (event.last_timestamp, event.first_timestamp):
+    for timestamp in (
+        event.series.last_observed_time,
+        event.last_timestamp,
+        event.first_timestamp,
+        event.event_time,
+    ):
         if timestamp.seconds:
             return timestamp
     return event.metadata.creation_timestamp
@@ -33,7 +38,9 @@ def event_age(event: core_pb2.Event) -> Cell:
 
 
 def _first_seen(event: core_pb2.Event) -> Cell:
-    return since(event.first_timestamp if event.first_timestamp.seconds else event_time(event))
+    return since(
+        next((each for each in (event.first_timestamp, event.event_time) if each.seconds), event_time(event))
+    )
 
 
 def event_object(event: core_pb2.Event) -> str:
@@ -43,7 +50,8 @@ def event_object(event: core_pb2.Event) -> str:
 
 def event_source(event: core_pb2.Event) -> str:
     """Return who reported the event: `howbelet, n1`."""
-    return ", ".join(part for part in (event.source.component, event.source.host) if part) or NONE
+    parts = event.source.component or event.reporting_component, event.source.host or event.reporting_instance
+    return ", ".join(filter(None, parts)) or NONE
 
 
 COLUMNS: dict[type[Any], tuple[Column, ...]] = {
@@ -57,7 +65,7 @@ COLUMNS: dict[type[Any], tuple[Column, ...]] = {
         Column("Source", event_source, wide=True),
         Column("Message", lambda event: event.message.strip()),
         Column("First Seen", _first_seen, wide=True, only="kubectl"),
-        Column("Count", lambda event: event.count or 1, wide=True, only="kubectl"),
+        Column("Count", lambda event: event.series.count or event.count or 1, wide=True, only="kubectl"),
         Column("Name", name, wide=True),
     ),
 }

@@ -1,4 +1,4 @@
-"""Columns of pods. Pure.
+"""Columns of pods, their templates and classes. Pure.
 
 The phase of a pod does not say which container waits, why, and how often it has failed. The STATUS column
 does, in kubectl's words: `CrashLoopBackOff`, `ErrImagePull`, `Completed`, `Terminating`, `Unknown`.
@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from h9s._pb import core_pb2
+from h9s._pb import core_pb2, pod_classes_pb2
 from h9s.api import conditions, pods
-from h9s.api.columns.column import AGE, NAME, NONE, Cell, Column
+from h9s.api.columns.column import AGE, NAME, NONE, Cell, Column, joined, label_text
 from h9s.api.durations import human_duration
 
 
@@ -120,4 +120,18 @@ COLUMNS: dict[type[Any], tuple[Column, ...]] = {
         ),
         Column("Readiness Gates", _readiness_gates, wide=True, only="kubectl"),
     ),
+    core_pb2.PodTemplate: (
+        NAME,
+        Column("Containers", lambda found: joined(c.name for c in found.template.spec.containers)),
+        Column("Images", lambda found: joined(c.image for c in found.template.spec.containers)),
+        Column("Pod Labels", lambda found: label_text(found.template.metadata.labels)),
+    ),
+    pod_classes_pb2.PriorityClass: (
+        NAME,
+        Column("Value", lambda found: found.value, type="integer"),
+        Column("Global-Default", lambda found: found.global_default, type="boolean"),
+        AGE,
+        Column("PreemptionPolicy", lambda found: found.preemption_policy),
+    ),
+    pod_classes_pb2.RuntimeClass: (NAME, Column("Handler", lambda found: found.handler), AGE),
 }

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import cache
 from typing import Any
 
-from h9s.api.columns import batch, config, events, networking, nodes, pods, storage, workloads
+from h9s.api.columns import batch, config, events, networking, nodes, pods, rbac, storage, workloads
 from h9s.api.columns.column import AGE, NAME, Column, Program
 
 _COLUMNS: dict[type[Any], tuple[Column, ...]] = {
@@ -14,6 +14,7 @@ _COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     **events.COLUMNS,
     **config.COLUMNS,
     **workloads.COLUMNS,
+    **rbac.COLUMNS,
     **batch.COLUMNS,
     **storage.COLUMNS,
     **networking.COLUMNS,
