@@ -1262,19 +1262,26 @@ class NodeUsage(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     CPU_MILLIS_FIELD_NUMBER: _builtins.int
     MEMORY_BYTES_FIELD_NUMBER: _builtins.int
+    MEASURED_AT_MS_FIELD_NUMBER: _builtins.int
+    WINDOW_MS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     cpu_millis: _builtins.int
     memory_bytes: _builtins.int
+    measured_at_ms: _builtins.int
+    """As in ContainerUsage."""
+    window_ms: _builtins.int
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         cpu_millis: _builtins.int = ...,
         memory_bytes: _builtins.int = ...,
+        measured_at_ms: _builtins.int = ...,
+        window_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cpu_millis", b"cpu_millis", "memory_bytes", b"memory_bytes", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cpu_millis", b"cpu_millis", "measured_at_ms", b"measured_at_ms", "memory_bytes", b"memory_bytes", "name", b"name", "window_ms", b"window_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -48,7 +48,7 @@ async def _nodes(request: ApiRequest) -> list[Document]:
     usage = await _measure(request, {node.metadata.name for node in nodes})
     by_name = {each.name: each for each in usage.nodes}
     return [
-        {"metadata": _metadata(node.metadata), "usage": _amounts(used)}
+        {"metadata": _metadata(node.metadata), **_period(used), "usage": _amounts(used)}
         for node in nodes
         if (used := by_name.get(node.metadata.name)) is not None
     ]

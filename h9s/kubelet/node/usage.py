@@ -111,7 +111,11 @@ class UsageMeter:
         node_millis = cpu_millis(base.node_cpu_nanos, latest.node_cpu_nanos, seconds)
         response = api_pb2.UsageResponse()
         response.nodes.add(
-            name=self._node_name, cpu_millis=node_millis, memory_bytes=self._host.memory_bytes()
+            name=self._node_name,
+            cpu_millis=node_millis,
+            memory_bytes=self._host.memory_bytes(),
+            measured_at_ms=int(self._clock.wall() * 1000),
+            window_ms=int(seconds * 1000),
         )
         for pod in self._observed():
             if namespace in ("", pod.identity.namespace):
