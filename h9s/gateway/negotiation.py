@@ -32,7 +32,7 @@ def negotiate(accept: str, *, with_forms: bool) -> Accepted:
     A client that takes both protobuf and JSON gets JSON, because those bytes are cached.
     """
     offers = []
-    for name, parameters in _ranked(accept or JSON):
+    for name, parameters in ranked(accept or JSON):
         media_type, form = _MEDIA_TYPES.get(name), parameters.get("as", "").removesuffix("List")
         version = f"{parameters.get('g')}/{parameters.get('v')}"
         is_known = form == METADATA or (form == TABLE and media_type != PROTOBUF)
@@ -49,10 +49,10 @@ def negotiate(accept: str, *, with_forms: bool) -> Accepted:
 
 def accepts_gzip(accept_encoding: str) -> bool:
     """Whether an Accept-Encoding header allows gzip."""
-    return any(name == "gzip" for name, _ in _ranked(accept_encoding))
+    return any(name == "gzip" for name, _ in ranked(accept_encoding))
 
 
-def _ranked(header: str) -> list[tuple[str, dict[str, str]]]:
+def ranked(header: str) -> list[tuple[str, dict[str, str]]]:
     """The acceptable values of a header with their parameters, the preferred one first."""
     values = []
     for clause in header.split(","):

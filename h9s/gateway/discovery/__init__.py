@@ -7,8 +7,9 @@ from functools import cache
 import orjson
 from aiohttp import web
 
-from h9s.gateway.discovery import groups
-from h9s.gateway.discovery.static import JSON, StaticBody, negotiate
+from h9s.gateway.discovery import groups, openapi
+from h9s.gateway.discovery.static import StaticBody, choose_media_type
+from h9s.gateway.negotiation import JSON
 
 _AGGREGATED = {
     f"{JSON};g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList": version
@@ -20,8 +21,10 @@ _OTHER_PATHS = ("/api", "/healthz", "/livez", "/readyz", "/openapi/v2", "/openap
 async def serve(http: web.BaseRequest) -> web.StreamResponse | None:
     """Answer a request for discovery or OpenAPI; None if its path is another one. Raises StatusError."""
     path = http.path.removesuffix("/")
+    if path.startswith("/openapi/"):
+        return await openapi.serve(http, path)
     if path in ("/api", "/apis"):
-        media_type = negotiate(http, (JSON, *_AGGREGATED))
+        media_type = choose_media_type(http, (JSON, *_AGGREGATED))
         if media_type != JSON:
             return _aggregated(path, media_type).response(http)
         if path == "/api":
@@ -30,7 +33,7 @@ async def serve(http: web.BaseRequest) -> web.StreamResponse | None:
     body = _plain().get(path)
     if body is None:
         return None
-    negotiate(http, (JSON,))
+    choose_media_type(http, (JSON,))
     return body.response(http)
 
 

@@ -8,9 +8,8 @@ from collections.abc import Sequence
 from aiohttp import web
 from isal import igzip
 
+from h9s.gateway.negotiation import JSON, accepts_gzip, ranked
 from h9s.gateway.status import StatusError
-
-JSON = "application/json"
 
 
 class StaticBody:
@@ -31,36 +30,21 @@ class StaticBody:
         if any(tag.value in (self.hash, "*") for tag in http.if_none_match or ()):
             return web.Response(status=304, headers=headers)
         headers["Content-Type"] = self._content_type
-        if any(name == "gzip" for name, _ in _preferences(http.headers.get("Accept-Encoding", ""))):
+        if accepts_gzip(http.headers.get("Accept-Encoding", "")):
             return web.Response(body=self._compressed, headers={**headers, "Content-Encoding": "gzip"})
         return web.Response(body=igzip.decompress(self._compressed), headers=headers)
 
 
-def negotiate(http: web.BaseRequest, offered: Sequence[str]) -> str:
+def choose_media_type(http: web.BaseRequest, offered: Sequence[str]) -> str:
     """The offered media type that the client likes best. Raises StatusError if it takes none of them, or
     if the request is not one that reads."""
     if http.method not in ("GET", "HEAD"):
         raise StatusError(
             405, "MethodNotAllowed", f"{http.method} is not allowed: {http.path} can only be read"
         )
-    for name, parameters in _preferences(",".join(http.headers.getall("Accept", ())) or "*/*"):
+    for name, parameters in ranked(",".join(http.headers.getall("Accept", ())) or "*/*"):
         wanted = JSON if name in ("*/*", "application/*") else name
         wanted += "".join(f";{key}={parameters[key]}" for key in ("g", "v", "as") if key in parameters)
         if wanted in offered:
             return wanted
     raise StatusError(406, "NotAcceptable", f"{http.path} is served as {', '.join(offered)}")
-
-
-def _preferences(header: str) -> list[tuple[str, dict[str, str]]]:
-    """The names in an Accept header with their parameters, best first, without those of quality 0."""
-    found = []
-    for entry in header.replace(" ", "").split(","):
-        name, *rest = entry.split(";")
-        parameters = dict(each.partition("=")[::2] for each in rest)
-        try:
-            quality = float(parameters.get("q", 1))
-        except ValueError:
-            quality = 0
-        if quality > 0:
-            found.append((quality, name.lower(), parameters))
-    return [(name, parameters) for _, name, parameters in sorted(found, key=lambda each: -each[0])]
