@@ -1,0 +1,95 @@
+"""Kubernetes' own apiserver as a peer, and HTTPS sessions to any server that a kubeconfig names."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import os
+import shutil
+import signal
+import ssl
+import tempfile
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+
+from h9s.clock import system_random
+from h9s.errors import UnavailableError, UsageError
+from h9s.local.ports import find_base_port
+from h9s.time_limit import time_limit
+from h9s.yaml_files import read_yaml
+
+_START_SECONDS = 180.0
+
+
+def kubernetes_folder() -> Path:
+    """Return the folder in which Kubernetes' own programs and their scripts are expected."""
+    beside_checkout = Path(__file__).resolve().parents[2] / "shared" / "kubernetes"
+    return Path(os.environ.get("H9S_CONFORMANCE") or beside_checkout)
+
+
+def missing_for_apiserver() -> str:
+    """Return why Kubernetes' apiserver cannot be started; "" if it can."""
+    if not (kubernetes_folder() / "start-apiserver").is_file():
+        return f"{kubernetes_folder()} has no start-apiserver: name its folder in H9S_CONFORMANCE"
+    return "" if shutil.which("etcd") else "etcd is missing: apt-get install etcd-server"
+
+
+@asynccontextmanager
+async def kubernetes_apiserver(folder: Path) -> AsyncIterator[Path]:
+    """Run kube-apiserver with its data in `folder`, and yield its kubeconfig. Raises H9sError."""
+    if missing := missing_for_apiserver():
+        raise UsageError(missing)
+    port = find_base_port(workers=0, rng=system_random())
+    command = (kubernetes_folder() / "start-apiserver", folder, str(port))
+    process = await asyncio.create_subprocess_exec(
+        *command, stdout=asyncio.subprocess.PIPE, start_new_session=True
+    )
+    assert process.stdout is not None
+    try:
+        async with time_limit(_START_SECONDS):
+            line = await process.stdout.readline()
+        if b"KUBECONFIG" not in line:
+            raise UnavailableError(f"Kubernetes' apiserver did not start; its logs are in {folder}")
+        yield folder / "kubeconfig"
+    finally:
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        await process.communicate()
+
+
+def open_session(kubeconfig: Path, *, server: str = "", **options: Any) -> aiohttp.ClientSession:
+    """Return a session as the user of the current context, to its server or to the URL `server`.
+
+    `options` are those of the session. Raises UsageError.
+    """
+    document = read_yaml(kubeconfig, what="the kubeconfig")
+
+    def entry(section: str, name: str) -> Any:
+        return {each["name"]: each[section] for each in document[f"{section}s"]}[name]
+
+    def pem(settings: dict[str, str], name: str) -> bytes:
+        if name in settings:
+            return (kubeconfig.parent / settings[name]).read_bytes()
+        return base64.b64decode(settings.get(f"{name}-data", ""))
+
+    try:
+        context = entry("context", document["current-context"])
+        cluster, user = entry("cluster", context["cluster"]), entry("user", context["user"])
+        server = server or cluster["server"]
+        tls = ssl.create_default_context(cadata=pem(cluster, "certificate-authority").decode() or None)
+        if cluster.get("insecure-skip-tls-verify"):
+            tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+        if certificate := pem(user, "client-certificate"):
+            with tempfile.NamedTemporaryFile(buffering=0) as file:
+                file.write(certificate + b"\n" + pem(user, "client-key"))
+                tls.load_cert_chain(file.name)
+    except (KeyError, TypeError, ValueError, OSError) as error:
+        raise UsageError(f"{kubeconfig} has no usable current context: {error!r}") from error
+    headers = {"Authorization": f"Bearer {user['token']}"} if "token" in user else {}
+    return aiohttp.ClientSession(
+        server, connector=aiohttp.TCPConnector(ssl=tls, limit=0), headers=headers, **options
+    )
