@@ -115,23 +115,19 @@ Global___AnnounceGatewayResponse: _TypeAlias = AnnounceGatewayResponse  # noqa: 
 class ReviewSelfRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
-    ACCESS_FIELD_NUMBER: _builtins.int
-    LIST_RULES_FIELD_NUMBER: _builtins.int
-    list_rules: _builtins.bool
-    """Whether the answer lists what the caller may do."""
+    ACCESSES_FIELD_NUMBER: _builtins.int
     @_builtins.property
-    def access(self) -> Global___ResourceAccess:
-        """If set, the answer tells whether the caller may do this."""
+    def accesses(self) -> _containers.RepeatedCompositeFieldContainer[Global___ResourceAccess]:
+        """The requests to check; at most 2,000."""
 
     def __init__(
         self,
         *,
-        access: Global___ResourceAccess | None = ...,
-        list_rules: _builtins.bool = ...,
+        accesses: _abc.Iterable[Global___ResourceAccess] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["access", b"access"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "list_rules", b"list_rules"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accesses", b"accesses"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -177,57 +173,25 @@ Global___ResourceAccess: _TypeAlias = ResourceAccess  # noqa: Y015
 class ReviewSelfResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
-    @_typing.final
-    class Rule(_message.Message):
-        """The verbs that are allowed for a resource in all namespaces."""
-
-        DESCRIPTOR: _descriptor.Descriptor
-
-        GROUP_FIELD_NUMBER: _builtins.int
-        RESOURCE_FIELD_NUMBER: _builtins.int
-        VERBS_FIELD_NUMBER: _builtins.int
-        group: _builtins.str
-        resource: _builtins.str
-        """"pods", "pods/log"."""
-        @_builtins.property
-        def verbs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
-        def __init__(
-            self,
-            *,
-            group: _builtins.str = ...,
-            resource: _builtins.str = ...,
-            verbs: _abc.Iterable[_builtins.str] | None = ...,
-        ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["group", b"group", "resource", b"resource", "verbs", b"verbs"]  # noqa: Y015
-        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
-
     NAME_FIELD_NUMBER: _builtins.int
     ROLE_FIELD_NUMBER: _builtins.int
-    ALLOWED_FIELD_NUMBER: _builtins.int
-    REASON_FIELD_NUMBER: _builtins.int
-    RULES_FIELD_NUMBER: _builtins.int
+    DENIALS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     role: _builtins.str
-    allowed: _builtins.bool
-    reason: _builtins.str
-    """Why the access is not allowed."""
     @_builtins.property
-    def rules(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReviewSelfResponse.Rule]: ...
+    def denials(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """For each access, in order: why it is forbidden; empty if it is allowed."""
+
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         role: _builtins.str = ...,
-        allowed: _builtins.bool = ...,
-        reason: _builtins.str = ...,
-        rules: _abc.Iterable[Global___ReviewSelfResponse.Rule] | None = ...,
+        denials: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "name", b"name", "reason", b"reason", "role", b"role", "rules", b"rules"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["denials", b"denials", "name", b"name", "role", b"role"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

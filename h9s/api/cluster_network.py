@@ -49,7 +49,7 @@ class Ranges:
 
     @cached_property
     def kubernetes_address(self) -> str:
-        """The cluster IP of the Service `kubernetes`, which leads to the apiservers."""
+        """The cluster IP of the Service `kubernetes`, which leads to the gateways and the apiservers."""
         return address(self.service_addresses[0])
 
     @cached_property

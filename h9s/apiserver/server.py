@@ -52,6 +52,7 @@ from h9s.apiserver.secret_encryption import SecretEncryption, SecretKey
 from h9s.apiserver.settings import Settings
 from h9s.apiserver.system_objects.address_repair import AddressRepair
 from h9s.apiserver.system_objects.bootstrap import create_system_objects
+from h9s.apiserver.system_objects.gateway_monitor import GatewayMonitor
 from h9s.apiserver.system_objects.services import SystemServices
 from h9s.client.grpc_transport import SERVER_OPTIONS, GrpcTransport
 from h9s.clock import Clock
@@ -139,6 +140,7 @@ class ApiServer:
         )
         #: The progress of howbe-proxies and ingress controllers.
         self.proxies = ProxyMonitor(store, clock=clock)
+        self._gateways = GatewayMonitor(store)
         self._health = health or Health(SERVICES)
         #: The ports once it runs; they differ from the settings if those have port 0.
         self.api_port = 0
@@ -243,6 +245,7 @@ class ApiServer:
             self._store,
             committer=self._committer,
             hub=self._hub,
+            gateways=self._gateways,
             cluster_id=self._settings.cluster_id,
             identity=self._identity,
             callers=authenticator.newest,
@@ -266,4 +269,4 @@ class ApiServer:
 
     async def _keep_system_objects(self) -> None:
         await create_system_objects(self._store, self._committer, network=self._settings.network)
-        await SystemServices(self._store, self._committer).run()
+        await SystemServices(self._store, self._committer, self._gateways).run()

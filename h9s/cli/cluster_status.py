@@ -20,6 +20,7 @@ from h9s.api.components import (
     READY,
     SERVICE_PROXY_READY,
 )
+from h9s.api.gateways import ApiEndpoint
 
 UNREACHABLE = "unreachable"
 _REPLICA_HEADER = ["REPLICA", "ROLE", "ADDRESS", "TERM", "COMMIT", "APPLIED", "REVISION", "LAG", "VERSION"]
@@ -188,11 +189,16 @@ class Component:
 
 
 def components_of(
-    nodes: Iterable[core_pb2.Node], leases: Sequence[coordination_pb2.Lease], *, now: float
+    nodes: Iterable[core_pb2.Node],
+    leases: Sequence[coordination_pb2.Lease],
+    gateways: Iterable[ApiEndpoint] = (),
+    *,
+    now: float,
 ) -> list[Component]:
-    """Return all components: those that elect a leader first, then those of each node. `now`: seconds
-    since 1970."""
+    """Return all components: those that elect a leader first, then gateways, then those of each node. `now`:
+    seconds since 1970."""
     found = [component for name in _ELECTED for component in _elected_components(name, leases, now)]
+    found += map(_gateway_component, gateways)
     for node in sorted(nodes, key=lambda node: node.metadata.name):
         found += _node_components(node)
     return found
@@ -217,6 +223,11 @@ def _elected_components(
             yield Component(name, identity, "standby" if running[identity] else "silent")
     if elections and not leads:
         yield Component(name, "-", "missing", _ELECTED[name])
+
+
+def _gateway_component(gateway: ApiEndpoint) -> Component:
+    state = ("ready", "") if gateway.ready else ("silent", "it has stopped reporting to the leader")
+    return Component("howbe-gateway", f"{gateway.address}:{gateway.port}", *state)
 
 
 def _is_renewed(lease: coordination_pb2.Lease, now: float) -> bool:

@@ -399,10 +399,10 @@ class Client:
         await self._calls.call_leader(methods.ANNOUNCE_GATEWAY, request, timeout=timeout)
 
     async def review_self(
-        self, access: cluster_pb2.ResourceAccess | None = None, *, list_rules: bool = False
+        self, accesses: Iterable[cluster_pb2.ResourceAccess] = ()
     ) -> cluster_pb2.ReviewSelfResponse:
-        """Who this client is for the apiservers, whether it has this access, and all that it may do."""
-        request = cluster_pb2.ReviewSelfRequest(access=access, list_rules=list_rules)
+        """Who this client is for the apiservers, and which of these accesses they deny it."""
+        request = cluster_pb2.ReviewSelfRequest(accesses=accesses)
         return await self._calls.call_any(methods.REVIEW_SELF, request)
 
     async def create_join_token(self, ttl_seconds: int = 0) -> cluster_pb2.CreateJoinTokenResponse:

@@ -12,6 +12,7 @@ from aiohttp import StreamReader, web
 from aiohttp.http_exceptions import HttpProcessingError, LineTooLong
 from prometheus_client import Counter
 
+from h9s.gateway.status import StatusError
 from h9s.metrics import REGISTRY
 
 logger = logging.getLogger(__name__)
@@ -48,8 +49,9 @@ def refusal(code: int, message: str) -> bytes:
 
 def _status(code: int, message: str) -> bytes:
     _REFUSALS.labels(code).inc()
-    status = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure"}
-    return orjson.dumps({**status, "message": message, "reason": _REASONS[code], "code": code})
+    return orjson.dumps(
+        StatusError(code, _REASONS[code], message).document(), option=orjson.OPT_APPEND_NEWLINE
+    )
 
 
 def _explain(error: BaseException) -> tuple[int, str]:
@@ -61,7 +63,7 @@ def _explain(error: BaseException) -> tuple[int, str]:
     if cause.startswith("Too many headers"):
         return 431, f"the request has more than {MAX_HEADERS} headers"
     cause = cause[:_MAX_CAUSE_LENGTH].partition("\n")[0].rstrip(":")
-    return 400, f"the request is not valid HTTP: {cause.encode('ascii', 'backslashreplace').decode()}"
+    return 400, f"the request is not valid HTTP: {cause}"
 
 
 class Connection(web.RequestHandler):
@@ -108,6 +110,7 @@ class Connection(web.RequestHandler):
             self._expect_head()
         try:
             super().data_received(data)
+            self._fail_broken_body()
         except ValueError as error:
             # aiohttp lets some errors of its URL parser through, here and in `start`.
             self._refuse(*_explain(error))
@@ -162,6 +165,15 @@ class Connection(web.RequestHandler):
         """A damaged body that no handler has read is the client's fault."""
         is_input = isinstance(kw.get("exc_info"), HttpProcessingError | web.RequestPayloadError | OSError)
         logger.log(logging.DEBUG if is_input else logging.ERROR, *args, **kw)
+
+    def _fail_broken_body(self) -> None:
+        """aiohttp queues a fault in a chunked body as the next request. Its handler would keep waiting."""
+        body = self._last_body
+        if self._messages and body is not None and not body.is_eof():
+            error = getattr(self._messages[0][0], "exc", None)
+            if isinstance(error, HttpProcessingError):
+                self._is_refused = True
+                body.set_exception(error)
 
     def _expect_head(self) -> None:
         if self._timer is None:

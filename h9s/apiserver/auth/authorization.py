@@ -226,6 +226,13 @@ def authorize_members(caller: Identity) -> None:
         raise _forbidden(caller, "change the cluster's replicas")
 
 
+def authorize_unknown(caller: Identity, verb: str, resource: str) -> None:
+    """A verb or a resource that the apiservers do not know, in an access review. As in Kubernetes, an admin
+    is not forbidden what does not exist. But no user may act as another."""
+    if caller.role not in _UNRESTRICTED or verb == "impersonate":
+        raise _forbidden(caller, f"{verb} {resource}")
+
+
 def _may_write(caller: Identity, verb: api_pb2.Operation.Verb.ValueType, kind: Kind, name: str) -> bool:
     """Whether a caller that may write most kinds may write this one."""
     if kind is _ALLOCATION_KIND:

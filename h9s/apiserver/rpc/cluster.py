@@ -1,4 +1,4 @@
-"""The Cluster service: status, backups, join tokens and certificates."""
+"""The Cluster service: status, backups, join tokens, certificates, gateways and access reviews."""
 
 from __future__ import annotations
 
@@ -17,8 +17,10 @@ from h9s._pb import api_pb2, backup_pb2, cluster_pb2, cluster_pb2_grpc
 from h9s.api.backup_file import FORMAT_VERSION
 from h9s.api.kinds import kind_of
 from h9s.api.objects import collection_prefix, object_key, to_any
+from h9s.apiserver.auth.access_review import denial_of
 from h9s.apiserver.auth.authentication import SYSTEM, author_of, certificate_of
 from h9s.apiserver.auth.authorization import (
+    authorize_announcement,
     authorize_backup,
     authorize_join_tokens,
     authorize_renewal,
@@ -30,8 +32,11 @@ from h9s.apiserver.commit.object_metadata import NODE
 from h9s.apiserver.reads.watch_hub import WatchHub
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
 from h9s.apiserver.rpc.join import MAX_TTL_SECONDS, is_expired
+from h9s.apiserver.system_objects.gateway_monitor import GatewayMonitor
+from h9s.apiserver.system_objects.services import resolve
 from h9s.certificates import CertificateInfo
 from h9s.clock import wall_ms
+from h9s.config import is_address
 from h9s.errors import InvalidError, NotFoundError, UnsupportedError
 from h9s.pki import ROLE_NODE, Identity, JoinToken, renew_csr
 from h9s.store.backup import encode, state_at_revision, values_to_restore
@@ -40,6 +45,9 @@ from h9s.store.protocol import Store
 logger = logging.getLogger(__name__)
 
 DEFAULT_TTL_SECONDS = 3600
+_MAX_ACCESSES = 2000
+#: Between two pauses for the event loop.
+_ACCESSES_AT_ONCE = 20
 
 _TOKEN_KIND = kind_of(cluster_pb2.JoinToken)
 
@@ -53,6 +61,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
         *,
         committer: Committer,
         hub: WatchHub,
+        gateways: GatewayMonitor,
         cluster_id: str,
         identity: ServerIdentity,
         callers: Mapping[Identity, tuple[CertificateInfo, float]],
@@ -65,6 +74,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
         self._store = store
         self._committer = committer
         self._hub = hub
+        self._gateways = gateways
         self._cluster_id = cluster_id
         self._identity = identity
         self._callers = callers
@@ -159,6 +169,32 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
             response.certificates.extend(
                 _certificate_status(holder, *what) for holder, what in seen.items() if self._exists(holder)
             )
+        return response
+
+    @grpc_method
+    async def AnnounceGateway(
+        self, request: cluster_pb2.AnnounceGatewayRequest, caller: Identity, _context: ServicerContext
+    ) -> cluster_pb2.AnnounceGatewayResponse:
+        """A gateway serves, or stops. Leader only."""
+        authorize_announcement(caller)
+        host, _, port = request.address.rpartition(":")
+        if not is_address(request.address) or not (address := await resolve(host)):
+            raise InvalidError(f"{request.address!r} is not HOST:PORT with a host that has an IPv4 address")
+        self._gateways.announce(address, int(port), stopping=request.stopping)
+        return cluster_pb2.AnnounceGatewayResponse()
+
+    @grpc_method
+    async def ReviewSelf(
+        self, request: cluster_pb2.ReviewSelfRequest, caller: Identity, _context: ServicerContext
+    ) -> cluster_pb2.ReviewSelfResponse:
+        """Who the caller is, and which of the accesses it is denied."""
+        if len(request.accesses) > _MAX_ACCESSES:
+            raise InvalidError(f"a review has at most {_MAX_ACCESSES} accesses")
+        response = cluster_pb2.ReviewSelfResponse(name=caller.name, role=caller.role)
+        for batch in range(0, len(request.accesses), _ACCESSES_AT_ONCE):
+            view, accesses = self._store.view(), request.accesses[batch : batch + _ACCESSES_AT_ONCE]
+            response.denials.extend(denial_of(caller, access, view) for access in accesses)
+            await asyncio.sleep(0)
         return response
 
     def _exists(self, holder: Identity) -> bool:

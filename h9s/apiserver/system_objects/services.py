@@ -1,7 +1,7 @@
 """The Services `kubernetes` and `kube-dns`, which the leader keeps as they should be.
 
-If they are deleted or changed, they are restored. The endpoints of `kubernetes` are the API addresses of the
-replicas; an endpoint is ready while the leader is connected to its replica.
+If they are deleted or changed, they are restored. The port `https` of `kubernetes` leads to the gateways (see
+`gateway_monitor`). Its port `grpc` leads to the replicas; one is ready while the leader is connected to it.
 """
 
 from __future__ import annotations
@@ -11,17 +11,26 @@ import logging
 import socket
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, NamedTuple, cast
+from typing import Any, cast
 
 from h9s._pb import api_pb2, cluster_pb2, network_pb2, services_pb2
 from h9s.api import cluster_network
 from h9s.api.cluster_network import number_of, ranges_of
 from h9s.api.defaults import set_defaults
+from h9s.api.gateways import (
+    API_NAMESPACE,
+    API_SERVICE,
+    GRPC_PORT_NAME,
+    HTTPS_PORT_NAME,
+    SLICE_PREFIX,
+    ApiEndpoint,
+)
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import collection_prefix, decode, object_key
 from h9s.api.services import MANAGED_BY_LABEL, SERVICE_NAME_LABEL, keep_allocated
 from h9s.apiserver.auth.authentication import SYSTEM
 from h9s.apiserver.commit.committer import Committer
+from h9s.apiserver.system_objects.gateway_monitor import GatewayMonitor
 from h9s.client import operations
 from h9s.errors import H9sError
 from h9s.periods import sleep_until_next
@@ -30,10 +39,10 @@ from h9s.store.protocol import Store, View
 
 logger = logging.getLogger(__name__)
 
-#: The Service that leads to the API, and the one of the DNS.
-API, API_NAMESPACE, API_PORT_NAME = "kubernetes", "default", "https"
 DNS, DNS_NAMESPACE = "kube-dns", "kube-system"
-_API_PORT, _DNS_PORT = 443, 53
+_DNS_PORT = 53
+#: The first one is KUBERNETES_SERVICE_PORT in pods.
+_API_PORTS = {HTTPS_PORT_NAME: 443, GRPC_PORT_NAME: 7400}
 _KEEPER = "h9s-apiserver"
 _SKIP_MIRROR_LABEL = "endpointslice.kubernetes.io/skip-mirror"
 
@@ -43,32 +52,34 @@ _TIMEOUT_SECONDS = 5.0
 _CHECKS_UNTIL_UNREADY = 3
 
 
-class ApiEndpoint(NamedTuple):
-    """The API address of a replica."""
-
-    address: str
-    port: int
-    ready: bool
-
-
-def desired(network: network_pb2.ClusterNetwork, endpoints: Sequence[ApiEndpoint]) -> list[ApiObject]:
+def desired(
+    network: network_pb2.ClusterNetwork, *, replicas: Sequence[ApiEndpoint], gateways: Sequence[ApiEndpoint]
+) -> list[ApiObject]:
     """All objects that should exist, with their defaults. Pure."""
-    ports = sorted({endpoint.port for endpoint in endpoints})
-    objects = [_api_service(network, ports[0] if ports else _API_PORT), _dns_service(network)]
-    if endpoints:
-        by_port = {port: sorted(each for each in endpoints if each.port == port) for port in ports}
-        objects += [_endpoints(by_port), *(_slice(port, found) for port, found in by_port.items())]
+    by_name = {HTTPS_PORT_NAME: gateways, GRPC_PORT_NAME: replicas}
+    objects = [_api_service(network, by_name), _dns_service(network)]
+    by_port = {
+        (name, port): sorted(each for each in endpoints if each.port == port)
+        for name, endpoints in by_name.items()
+        for port in sorted({each.port for each in endpoints})
+    }
+    if by_port:
+        objects += [_endpoints(by_port), *(_slice(*port, found) for port, found in by_port.items())]
     for each in objects:
         set_defaults(each)
     return objects
 
 
-def _api_service(network: network_pb2.ClusterNetwork, port: int) -> ApiObject:
+def _api_service(
+    network: network_pb2.ClusterNetwork, by_name: Mapping[str, Sequence[ApiEndpoint]]
+) -> ApiObject:
     service = services_pb2.Service()
-    service.metadata.name, service.metadata.namespace = API, API_NAMESPACE
+    service.metadata.name, service.metadata.namespace = API_SERVICE, API_NAMESPACE
     service.metadata.labels.update({"component": "apiserver", "provider": "kubernetes"})
     service.spec.cluster_ip = ranges_of(network).kubernetes_address
-    service.spec.ports.add(name=API_PORT_NAME, port=_API_PORT, protocol="TCP").target_port.int_value = port
+    for name, port in _API_PORTS.items():
+        target = min((each.port for each in by_name[name]), default=port)
+        service.spec.ports.add(name=name, port=port, protocol="TCP").target_port.int_value = target
     return service
 
 
@@ -82,24 +93,25 @@ def _dns_service(network: network_pb2.ClusterNetwork) -> ApiObject:
     return service
 
 
-def _endpoints(by_port: Mapping[int, Sequence[ApiEndpoint]]) -> ApiObject:
+def _endpoints(by_port: Mapping[tuple[str, int], Sequence[ApiEndpoint]]) -> ApiObject:
     endpoints = services_pb2.Endpoints()
-    endpoints.metadata.name, endpoints.metadata.namespace = API, API_NAMESPACE
+    endpoints.metadata.name, endpoints.metadata.namespace = API_SERVICE, API_NAMESPACE
     endpoints.metadata.labels[_SKIP_MIRROR_LABEL] = "true"
-    for port, found in by_port.items():
+    for (name, port), found in by_port.items():
         subset = endpoints.subsets.add()
         for each in found:
             (subset.addresses if each.ready else subset.not_ready_addresses).add(ip=each.address)
-        subset.ports.add(name=API_PORT_NAME, port=port, protocol="TCP")
+        subset.ports.add(name=name, port=port, protocol="TCP")
     return endpoints
 
 
-def _slice(port: int, found: Iterable[ApiEndpoint]) -> ApiObject:
-    """The slice for all replicas with the same port: a slice has one port for all of its endpoints."""
+def _slice(name: str, port: int, found: Iterable[ApiEndpoint]) -> ApiObject:
+    """The slice for all servers with the same port: a slice has one port for all of its endpoints."""
     made = services_pb2.EndpointSlice(address_type="IPv4")
-    made.metadata.name, made.metadata.namespace = f"{API}-{port}", API_NAMESPACE
-    made.metadata.labels.update({SERVICE_NAME_LABEL: API, MANAGED_BY_LABEL: _KEEPER})
-    made.ports.add(name=API_PORT_NAME, port=port, protocol="TCP")
+    prefix = SLICE_PREFIX if name == HTTPS_PORT_NAME else f"{API_SERVICE}-"
+    made.metadata.name, made.metadata.namespace = f"{prefix}{port}", API_NAMESPACE
+    made.metadata.labels.update({SERVICE_NAME_LABEL: API_SERVICE, MANAGED_BY_LABEL: _KEEPER})
+    made.ports.add(name=name, port=port, protocol="TCP")
     for each in found:
         endpoint = made.endpoints.add(addresses=[each.address])
         endpoint.conditions.ready = endpoint.conditions.serving = each.ready
@@ -112,7 +124,7 @@ def corrections(view: View, wanted: Sequence[ApiObject]) -> list[api_pb2.Operati
     found = [_correction(view, each) for each in wanted]
     kind = kind_of(services_pb2.EndpointSlice)
     kept = {each.metadata.name for each in wanted if isinstance(each, services_pb2.EndpointSlice)}
-    for stored in view.scan(f"{collection_prefix(kind, API_NAMESPACE)}{API}-"):
+    for stored in view.scan(f"{collection_prefix(kind, API_NAMESPACE)}{API_SERVICE}-"):
         each = cast(services_pb2.EndpointSlice, _decode(stored, services_pb2.EndpointSlice))
         if each.metadata.labels.get(MANAGED_BY_LABEL) == _KEEPER and each.metadata.name not in kept:
             found.append(operations.delete(each))
@@ -123,10 +135,10 @@ def _stored_objects(view: View) -> list[KeyValue]:
     """All objects that `corrections` may look at."""
     services, slices = kind_of(services_pb2.Service), kind_of(services_pb2.EndpointSlice)
     found = (
-        view.get(object_key(services, API_NAMESPACE, API)),
+        view.get(object_key(services, API_NAMESPACE, API_SERVICE)),
         view.get(object_key(services, DNS_NAMESPACE, DNS)),
-        view.get(object_key(kind_of(services_pb2.Endpoints), API_NAMESPACE, API)),
-        *view.scan(f"{collection_prefix(slices, API_NAMESPACE)}{API}-"),
+        view.get(object_key(kind_of(services_pb2.Endpoints), API_NAMESPACE, API_SERVICE)),
+        *view.scan(f"{collection_prefix(slices, API_NAMESPACE)}{API_SERVICE}-"),
     )
     return [each for each in found if each is not None]
 
@@ -164,7 +176,8 @@ def _decode(stored: KeyValue, cls: type[Any]) -> ApiObject:
 class SystemServices:
     """Keeps the Services while this replica is the leader."""
 
-    def __init__(self, store: Store, committer: Committer) -> None:
+    def __init__(self, store: Store, committer: Committer, gateways: GatewayMonitor) -> None:
+        self._gateways = gateways
         self._store = store
         self._committer = committer
         #: By replica: the number of consecutive checks without a connection.
@@ -185,14 +198,15 @@ class SystemServices:
         if stored is None or not self._store.leadership().ready:
             self._failed_checks.clear()
             return
-        endpoints = await self._endpoints(self._store.status().replicas)
+        gateways = self._gateways.check()
+        replicas = await self._endpoints(self._store.status().replicas)
         view = self._store.view()
-        found = (stored, endpoints, _stored_objects(view))
+        found = (stored, replicas, gateways, _stored_objects(view))
         if found == self._correct:
             # The usual case, and quick: unchanged objects are the same Python objects.
             return
         network = network_pb2.ClusterNetwork.FromString(stored.value)
-        operations_due = corrections(view, desired(network, endpoints))
+        operations_due = corrections(view, desired(network, replicas=replicas, gateways=gateways))
         self._correct = () if operations_due else found
         warning = ""
         for operation in operations_due:
@@ -210,20 +224,20 @@ class SystemServices:
         for replica in replicas:
             self._failed_checks[replica.id] = 0 if replica.connected else self._failed_checks[replica.id] + 1
             host, _, port = replica.api_address.rpartition(":")
-            address = await _resolve(host)
+            address = await resolve(host)
             if replica.voter and address and port.isdecimal():
                 ready = self._failed_checks[replica.id] < _CHECKS_UNTIL_UNREADY
                 found.append(ApiEndpoint(address, int(port), ready))
         return found
 
 
-async def _resolve(host: str) -> str:
+async def resolve(host: str) -> str:
     """An IPv4 address of a host; "" if there is none."""
     number = number_of(host)
     if number >= 0:
         return host if number else ""
     try:
         found = await asyncio.get_running_loop().getaddrinfo(host, None, family=socket.AF_INET)
-    except OSError:
+    except (OSError, UnicodeError):
         return ""
     return str(min(each[4][0] for each in found))

@@ -11,12 +11,14 @@ from google.protobuf import descriptor_pool
 
 from h9s import pki
 from h9s._pb import config_pb2, meta_pb2
+from h9s.apiserver.auth import authentication
 from h9s.apiserver.rpc import objects
 from h9s.apiserver.rpc.commit_stream import CommitStreamSession
 from h9s.apiserver.server import SERVICES
 from h9s.client import grpc_transport
-from h9s.client.transport import STATUS, USER_NAME_KEY, USER_ROLE_KEY
-from h9s.errors import ForbiddenError
+from h9s.client.operations import key_of
+from h9s.client.transport import STATUS, USER_NAME_KEY, USER_ROLE_KEY, NotConnectedError
+from h9s.errors import ForbiddenError, InvalidError
 from tests.integration.apiserver.serving import until
 
 ALICE, ZOE = pki.Identity("alice", pki.ROLE_ADMIN), pki.Identity("Zoë", pki.ROLE_ADMIN)
@@ -59,7 +61,9 @@ async def create_many(own, user: pki.Identity, prefix: str):
 async def test_each_user_has_one_commit_stream_and_is_the_author(own, streams):
     await asyncio.gather(create_many(own, ALICE, "a"), create_many(own, ZOE, "z"))
     assert sorted(streams) == ["Zoë", "alice"]
-    # AUTHORS
+    history = await own.on_behalf_of(ALICE).history.revisions(key_of(config_pb2.ConfigMap, "", "default"))
+    authors = {(change.key.name[0], change.author) for change in history.changes}
+    assert authors == {("a", "admin/alice"), ("z", "admin/Zoë")}
 
 
 async def test_the_number_of_commit_streams_is_bounded(own, streams, monkeypatch):
@@ -137,3 +141,24 @@ async def test_a_user_is_named_once_and_in_full(apiserver):
             with pytest.raises(grpc.aio.AioRpcError) as raised:
                 await channel.unary_unary(STATUS.path)(b"", metadata=tuple(metadata))
             assert raised.value.code() is grpc.StatusCode.UNAUTHENTICATED
+
+
+async def test_an_apiserver_that_knows_no_gateways_counts_as_unreachable(apiserver, own, monkeypatch):
+    monkeypatch.setattr(authentication, "ROLES", (pki.ROLE_ADMIN,))
+    with pytest.raises(NotConnectedError, match="too old for gateways"):
+        await own.on_behalf_of(ALICE).cluster_status(apiserver.address)
+
+
+async def test_only_gateways_announce_themselves_and_only_with_an_address(own, client):
+    for other in (client, own.on_behalf_of(ALICE)):
+        with pytest.raises(ForbiddenError, match="may not announce a gateway"):
+            await other.announce_gateway("127.0.0.1:6443", timeout=30)
+    for address in ("", "127.0.0.1", "127.0.0.1:0", "127.0.0.1:65536", "0.0.0.0:6443"):
+        with pytest.raises(InvalidError, match="is not HOST:PORT"):
+            await own.announce_gateway(address, timeout=30)
+
+
+@pytest.mark.parametrize("name", [pki.APISERVER_NAME, pki.HOWBELET_NAME.upper()])
+def test_a_gateway_gets_no_name_of_another_server(name):
+    with pytest.raises(InvalidError, match="cannot have the name"):
+        pki.issue_gateway(pki.create_ca("test"), "g1", hosts=[name])

@@ -242,7 +242,7 @@ async def test_only_replicas_and_administrators_reach_into_containers(live):
 
     assert await read(pki.ROLE_ADMIN) == []
     assert await read(pki.ROLE_REPLICA) == []
-    for role in (pki.ROLE_NODE, pki.ROLE_COMPONENT):
+    for role in (pki.ROLE_NODE, pki.ROLE_COMPONENT, pki.ROLE_GATEWAY):
         with pytest.raises(grpc.aio.AioRpcError) as caught:
             await read(role)
         assert caught.value.code() is grpc.StatusCode.PERMISSION_DENIED

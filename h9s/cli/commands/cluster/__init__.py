@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from h9s._pb import cluster_pb2, coordination_pb2, core_pb2
+from h9s._pb import cluster_pb2, coordination_pb2, core_pb2, services_pb2
 from h9s.api.backup_file import MAGIC, BackupCheck, BackupSummary, encode_frame
+from h9s.api.gateways import API_NAMESPACE, API_SERVICE, gateways_in
+from h9s.api.services import SERVICE_NAME_LABEL
 from h9s.cli.cluster_status import (
     ClusterView,
     Component,
@@ -157,15 +159,21 @@ async def list_components(client: Client) -> list[Component]:
     that fails: a replica that has just started without the others may have no objects yet."""
     try:
         async with time_limit(_COMPONENTS_TIMEOUT):
-            nodes, leases = await asyncio.gather(
+            nodes, leases, slices = await asyncio.gather(
                 client.list(core_pb2.Node, stale_ok=True),
                 client.list(coordination_pb2.Lease, "h9s-system", stale_ok=True),
+                client.list(
+                    services_pb2.EndpointSlice,
+                    API_NAMESPACE,
+                    label_selector=f"{SERVICE_NAME_LABEL}={API_SERVICE}",
+                    stale_ok=True,
+                ),
             )
     except (H9sError, TimeoutError) as error:
         why = error.message if isinstance(error, H9sError) else "no replica can list them now"
         click.echo(f"warning: the other components are not shown: {why}", err=True)
         return []
-    return components_of(nodes.items, leases.items, now=client.clock.wall())
+    return components_of(nodes.items, leases.items, gateways_in(slices.items), now=client.clock.wall())
 
 
 async def _read_statuses(

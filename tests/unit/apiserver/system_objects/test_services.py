@@ -4,12 +4,19 @@ from typing import Any
 
 import pytest
 
-from h9s._pb import cluster_pb2, services_pb2
+from h9s._pb import cluster_pb2, core_pb2, services_pb2
+from h9s.api.gateways import gateways_in
 from h9s.apiserver.auth.authentication import SYSTEM
 from h9s.apiserver.settings import default_network
+from h9s.apiserver.system_objects.gateway_monitor import (
+    CHECKS_UNTIL_FORGOTTEN,
+    CHECKS_UNTIL_UNREADY,
+    GatewayMonitor,
+)
 from h9s.apiserver.system_objects.services import SystemServices
 from h9s.client.operations import create, delete, update
-from h9s.errors import InvalidError
+from h9s.errors import InvalidError, NotLeaderError
+from h9s.kubelet.containers.environment import service_variables
 from h9s.store.protocol import Leadership
 from tests.unit.apiserver.support import Cluster, copy_of, meta, namespace, virtual
 
@@ -26,13 +33,26 @@ class Kept:
             for name, address in REPLICAS.items()
         }
         monkeypatch.setattr(cluster.store, "status", self.status)
-        self.services = SystemServices(cluster.store, cluster.committer)
+        self.monitor = GatewayMonitor(cluster.store)
+        self.services = SystemServices(cluster.store, cluster.committer, self.monitor)
 
     def status(self) -> cluster_pb2.ClusterStatusResponse:
         return cluster_pb2.ClusterStatusResponse(replicas=self.replicas.values())
 
     def get(self, cls: type, name: str = "kubernetes", ns: str = "default") -> Any:
         return self.cluster.get(cls(metadata=meta(name, ns)))
+
+    def gateways(self) -> dict[str, bool]:
+        """Address -> whether it is ready."""
+        stored = self.cluster.store.view().scan("/discovery.k8s.io/EndpointSlice/")
+        found = gateways_in(services_pb2.EndpointSlice.FromString(each.value) for each in stored)
+        return {each.address: each.ready for each in found}
+
+    async def announce(self, *addresses: str, checks: int = 1) -> None:
+        for _ in range(checks):
+            for address in addresses:
+                self.monitor.announce(address, 6443)
+            await self.services.check()
 
     def api(self) -> dict[str, list[tuple[str, bool]]]:
         """Slice -> its endpoints and whether they are ready."""
@@ -65,7 +85,7 @@ async def test_the_api_and_the_dns_have_the_addresses_that_the_network_says(monk
     found = await kept(monkeypatch)
     api = found.get(services_pb2.Service)
     assert api.spec.cluster_ip == "10.96.0.1"
-    assert [(port.name, port.port) for port in api.spec.ports] == [("https", 443)]
+    assert [(port.name, port.port) for port in api.spec.ports] == [("https", 443), ("grpc", 7400)]
     assert not api.spec.selector
     dns = found.get(services_pb2.Service, "kube-dns", "kube-system")
     assert dns.spec.cluster_ip == "10.96.0.10"
@@ -81,7 +101,7 @@ async def test_the_endpoints_are_the_replicas_a_slice_for_each_port(monkeypatch)
     }
     made = found.get(services_pb2.EndpointSlice, "kubernetes-7410")
     assert made.metadata.labels["kubernetes.io/service-name"] == "kubernetes"
-    assert [(port.name, port.port) for port in made.ports] == [("https", 7410)]
+    assert [(port.name, port.port) for port in made.ports] == [("grpc", 7410)]
     endpoints = found.get(services_pb2.Endpoints)
     assert [[each.ip for each in subset.addresses] for subset in endpoints.subsets] == [
         ["10.0.0.1", "10.0.0.2"],
@@ -167,3 +187,63 @@ async def test_only_the_leader_keeps_them(monkeypatch):
     found.cluster.store.set_leadership(Leadership("r1", "follower", "r2", "", 2, ready=False))
     await found.services.check()
     assert found.get(services_pb2.Service) is None
+    with pytest.raises(NotLeaderError):
+        await found.announce("10.0.0.1")
+
+
+@virtual
+async def test_https_leads_to_the_gateways_whose_announcements_write_nothing(monkeypatch):
+    found = await kept(monkeypatch)
+    await found.announce("10.0.0.1", "10.0.0.2")
+    assert found.gateways() == {"10.0.0.1": True, "10.0.0.2": True}
+    made = found.get(services_pb2.EndpointSlice, "kubernetes-https-6443")
+    assert [(port.name, port.port) for port in made.ports] == [("https", 6443)]
+    ports = [
+        (port.name, port.port) for each in found.get(services_pb2.Endpoints).subsets for port in each.ports
+    ]
+    assert ports == [("https", 6443), ("grpc", 7400), ("grpc", 7410)]
+    revision = found.cluster.store.revision
+    await found.announce("10.0.0.2", "10.0.0.1", checks=20)
+    assert found.cluster.store.revision == revision
+
+
+@virtual
+async def test_a_silent_gateway_is_not_ready_and_one_that_stops_is_gone(monkeypatch):
+    found = await kept(monkeypatch)
+    await found.announce("10.0.0.1", "10.0.0.2")
+    await found.announce("10.0.0.1", checks=CHECKS_UNTIL_UNREADY)
+    assert found.gateways() == {"10.0.0.1": True, "10.0.0.2": False}
+    found.monitor.announce("10.0.0.1", 6443, stopping=True)
+    await found.announce("10.0.0.2")
+    assert found.gateways() == {"10.0.0.2": True}
+    await found.announce(checks=CHECKS_UNTIL_FORGOTTEN)
+    assert found.gateways() == {}
+
+
+@virtual
+async def test_a_new_leader_continues_with_the_stored_gateways(monkeypatch):
+    found = await kept(monkeypatch)
+    await found.announce("10.0.0.2")
+    await found.announce("10.0.0.1", checks=CHECKS_UNTIL_UNREADY)
+    successor = Kept(found.cluster, monkeypatch)
+    await successor.announce("10.0.0.3")
+    assert found.gateways() == {"10.0.0.1": True, "10.0.0.2": False, "10.0.0.3": True}
+    found.cluster.store.set_leadership(Leadership("r1", "leader", "r1", "", 9, ready=True))
+    await found.announce()
+    assert found.gateways() == {"10.0.0.1": True, "10.0.0.2": False, "10.0.0.3": True}
+
+
+@virtual
+async def test_the_objects_of_a_version_without_gateways_are_migrated(monkeypatch):
+    found = await kept(monkeypatch)
+    service = copy_of(found.get(services_pb2.Service), resource_version="")
+    del service.spec.ports[1]
+    old_slice = copy_of(found.get(services_pb2.EndpointSlice, "kubernetes-7400"), resource_version="")
+    old_slice.ports[0].name = "https"
+    await found.cluster.commit(update(service), update(old_slice))
+    await Kept(found.cluster, monkeypatch).services.check()
+    assert found.gateways() == {}
+    assert found.get(services_pb2.EndpointSlice, "kubernetes-7400").ports[0].name == "grpc"
+    variables = service_variables(core_pb2.Pod(), [found.get(services_pb2.Service)])
+    names = ("HOST", "PORT", "PORT_HTTPS", "PORT_GRPC")
+    assert [variables[f"KUBERNETES_SERVICE_{name}"] for name in names] == ["10.96.0.1", "443", "443", "7400"]

@@ -1,0 +1,86 @@
+"""What a caller may do, in the terms of Kubernetes' REST API. Pure.
+
+It has no rules of its own: it asks `authorization` about the calls that a request would become.
+"""
+
+from __future__ import annotations
+
+from h9s._pb import api_pb2, core_pb2
+from h9s._pb.cluster_pb2 import ResourceAccess
+from h9s.api.kinds import KINDS, ApiObject, Kind, kind_of
+from h9s.api.objects import decode, object_key
+from h9s.apiserver.auth import authorization
+from h9s.errors import ForbiddenError
+from h9s.pki import ROLE_NODE, Identity
+from h9s.store.protocol import View
+
+_Op = api_pb2.Operation
+_ANY = "*"
+_READS = ("get", "list", "watch")
+_WRITES = {
+    "create": _Op.CREATE,
+    "update": _Op.UPDATE,
+    "patch": _Op.UPDATE,
+    "delete": _Op.DELETE,
+    "deletecollection": _Op.DELETE,
+}
+_VERBS = (*_READS, *_WRITES)
+#: Writes to all other subresources update the object.
+_SUBRESOURCE_WRITES = {"status": _Op.UPDATE_STATUS, "eviction": _Op.EVICT}
+_POD_ACTIONS = {
+    "log": "read the logs of",
+    "exec": "run commands in",
+    "attach": "attach to",
+    "portforward": "forward ports of",
+    "proxy": "forward ports of",
+}
+_METRICS_GROUP = "metrics.k8s.io"
+_KINDS = {(kind.group, kind.plural): kind for kind in KINDS} | {
+    ("events.k8s.io", "events"): kind_of(core_pb2.Event)
+}
+
+
+def denial_of(caller: Identity, access: ResourceAccess, view: View) -> str:
+    """Why the caller does not have this access; "" if it has. With "*", all that it stands for is needed."""
+    kinds = [
+        kind
+        for (group, plural), kind in _KINDS.items()
+        if access.group in (group, _ANY) and access.resource in (plural, _ANY)
+    ]
+    try:
+        if access.group == _METRICS_GROUP:
+            authorization.authorize_pod_access(caller, "measure")
+        elif not kinds or access.verb not in (*_VERBS, _ANY):
+            authorization.authorize_unknown(caller, access.verb, access.resource)
+        else:
+            for kind in kinds:
+                for verb in _VERBS if access.verb == _ANY else (access.verb,):
+                    _authorize(caller, verb, kind, access, view)
+    except ForbiddenError as error:
+        return error.message
+    return ""
+
+
+def _authorize(caller: Identity, verb: str, kind: Kind, access: ResourceAccess, view: View) -> None:
+    if access.subresource in _POD_ACTIONS:
+        authorization.authorize_pod_access(caller, _POD_ACTIONS[access.subresource])
+    elif verb in _READS:
+        authorization.authorize_read(caller, kind)
+        if verb == "list" or not access.name:
+            authorization.authorize_collection(caller, kind)
+        elif authorization.needs_reference(caller, kind):
+            authorization.authorize_reference(caller, kind, access.namespace, access.name, view)
+    else:
+        operation = (
+            _SUBRESOURCE_WRITES.get(access.subresource, _Op.UPDATE) if access.subresource else _WRITES[verb]
+        )
+        authorization.authorize_any_operation(caller, kind)
+        # Only for nodes does the object matter. They never get here with a Secret, which is encrypted.
+        current = _current(kind, access, view) if caller.role == ROLE_NODE else None
+        authorization.authorize_write(caller, operation, kind, access.name or _ANY, current)
+
+
+def _current(kind: Kind, access: ResourceAccess, view: View) -> ApiObject:
+    """The named object, or else one that belongs to nobody."""
+    stored = view.get(object_key(kind, access.namespace if kind.namespaced else "", access.name))
+    return kind.message() if stored is None else decode(kind, stored.value, 0)

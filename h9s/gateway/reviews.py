@@ -1,0 +1,111 @@
+"""SelfSubjectReview, SelfSubjectAccessReview and SelfSubjectRulesReview. The apiservers decide them."""
+
+from __future__ import annotations
+
+from typing import Any, TypeVar
+
+from aiohttp import web
+
+from h9s._pb.cluster_pb2 import ResourceAccess
+from h9s.errors import FieldFault
+from h9s.gateway.request import ApiRequest
+from h9s.gateway.resources import RESOURCES
+from h9s.gateway.responses import respond
+from h9s.gateway.status import bad_request, invalid
+
+T = TypeVar("T")
+_Document = dict[str, Any]
+
+#: Every verb of every resource and subresource that is served, as (group, resource, subresource, verb).
+_EVERY_ACCESS = sorted(
+    {
+        (resource.group, resource.plural, subresource, verb)
+        for resource in RESOURCES.values()
+        for subresource, verbs in (
+            ("", resource.verbs),
+            *((each.name, each.verbs) for each in resource.subresources.values()),
+        )
+        for verb in verbs
+    }
+)
+
+
+async def review(request: ApiRequest) -> web.StreamResponse:
+    """Answer the creation of one of the three reviews. Nothing is stored."""
+    document = await request.document()
+    answer: _Document = {"kind": request.resource.kind, "apiVersion": request.resource.api_version}
+    for name, expected in answer.items():
+        if (found := _field(document, name, str)) and found != expected:
+            raise bad_request(f"the body has the {name} {found!r}, expected {expected!r}")
+    spec = _field(document, "spec", dict)
+    answer["metadata"] = {}
+    if request.resource.kind == "SelfSubjectAccessReview":
+        answer |= await _access(request, spec)
+    elif request.resource.kind == "SelfSubjectRulesReview":
+        answer |= await _rules(request, spec)
+    else:
+        user = await request.client.review_self()
+        answer["status"] = {
+            "userInfo": {"username": user.name, "groups": [user.role, "system:authenticated"]}
+        }
+    return respond(request, answer, 201)
+
+
+async def _access(request: ApiRequest, spec: _Document) -> _Document:
+    given = [name for name in ("resourceAttributes", "nonResourceAttributes") if spec.get(name) is not None]
+    if len(given) != 1:
+        fault = FieldFault("spec.resourceAttributes", "give either this or spec.nonResourceAttributes")
+        raise invalid(request.resource.group, request.resource.kind, "", [fault])
+    (name,) = given
+    if name == "resourceAttributes":
+        attributes = _strings(spec, name, *ResourceAccess.DESCRIPTOR.fields_by_name, "version")
+        access = ResourceAccess(**{key: value for key, value in attributes.items() if key != "version"})
+        (denial,) = (await request.client.review_self([access])).denials
+    else:
+        attributes = _strings(spec, name, "path", "verb")
+        # No path but those of resources is forbidden to a user whom the apiservers accept.
+        await request.client.review_self()
+        denial = ""
+    status = {"allowed": False, "reason": denial} if denial else {"allowed": True}
+    return {"spec": {name: attributes}, "status": status}
+
+
+async def _rules(request: ApiRequest, spec: _Document) -> _Document:
+    namespace = _field(spec, "spec.namespace", str)
+    if not 0 < len(namespace) <= 63:
+        raise bad_request("spec.namespace must be the name of a namespace")
+    asked = [
+        ResourceAccess(
+            group=group, resource=resource, subresource=subresource, verb=verb, namespace=namespace
+        )
+        for group, resource, subresource, verb in _EVERY_ACCESS
+    ]
+    allowed: dict[tuple[str, str], list[str]] = {}
+    for access, denial in zip(asked, (await request.client.review_self(asked)).denials, strict=True):
+        if not denial:
+            resource = f"{access.resource}/{access.subresource}".rstrip("/")
+            allowed.setdefault((access.group, resource), []).append(access.verb)
+    status = {
+        "resourceRules": [
+            {"verbs": verbs, "apiGroups": [group], "resources": [resource]}
+            for (group, resource), verbs in allowed.items()
+        ],
+        "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}],
+        "incomplete": False,
+    }
+    return {"spec": {"namespace": namespace}, "status": status}
+
+
+def _strings(spec: _Document, name: str, *keys: str) -> dict[str, str]:
+    attributes = _field(spec, f"spec.{name}", dict)
+    return {key: value for key in keys if (value := _field(attributes, f"spec.{name}.{key}", str))}
+
+
+def _field(parent: _Document, path: str, expected: type[T]) -> T:
+    """The field that the last part of `path` names; empty if it is missing."""
+    value = parent.get(path.rpartition(".")[2])
+    if value is None:
+        return expected()
+    if not isinstance(value, expected):
+        raise bad_request(f"{path} must be {'a string' if expected is str else 'an object'}")
+    return value
