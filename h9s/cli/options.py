@@ -108,6 +108,11 @@ class HowbectlCommand(click.Command):
         """Rewrite `-o=yaml` and `--wait=false`, then parse."""
         return super().parse_args(ctx, _normalize(self, ctx, args))
 
+    def invoke(self, ctx: click.Context) -> Any:
+        """Run the command, with a field manager that is named after it."""
+        _name_field_manager(ctx)
+        return super().invoke(ctx)
+
 
 class HowbectlGroup(click.Group):
     """A command with subcommands."""
@@ -121,6 +126,17 @@ class HowbectlGroup(click.Group):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Rewrite `-n=x`, then parse."""
         return super().parse_args(ctx, _normalize(self, ctx, args))
+
+    def invoke(self, ctx: click.Context) -> Any:
+        """Run the command, with a field manager that is named after it."""
+        _name_field_manager(ctx)
+        return super().invoke(ctx)
+
+
+def _name_field_manager(ctx: click.Context) -> None:
+    session = ctx.find_object(Session)
+    if session is not None and ctx.parent is not None and ctx.parent.parent is None:
+        session.field_manager = f"howbectl-{ctx.command.name}"
 
 
 def _normalize(command: click.Command, ctx: click.Context, args: list[str]) -> list[str]:
@@ -151,6 +167,38 @@ def group(name: str, **attributes: Any) -> Callable[[Callable[..., Any]], Howbec
 def output_option(*formats: str) -> Callable[[F], F]:
     """Add -o with these formats."""
     return click.option("-o", "--output", type=click.Choice(formats), help="The output format.")
+
+
+def object_output_option(*formats: str) -> Callable[[F], F]:
+    """Add -o with these formats, and --show-managed-fields."""
+    return lambda function: output_option(*formats)(show_managed_fields_option(function))
+
+
+def show_managed_fields_option(function: F) -> F:
+    """Add --show-managed-fields. The printers find it in the session."""
+    return click.option(
+        "--show-managed-fields",
+        is_flag=True,
+        expose_value=False,
+        callback=_store_in_session("show_managed_fields"),
+        help="Include metadata.managedFields in YAML and JSON.",
+    )(function)
+
+
+def apply_options(function: F) -> F:
+    """Add --server-side, --force-conflicts and --field-manager."""
+    function = click.option(
+        "--field-manager",
+        default="howbectl",
+        metavar="NAME",
+        help="Who owns the applied fields; default: howbectl.",
+    )(function)
+    function = click.option(
+        "--force-conflicts", is_flag=True, help="With --server-side: take fields over from other managers."
+    )(function)
+    return click.option(
+        "--server-side", is_flag=True, help="Fail instead of changing a field that another manager owns."
+    )(function)
 
 
 def selector_option(function: F) -> F:
@@ -214,7 +262,7 @@ def strict_option(function: F) -> F:
 
 def creation_options(function: F) -> F:
     """Add --dry-run, --strict and -o."""
-    return dry_run_option(strict_option(output_option("yaml", "json", "name")(function)))
+    return dry_run_option(strict_option(object_output_option("yaml", "json", "name")(function)))
 
 
 pass_session = click.make_pass_decorator(Session)

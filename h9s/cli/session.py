@@ -84,6 +84,9 @@ class Session:
         #: Values of -R and --skip-unknown, which concern the manifests of -f.
         self.recursive = False
         self.skip_unknown = False
+        self.show_managed_fields = False
+        #: The manager of the fields that the command writes, such as `howbectl-scale`.
+        self.field_manager = "howbectl"
         self._config: ClientConfig | None = None
 
     @property

@@ -39,7 +39,7 @@ def without_last_applied(config: Document) -> Document:
 
 
 def update_last_applied(message: ApiObject, config: Document) -> None:
-    """Keep an existing annotation up to date for the next client-side apply. Remove it if it gets too long."""
+    """Keep an existing annotation up to date for the next client-side apply. Remove it if it is too long."""
     annotations = message.metadata.annotations
     if LAST_APPLIED not in annotations:
         return

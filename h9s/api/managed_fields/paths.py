@@ -6,7 +6,7 @@ of a keyed list, and `v:"text"` for an item of a set.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from typing import Any, TypeAlias
 
 import orjson
@@ -81,6 +81,11 @@ def item_step(item: Any, rule: Rule) -> str:
 def is_permanent(path: Path) -> bool:
     """Whether the path leads to a struct such as `spec`, which nobody adds or removes."""
     return _PERMANENT.issuperset(path)
+
+
+def is_within(path: Path, roots: Container[Path]) -> bool:
+    """Whether the path is one of the roots or below one."""
+    return any(path[: index + 1] in roots for index in range(len(path)))
 
 
 def is_item_key(path: Path) -> bool:

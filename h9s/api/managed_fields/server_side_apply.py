@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from h9s.api.kinds import ApiObject, Kind
 from h9s.api.managed_fields.conflicts import refuse_conflicts
@@ -30,6 +30,7 @@ from h9s.api.managed_fields.paths import (
     format_path,
     is_item_key,
     is_permanent,
+    is_within,
     with_parent_fields,
 )
 from h9s.api.managed_fields.updates import initial_managers
@@ -52,14 +53,17 @@ def apply(
     force: bool,
     now: float,
     subresource: str = "",
+    read: Callable[[Document], ApiObject] = from_dict,
 ) -> ApiObject:
     """Return the object to store; `live` is None if there is none yet.
 
     Fields that the manager applied before and now leaves out are removed, unless others own them too. The
     result has the configuration's name, namespace, uid and resourceVersion, if it sets them. Raises
     InvalidError, and ApplyConflictError unless `force`.
+
+    `read` turns a document into a message, and must refuse values of the wrong type.
     """
-    applier = Applier(live, config, kind, Manager(manager, APPLY, subresource), now)
+    applier = Applier(live, config, kind, Manager(manager, APPLY, subresource), now, read)
     applier.refuse_duplicates()
     result = applier.merge(keep=applier.others.values())
     follows_client_side_apply = manager == _KUBECTL and not subresource
@@ -73,24 +77,29 @@ class Applier:
     """The steps of one apply: first `merge`, then `take_ownership`."""
 
     def __init__(
-        self, live: ApiObject | None, config: Document, kind: Kind, manager: Manager, now: float
+        self,
+        live: ApiObject | None,
+        config: Document,
+        kind: Kind,
+        manager: Manager,
+        now: float,
+        read: Callable[[Document], ApiObject] = from_dict,
     ) -> None:
         self._live, self._kind, self._manager, self._now = live, kind, manager, int(now)
+        self._read = read
         config = {**config, "apiVersion": kind.api_version, "kind": kind.kind}
-        if manager.subresource == "scale":
-            # The status of a Scale is not that of the object.
-            config.pop("status", None)
         # Reading it checks all types, which the steps rely on.
-        self._metadata = from_dict(config).metadata
+        self._metadata = read(config).metadata
         if self._metadata.managed_fields:
             raise InvalidError("metadata.managedFields must be nil")
         self._config = writable_config(config, kind, manager.subresource)
-        #: The values of the configuration.
+        #: The values of the configuration and of the live object.
         self.wanted = flatten(self._config, kind.message.DESCRIPTOR)
-        self._before = {} if live is None else object_values(live, manager.subresource)
+        self.before = {} if live is None else object_values(live, manager.subresource)
+        self._duplicates = {path for path, value in self.wanted.items() if isinstance(value, Duplicates)}
         self.others: Managers = {}
         if live is not None:
-            self.others = read_managers(live.metadata.managed_fields, self._before) or initial_managers(
+            self.others = read_managers(live.metadata.managed_fields, self.before) or initial_managers(
                 live, now
             )
         #: What the manager has applied before.
@@ -100,8 +109,7 @@ class Applier:
         """Raise InvalidError if two items of a list in the configuration have the same key."""
         faults = [
             FieldFault(format_path(path[:-1]), f"duplicate entries for key {format_path(path[-1:])}")
-            for path, value in self.wanted.items()
-            if isinstance(value, Duplicates)
+            for path in sorted(self._duplicates)
         ]
         if faults:
             raise InvalidError("; ".join(map(str, faults)), faults=faults)
@@ -113,33 +121,28 @@ class Applier:
         dropped = {
             path
             for path in dropped - self.wanted.keys()
-            if path in self._before
-            and self._before[path] not in _COLLECTIONS
+            if path in self.before
+            and self.before[path] not in _COLLECTIONS
             and not is_permanent(path)
-            and not self._is_set_with_item(path)
+            and not is_item_key(path)
+            and not is_within(path, self._duplicates)
         }
         rule = message_rule(self._kind.message.DESCRIPTOR)
         document = to_dict(self._kind.message() if self._live is None else self._live)
         document.get("metadata", {}).pop("managedFields", None)
         merged = merge(document, self._config, rule, clear_unions=clear_unions)
-        result = from_dict(remove(merged, dropped, rule))
+        result = self._read(remove(merged, dropped, rule))
         for name in ("name", "namespace", "uid", "resource_version"):
             if value := getattr(self._metadata, name):
                 setattr(result.metadata, name, value)
         return result
-
-    def _is_set_with_item(self, path: Path) -> bool:
-        """Whether the path is the key of a list item, or inside duplicates that the configuration replaces."""
-        return is_item_key(path) or any(
-            isinstance(self.wanted.get(path[:end]), Duplicates) for end in range(len(path))
-        )
 
     def take_ownership(self, result: ApiObject, *, force: bool, from_last_applied: bool = False) -> None:
         """Set the result's managedFields. Raises ApplyConflictError unless `force`.
 
         `from_last_applied`: fields that are still as the last-applied annotation has them are no conflicts.
         """
-        before, after = self._before, object_values(result, self._manager.subresource)
+        before, after = self.before, object_values(result, self._manager.subresource)
         applied = applied_paths(self.wanted)
         added = after.keys() - before.keys()
         # An updater can still name a field that a controller has removed without recording it.
@@ -149,7 +152,7 @@ class Applier:
         changed, removed = changed_paths(before, after), before.keys() - after.keys()
         if not force:
             contested = {
-                path for path in applied & (changed | removed) if self.wanted[path] not in _COLLECTIONS
+                path for path in applied & (changed | removed) if not isinstance(self.wanted[path], Shape)
             }
             refuse_conflicts(
                 self.others, contested - self._as_last_applied() if from_last_applied else contested
@@ -164,5 +167,5 @@ class Applier:
     def _as_last_applied(self) -> set[Path]:
         values = {} if self._live is None else last_applied_values(self._live)
         return {LAST_APPLIED_PATH} | {
-            path for path, value in values.items() if self._before.get(path) == value
+            path for path, value in values.items() if self.before.get(path) == value
         }

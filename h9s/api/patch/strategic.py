@@ -1,4 +1,4 @@
-"""Kubernetes' strategic merge patch: a merge patch that merges some lists item by item, and has directives."""
+"""Kubernetes' strategic merge patch: it merges some lists item by item, and has directives."""
 
 from __future__ import annotations
 
@@ -128,7 +128,7 @@ class _Merger:
             raise InvalidError("the items of a list in the patch do not match its $setElementOrder")
         positions = _positions(items, key)
         merged = items if patch is None else self._merge_value(items, patch, rule)
-        # In Kubernetes, one new item for each deleted one is ordered as if it had been at the end of the list.
+        # In Kubernetes, one new item for each deleted one is ordered as if it was at the end of the list.
         added = [each for each in changed if each not in positions]
         deleted = len(positions.keys() - set(map(key, merged)))
         positions.update(dict.fromkeys(added[:deleted], len(items)))

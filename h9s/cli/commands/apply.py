@@ -10,10 +10,11 @@ import click
 from h9s.api.labels import Selector
 from h9s.cli.errors import CommandError
 from h9s.cli.options import (
+    apply_options,
     command,
     dry_run_option,
     filename_option,
-    output_option,
+    object_output_option,
     pass_session,
     selector_option,
     strict_option,
@@ -21,6 +22,7 @@ from h9s.cli.options import (
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.apply import Step, apply_manifests, find_prunable, plan_apply
 from h9s.cli.resources.manifests import kind_and_name, read_manifests
+from h9s.cli.resources.ownership import ApplyOptions
 from h9s.cli.session import Session
 from h9s.errors import UsageError
 
@@ -39,7 +41,8 @@ if TYPE_CHECKING:
 @click.option("--all", "everything", is_flag=True, help="With --prune: regardless of labels.")
 @dry_run_option
 @strict_option
-@output_option("yaml", "json", "name")
+@apply_options
+@object_output_option("yaml", "json", "name")
 @pass_session
 def COMMAND(
     session: Session,
@@ -49,22 +52,27 @@ def COMMAND(
     everything: bool,
     dry_run: str,
     strict: bool,
+    server_side: bool,
+    force_conflicts: bool,
+    field_manager: str,
     output: str | None,
 ) -> None:
     """Create or change objects as their manifests say, all of them or none.
 
     Fields that a manifest does not mention stay as they are: applying a Deployment without `replicas` keeps
-    what `scale` has set. Fields that were in the last applied manifest but are not in this one are removed.
-    With -l, only manifests with these labels are applied.
+    what `scale` has set. Fields that were applied before, or written by `rollout undo` or `replace`, are
+    removed if the manifest does not have them. With -l, only manifests with these labels are applied.
 
     \b
     howbectl apply -f web.yaml
     howbectl apply -f manifests/ -f more.yaml
     howbectl apply -f manifests/ --prune -l app=shop
+    howbectl apply -f web.yaml --server-side --field-manager=ci
     howbectl create deployment web --image=nginx --dry-run=client -o yaml | howbectl apply -f -
     """
     if prune and not (selector or everything):
         raise UsageError("--prune needs -l or --all, to know which objects it may delete")
+    options = ApplyOptions(session.now, field_manager, server_side, force_conflicts)
     chosen = Selector.parse(selector)
     manifests = [
         manifest
@@ -79,15 +87,22 @@ def COMMAND(
                 f"{manifest.source}: {kind_and_name(manifest.message)}: apply needs metadata.name to find the"
                 " object again; `howbectl create` accepts generateName"
             )
-    prunable = partial(find_prunable, manifests=manifests, namespace=session.namespace, selector=selector)
+    prunable = partial(
+        find_prunable,
+        manifests=manifests,
+        namespace=session.namespace,
+        selector=selector,
+        manager=field_manager,
+    )
     pruning = prunable if prune else None
 
     async def work(client: Client) -> list[Step]:
         if dry_run == "client":
-            return await plan_apply(client, manifests, prune=pruning)
+            return await plan_apply(client, manifests, options, prune=pruning)
         return await apply_manifests(
             client,
             manifests,
+            options,
             rng=session.rng,
             dry_run=dry_run == "server",
             strict=strict,

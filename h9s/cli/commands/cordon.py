@@ -38,7 +38,7 @@ def unschedulable_command(name: str, *, unschedulable: bool, done: str, help: st
 
         async def cordon(client: Client, node: str) -> tuple[ApiObject, str]:
             updated, changed = await update_with_retry(
-                client, core_pb2.Node, node, "", change, rng=session.rng
+                client, core_pb2.Node, node, "", change, session=session
             )
             return updated, done if changed else f"already {done}"
 

@@ -13,16 +13,17 @@ from h9s._pb import api_pb2, coordination_pb2, core_pb2
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.manifests import yaml_text
 from h9s.api.manifests.codec import to_dict
+from h9s.api.names import LAST_APPLIED
 from h9s.cli.completion import complete_targets
 from h9s.cli.errors import format_error
 from h9s.cli.history.changes import change_verb, changed_fields, difference_headline, format_changes
 from h9s.cli.history.revisions import NOW, parse_revision_or_time, revision_at, revision_since
-from h9s.cli.options import command, filename_option, output_option, pass_session
-from h9s.cli.printers.objects import object_name
+from h9s.cli.options import apply_options, command, filename_option, object_output_option, pass_session
+from h9s.cli.printers.objects import object_name, without_managed_fields
 from h9s.cli.resources.apply import Step, apply_manifests
 from h9s.cli.resources.manifests import read_manifests
+from h9s.cli.resources.ownership import ApplyOptions
 from h9s.cli.resources.targets import Target, parse_targets
-from h9s.cli.resources.three_way_merge import LAST_APPLIED
 from h9s.cli.session import Session
 from h9s.errors import H9sError, UsageError
 
@@ -45,7 +46,8 @@ _HIDDEN_METADATA = ("resourceVersion", "generation", "uid", "creationTimestamp")
 @click.option("--from", "since", metavar="REVISION|TIME", help="A revision, 10m (ago) or a time.")
 @click.option("--to", "until", metavar="REVISION|TIME", help="Default: now.")
 @click.option("--all", "everything", is_flag=True, help="Include Leases and Events.")
-@output_option("yaml", "json")
+@apply_options
+@object_output_option("yaml", "json")
 @pass_session
 def COMMAND(
     session: Session,
@@ -54,6 +56,9 @@ def COMMAND(
     since: str | None,
     until: str | None,
     everything: bool,
+    server_side: bool,
+    force_conflicts: bool,
+    field_manager: str,
     output: str | None,
 ) -> None:
     """Show what `apply` would change, or what changed between two revisions or times.
@@ -75,7 +80,8 @@ def COMMAND(
             raise UsageError(
                 "-f compares manifests with the cluster as it is now: leave out the other arguments"
             )
-        click.get_current_context().exit(_diff_manifests(session, filenames))
+        options = ApplyOptions(session.now, field_manager, server_side, force_conflicts)
+        click.get_current_context().exit(_diff_manifests(session, filenames, options))
     if not since:
         raise UsageError("name a manifest with -f, or a revision or time with --from")
     wanted = parse_targets(targets) if targets else []
@@ -100,7 +106,7 @@ def COMMAND(
     first, last, found = session.run(work)
     shown = [each for each in found if _is_shown(each, session.explicit_namespace, wanted, everything)]
     if output:
-        click.echo(format_changes(shown, output), nl=False)
+        click.echo(format_changes(shown, output, managed_fields=session.show_managed_fields), nl=False)
         return
     for change in shown:
         click.echo(difference_headline(change, now=session.now))
@@ -109,15 +115,18 @@ def COMMAND(
     click.echo(_summary(first, last, shown, len(found) - len(shown)), err=True)
 
 
-def _diff_manifests(session: Session, filenames: Sequence[str]) -> int:
+def _diff_manifests(session: Session, filenames: Sequence[str], options: ApplyOptions) -> int:
     """Print what applying the manifests would change; return the exit code of diff."""
     try:
         manifests = read_manifests(filenames, session)
 
         async def work(client: Client) -> list[Step]:
-            return await apply_manifests(client, manifests, rng=session.rng, dry_run=True)
+            return await apply_manifests(client, manifests, options, rng=session.rng, dry_run=True)
 
-        texts = [unified_diff(step.before, step.message) for step in session.run(work)]
+        texts = [
+            unified_diff(step.before, step.message, managed_fields=session.show_managed_fields)
+            for step in session.run(work)
+        ]
     except H9sError as error:
         click.echo(format_error(error), err=True)
         return _FAILED
@@ -154,11 +163,11 @@ def _summary(first: int, last: int, shown: Sequence[ObjectChange], hidden: int) 
     return f"between revision {first} and {last}: {', '.join(parts)}{rest}"
 
 
-def unified_diff(before: ApiObject | None, after: ApiObject) -> str:
+def unified_diff(before: ApiObject | None, after: ApiObject, *, managed_fields: bool = False) -> str:
     """Return the lines that differ, under the name of the object; "" if none do. For a Secret, show only
     which values differ."""
-    old = {} if before is None else _shown(before)
-    new = _shown(after)
+    old = {} if before is None else _shown(before, managed_fields)
+    new = _shown(after, managed_fields)
     _hide_secrets(old, new)
     name = object_name(after)
     lines = difflib.unified_diff(
@@ -167,8 +176,8 @@ def unified_diff(before: ApiObject | None, after: ApiObject) -> str:
     return "".join(lines)
 
 
-def _shown(message: ApiObject) -> dict[str, Any]:
-    document = to_dict(message)
+def _shown(message: ApiObject, managed_fields: bool) -> dict[str, Any]:
+    document = to_dict(message if managed_fields else without_managed_fields(message))
     document.pop("status", None)
     metadata = document.get("metadata", {})
     for field in _HIDDEN_METADATA:

@@ -120,7 +120,7 @@ async def _drain(
     remark = " (dry run)" if draining.dry_run else ""
     dry_run = "client" if draining.dry_run else "none"
     _, changed = await update_with_retry(
-        client, core_pb2.Node, name, "", _cordon, rng=session.rng, dry_run=dry_run
+        client, core_pb2.Node, name, "", _cordon, session=session, dry_run=dry_run
     )
     click.echo(f"node/{name} {'' if changed else 'already '}cordoned{remark}")
     listing = await client.list(core_pb2.Pod, field_selector=f"spec.nodeName={name}")

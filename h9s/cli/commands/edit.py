@@ -12,8 +12,8 @@ from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.manifests.codec import load_manifests, to_yaml
 from h9s.cli.completion import complete_targets
 from h9s.cli.errors import CommandError
-from h9s.cli.options import command, pass_session
-from h9s.cli.printers.objects import object_name, print_reports
+from h9s.cli.options import command, pass_session, show_managed_fields_option
+from h9s.cli.printers.objects import object_name, print_reports, without_managed_fields
 from h9s.cli.resources.read import get_object
 from h9s.cli.resources.targets import Target, parse_named_targets
 from h9s.cli.resources.write import replace_objects
@@ -28,6 +28,7 @@ _HEAD = "# Lines that begin with '#' are ignored; an empty file cancels the edit
 
 @command("edit")
 @click.argument("targets", nargs=-1, metavar="KIND NAME | KIND/NAME", shell_complete=complete_targets)
+@show_managed_fields_option
 @pass_session
 def COMMAND(session: Session, targets: tuple[str, ...]) -> None:
     """Edit an object in the editor of $KUBE_EDITOR, $VISUAL or $EDITOR.
@@ -43,7 +44,7 @@ def COMMAND(session: Session, targets: tuple[str, ...]) -> None:
         raise UsageError("edit takes one object at a time")
     (target,) = wanted
     before = session.run(lambda client: _read(client, session, target))
-    text, refusal = to_yaml(before), ""
+    text, refusal = to_yaml(before if session.show_managed_fields else without_managed_fields(before)), ""
     while True:
         remark = "".join(f"# {line}\n" for line in refusal.splitlines())
         edited = click.edit(_HEAD + remark + text, extension=".yaml", editor=os.environ.get("KUBE_EDITOR"))
@@ -97,7 +98,7 @@ def _write(session: Session, before: ApiObject, text: str) -> ApiObject:
         )
 
     async def work(client: Client) -> list[ApiObject]:
-        return await replace_objects(client, found)
+        return await replace_objects(client, found, session=session)
 
     (after,) = session.run(work)
     return after

@@ -9,7 +9,7 @@ import click
 from h9s._pb import core_pb2
 from h9s.api.columns.events import event_order
 from h9s.api.kinds import ApiObject, find_kind
-from h9s.cli.options import command, output_option, pass_session
+from h9s.cli.options import command, object_output_option, pass_session
 from h9s.cli.printers.objects import print_objects
 from h9s.cli.printers.table_printer import TableOptions, TablePrinter
 from h9s.cli.resources.read import Query, ReadResult, read_target, watch_query
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 @click.option("-w", "--watch", is_flag=True, help="Keep printing new events.")
 @click.option("-A", "--all-namespaces", is_flag=True, help="In all namespaces.")
 @click.option("--no-headers", is_flag=True, help="Leave out the header.")
-@output_option("wide", "yaml", "json")
+@object_output_option("wide", "yaml", "json")
 @pass_session
 def COMMAND(
     session: Session,

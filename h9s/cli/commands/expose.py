@@ -122,7 +122,9 @@ def COMMAND(
         ]
         if dry_run == "client":
             return services
-        return await create_objects(client, services, dry_run=dry_run == "server", strict=strict)
+        return await create_objects(
+            client, services, session=session, dry_run=dry_run == "server", strict=strict
+        )
 
     created = session.run(work)
     print_reports([(message, "exposed") for message in created], output=output, dry_run=dry_run)

@@ -15,7 +15,13 @@ from h9s.api.kinds import ApiObject
 from h9s.cli.completion import complete_targets
 from h9s.cli.errors import format_error
 from h9s.cli.history.revisions import parse_past_options, past_options, revision_at
-from h9s.cli.options import command, filename_option, pass_session, selector_option
+from h9s.cli.options import (
+    command,
+    filename_option,
+    pass_session,
+    selector_option,
+    show_managed_fields_option,
+)
 from h9s.cli.printers.formats import Format, FormatType
 from h9s.cli.printers.objects import print_objects
 from h9s.cli.printers.table_printer import TableOptions, TablePrinter
@@ -55,6 +61,7 @@ _PATH = re.compile(r"\{?\.?([A-Za-z0-9_-]+(?:\.[A-Za-z0-9_-]+)*)\}?")
 )
 @click.option("--sort-by", metavar="PATH", help="A field to sort by, as in .metadata.creationTimestamp.")
 @click.option("--ignore-not-found", is_flag=True, help="Do not fail for objects that do not exist.")
+@show_managed_fields_option
 @past_options
 @pass_session
 def COMMAND(

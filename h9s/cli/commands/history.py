@@ -8,7 +8,7 @@ import click
 
 from h9s.cli.completion import complete_targets
 from h9s.cli.history.changes import change_headline, changed_fields, format_changes
-from h9s.cli.options import command, output_option, pass_session
+from h9s.cli.options import command, object_output_option, pass_session
 from h9s.cli.resources.targets import parse_target, resource_name
 from h9s.cli.session import Session
 from h9s.errors import NotFoundError
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 @command("history")
 @click.argument("target", nargs=-1, required=True, metavar="KIND NAME", shell_complete=complete_targets)
 @click.option("--limit", type=click.IntRange(min=0), default=20, help="The number of changes; 0 means all.")
-@output_option("yaml", "json")
+@object_output_option("yaml", "json")
 @pass_session
 def COMMAND(session: Session, target: tuple[str, ...], limit: int, output: str | None) -> None:
     """Show the changes of an object, newest first: when, who and what.
@@ -50,7 +50,7 @@ def COMMAND(session: Session, target: tuple[str, ...], limit: int, output: str |
             f" since the history begins, after revision {found.first_revision}"
         )
     if output:
-        click.echo(format_changes(changes, output), nl=False)
+        click.echo(format_changes(changes, output, managed_fields=session.show_managed_fields), nl=False)
         return
     for change in changes:
         click.echo(change_headline(change, now=session.now))

@@ -10,7 +10,7 @@ import click
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.cli.completion import complete_targets
 from h9s.cli.errors import CommandError
-from h9s.cli.options import HowbectlCommand, command, output_option, pass_session, selector_option
+from h9s.cli.options import HowbectlCommand, command, object_output_option, pass_session, selector_option
 from h9s.cli.printers.objects import object_name, print_objects, print_reports
 from h9s.cli.resources.labels import KeyChanges, is_change, parse_changes
 from h9s.cli.resources.read import Query, check_query, read_targets
@@ -35,7 +35,7 @@ def metadata_command(name: str, *, field: str, done: str, undone: str, help: str
     @click.option("--list", "show", is_flag=True, help="Print the labels or annotations after the change.")
     @selector_option
     @click.option("-A", "--all-namespaces", is_flag=True, help="In all namespaces.")
-    @output_option("yaml", "json", "name")
+    @object_output_option("yaml", "json", "name")
     @pass_session
     def run(
         session: Session,
@@ -73,7 +73,7 @@ def metadata_command(name: str, *, field: str, done: str, undone: str, help: str
                 metadata.name,
                 metadata.namespace,
                 lambda each: _change_metadata(changes, each, field, overwrite),
-                rng=session.rng,
+                session=session,
             )
             return updated, (done if changes.wanted else undone) if changed else f"not {done}"
 

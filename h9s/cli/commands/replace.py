@@ -15,7 +15,7 @@ from h9s.cli.options import (
     command,
     dry_run_option,
     filename_option,
-    output_option,
+    object_output_option,
     pass_session,
     strict_option,
 )
@@ -55,7 +55,7 @@ _SERVER_FIELDS = ("uid", "creation_timestamp", "deletion_timestamp", "generation
 )
 @dry_run_option
 @strict_option
-@output_option("yaml", "json", "name")
+@object_output_option("yaml", "json", "name")
 @pass_session
 def COMMAND(
     session: Session,
@@ -87,15 +87,23 @@ def COMMAND(
     async def work(client: Client) -> list[ApiObject]:
         if force and dry_run == "none":
             deletion = DeleteOptions(grace_period=grace_period)
-            return await _recreate(client, messages, deletion, timeout=timeout, strict=strict)
-        return await replace_objects(client, messages, dry_run=dry_run == "server", strict=strict)
+            return await _recreate(client, session, messages, deletion, timeout=timeout, strict=strict)
+        return await replace_objects(
+            client, messages, session=session, dry_run=dry_run == "server", strict=strict
+        )
 
     replaced = messages if dry_run == "client" else session.run(work)
     print_reports([(message, "replaced") for message in replaced], output=output, dry_run=dry_run)
 
 
 async def _recreate(
-    client: Client, messages: list[ApiObject], deletion: DeleteOptions, *, timeout: float, strict: bool
+    client: Client,
+    session: Session,
+    messages: list[ApiObject],
+    deletion: DeleteOptions,
+    *,
+    timeout: float,
+    strict: bool,
 ) -> list[ApiObject]:
     """Delete the objects and create them again. Deletes nothing if a manifest is invalid."""
     new_objects = [_without_server_fields(message) for message in messages]
@@ -107,7 +115,7 @@ async def _recreate(
     ]
     gone = await delete_targets(client, places, deletion)
     await wait_until_deleted(client, gone.objects, timeout=timeout)
-    return await create_objects(client, new_objects, strict=strict)
+    return await create_objects(client, new_objects, session=session, strict=strict)
 
 
 def _without_server_fields(message: ApiObject) -> ApiObject:

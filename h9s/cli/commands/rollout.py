@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Callable
 from contextlib import aclosing
 from datetime import UTC, datetime
@@ -21,7 +20,6 @@ from h9s.cli.history import rollouts
 from h9s.cli.options import DURATION, group, pass_session, selector_option
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.printers.tables import align
-from h9s.cli.resources.apply import add_restored_to_last_applied
 from h9s.cli.resources.read import Query, check_query, get_object, read_targets, watch_object
 from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.resources.write import update_with_retry
@@ -178,6 +176,8 @@ def _print_history(target: Target, revisions: dict[int, rollouts.Revision], revi
 @pass_session
 def _undo(session: Session, targets: tuple[str, ...], selector: str, to_revision: int) -> None:
     """Return to an earlier revision."""
+    # The next apply takes over what a rollback has written, but not a pause or a restart.
+    session.field_manager = "howbectl-rollout-undo"
     wanted = _parse_workloads(targets, session, selector)
 
     async def work(client: Client) -> list[tuple[ApiObject, str]]:
@@ -197,9 +197,7 @@ async def _undo_rollout(
         _require_not_paused(current)
         if current.spec.template == earlier.template:
             return
-        before = copy.deepcopy(current)
         current.spec.template.CopyFrom(earlier.template)
-        add_restored_to_last_applied(current, before)
         if earlier.cause:
             current.metadata.annotations[rollouts.CHANGE_CAUSE] = earlier.cause
         else:
@@ -207,7 +205,7 @@ async def _undo_rollout(
 
     cls = target.kind.message
     updated, changed = await update_with_retry(
-        client, cls, target.name, session.namespace, change, rng=session.rng
+        client, cls, target.name, session.namespace, change, session=session
     )
     already = f"skipped rollback (it is already as in revision {earlier.number})"
     return updated, "rolled back" if changed else already
@@ -221,7 +219,7 @@ def _update_all(
         for target in await _read_targets(client, targets, session, selector):
             cls = target.kind.message
             updated, _ = await update_with_retry(
-                client, cls, target.name, session.namespace, change, rng=session.rng
+                client, cls, target.name, session.namespace, change, session=session
             )
             changed.append((updated, done))
         return changed

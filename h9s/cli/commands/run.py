@@ -134,7 +134,7 @@ def COMMAND(
         return
 
     async def work(client: Client) -> int:
-        created = await create_objects(client, [*service, pod], strict=strict)
+        created = await create_objects(client, [*service, pod], session=session, strict=strict)
         made = created[-1]
         assert isinstance(made, core_pb2.Pod)
         try:

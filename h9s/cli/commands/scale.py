@@ -9,7 +9,7 @@ import click
 from h9s.api.kinds import ApiObject
 from h9s.cli.completion import complete_targets
 from h9s.cli.errors import CommandError
-from h9s.cli.options import command, output_option, pass_session, selector_option
+from h9s.cli.options import command, object_output_option, pass_session, selector_option
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.read import Query, check_query, read_targets
 from h9s.cli.resources.targets import Target, parse_named_targets, parse_targets
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     "--replicas", type=click.IntRange(0, 2**31 - 1), required=True, help="The wanted number of replicas."
 )
 @click.option("--current-replicas", type=int, help="Scale only if this is the wanted number now.")
-@output_option("yaml", "json", "name")
+@object_output_option("yaml", "json", "name")
 @pass_session
 def COMMAND(
     session: Session,
@@ -67,7 +67,7 @@ def COMMAND(
         async def scale(message: ApiObject) -> ApiObject:
             cls, name = type(message), message.metadata.name
             updated, _ = await update_with_retry(
-                client, cls, name, session.namespace, change, rng=session.rng
+                client, cls, name, session.namespace, change, session=session
             )
             return updated
 

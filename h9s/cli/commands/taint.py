@@ -13,7 +13,7 @@ from h9s.api import names
 from h9s.api.kinds import ApiObject
 from h9s.cli.completion import complete_nodes
 from h9s.cli.errors import CommandError
-from h9s.cli.options import command, output_option, pass_session, selector_option
+from h9s.cli.options import command, object_output_option, pass_session, selector_option
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.read import get_object
 from h9s.cli.resources.write import update_with_retry
@@ -34,7 +34,7 @@ EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 @click.option("--overwrite", is_flag=True, help="Replace existing values.")
 @click.option("--all", "all_nodes", is_flag=True, help="All nodes.")
 @selector_option
-@output_option("yaml", "json", "name")
+@object_output_option("yaml", "json", "name")
 @pass_session
 def COMMAND(
     session: Session,
@@ -84,7 +84,7 @@ async def _write(
         name,
         "",
         lambda node: changes.apply_to(node, overwrite=overwrite),
-        rng=session.rng,
+        session=session,
     )
     return updated, changes.done if changed else f"not {changes.done}"
 

@@ -16,6 +16,7 @@ from h9s.cli.history.changes import FieldChange, field_changes
 from h9s.cli.history.revisions import parse_past_options, revision_at
 from h9s.cli.options import command, pass_session
 from h9s.cli.printers.objects import object_name
+from h9s.cli.resources.ownership import restore_managers
 from h9s.cli.resources.read import get_object
 from h9s.cli.resources.targets import Target, parse_target
 from h9s.cli.resources.write import commit, create_objects, update_with_retry
@@ -129,6 +130,8 @@ class _Undo:
             self._require_alive(current)
             before = copy.deepcopy(current)
             restore_fields(current, old)
+            if current != before:
+                restore_managers(current, old, before)
             self.changes = field_changes(before, current)
 
         cls, name = self._target.kind.message, self._target.name
@@ -136,7 +139,7 @@ class _Undo:
             if self._dry_run:
                 return await self._dry_run_change(client, change, revision)
             updated, changed = await update_with_retry(
-                client, cls, name, self._namespace, change, rng=self._session.rng
+                client, cls, name, self._namespace, change, session=self._session, record=False
             )
         except InvalidError as error:
             raise InvalidError(
@@ -167,7 +170,9 @@ class _Undo:
         self.remarks = [
             f"its owner {owner.kind} {owner.name!r} no longer exists; it now has no owner" for owner in lost
         ]
-        (created,) = await create_objects(client, [new], dry_run=self._dry_run)
+        (created,) = await create_objects(
+            client, [new], session=self._session, record=False, dry_run=self._dry_run
+        )
         return created, f"created again as it was at revision {revision}"
 
     def _require_alive(self, current: ApiObject) -> None:

@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from h9s.api.kinds import ApiObject, kind_by
 from h9s.api.manifests.codec import to_dict
+from h9s.api.names import LAST_APPLIED
 from h9s.cli.history.revisions import format_time
+from h9s.cli.printers.objects import without_managed_fields
 from h9s.cli.resources.targets import resource_name
-from h9s.cli.resources.three_way_merge import LAST_APPLIED
 
 if TYPE_CHECKING:
     from h9s.client.history import ObjectChange
@@ -23,6 +24,7 @@ _IGNORED = frozenset(
     {
         "metadata.resourceVersion",
         "metadata.generation",
+        "metadata.managedFields",
         "status.observedGeneration",
         f"metadata.annotations[{LAST_APPLIED}]",
     }
@@ -73,7 +75,7 @@ def difference_headline(change: ObjectChange, *, now: float) -> str:
     return f"{_SIGNS.get(verb, '~')} {object_name_of(change)}{namespace}  {verb}  ({last})"
 
 
-def change_to_dict(change: ObjectChange) -> dict[str, Any]:
+def change_to_dict(change: ObjectChange, *, managed_fields: bool = False) -> dict[str, Any]:
     """Return a change for -o yaml and json."""
     data: dict[str, Any] = {
         "revision": change.revision,
@@ -85,7 +87,7 @@ def change_to_dict(change: ObjectChange) -> dict[str, Any]:
     }
     for name, message in (("before", change.before), ("after", change.after)):
         if message is not None:
-            data[name] = to_dict(message)
+            data[name] = to_dict(message if managed_fields else without_managed_fields(message))
     return data
 
 
@@ -96,9 +98,9 @@ def _field_data(field: FieldChange) -> dict[str, Any]:
     return data
 
 
-def format_changes(changes: Sequence[ObjectChange], output: str) -> str:
+def format_changes(changes: Sequence[ObjectChange], output: str, *, managed_fields: bool = False) -> str:
     """Return the changes as a YAML or JSON list, ending in a newline."""
-    data = [change_to_dict(change) for change in changes]
+    data = [change_to_dict(change, managed_fields=managed_fields) for change in changes]
     if output == "json":
         return json.dumps(data, indent=2, ensure_ascii=False) + "\n"
     from h9s.api.manifests.yaml_text import dump

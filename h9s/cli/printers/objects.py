@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Sequence
 
 import click
 
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.cli.resources.targets import resource_name
+from h9s.cli.session import Session
 
 _DRY_RUN_REMARKS = {"none": "", "client": " (dry run)", "server": " (server dry run)"}
 
@@ -15,6 +17,13 @@ _DRY_RUN_REMARKS = {"none": "", "client": " (dry run)", "server": " (server dry 
 def object_name(message: ApiObject) -> str:
     """Return `pod/web` or `deployment.apps/web`."""
     return f"{resource_name(kind_of(message))}/{message.metadata.name}"
+
+
+def without_managed_fields(message: ApiObject) -> ApiObject:
+    """Return a copy without managedFields, which are long and rarely of interest."""
+    shown = copy.deepcopy(message)
+    shown.metadata.ClearField("managed_fields")
+    return shown
 
 
 def print_warning(text: str) -> None:
@@ -40,5 +49,9 @@ def print_objects(messages: Sequence[ApiObject], output: str, *, single: bool) -
     else:
         from h9s.api.manifests.codec import to_json, to_yaml
 
+        context = click.get_current_context(silent=True)
+        session = context.find_object(Session) if context else None
+        if session is None or not session.show_managed_fields:
+            messages = [without_managed_fields(message) for message in messages]
         write = to_yaml if output == "yaml" else to_json
         click.echo(write(messages[0]) if single else write(messages), nl=False)

@@ -4,11 +4,12 @@ are in no manifest any more."""
 from __future__ import annotations
 
 import asyncio
+import copy
 import random
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 from h9s._pb import (
     apps_pb2,
@@ -18,27 +19,25 @@ from h9s._pb import (
     core_pb2,
     networking_pb2,
     policy_pb2,
+    rbac_pb2,
     services_pb2,
     volumes_pb2,
 )
+from h9s.api.defaults import set_defaults
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.api.manifests.codec import from_dict, to_dict
+from h9s.api.managed_fields import ApplyConflictError
 from h9s.api.objects import from_object
+from h9s.cli.errors import CommandError
+from h9s.cli.printers.objects import object_name
 from h9s.cli.resources.manifests import Manifest
-from h9s.cli.resources.three_way_merge import (
-    LAST_APPLIED,
-    format_last_applied,
-    last_applied,
-    three_way_merge,
-    with_last_applied,
-    with_restored_fields,
-)
+from h9s.cli.resources.ownership import ApplyOptions, apply_document, was_applied
 from h9s.cli.resources.write import (
     MAX_ATTEMPTS,
     MAX_BACKOFF,
     commit_in_batches,
     creation_order,
     equal_except_revision,
+    revision_of,
 )
 from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError
 
@@ -51,9 +50,6 @@ FindPrunable = Callable[["Client"], Awaitable[list[ApiObject]]]
 
 #: Resource, namespace and name.
 _Identity: TypeAlias = tuple[str, str, str]
-#: Metadata that the server sets. A manifest from `get -o yaml` has it, but `apply` must not treat it as
-#: wanted.
-_SERVER_FIELDS = ("uid", "resourceVersion", "generation", "creationTimestamp", "deletionTimestamp")
 #: No Namespaces: too much is deleted with one.
 PRUNED_KINDS: tuple[type[ApiObject], ...] = (
     apps_pb2.DaemonSet,
@@ -73,6 +69,8 @@ PRUNED_KINDS: tuple[type[ApiObject], ...] = (
     networking_pb2.Ingress,
     networking_pb2.NetworkPolicy,
     policy_pb2.PodDisruptionBudget,
+    rbac_pb2.Role,
+    rbac_pb2.RoleBinding,
     services_pb2.Endpoints,
     services_pb2.Service,
     volumes_pb2.PersistentVolume,
@@ -103,51 +101,34 @@ class Step:
     before: ApiObject | None = None
 
 
-def plan(document: dict[str, Any], current: ApiObject | None) -> Step:
+def plan(manifest: Manifest, current: ApiObject | None, options: ApplyOptions) -> Step:
     """Plan how to make an object as its manifest says; `current` is None if it does not exist.
 
     If the same manifest is applied to the result, nothing changes: `Action.UNCHANGED`.
     """
-    desired = with_last_applied(_without_server_fields(document))
+    try:
+        wanted = apply_document(current, manifest.document, kind_of(manifest.message), options)
+    except ApplyConflictError as error:
+        raise CommandError(
+            f"{object_name(manifest.message)}: {error.message}\nTake these fields over with"
+            " --force-conflicts, or remove them from the manifest."
+        ) from error
     if current is None:
-        return Step(Action.CREATE, from_dict(desired))
-    live = to_dict(current)
-    original = _without_server_fields(last_applied(live))
-    wanted = from_dict(three_way_merge(original, desired, live, shape=current.DESCRIPTOR))
-    revision = document["metadata"].get("resourceVersion")
-    has_resource_version = bool(revision)
-    if has_resource_version:
+        return Step(Action.CREATE, wanted)
+    revision = revision_of(manifest.message)
+    if revision:
         wanted.metadata.resource_version = revision
-    if wanted == from_dict(live):
-        return Step(Action.UNCHANGED, current, has_resource_version, current)
-    return Step(Action.UPDATE, wanted, has_resource_version, current)
-
-
-def add_restored_to_last_applied(message: ApiObject, before: ApiObject) -> None:
-    """Add the fields that a rollback restored to the last applied configuration.
-
-    The next `apply` then removes those of them that its manifest does not have. An object that was never
-    applied stays as it is.
-    """
-    annotations = message.metadata.annotations
-    if LAST_APPLIED in annotations:
-        after = to_dict(message)
-        claimed = with_restored_fields(last_applied(after), to_dict(before), after, message.DESCRIPTOR)
-        annotations[LAST_APPLIED] = format_last_applied(claimed)
-
-
-def _without_server_fields(document: dict[str, Any]) -> dict[str, Any]:
-    """Return the object without the fields that only the server writes."""
-    result = {name: value for name, value in document.items() if name != "status"}
-    metadata = result.get("metadata")
-    if isinstance(metadata, dict):
-        result["metadata"] = {name: value for name, value in metadata.items() if name not in _SERVER_FIELDS}
-    return result
+    complete = copy.deepcopy(wanted)
+    set_defaults(complete)
+    if current in (wanted, complete):
+        return Step(Action.UNCHANGED, current, bool(revision), current)
+    return Step(Action.UPDATE, wanted, bool(revision), current)
 
 
 async def apply_manifests(
     client: Client,
     manifests: Sequence[Manifest],
+    options: ApplyOptions,
     *,
     rng: random.Random,
     dry_run: bool = False,
@@ -165,7 +146,7 @@ async def apply_manifests(
     #: What earlier transactions did, however often the rest was planned again.
     done: dict[_Identity, Step] = {}
     for _ in range(MAX_ATTEMPTS):
-        steps = await plan_apply(client, manifests, prune=prune)
+        steps = await plan_apply(client, manifests, options, prune=prune)
         revisions = [step.message.metadata.resource_version for step in steps]
         if failure is not None and revisions == known:
             raise failure  # nothing has changed since the last attempt, so trying again is useless
@@ -183,11 +164,11 @@ async def apply_manifests(
 
 
 async def plan_apply(
-    client: Client, manifests: Sequence[Manifest], *, prune: FindPrunable | None = None
+    client: Client, manifests: Sequence[Manifest], options: ApplyOptions, *, prune: FindPrunable | None = None
 ) -> list[Step]:
     """Return what each manifest changes in the cluster as it is now, and what is to be pruned."""
     currents = await asyncio.gather(*(_read(client, manifest.message) for manifest in manifests))
-    steps = [plan(manifest.document, current) for manifest, current in zip(manifests, currents, strict=True)]
+    steps = [plan(manifest, current, options) for manifest, current in zip(manifests, currents, strict=True)]
     if prune is not None:
         steps += [Step(Action.PRUNE, message, before=message) for message in await prune(client)]
     return steps
@@ -244,9 +225,9 @@ def _identity(message: ApiObject) -> _Identity:
 
 
 async def find_prunable(
-    client: Client, manifests: Sequence[Manifest], *, namespace: str, selector: str
+    client: Client, manifests: Sequence[Manifest], *, namespace: str, selector: str, manager: str
 ) -> list[ApiObject]:
-    """Find objects that match the selector, were applied before, and are in no manifest.
+    """Find objects that match the selector, were applied by this manager, and are in no manifest.
 
     Looks at all kinds of `PRUNED_KINDS`, in `namespace`, in the namespaces of the manifests, and at
     cluster-scoped objects.
@@ -267,7 +248,7 @@ async def find_prunable(
         message
         for listing in listings
         for message in listing.items
-        if LAST_APPLIED in message.metadata.annotations
+        if was_applied(message, manager)
         and _identity(message) not in in_manifests
         and not message.metadata.HasField("deletion_timestamp")
     ]

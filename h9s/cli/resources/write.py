@@ -1,14 +1,14 @@
 """Creates, replaces and updates objects. Every command writes through this module.
 
 An update reads an object, changes it and writes it back. On a conflict it starts again, so that no command
-overwrites the change of another.
+overwrites the change of another. Each write records the command as the manager of the fields that it sets.
 """
 
 from __future__ import annotations
 
 import asyncio
 import copy
-import random
+import re
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
@@ -18,6 +18,7 @@ import click
 from h9s.api.kinds import ApiObject, M, kind_of
 from h9s.api.manifests.unsupported_fields import WHOLE_KIND
 from h9s.api.objects import from_any, from_object
+from h9s.api.resource_versions import object_revision
 from h9s.cli.printers.objects import object_name, print_reports, print_warning
 from h9s.cli.resources.read import get_object
 from h9s.cli.session import Session
@@ -45,12 +46,20 @@ _NAMESPACE = "/h9s.v1.Namespace"
 
 
 async def create_objects(
-    client: Client, messages: Sequence[ApiObject], *, dry_run: bool = False, strict: bool = False
+    client: Client,
+    messages: Sequence[ApiObject],
+    *,
+    session: Session,
+    dry_run: bool = False,
+    strict: bool = False,
+    record: bool = True,
 ) -> list[ApiObject]:
     """Create all objects, in one transaction if they fit; return them as stored, in the same
-    order."""
+    order. Unless `record`, they keep the field managers that they have."""
     from h9s.client import operations
 
+    if record:
+        messages = [_recorded(message, None, session) for message in messages]
     ordered = sorted(range(len(messages)), key=lambda index: creation_order(messages[index]))
     created = {}
     sent = [operations.create(messages[index]) for index in ordered]
@@ -74,29 +83,76 @@ def create_and_report(
     else:
 
         async def work(client: Client) -> list[ApiObject]:
-            return await create_objects(client, messages, dry_run=dry_run == "server", strict=strict)
+            return await create_objects(
+                client, messages, session=session, dry_run=dry_run == "server", strict=strict
+            )
 
         created = session.run(work)
     print_reports([(message, "created") for message in created], output=output, dry_run=dry_run)
 
 
 async def replace_objects(
-    client: Client, messages: Sequence[ApiObject], *, dry_run: bool = False, strict: bool = False
+    client: Client,
+    messages: Sequence[ApiObject],
+    *,
+    session: Session,
+    dry_run: bool = False,
+    strict: bool = False,
 ) -> list[ApiObject]:
     """Replace existing objects, in one transaction if they fit; return them as stored, in the
     same order. Raises NotFoundError, and ConflictError if one has an old resourceVersion."""
+    replaced: list[ApiObject] = []
+    for attempt in range(MAX_ATTEMPTS):
+        rest = messages[len(replaced) :]
+        currents = await asyncio.gather(
+            *(get_object(client, type(each), each.metadata.name, each.metadata.namespace) for each in rest)
+        )
+        pairs = list(zip(rest, currents, strict=True))
+        sent = [_replacement(message, current, session) for message, current in pairs]
+        try:
+            async for part in commit_in_batches(client, sent, dry_run=dry_run, strict=strict):
+                replaced += [
+                    from_object(stored) if stored.HasField("value") else message
+                    for message, stored in zip(rest[part.start :], part.objects, strict=False)
+                ]
+        except ConflictError:
+            if attempt == MAX_ATTEMPTS - 1 or any(_is_stale(*pair) for pair in pairs):
+                raise
+            await asyncio.sleep(session.rng.uniform(0, MAX_BACKOFF))
+        else:
+            break
+    return replaced
+
+
+def _replacement(message: ApiObject, current: ApiObject, session: Session) -> api_pb2.Operation:
     from h9s.client import operations
 
-    sent = [operations.update(message) for message in messages]
-    objects = [
-        stored
-        async for part in commit_in_batches(client, sent, dry_run=dry_run, strict=strict)
-        for stored in part.objects
-    ]
-    return [
-        from_object(stored) if stored.HasField("value") else message
-        for message, stored in zip(messages, objects, strict=True)
-    ]
+    wanted = _recorded(message, current, session)
+    # The field managers are right only for the version that was read.
+    wanted.metadata.resource_version = revision_of(message) or current.metadata.resource_version
+    return operations.update(wanted)
+
+
+def _is_stale(message: ApiObject, current: ApiObject) -> bool:
+    given, stored = message.metadata, current.metadata
+    return revision_of(message) not in ("", stored.resource_version) or given.uid not in ("", stored.uid)
+
+
+def revision_of(message: ApiObject) -> str:
+    """Return a manifest's resourceVersion as howbectl prints it, also if kubectl printed the manifest."""
+    metadata = message.metadata
+    if not re.fullmatch(r"[0-9]{1,30}", metadata.resource_version):
+        return metadata.resource_version
+    return str(object_revision(int(metadata.resource_version), metadata.namespace, metadata.name))
+
+
+def _recorded(message: M, old: M | None, session: Session, subresource: str = "") -> M:
+    """Return a copy in which the command manages the fields that differ from `old`."""
+    from h9s.api.managed_fields import record_update
+
+    recorded = copy.deepcopy(message)
+    record_update(recorded, old, manager=session.field_manager, now=session.now, subresource=subresource)
+    return recorded
 
 
 async def update_with_retry(
@@ -106,14 +162,16 @@ async def update_with_retry(
     namespace: str,
     change: Callable[[M], None],
     *,
-    rng: random.Random,
+    session: Session,
     dry_run: str = "none",
     status_only: bool = False,
+    record: bool = True,
 ) -> tuple[M, bool]:
     """Read an object, let `change` change it in place, and write it back; retry on conflict.
 
     Returns the object as stored, and whether it is different from before. Only the spec and metadata are
-    written, or only the status if `status_only`. `dry_run`: the value of --dry-run.
+    written, or only the status if `status_only`. `dry_run`: the value of --dry-run. Unless `record`,
+    the field managers stay as `change` leaves them.
     """
     for attempt in range(MAX_ATTEMPTS):
         current = await get_object(client, cls, name, namespace)
@@ -125,13 +183,19 @@ async def update_with_retry(
             return wanted, True
         from h9s.client import operations
 
+        if status_only:
+            # Of the metadata, only the field managers may change.
+            wanted.metadata.CopyFrom(current.metadata)
+        if record:
+            wanted = _recorded(wanted, current, session, "status" if status_only else "")
         operation = operations.update_status(wanted) if status_only else operations.update(wanted)
+        operation.with_metadata = status_only
         try:
             response = await commit(client, [operation], dry_run=dry_run == "server")
         except ConflictError:
             if attempt == MAX_ATTEMPTS - 1:
                 raise
-            await asyncio.sleep(rng.uniform(0, MAX_BACKOFF))
+            await asyncio.sleep(session.rng.uniform(0, MAX_BACKOFF))
         else:
             stored = response.objects[0]
             updated = from_object(stored) if stored.HasField("value") else wanted

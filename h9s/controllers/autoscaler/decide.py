@@ -11,6 +11,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, apps_pb2, autoscaling_pb2, core_pb2, meta_pb2
 from h9s.api import conditions, quantity
+from h9s.api.managed_fields import record_update
 from h9s.client import operations
 from h9s.client.events import EventSeverity
 from h9s.controllers.autoscaler import behavior
@@ -99,6 +100,10 @@ class _Round:
             before = target.spec.replicas
             scaled = copy.deepcopy(target)
             scaled.spec.replicas = self.desired
+            # So the replicas stay when a manifest stops setting them.
+            record_update(
+                scaled, target, manager="howbe-controller-manager", now=self.now.seconds, subresource="scale"
+            )
             changes.append(operations.update(scaled))
             self.status.last_scale_time.CopyFrom(self.now)
             self.history = self.history.with_decision(self.snapshot.now, before=before, after=self.desired)

@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from h9s._pb import apps_pb2, config_pb2, core_pb2
+from h9s.api.names import LAST_APPLIED
 from h9s.cli.resources.manifests import with_explicit_zeros
-from h9s.cli.resources.three_way_merge import LAST_APPLIED
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
 
@@ -182,9 +182,8 @@ def test_output_of_get_can_be_edited_and_applied(cluster: FakeCluster, howbectl:
     howbectl("apply -f -", stdin=WEB)
     manifest = howbectl("get deploy web -o yaml").stdout
     assert howbectl("apply -f -", stdin=manifest.replace("web:1", "web:2")).stdout.endswith("configured\n")
-    applied = json.loads(_deployment(cluster).metadata.annotations[LAST_APPLIED])
-    assert "uid" not in applied["metadata"]
-    assert "resourceVersion" not in applied["metadata"]
+    (entry,) = _deployment(cluster).metadata.managed_fields
+    assert json.loads(entry.fields_v1.raw)["f:metadata"] == {"f:labels": {"f:tier": {}}}
 
 
 @pytest.mark.parametrize("mode", ["client", "server"])
@@ -212,9 +211,7 @@ def test_explicit_zero_values_are_applied(cluster: FakeCluster, howbectl: Howbec
     howbectl("apply -f -", stdin=resumed)
     howbectl("rollout pause deploy/web")
     assert howbectl("apply -f -", stdin=WEB.replace("web:1", "web:2")).exit_code == 0
-    assert not _deployment(cluster).spec.paused
-    howbectl("rollout pause deploy/web")
-    howbectl("apply -f -", stdin=WEB.replace("web:1", "web:3"))
+    # The pause has taken the field over.
     assert _deployment(cluster).spec.paused
     assert howbectl("apply -f -", stdin=resumed).stdout.endswith("configured\n")
     assert not _deployment(cluster).spec.paused

@@ -10,7 +10,7 @@ from h9s.cli.options import (
     HowbectlGroup,
     dry_run_option,
     filename_option,
-    output_option,
+    object_output_option,
     pass_session,
     strict_option,
 )
@@ -24,7 +24,7 @@ from h9s.errors import UsageError
 @filename_option(required=False)
 @dry_run_option
 @strict_option
-@output_option("yaml", "json", "name")
+@object_output_option("yaml", "json", "name")
 @click.pass_context
 def COMMAND(
     ctx: click.Context, filenames: tuple[str, ...], dry_run: str, strict: bool, output: str | None
@@ -57,7 +57,7 @@ def COMMAND(
 @click.argument("command", nargs=-1)
 @dry_run_option
 @strict_option
-@output_option("yaml", "json", "name")
+@object_output_option("yaml", "json", "name")
 @pass_session
 def _deployment(
     session: Session,
@@ -102,7 +102,7 @@ def container_name(image: str) -> str:
 @click.argument("name")
 @dry_run_option
 @strict_option
-@output_option("yaml", "json", "name")
+@object_output_option("yaml", "json", "name")
 @pass_session
 def _namespace(session: Session, name: str, dry_run: str, strict: bool, output: str | None) -> None:
     """Create a namespace."""

@@ -9,7 +9,7 @@ from h9s.cli.commands.set import env, resources
 from h9s.cli.commands.set.common import change_and_report, parse_pod_targets
 from h9s.cli.completion import complete_targets
 from h9s.cli.errors import CommandError
-from h9s.cli.options import dry_run_option, group, output_option, pass_session, selector_option
+from h9s.cli.options import dry_run_option, group, object_output_option, pass_session, selector_option
 from h9s.cli.resources.pods import pod_spec_of
 from h9s.cli.session import Session
 from h9s.errors import UsageError
@@ -32,7 +32,7 @@ def COMMAND() -> None:
 )
 @selector_option
 @dry_run_option
-@output_option("yaml", "json", "name")
+@object_output_option("yaml", "json", "name")
 @pass_session
 def _image(
     session: Session, arguments: tuple[str, ...], selector: str, dry_run: str, output: str | None

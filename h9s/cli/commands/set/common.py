@@ -71,7 +71,7 @@ def change_and_report(
                 name,
                 namespace,
                 change,
-                rng=session.rng,
+                session=session,
                 dry_run=dry_run,
             )
             reports.append((updated, f"{subject} {'updated' if changed else 'unchanged'}"))

@@ -22,7 +22,7 @@ from h9s.cli.options import (
     HowbectlGroup,
     command,
     dry_run_option,
-    output_option,
+    object_output_option,
     pass_session,
     selector_option,
 )
@@ -61,7 +61,7 @@ def add_commands(group: HowbectlGroup) -> None:
 @click.option("--list", "lists", is_flag=True, help="Show the variables.")
 @selector_option
 @dry_run_option
-@output_option("yaml", "json", "name")
+@object_output_option("yaml", "json", "name")
 @pass_session
 def _env(
     session: Session,

@@ -14,7 +14,7 @@ from h9s.cli.options import (
     HowbectlGroup,
     command,
     dry_run_option,
-    output_option,
+    object_output_option,
     pass_session,
     selector_option,
 )
@@ -40,7 +40,7 @@ def add_commands(group: HowbectlGroup) -> None:
 @click.option("--limits", default="", metavar="NAME=AMOUNT,...", help="The resource limits; 0 removes one.")
 @selector_option
 @dry_run_option
-@output_option("yaml", "json", "name")
+@object_output_option("yaml", "json", "name")
 @pass_session
 def _resources(
     session: Session,

@@ -1,0 +1,167 @@
+"""Which fields `howbectl apply` and `howbectl undo` take over from other field managers. Pure.
+
+`howbectl apply --server-side` is Kubernetes' server-side apply. Without that flag:
+
+- the manifest wins every conflict;
+- a field that leaves the manifest stays only if another applier has it or somebody has changed it since;
+- what a rollback or `replace` has written counts as applied, so it goes if the manifest does not have it;
+- a field of a union, such as the source of a volume, removes the others;
+- a list may have two items with the same key.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from h9s.api.kinds import ApiObject, Kind
+from h9s.api.managed_fields.documents import object_values
+from h9s.api.managed_fields.last_applied import (
+    LAST_APPLIED_PATH,
+    last_applied_values,
+    update_last_applied,
+    without_last_applied,
+)
+from h9s.api.managed_fields.managers import (
+    APPLY,
+    UPDATE,
+    Entry,
+    Manager,
+    owned_paths,
+    read_managers,
+    write_managers,
+)
+from h9s.api.managed_fields.paths import Document, Path, applied_paths, is_within, with_parent_fields
+from h9s.api.managed_fields.server_side_apply import Applier
+from h9s.api.managed_fields.updates import LAST_APPLIER
+from h9s.api.manifests.merge_rules import Shape
+from h9s.api.names import LAST_APPLIED
+from h9s.errors import UsageError
+
+DEFAULT_MANAGER = "howbectl"
+
+_MAX_MANAGER_LENGTH = 128
+#: A manifest from `get -o yaml` has this metadata, but does not ask for it.
+_SERVER_METADATA = (
+    "creationTimestamp",
+    "deletionTimestamp",
+    "generation",
+    "managedFields",
+    "resourceVersion",
+    "uid",
+)
+_REPLACERS = ("howbectl-replace", "kubectl-replace")
+#: `kubectl rollout undo` names no manager, so it gets the name of the program.
+_ROLLBACKS = ("howbectl-rollout-undo", "kubectl", "kubectl.exe")
+_ROLLED_BACK = (("f:spec", "f:template"), ("f:metadata", "f:annotations"))
+_KINDS_WITH_ROLLOUTS = ("DaemonSet", "Deployment", "StatefulSet")
+#: What belongs to one existence of an object, and not to a version of its manifest.
+_LIFECYCLE = (("f:status",), ("f:metadata", "f:finalizers"), ("f:metadata", "f:ownerReferences"))
+#: Manifests leave these out on purpose.
+_NEVER_ADOPTED = (
+    *_LIFECYCLE,
+    LAST_APPLIED_PATH,
+    ("f:spec", "f:replicas"),
+    ("f:spec", "f:template", "f:metadata", "f:annotations", "f:kubectl.kubernetes.io/restartedAt"),
+)
+#: The cluster adds fields to their specs that cannot be removed, and `replace --force` writes them again.
+_KINDS_WITH_FIXED_SPECS = ("Job", "PersistentVolume", "PersistentVolumeClaim", "Pod")
+
+
+@dataclass(frozen=True)
+class ApplyOptions:
+    """The time, and the values of --field-manager, --server-side and --force-conflicts."""
+
+    now: float
+    manager: str = DEFAULT_MANAGER
+    server_side: bool = False
+    force_conflicts: bool = False
+
+    def __post_init__(self) -> None:
+        if self.force_conflicts and not self.server_side:
+            raise UsageError("--force-conflicts needs --server-side; without it, the manifest always wins")
+        if not (0 < len(self.manager) <= _MAX_MANAGER_LENGTH and self.manager.isprintable()):
+            raise UsageError(f"--field-manager takes 1 to {_MAX_MANAGER_LENGTH} printable characters")
+
+
+def apply_document(
+    live: ApiObject | None, document: Document, kind: Kind, options: ApplyOptions
+) -> ApiObject:
+    """Return the object to store for a manifest. Raises InvalidError and ApplyConflictError."""
+    config = without_last_applied(document)
+    config.pop("status", None)
+    for name in _SERVER_METADATA:
+        config["metadata"].pop(name, None)
+    applier = Applier(live, config, kind, Manager(options.manager, APPLY), options.now)
+    # --prune must also find an object whose manifest has only a name.
+    applier.entry.keep_empty = True
+    # Another manager may apply just a part of the object, and must not remove the rest.
+    is_main = options.manager == DEFAULT_MANAGER
+    if is_main and live is not None:
+        applier.entry.paths |= applied_paths(last_applied_values(live))
+        if LAST_APPLIER in applier.others:
+            applier.entry.paths |= applier.others.pop(LAST_APPLIER).paths
+    if options.server_side:
+        applier.refuse_duplicates()
+        result = applier.merge(keep=applier.others.values())
+    else:
+        if is_main:
+            _adopt_restored_fields(applier, kind)
+        appliers = [entry for manager, entry in applier.others.items() if manager.operation == APPLY]
+        result = applier.merge(keep=appliers, clear_unions=True)
+    of_kubectl = (entry for manager, entry in applier.others.items() if manager.name.startswith("kubectl"))
+    if is_main and LAST_APPLIED_PATH not in owned_paths(of_kubectl):
+        result.metadata.annotations.pop(LAST_APPLIED, None)
+    applier.take_ownership(
+        result, force=options.force_conflicts or not options.server_side, from_last_applied=is_main
+    )
+    if is_main:
+        update_last_applied(result, config)
+    return result
+
+
+def _adopt_restored_fields(applier: Applier, kind: Kind) -> None:
+    restored = {manager: _restored_paths(manager, entry, kind) for manager, entry in applier.others.items()}
+    ours = with_parent_fields(applier.entry.paths) | applier.wanted.keys()
+    # Somebody else's sidecar must not lose its image because a rollback has changed it.
+    foreign = {
+        path
+        for manager, entry in applier.others.items()
+        for path in entry.paths - restored[manager] - ours
+        if applier.before.get(path) is Shape.STRUCT
+    }
+    for manager, paths in restored.items():
+        adopted = {path for path in paths if not is_within(path, foreign)}
+        applier.others[manager].paths -= adopted
+        applier.entry.paths |= adopted
+
+
+def _restored_paths(manager: Manager, entry: Entry, kind: Kind) -> set[Path]:
+    if manager.operation != UPDATE or manager.subresource:
+        return set()
+    paths = {path for path in entry.paths if not is_within(path, _NEVER_ADOPTED)}
+    if manager.name in _REPLACERS:
+        return {path for path in paths if path[0] != "f:spec" or kind.kind not in _KINDS_WITH_FIXED_SPECS}
+    if manager.name in _ROLLBACKS and kind.kind in _KINDS_WITH_ROLLOUTS:
+        return {path for path in paths if is_within(path, _ROLLED_BACK)}
+    return set()
+
+
+def was_applied(message: ApiObject, manager: str) -> bool:
+    """Whether this manager has applied the object. The last-applied annotation counts for howbectl's own."""
+    metadata = message.metadata
+    return (manager == DEFAULT_MANAGER and LAST_APPLIED in metadata.annotations) or any(
+        (entry.manager, entry.operation, entry.subresource) == (manager, APPLY, "")
+        for entry in metadata.managed_fields
+    )
+
+
+def restore_managers(restored: ApiObject, past: ApiObject, current: ApiObject) -> None:
+    """Give the fields that `undo` has restored the managers that they had, in place."""
+    managers = read_managers(past.metadata.managed_fields, object_values(past))
+    for entry in managers.values():
+        entry.paths = {path for path in entry.paths if not is_within(path, _LIFECYCLE)}
+    if managers:
+        for manager, entry in read_managers(current.metadata.managed_fields, {}).items():
+            kept = {path for path in entry.paths if is_within(path, _LIFECYCLE)}
+            managers.setdefault(manager, Entry(entry.api_version, entry.time)).paths |= kept
+    write_managers(restored, managers, current)
