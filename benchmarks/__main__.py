@@ -16,6 +16,7 @@ import uvloop
 
 from benchmarks.cli import CliSettings, run_cli
 from benchmarks.failover import FailoverSettings, run_failover
+from benchmarks.gateway import GatewaySettings, run_gateway
 from benchmarks.growth import GrowthSettings, run_growth
 from benchmarks.idle import IdleSettings, run_idle
 from benchmarks.machine import describe_machine
@@ -37,9 +38,10 @@ S = TypeVar(
     ServicesSettings,
     ScaleSettings,
     CliSettings,
+    GatewaySettings,
 )
 
-NAMES = ("store", "growth", "failover", "startup", "idle", "services", "scale", "cli")
+NAMES = ("store", "growth", "failover", "startup", "idle", "services", "scale", "cli", "gateway")
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
@@ -49,10 +51,12 @@ NAMES = ("store", "growth", "failover", "startup", "idle", "services", "scale", 
 @click.option(
     "--seconds",
     type=click.FloatRange(min=0.5),
-    help="store, idle, services, scale: how long each measurement takes.",
+    help="store, idle, services, scale, gateway: how long each measurement takes.",
 )
 @click.option(
-    "--rounds", type=click.IntRange(min=1), help="store, failover, startup, services, cli: how often."
+    "--rounds",
+    type=click.IntRange(min=1),
+    help="store, failover, startup, services, cli, gateway: how often.",
 )
 @click.option(
     "--objects",
@@ -76,7 +80,7 @@ NAMES = ("store", "growth", "failover", "startup", "idle", "services", "scale", 
     "--pods",
     multiple=True,
     type=click.IntRange(min=1),
-    help="scale: how many pods at once on those nodes.",
+    help="scale: how many pods at once on those nodes. gateway: how many in the long list.",
 )
 @click.option(
     "--soak",
@@ -107,7 +111,8 @@ def main(
 
     store: writes, reads and watches. growth: the store with 1,000 to 300,000 objects. failover: how long
     writes fail when the leader is killed. startup: many replicas at once, on Docker. scale: many pods at once
-    on many simulated nodes. cli: the processor time of howbectl.
+    on many simulated nodes. cli: the processor time of howbectl. gateway: the REST API, beside
+    Kubernetes' apiserver if its programs are there.
 
     In a laboratory of hosts, as root: idle: what h9s takes of an idle machine, one of three servers.
     services: requests through services, and how quickly changes take effect.
@@ -126,6 +131,7 @@ def main(
             "replicas": replicas or None,
             "nodes": nodes or None,
             "pods": pods or None,
+            "listed_pods": max(pods, default=None),
             "soak_minutes": soak,
         }
         settings, measurement = _choose(benchmark, folder, peer=peer, requested=requested)
@@ -169,6 +175,9 @@ def _choose(
         case "cli":
             cli = _changed(CliSettings(), requested)
             return cli, run_cli(folder, cli)
+        case "gateway":
+            gateway = _changed(GatewaySettings(), requested)
+            return gateway, run_gateway(folder, gateway)
         case _:
             idle = _changed(IdleSettings(), requested)
             return idle, run_idle(idle)

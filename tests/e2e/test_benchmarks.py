@@ -63,6 +63,16 @@ async def test_growth_is_measured(tmp_path: Path):
     assert list(tmp_path.iterdir()) == []
 
 
+async def test_the_gateway_is_measured_without_a_peer(tmp_path: Path, monkeypatch):
+    monkeypatch.setenv("H9S_CONFORMANCE", str(tmp_path))
+    document = await bench("gateway", "--pods=100", "--rounds=1", "--seconds=0.5", data_dir=tmp_path)
+    results = {result["name"]: result for result in document["results"]}
+    assert results["list of 100 pods as JSON"]["peer"] is None
+    assert results["list of 100 pods over gRPC"]["value"] > 0
+    assert results["5 idle watches: the gateway's memory"]["met"] is True
+    assert list(tmp_path.iterdir()) == []
+
+
 async def test_failover_is_measured(tmp_path: Path):
     results = check_form(await bench("failover", "--rounds=2", data_dir=tmp_path), "failover")
     assert results["best gap"]["value"] <= results["median gap"]["value"] <= results["worst gap"]["value"]

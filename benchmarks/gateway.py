@@ -1,0 +1,272 @@
+"""Benchmark gateway: the REST API of one gateway, beside Kubernetes' apiserver and the same calls over gRPC.
+
+Both REST servers get the same requests, one server after the other. Times end with the last byte of the
+answer: the client parses nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import sys
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack, aclosing
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+
+from benchmarks.report import Result, at_most, median, percentile, ratio
+from benchmarks.usage import usage_of
+from cluster.kubernetes_apiserver import kubernetes_apiserver, missing_for_apiserver, open_session
+from h9s._pb import api_pb2, config_pb2, core_pb2, meta_pb2
+from h9s.client import Client, operations
+from h9s.clock import SystemClock
+from h9s.local.bring_up import open_client
+from h9s.local.layout import REPLICA_IDS
+from h9s.local.manager import LocalCluster
+from h9s.local.temporary import temporary_cluster
+from h9s.local.waiting import wait_until
+
+_CLOCK = SystemClock()
+_GATEWAY = "g1"
+_WRITERS = 32
+_NAMESPACE = "default"
+_PODS, _CONFIG_MAPS = (f"/api/v1/namespaces/{_NAMESPACE}/{plural}" for plural in ("pods", "configmaps"))
+_AS_TABLE = {"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}
+_DATA = {"key": "x" * 256}
+_CONTINUE = re.compile(rb'"continue":"([^"]+)"')
+
+_Call = Callable[[], Awaitable[object]]
+
+
+@dataclass(frozen=True)
+class GatewaySettings:
+    """`listed_pods`: of the long list. The table has a tenth as many; there is a watch for every twentieth."""
+
+    seconds: float = 20.0
+    rounds: int = 9
+    listed_pods: int = 10_000
+
+
+async def run_gateway(folder: Path, settings: GatewaySettings) -> list[Result]:
+    """Measure; Kubernetes too if its programs are there."""
+    peer: list[Result] = []
+    if missing := missing_for_apiserver():
+        print(f"Kubernetes is not measured: {missing}", file=sys.stderr)
+    else:
+        async with (
+            kubernetes_apiserver(folder / "kubernetes") as kubeconfig,
+            open_session(kubeconfig, raise_for_status=True) as session,
+        ):
+            await _await_answer(session, f"/api/v1/namespaces/{_NAMESPACE}/serviceaccounts/default")
+            peer = await _measure_objects(session, None, settings)
+    async with temporary_cluster(folder / "h9s", workers=1, gateways=True) as running:
+        results = await _measure_h9s(running.cluster, settings)
+    peers = {each.name: each.value for each in peer}
+    return [
+        replace(each, peer=peers.get(each.name), ratio=ratio(each.value, peers.get(each.name)))
+        for each in results
+    ]
+
+
+async def _measure_h9s(cluster: LocalCluster, settings: GatewaySettings) -> list[Result]:
+    # As for the peer, only the API and the controller manager run.
+    cluster.stop(
+        *(name for name in cluster.running() if name not in (*REPLICA_IDS, _GATEWAY, "controller-manager"))
+    )
+    layout, gateway = cluster.layout, cluster.record(_GATEWAY)
+    assert gateway is not None
+    server = f"https://{layout.gateway_address(_GATEWAY)}"
+    async with (
+        open_session(layout.kubeconfig, server=server, raise_for_status=True) as session,
+        open_client(layout, name="bench") as client,
+    ):
+        watches = await _idle_watches(session, gateway.pid, settings)
+        watches += await _event_delay(session, client, settings)
+        results = await _measure_objects(session, client, settings)
+        await asyncio.to_thread(cluster.stop, _GATEWAY)
+        cluster.start(_GATEWAY)
+        await _await_answer(session, "/readyz")
+        first, others = await _beside_another_client(session, partial(_read, session, _PODS), rounds=1)
+    return [
+        *results,
+        Result("first list of a gateway that has seen none of the pods", first, "ms"),
+        at_most("another client during that list, p99", others, "ms", 100),
+        *watches,
+    ]
+
+
+async def _measure_objects(
+    session: aiohttp.ClientSession, client: Client | None, settings: GatewaySettings
+) -> list[Result]:
+    """`client`: to measure the same over gRPC."""
+    many, rounds = settings.listed_pods, settings.rounds
+    few, creates = many // 10, many // 2
+
+    async def post(path: str, make: Callable[[int], dict[str, Any]], number: int) -> None:
+        async with session.post(path, json=make(number)) as response:
+            await response.read()
+
+    async def grpc_list(name: str) -> list[Result]:
+        return (
+            [Result(f"{name} over gRPC", await _time(partial(_list, client), rounds), "ms")] if client else []
+        )
+
+    rate = await _rate(partial(post, _CONFIG_MAPS, _config_map), range(creates))
+    results = [
+        Result(f"creates of ConfigMaps, {_WRITERS} at a time", rate, "/s", aim="≥ 600 /s", met=rate >= 600)
+    ]
+    if client:
+        rate = await _rate(
+            lambda number: client.create(_config_map_message(f"grpc-{number}")), range(creates)
+        )
+        results.append(Result("creates over gRPC", rate, "/s"))
+    await _rate(partial(post, _PODS, _pod), range(few))
+    results.append(
+        at_most(f"kubectl get pods with {few} pods", await _time(partial(_table, session), rounds), "ms", 40)
+    )
+    results += await grpc_list(f"list of {few} pods")
+    await _rate(partial(post, _PODS, _pod), range(few, many))
+    took, others = await _beside_another_client(session, partial(_read, session, _PODS), rounds=rounds)
+    results.append(at_most(f"list of {many} pods as JSON", took, "ms", 250))
+    results.append(at_most("another client meanwhile, p99", others, "ms", 100))
+    return results + await grpc_list(f"list of {many} pods")
+
+
+async def _idle_watches(session: aiohttp.ClientSession, pid: int, settings: GatewaySettings) -> list[Result]:
+    count = settings.listed_pods // 20
+    async with AsyncExitStack() as watches:
+        for _ in range(count):
+            await watches.enter_async_context(session.get(f"{_PODS}?watch=1&allowWatchBookmarks=1"))
+        before = usage_of(pid)
+        # Longer than the time between two bookmarks.
+        seconds = 1.2 * settings.seconds
+        await asyncio.sleep(seconds)
+        after = usage_of(pid)
+    share = 100 * (after.cpu_seconds - before.cpu_seconds) / seconds
+    return [
+        at_most(f"{count} idle watches: the gateway's memory", after.memory_mib, "MiB", 150),
+        at_most(f"{count} idle watches: the gateway's processor", share, "% of a core", 3),
+    ]
+
+
+async def _event_delay(
+    session: aiohttp.ClientSession, client: Client, settings: GatewaySettings
+) -> list[Result]:
+    revision = (await client.list(config_pb2.ConfigMap, _NAMESPACE)).revision
+    async with (
+        session.get(f"{_CONFIG_MAPS}?watch=1&resourceVersion={revision}") as response,
+        aclosing(client.watch(config_pb2.ConfigMap, _NAMESPACE, after_revision=revision)) as batches,
+    ):
+
+        async def over_rest() -> float:
+            await response.content.readline()
+            return _CLOCK.monotonic()
+
+        async def over_grpc() -> float:
+            while not (await anext(batches)).events:
+                continue
+            return _CLOCK.monotonic()
+
+        delays = []
+        for number in range(20 * settings.rounds):
+            write = client.create(_config_map_message(f"event-{number}"))
+            rest, grpc, _ = await asyncio.gather(over_rest(), over_grpc(), write)
+            delays.append((rest - grpc) * 1000)
+    return [
+        at_most("watch event: REST after gRPC, median", median(delays), "ms", 5),
+        Result("watch event: REST after gRPC, p99", percentile(delays, 99), "ms"),
+    ]
+
+
+async def _beside_another_client(
+    session: aiohttp.ClientSession, call: _Call, *, rounds: int
+) -> tuple[float, float]:
+    """Return the median time of the call, and the p99 of reads of one pod meanwhile, in milliseconds."""
+    calls, others = asyncio.create_task(_time(call, rounds)), []
+    while not calls.done():
+        others.append(await _time(partial(_read, session, f"{_PODS}/web-0"), 1))
+        await asyncio.wait([calls], timeout=0.01)
+    return calls.result(), percentile(others, 99)
+
+
+async def _time(call: _Call, rounds: int) -> float:
+    """Return the median in milliseconds."""
+    times = []
+    for _ in range(rounds):
+        begin = _CLOCK.monotonic()
+        await call()
+        times.append((_CLOCK.monotonic() - begin) * 1000)
+    return median(times)
+
+
+async def _rate(write: Callable[[int], Awaitable[object]], numbers: range) -> float:
+    """Return the writes per second."""
+    remaining, begin = iter(numbers), _CLOCK.monotonic()
+
+    async def writer() -> None:
+        for number in remaining:
+            await write(number)
+
+    await asyncio.gather(*(writer() for _ in range(_WRITERS)))
+    return len(numbers) / (_CLOCK.monotonic() - begin)
+
+
+async def _read(session: aiohttp.ClientSession, path: str) -> None:
+    async with session.get(path, headers={"Accept-Encoding": "identity"}) as response:
+        async for _ in response.content.iter_any():
+            continue
+
+
+async def _table(session: aiohttp.ClientSession) -> None:
+    """Read as kubectl does: a Table, compressed, in pages of 500."""
+    query = {"limit": "500"}
+    while True:
+        async with session.get(_PODS, params=query, headers=_AS_TABLE) as response:
+            token = _CONTINUE.search(await response.read(), endpos=1000)
+        if token is None:
+            return
+        query["continue"] = token[1].decode()
+
+
+async def _list(client: Client) -> None:
+    request = api_pb2.ListRequest(key=operations.key_of(core_pb2.Pod, "", _NAMESPACE), limit=1000)
+    while token := (await client.stored.page(request)).continue_token:
+        request.continue_token = token
+
+
+async def _await_answer(session: aiohttp.ClientSession, path: str) -> None:
+    async def failure() -> str:
+        try:
+            await _read(session, path)
+        except aiohttp.ClientError as error:
+            return repr(error)
+        return ""
+
+    await wait_until(failure, what=path, timeout=60)
+
+
+def _config_map(number: int) -> dict[str, Any]:
+    return {"metadata": {"name": f"rest-{number}"}, "data": _DATA}
+
+
+def _config_map_message(name: str) -> config_pb2.ConfigMap:
+    return config_pb2.ConfigMap(metadata=meta_pb2.ObjectMeta(name=name, namespace=_NAMESPACE), data=_DATA)
+
+
+def _pod(number: int) -> dict[str, Any]:
+    container = {
+        "name": "web",
+        "image": "shop/web:1.4",
+        "ports": [{"name": "http", "containerPort": 8080}],
+        "env": [{"name": "MODE", "value": "production"}, {"name": "SHARD", "value": str(number)}],
+        "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}},
+        "readinessProbe": {"httpGet": {"path": "/ready", "port": "http"}},
+    }
+    return {
+        "metadata": {"name": f"web-{number}", "labels": {"app": "web", "tier": "front"}},
+        "spec": {"automountServiceAccountToken": False, "containers": [container]},
+    }

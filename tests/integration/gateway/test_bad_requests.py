@@ -1,0 +1,82 @@
+"""Each bad request gets Kubernetes' code and a message with the cause, and changes nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+
+from h9s.gateway import bodies
+from tests.integration.gateway.objects import MAPS, config_map, created
+
+ONE = f"{MAPS}/a"
+ALIASES = "a0: &a0 [x]\n" + "".join(f"a{n}: &a{n} [*a{n - 1}, *a{n - 1}]\n" for n in range(1, 60))
+#: Method, path, media type, body, code, part of the message.
+CASES = [
+    ("POST", MAPS, "json", "{", 400, "not valid JSON"),
+    ("POST", MAPS, "json", "[]", 400, "must be an object"),
+    ("POST", MAPS, "json", '{"data": {"a": "\\ud800"}}', 400, "not valid JSON"),
+    ("POST", MAPS, "json", '{"data": {"a": "\xe4"}}', 400, "not UTF-8"),
+    ("POST", MAPS, "json", "[" * 500 + "]" * 500, 400, "levels deep"),
+    ("POST", MAPS, "json", '{"metadata": 5}', 400, "metadata must be an object"),
+    ("POST", MAPS, "json", '{"data": {"a": 1}}', 400, "data[a]: expected a string"),
+    ("POST", MAPS, "json", '{"kind": "Pod"}', 400, "(Pod) does not match"),
+    ("POST", MAPS, "json", '{"metadata": {"namespace": "x"}}', 400, "namespace of the object"),
+    ("POST", MAPS, "json", '{"metadata": {"name": "A"}}', 422, 'ConfigMap "A" is invalid: metadata.name'),
+    ("POST", MAPS, "json", " " * (bodies.MAX_BODY_BYTES + 1), 413, "limit is 3145728"),
+    ("POST", MAPS, "yaml", "a:\n\tb: c", 400, "not with tabs"),
+    ("POST", MAPS, "yaml", "a: b\n---\nc: d", 400, "one YAML document"),
+    ("POST", MAPS, "yaml", ALIASES, 400, "aliases repeat"),
+    ("POST", MAPS, "vnd.kubernetes.protobuf", "k8s\0\xff", 400, "protobuf"),
+    ("POST", MAPS, "xml", "<a/>", 415, "application/xml"),
+    ("POST", f"{MAPS}?dryRun=yes", "json", "{}", 422, "dryRun"),
+    ("POST", ONE, "json", "{}", 405, "POST"),
+    ("PUT", ONE, "json", '{"metadata": {"name": "b"}}', 400, "name on the URL"),
+    ("PUT", f"{MAPS}/b", "json", '{"metadata": {"name": "b"}}', 404, '"b" not found'),
+    ("PATCH", ONE, "json", "{}", 415, "merge-patch+json"),
+    ("PATCH", ONE, "json-patch+json", "{}", 400, "list of operations"),
+    ("PATCH", ONE, "json-patch+json", '[{"op": "remove", "path": "/nothing"}]', 422, "nothing"),
+    ("PATCH", ONE, "merge-patch+json", '{"metadata": {"name": "b"}}', 400, "name on the URL"),
+    ("PATCH", ONE, "apply-patch+yaml", "{}", 422, "fieldManager"),
+    ("DELETE", ONE, "json", '{"gracePeriodSeconds": "1"}', 400, "must be an integer"),
+    ("DELETE", f"{ONE}?propagationPolicy=x", "json", "", 422, "propagationPolicy"),
+    ("DELETE", f"{MAPS}?labelSelector=a+in", "json", "", 400, "selector"),
+    ("DELETE", "/api/v1/configmaps", "json", "", 405, "DELETE"),
+    ("DELETE", "/api/v1/namespaces", "json", "", 405, "DELETE"),
+    ("GET", f"{MAPS}?limit=x", "json", "", 400, "limit"),
+    ("GET", f"{MAPS}?continue=x", "json", "", 400, "continue token"),
+    ("GET", f"{MAPS}?timeout=soon", "json", "", 400, "duration"),
+    ("GET", f"{MAPS}?resourceVersionMatch=Exact", "json", "", 422, "needs a resourceVersion"),
+    ("GET", f"{MAPS}?watch=1&resourceVersion=1&fieldSelector=x%3Dy", "json", "", 400, "no field 'x'"),
+    ("GET", f"{MAPS}/a%2Fb", "json", "", 400, "cannot be the name"),
+    ("GET", f"{ONE}/status", "json", "", 404, "could not find"),
+    ("GET", "/apis/h9s.io/v1/jointokens", "json", "", 404, "could not find"),
+]
+
+
+async def test_bad_requests_are_named_and_change_nothing(https):
+    await created(https, MAPS, config_map())
+    before = (await https.get(MAPS)).json["items"]
+    wrong = []
+    for method, path, media, body, code, cause in CASES:
+        headers = {"Content-Type": f"application/{media}"}
+        answer = await https.request(method, path, data=io.BytesIO(body.encode("latin-1")), headers=headers)
+        if answer.status != code or cause not in answer.json["message"]:
+            wrong.append((method, path, body[:50], answer.body))
+    assert wrong == []
+    assert (await https.request("DELETE", ONE, headers={"Accept": "text/html"})).status == 406
+    assert (await https.request("DELETE", ONE, headers={"Impersonate-User": "bob"})).status == 403
+    assert (await https.get(MAPS)).json["items"] == before
+
+
+async def test_slow_and_endless_bodies_are_ended(https, monkeypatch):
+    async def body(chunks):
+        for _ in range(chunks):
+            yield b" " * 65536
+        await asyncio.Event().wait()
+
+    headers = {"Content-Type": "application/json"}
+    assert (await https.post(MAPS, data=body(50), headers=headers)).status == 413
+    monkeypatch.setattr(bodies, "BODY_SECONDS", 0.1)
+    assert (
+        "the body did not arrive" in (await https.post(MAPS, data=body(1), headers=headers)).json["message"]
+    )
