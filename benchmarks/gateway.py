@@ -44,7 +44,7 @@ _Call = Callable[[], Awaitable[object]]
 
 @dataclass(frozen=True)
 class GatewaySettings:
-    """`listed_pods`: of the long list. The table has a tenth as many; there is a watch for every twentieth."""
+    """`listed_pods`: of the long list. The table has a tenth as many; watches are a twentieth as many."""
 
     seconds: float = 20.0
     rounds: int = 9

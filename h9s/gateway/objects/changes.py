@@ -8,7 +8,7 @@ from h9s.api import managed_fields, resource_versions
 from h9s.api.kinds import ApiObject
 from h9s.api.patch import json_patch, merge_patch, strategic_merge_patch
 from h9s.errors import FieldFault, InvalidError
-from h9s.gateway.encoding.documents import from_document, to_stored_version
+from h9s.gateway.encoding.documents import from_document, keep_unchanged, to_stored_version
 from h9s.gateway.objects.cache import SerializedObject
 from h9s.gateway.objects.options import WriteOptions, field_of, parse_version
 from h9s.gateway.objects.subresources import restrict, scale_of, workload_of
@@ -81,14 +81,19 @@ class Change:
                 for fault in error.faults
             ]
             raise StatusError(409, "Conflict", error.message, {"causes": causes}) from error
-        return restrict(new, current, request.subresource)
+        return self._restricted(new, current)
 
     def _updated(self, new: ApiObject, live: SerializedObject | None) -> ApiObject:
         current, subresource = live.message() if live else None, self._request.subresource
-        new = restrict(new, current, subresource)
+        new = self._restricted(new, current)
         manager = self._options.field_manager
         managed_fields.record_update(new, current, manager=manager, now=self._now, subresource=subresource)
         return new
+
+    def _restricted(self, new: ApiObject, current: ApiObject | None) -> ApiObject:
+        if current is not None:
+            keep_unchanged(new, current, self._request.resource.api_version)
+        return restrict(new, current, self._request.subresource)
 
     def _decode(
         self, document: dict[str, Any], live: SerializedObject | None

@@ -10,12 +10,13 @@ import orjson
 from aiohttp import web
 
 from h9s.clock import Clock
+from h9s.gateway.encoding import protobuf
 from h9s.gateway.encoding.tables import column_definitions
-from h9s.gateway.negotiation import METADATA, TABLE, negotiate
+from h9s.gateway.negotiation import METADATA, PROTOBUF, TABLE, negotiate
 from h9s.gateway.objects.cache import SerializedObject
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.responses import send_json
-from h9s.gateway.status import bad_request
+from h9s.gateway.status import StatusError, bad_request
 
 T = TypeVar("T")
 
@@ -46,6 +47,8 @@ class Renderer:
             raise bad_request(f"includeObject is None, Metadata or Object, not {self._include!r}")
         resource = request.resource
         self._kind, self._api_version = self._form or resource.kind, form_version or resource.api_version
+        if self.media_type == PROTOBUF and not protobuf.supports(self._api_version, self._kind):
+            raise StatusError(406, "NotAcceptable", f"{self._kind} has no protobuf encoding: accept JSON")
         self._object_start = _start(resource.kind, resource.api_version)
         self._metadata_start = _start(METADATA, form_version)
         self._has_sent_columns = False

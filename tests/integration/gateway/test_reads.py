@@ -127,7 +127,7 @@ async def test_initial_events_end_with_a_bookmark(https, client):
 async def test_bookmarks_advance_an_idle_watch(monkeypatch):
     monkeypatch.setattr(watches, "BOOKMARK_SECONDS", 0.1)
     async with (
-        serving(bookmark_seconds=0.02) as apiserver,
+        serving(bookmark_ms=20) as apiserver,
         serving_gateway(apiserver) as gateway,
         gateway.https() as https,
         https.session.get("/api/v1/pods?watch=1&allowWatchBookmarks=1") as response,
