@@ -22,6 +22,7 @@ from h9s.api.kinds import KINDS, Kind
 from h9s.api.manifests import unsupported_fields
 from h9s.api.manifests.conversion import CONVERTED
 from h9s.api.manifests.unsupported_fields import IGNORED
+from h9s.gateway.resources import RESOURCES
 
 PAGE = Path(__file__).with_suffix(".md")
 BEGIN = "<!-- scripts/compatibility writes what follows: do not edit it -->"
@@ -30,6 +31,8 @@ _CONTAINER = re.compile(r"(?:list|dict)\[(?:[^,\]]+,\s*)?(.+)\]", re.IGNORECASE)
 _STABLE_MODEL = re.compile(r"(?:[A-Z][a-z]+)?V[0-9]+([A-Z][A-Za-z]*)")
 #: Models that are not named after their kind and its version alone.
 _NAMED_OTHERWISE = {"Event": "CoreV1Event"}
+#: Kinds that the gateway sends, and that have no resource.
+_ONLY_ANSWERS = {"APIGroupDiscovery", "Status"}
 
 
 class Result(Enum):
@@ -162,13 +165,15 @@ def _is_status(descriptor: Descriptor, field: FieldDescriptor) -> bool:
 
 def missing_kinds() -> list[str]:
     """The kinds of Kubernetes' stable API versions that h9s does not have, sorted."""
+    served = {each.kind for resource in RESOURCES.values() for each in resource.subresources.values()}
+    served |= {resource.kind for resource in RESOURCES.values()}
     found = set()
     for name in dir(models):
         stable = _STABLE_MODEL.fullmatch(name)
         attributes = getattr(getattr(models, name), "attribute_map", {}).values()
         if stable and {"kind", "apiVersion", "metadata"} <= set(attributes) and "items" not in attributes:
             found.add(stable[1])
-    return sorted(found - {kind.kind for kind in KINDS})
+    return sorted(found - served - _ONLY_ANSWERS)
 
 
 def with_generated_part(page: str) -> str:

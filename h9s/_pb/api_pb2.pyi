@@ -30,10 +30,15 @@ class ObjectKey(_message.Message):
     KIND_FIELD_NUMBER: _builtins.int
     NAMESPACE_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
+    FEATURE_LEVEL_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     kind: _builtins.str
     namespace: _builtins.str
     name: _builtins.str
+    feature_level: _builtins.int
+    """With an empty kind, which means every kind: leave out those that came after this feature level, because the
+    client cannot read them. Level 4 added roles, their bindings, PodTemplate, PriorityClass and RuntimeClass.
+    """
     def __init__(
         self,
         *,
@@ -41,10 +46,11 @@ class ObjectKey(_message.Message):
         kind: _builtins.str = ...,
         namespace: _builtins.str = ...,
         name: _builtins.str = ...,
+        feature_level: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["group", b"group", "kind", b"kind", "name", b"name", "namespace", b"namespace"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["feature_level", b"feature_level", "group", b"group", "kind", b"kind", "name", b"name", "namespace", b"namespace"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -217,7 +223,6 @@ class WatchRequest(_message.Message):
     FIELD_SELECTOR_FIELD_NUMBER: _builtins.int
     AFTER_REVISION_FIELD_NUMBER: _builtins.int
     PREVIOUS_FIELD_NUMBER: _builtins.int
-    FEATURE_LEVEL_FIELD_NUMBER: _builtins.int
     MIN_BOOKMARK_INTERVAL_MS_FIELD_NUMBER: _builtins.int
     label_selector: _builtins.str
     field_selector: _builtins.str
@@ -225,8 +230,6 @@ class WatchRequest(_message.Message):
     """Events of revisions above this one. Unset: from now on."""
     previous: _builtins.bool
     """Also send the object as it was before."""
-    feature_level: _builtins.int
-    """"Every kind" leaves out the kinds that came after this feature level: the client could not read them."""
     min_bookmark_interval_ms: _builtins.int
     """No bookmark sooner than this after the last response, for clients with many idle watches."""
     @_builtins.property
@@ -241,12 +244,11 @@ class WatchRequest(_message.Message):
         field_selector: _builtins.str = ...,
         after_revision: _builtins.int | None = ...,
         previous: _builtins.bool = ...,
-        feature_level: _builtins.int = ...,
         min_bookmark_interval_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision", "after_revision", b"after_revision", "key", b"key"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision", "after_revision", b"after_revision", "feature_level", b"feature_level", "field_selector", b"field_selector", "key", b"key", "label_selector", b"label_selector", "min_bookmark_interval_ms", b"min_bookmark_interval_ms", "previous", b"previous"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision", "after_revision", b"after_revision", "field_selector", b"field_selector", "key", b"key", "label_selector", b"label_selector", "min_bookmark_interval_ms", b"min_bookmark_interval_ms", "previous", b"previous"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__after_revision: _TypeAlias = _typing.Literal["after_revision"]  # noqa: Y015
     _WhichOneofArgType__after_revision: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision"]  # noqa: Y015

@@ -11,6 +11,7 @@ from functools import lru_cache
 
 from google.protobuf.descriptor import Descriptor
 
+from h9s._pb import core_pb2, meta_pb2
 from h9s.api.kinds import ApiObject, Kind
 from h9s.api.suggestions import suggestion
 from h9s.errors import InvalidError
@@ -18,6 +19,18 @@ from h9s.errors import InvalidError
 #: Possessive quantifiers (`*+`) never backtrack, so that no text takes an apiserver long.
 _TERM = re.compile(r"\s*+([A-Za-z0-9.]++)\s*+(==|=|!=)\s*+((?:[^\\,=]|\\[\\,=])*+)(,|\Z)")
 _ESCAPED = re.compile(r"\\(.)")
+#: By kind: Kubernetes' selectors that are not paths of the stored version, and the paths that they mean.
+_ALIASES = {
+    "Event": {
+        "source": "source.component",
+        "reportingController": "reportingComponent",
+        **{
+            f"regarding.{field.json_name}": f"involvedObject.{field.json_name}"
+            for field in meta_pb2.ObjectReference.DESCRIPTOR.fields
+        },
+    },
+    "Job": {"status.successful": "status.succeeded"},
+}
 
 
 @dataclass(frozen=True)
@@ -81,6 +94,8 @@ class FieldSelector:
 
 def field_text(message: ApiObject, path: str) -> str:
     """The scalar at a path, as text: `true` and `false` for booleans, "" where there is none."""
+    if path == "source" and isinstance(message, core_pb2.Event):
+        return message.source.component or message.reporting_component
     attributes = _attributes(message.DESCRIPTOR, path)
     if attributes is None:
         return ""
@@ -107,6 +122,7 @@ def scalar_paths(descriptor: Descriptor, prefix: str = "") -> tuple[str, ...]:
 
 @lru_cache(maxsize=4096)
 def _attributes(descriptor: Descriptor, path: str) -> tuple[str, ...] | None:
+    path = _ALIASES.get(descriptor.name, {}).get(path, path)
     if path not in scalar_paths(descriptor):
         return None
     attributes: list[str] = []

@@ -91,6 +91,8 @@ class Kind:
     internal: bool = False
     #: Whether its objects can own others, for which the garbage collector watches them.
     is_owner: bool = True
+    #: Replicas and clients below this feature level do not know it, and must never meet its objects.
+    feature_level: int = 0
 
     @cached_property
     def api_version(self) -> str:
@@ -199,6 +201,12 @@ def unknown_kind(name: str) -> str:
     return f"unknown kind {name!r}" + (hint or "; `howbectl api-resources` lists what there is")
 
 
+def is_too_new(kind: Kind, error: InvalidError) -> bool:
+    """Whether the error is that of an older apiserver which does not know the kind. No objects of the kind
+    are stored while the cluster has such a replica."""
+    return kind.feature_level > 0 and error.message.startswith("unknown kind")
+
+
 _OWN_NOTHING = frozenset(
     {
         core_pb2.Event,
@@ -210,6 +218,21 @@ _OWN_NOTHING = frozenset(
         network_pb2.Allocation,
     }
 )
+
+_FEATURE_LEVELS = dict.fromkeys(
+    (
+        "ClusterRole",
+        "ClusterRoleBinding",
+        "PodTemplate",
+        "PriorityClass",
+        "Role",
+        "RoleBinding",
+        "RuntimeClass",
+    ),
+    4,
+)
+#: The feature level from which on all kinds of this version are known.
+ALL_KINDS_LEVEL = max(_FEATURE_LEVELS.values())
 
 for _group, _kind, _plural, _short_names, _namespaced, _message in (
     ("", "Namespace", "namespaces", ("ns",), False, core_pb2.Namespace),
@@ -285,5 +308,6 @@ for _group, _kind, _plural, _short_names, _namespaced, _message in (
             message=_message,
             internal=_message is cluster_pb2.JoinToken,
             is_owner=_message not in _OWN_NOTHING,
+            feature_level=_FEATURE_LEVELS.get(_kind, 0),
         )
     )

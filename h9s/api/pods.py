@@ -42,8 +42,21 @@ class Resources(NamedTuple):
 
 
 def container_names(pod: core_pb2.Pod) -> list[str]:
-    """All that can be named: those that do the pod's work first, then those that prepare or accompany it."""
-    return [container.name for container in (*pod.spec.containers, *pod.spec.init_containers)]
+    """All that can be named: those that do the pod's work first, then init and ephemeral containers."""
+    spec = pod.spec
+    names = [container.name for container in (*spec.containers, *spec.init_containers)]
+    return names + [container.name for container in spec.ephemeral_containers]
+
+
+def all_containers(pod: core_pb2.Pod) -> list[core_pb2.Container]:
+    """All containers of the spec, in the order in which they start. Ephemeral ones are copies."""
+    spec = pod.spec
+    return [*spec.init_containers, *spec.containers, *map(as_container, spec.ephemeral_containers)]
+
+
+def container_statuses(status: core_pb2.PodStatus) -> list[core_pb2.ContainerStatus]:
+    """The statuses of init, main and ephemeral containers."""
+    return [*status.init_container_statuses, *status.container_statuses, *status.ephemeral_container_statuses]
 
 
 def sidecar_names(pod: core_pb2.Pod) -> set[str]:
@@ -263,7 +276,7 @@ def referenced_secrets(pod: core_pb2.Pod) -> set[str]:
 
 
 def _config_maps(pod: core_pb2.Pod) -> Iterator[str]:
-    for container in _containers(pod):
+    for container in all_containers(pod):
         for variable in container.env:
             yield variable.value_from.config_map_key_ref.name
         for source in container.env_from:
@@ -275,7 +288,7 @@ def _config_maps(pod: core_pb2.Pod) -> Iterator[str]:
 
 
 def _secrets(pod: core_pb2.Pod) -> Iterator[str]:
-    for container in _containers(pod):
+    for container in all_containers(pod):
         for variable in container.env:
             yield variable.value_from.secret_key_ref.name
         for source in container.env_from:
@@ -286,11 +299,6 @@ def _secrets(pod: core_pb2.Pod) -> Iterator[str]:
             yield projection.secret.name
     for reference in pod.spec.image_pull_secrets:
         yield reference.name
-
-
-def _containers(pod: core_pb2.Pod) -> Iterator[core_pb2.Container]:
-    yield from pod.spec.init_containers
-    yield from pod.spec.containers
 
 
 def as_container(ephemeral: core_pb2.EphemeralContainer) -> core_pb2.Container:

@@ -17,7 +17,7 @@ import click
 
 from h9s._pb import api_pb2, core_pb2
 from h9s.api.columns.pods import pod_status
-from h9s.api.pods import is_terminal
+from h9s.api.pods import all_containers, is_terminal
 from h9s.cli.errors import CommandError
 from h9s.cli.resources.read import watch_object
 from h9s.errors import H9sError, UnavailableError
@@ -184,7 +184,7 @@ async def attach(
 ) -> int:
     """Pass input and output on until the container's program exits; return its exit code. `logs`: also
     print the earlier output. Raises CommandError if the connection breaks."""
-    spec = next(each for each in pod.spec.containers if each.name == container)
+    spec = next(each for each in all_containers(pod) if each.name == container)
     if interactive and not spec.stdin:
         click.echo(f"Container {container} has no standard input: its spec does not set stdin", err=True)
         interactive = False

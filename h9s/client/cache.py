@@ -14,12 +14,12 @@ from collections.abc import Sequence
 from contextlib import aclosing
 from typing import Any, NoReturn
 
-from h9s.api.kinds import M
+from h9s.api.kinds import M, is_too_new, kind_of
 from h9s.client.client import Client
 from h9s.client.informer import Collection, key_of, list_and_watch
 from h9s.client.results import EventType
 from h9s.client.retry import DEFAULT_POLICY, Backoff, RetryPolicy
-from h9s.errors import FutureRevisionError
+from h9s.errors import FutureRevisionError, InvalidError
 
 #: How many changes to apply before other tasks may run: each may call twenty handlers.
 _CHUNK = 50
@@ -69,9 +69,15 @@ class Cache:
 
     async def _list(self) -> None:
         revision = 0
-        listings = []
+        listings: list[tuple[Collection[Any], Sequence[Any]]] = []
         for collection in self._collections.values():
-            listing = await self._client.list(collection.cls, revision=revision)
+            try:
+                listing = await self._client.list(collection.cls, revision=revision)
+            except InvalidError as error:
+                if not is_too_new(kind_of(collection.cls), error):
+                    raise
+                listings.append((collection, []))
+                continue
             revision = listing.revision
             listings.append((collection, listing.items))
             if not revision:

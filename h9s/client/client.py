@@ -9,7 +9,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
 from h9s._pb import api_pb2, cluster_pb2
-from h9s.api.kinds import ApiObject, M, kind_of
+from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, M, kind_of
 from h9s.client import operations as ops
 from h9s.client import transport as methods
 from h9s.client.calls import Calls, WriteAttempts, watch
@@ -219,7 +219,8 @@ class Client:
         """Changes of several kinds, in all namespaces, in one sequence: the changes of one transaction come
         in one batch whatever their kinds. Everything else is as in `watch`."""
         kinds = {kind_of(cls) for cls in classes}
-        responses = watch(self._calls, api_pb2.WatchRequest(after_revision=after_revision))
+        every_kind = api_pb2.ObjectKey(feature_level=ALL_KINDS_LEVEL)
+        responses = watch(self._calls, api_pb2.WatchRequest(key=every_kind, after_revision=after_revision))
         try:
             async for response in responses:
                 yield decode_mixed_batch(kinds, response)

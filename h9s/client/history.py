@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 from h9s._pb import api_pb2, history_pb2
-from h9s.api.kinds import ApiObject
+from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject
 from h9s.api.objects import from_object
 from h9s.client.calls import Calls
 from h9s.client.transport import DIFF, RESOLVE, REVISIONS
@@ -58,6 +58,7 @@ class History:
         request = history_pb2.RevisionsRequest(
             key=key, newest_first=True, limit=limit, up_to_revision=up_to_revision
         )
+        request.key.feature_level = ALL_KINDS_LEVEL
         changes: list[ObjectChange] = []
         revisions = 0
         while True:
@@ -81,6 +82,7 @@ class History:
         """The objects that differ between `from_revision` and `to_revision` (0: now), by key; each with the
         last revision in between that changed it."""
         request = history_pb2.DiffRequest(key=key, from_revision=from_revision, to_revision=to_revision)
+        request.key.feature_level = ALL_KINDS_LEVEL
         while True:
             response = await self._calls.call_any(DIFF, request)
             for each in response.differences:

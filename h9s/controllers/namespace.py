@@ -11,11 +11,12 @@ from collections.abc import Iterable, Sequence
 from typing import Any, ClassVar
 
 from h9s._pb import core_pb2
-from h9s.api.kinds import KINDS, ApiObject
+from h9s.api.kinds import KINDS, ApiObject, Kind, is_too_new
 from h9s.client import Client, operations
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, first_batch
+from h9s.errors import InvalidError
 
 FINALIZER = "kubernetes"
 #: How often to check, in seconds, whether the remaining objects are deleted.
@@ -62,8 +63,16 @@ class NamespaceController(Controller[str]):
         content: list[Any] = []
         for kind in KINDS:
             if kind.namespaced:
-                content += (await self._client.list(kind.message, key)).items
+                content += await self._list(kind, key)
         return decide(namespace, content)
+
+    async def _list(self, kind: Kind, namespace: str) -> Sequence[ApiObject]:
+        try:
+            return (await self._client.list(kind.message, namespace)).items
+        except InvalidError as error:
+            if is_too_new(kind, error):
+                return ()
+            raise
 
     def _keys_of_deleted_pod(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[str]:
         """The namespace of a deleted pod, if it is being deleted: it waits for its last pod."""

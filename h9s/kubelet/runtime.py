@@ -161,6 +161,8 @@ class ContainerConfig:
     host_ipc: bool = False
     #: Its processes and those of the pod's other containers see each other.
     shared_processes: bool = False
+    #: The running container whose PID namespace it joins, if any.
+    target_id: str = ""
     stdin: bool = False
     #: Standard input ends with the first who writes to it.
     stdin_once: bool = False

@@ -357,6 +357,9 @@ class ReplicatedStore:
 
     # --- leadership --------------------------------------------------------------------------
 
+    def cluster_level(self) -> int:
+        return self.node.cluster_level()
+
     def leadership(self) -> Leadership:
         role = self.node.role
         member = self.membership.effective.get(role.leader_id)

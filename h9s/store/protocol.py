@@ -121,6 +121,10 @@ class Store(Protocol):
         """
         ...
 
+    def cluster_level(self) -> int:
+        """The feature level that every replica is known to have."""
+        ...
+
     def leadership(self) -> Leadership:
         """Who leads now."""
         ...

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import TypeAlias, TypeVar
 
 from h9s._pb import cluster_pb2, log_pb2
+from h9s.api.kinds import ALL_KINDS_LEVEL
 from h9s.clock import Clock, wall_ms
 from h9s.errors import H9sError, NotLeaderError
 from h9s.store.history_view import HistoryView
@@ -149,6 +150,9 @@ class MemoryStore:
             if not waiter.done():
                 waiter.set_result(None)
         return outcomes
+
+    def cluster_level(self) -> int:
+        return ALL_KINDS_LEVEL
 
     def leadership(self) -> Leadership:
         return self._leadership

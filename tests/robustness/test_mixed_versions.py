@@ -13,11 +13,13 @@ from pathlib import Path
 import grpc.aio
 import pytest
 
-from h9s._pb import coordination_pb2
+from h9s._pb import coordination_pb2, core_pb2, rbac_pb2
 from h9s.client import operations
+from h9s.client.cache import Cache
+from h9s.errors import RefusedError
 from h9s.raft.members.feature_levels import FEATURE_LEVEL
 from tests.integration.apiserver.replicas import Replicas
-from tests.unit.apiserver.support import lease
+from tests.unit.apiserver.support import lease, meta
 
 pytestmark = pytest.mark.alone
 
@@ -93,6 +95,12 @@ async def is_led_by(replicas, version):
         await start(replicas, leader)
 
 
+async def all_upgraded(replicas):
+    """Wait until the leader has recorded that all have been upgraded."""
+    while {(await replicas.answer_of(name)).feature_level for name in replicas.ids} != {FEATURE_LEVEL}:
+        await asyncio.sleep(0.05)
+
+
 async def level(replicas):
     """Wait until all replicas have the same state, as it was at one moment."""
     while True:
@@ -117,9 +125,7 @@ async def test_a_cluster_is_upgraded_one_replica_at_a_time_under_load(replicas):
             await is_led_by(replicas, version)
             await load.goes_on()
     assert set((await versions(replicas)).values()) == {"0.2.0"}
-    # The leader records within some seconds that all have been upgraded.
-    while {(await replicas.answer_of(name)).feature_level for name in replicas.ids} != {FEATURE_LEVEL}:
-        await asyncio.sleep(0.05)
+    await all_upgraded(replicas)
     await load.goes_on()
     writing.cancel()
     await asyncio.gather(writing, return_exceptions=True)
@@ -134,6 +140,26 @@ async def test_a_cluster_is_upgraded_one_replica_at_a_time_under_load(replicas):
         await asyncio.sleep(0.05)
     async with replicas.client() as client:
         await client.create(lease("after"))
+
+
+async def test_a_new_kind_is_stored_once_all_replicas_know_it(replicas):
+    role = rbac_pb2.Role(metadata=meta("system:view", "default"))
+    async with replicas.client() as client, asyncio.TaskGroup() as tasks:
+        # A new controller manager may start before any replica is upgraded.
+        cache = Cache(client, (core_pb2.Namespace, rbac_pb2.Role))
+        caching = tasks.create_task(cache.run())
+        await cache.synced.wait()
+        for name in ("r1", "r2"):
+            await upgrade(replicas, name)
+        await is_led_by(replicas, (await replicas.answer_of("r1")).version)
+        with pytest.raises(RefusedError, match="until every replica has been started with this version"):
+            await client.create(role)
+        await upgrade(replicas, "r3")
+        await all_upgraded(replicas)
+        stored = await client.create(role)
+        await cache.wait_for(int(stored.metadata.resource_version))
+        assert cache.of(rbac_pb2.Role).get("default", "system:view") == stored
+        caching.cancel()
 
 
 @pytest.mark.parametrize("writer", [PREVIOUS, THIS], ids=["by the version before", "by this version"])

@@ -266,7 +266,9 @@ class Committer:
             self._now = Timestamp(seconds=second)
         encryption, view = self._encryption, self.store.view()
         is_outdated = partial(encryption.is_outdated, view)
-        context = Context(caller, self._now, self._rng, seed, request.strict, is_outdated)
+        context = Context(
+            caller, self._now, self._rng, seed, request.strict, is_outdated, self.store.cluster_level
+        )
         prepared = yield from build_in_steps(request.operations, encryption.view(view), context)
         if isinstance(prepared, PreparedTransaction):
             encryption.encrypt_transaction(prepared.transaction)

@@ -13,6 +13,7 @@ from h9s._pb import api_pb2, core_pb2
 from h9s.api.defaults import set_defaults
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.manifests.unsupported_fields import WHOLE_KIND, IgnoredField, ignored_fields
+from h9s.api.names import LONGEST_PREFIX
 from h9s.api.objects import controller_of, from_any, object_reference
 from h9s.errors import FieldFault
 
@@ -62,7 +63,7 @@ def warnings_of_creates(operations: Sequence[api_pb2.Operation]) -> list[api_pb2
 
 def event_prefix(about: ApiObject) -> str:
     """The prefix of the event's name."""
-    return f"{about.metadata.name}."[-200:].lstrip(".-")
+    return f"{about.metadata.name[: LONGEST_PREFIX - 1].rstrip('.-')}."
 
 
 def event(

@@ -17,9 +17,9 @@ from typing import NamedTuple, TypeAlias, cast
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from h9s._pb import api_pb2, config_pb2, core_pb2, log_pb2, policy_pb2
-from h9s.api import defaults, validation
-from h9s.api.kinds import ApiObject, Kind, kind_by, kind_of
+from h9s._pb import api_pb2, config_pb2, core_pb2, log_pb2, meta_pb2, policy_pb2
+from h9s.api import defaults, resource_versions, validation
+from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, Kind, kind_by, kind_of
 from h9s.api.objects import encode, from_any, object_key
 from h9s.api.validation.metadata import label_and_annotation_faults
 from h9s.apiserver import errors
@@ -29,7 +29,7 @@ from h9s.apiserver.auth.authorization import authorize_any_operation, authorize_
 from h9s.apiserver.commit import disruption_budgets, ignored_fields, object_metadata
 from h9s.apiserver.commit.object_metadata import GENERATED_NAME_ATTEMPTS, generated_name, new_uid
 from h9s.apiserver.commit.read_write_set import ReadWriteSet, TrackedKey
-from h9s.errors import H9sError, InvalidError, TooLargeError
+from h9s.errors import H9sError, InvalidError, RefusedError, TooLargeError
 from h9s.pki import ROLE_NODE, Identity
 from h9s.store.protocol import View
 
@@ -93,6 +93,8 @@ class Context(NamedTuple):
     strict: bool = False
     #: Whether the value of a key must be encrypted again with its next update.
     is_outdated: Callable[[str], bool] = lambda _: False
+    #: The feature level that every replica has.
+    cluster_level: Callable[[], int] = lambda: ALL_KINDS_LEVEL
 
 
 def build_transaction(operations: Sequence[api_pb2.Operation], view: View, context: Context) -> Prepared:
@@ -206,6 +208,11 @@ class _TransactionBuilder:
             metadata.name = self._generate_name(metadata.generate_name, index, 0)
         authorize_write(context.caller, operation.verb, kind, metadata.name, None)
         restrict_node(context.caller, new, None)
+        if kind.feature_level and kind.feature_level > context.cluster_level():
+            raise RefusedError(
+                f"{kind.plural} cannot be stored until every replica has been started with this version of "
+                "h9s: see `howbectl cluster status`"
+            )
         errors.require_scope(kind, metadata.namespace)
         if metadata.resource_version:
             raise InvalidError("metadata.resourceVersion must not be set on an object to be created")
@@ -270,7 +277,7 @@ class _TransactionBuilder:
         status_only = operation.verb == _UPDATE_STATUS
         if status_only and not kind.has_status:
             raise InvalidError(f"{kind.kind} has no status")
-        revision = _parse_revision(metadata.resource_version)
+        revision = _parse_revision(metadata)
         key = self._keys.read_object(kind, metadata.namespace, metadata.name, index)
         old = key.decode(kind)
         authorize_write(caller, operation.verb, kind, metadata.name, old)
@@ -435,9 +442,10 @@ def _result(kind: Kind, key: TrackedKey) -> OperationResult:
     return OperationResult(kind.type_url, value, create_revision, 0 if key.is_written else key.revision)
 
 
-def _parse_revision(text: str) -> int | None:
+def _parse_revision(metadata: meta_pb2.ObjectMeta) -> int | None:
+    text = metadata.resource_version
     if not text:
         return None
     if not text.isdecimal():
         raise InvalidError(f"metadata.resourceVersion {text!r} is not a revision")
-    return int(text)
+    return resource_versions.object_revision(int(text), metadata.namespace, metadata.name)

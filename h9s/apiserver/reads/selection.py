@@ -10,7 +10,7 @@ from typing import TypeAlias
 
 from h9s._pb import api_pb2, core_pb2
 from h9s.api.fields import FieldSelector
-from h9s.api.kinds import ApiObject, Kind, kind_by, kind_of
+from h9s.api.kinds import KINDS, ApiObject, Kind, kind_by, kind_of
 from h9s.api.labels import Selector
 from h9s.api.objects import collection_prefix, decode, object_key
 from h9s.apiserver.auth.authorization import authorize_collection, authorize_read, hidden_kinds
@@ -89,7 +89,8 @@ def select(
     if kind is None:
         if key.group or key.namespace or key.name:
             raise InvalidError("a key without a kind means every object: leave out group, namespace and name")
-        hidden = tuple(map(collection_prefix, hidden_kinds(caller)))
+        too_new = (each for each in KINDS if each.feature_level > key.feature_level)
+        hidden = tuple(map(collection_prefix, (*hidden_kinds(caller), *too_new)))
         predicate = _predicate(label_selector, field_selector, objects)
         return Selection("/", selects=predicate, hidden=hidden)
     field_selector.check(kind)

@@ -248,7 +248,7 @@ def require_started(pod: core_pb2.Pod, container: str) -> None:
     started = state is not None and (state.HasField("running") or state.HasField("terminated"))
     has_run = any(
         status.restart_count or status.last_state.HasField("terminated")
-        for status in _statuses(pod)
+        for status in pods.container_statuses(pod.status)
         if status.name == container
     )
     if not (started or has_run):
@@ -257,14 +257,10 @@ def require_started(pod: core_pb2.Pod, container: str) -> None:
 
 def container_state(pod: core_pb2.Pod, container: str) -> core_pb2.ContainerState | None:
     """What the pod's status says about the container."""
-    for status in _statuses(pod):
+    for status in pods.container_statuses(pod.status):
         if status.name == container:
             return status.state
     return None
-
-
-def _statuses(pod: core_pb2.Pod) -> list[core_pb2.ContainerStatus]:
-    return [*pod.status.container_statuses, *pod.status.init_container_statuses]
 
 
 def _not_running(pod: core_pb2.Pod, container: str, state: core_pb2.ContainerState | None) -> str:

@@ -154,7 +154,9 @@ def _sources(pod: core_pb2.Pod, container: str, all_containers: bool, prefix: bo
 
 def _all_names(pod: core_pb2.Pod) -> list[str]:
     """Return all containers, in the order in which they start."""
-    return [each.name for each in (*pod.spec.init_containers, *pod.spec.containers)]
+    return [each.name for each in (*pod.spec.init_containers, *pod.spec.containers)] + [
+        each.name for each in pod.spec.ephemeral_containers
+    ]
 
 
 class _Printer:

@@ -15,12 +15,13 @@ from h9s._pb import (
     core_pb2,
     networking_pb2,
     policy_pb2,
+    rbac_pb2,
     services_pb2,
     volumes_pb2,
 )
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests.codec import to_dict
-from h9s.cli.describe import batch, config, networking, nodes, pods, services, storage, workloads
+from h9s.cli.describe import batch, config, networking, nodes, pods, rbac, services, storage, workloads
 from h9s.cli.describe.description import Description, Section
 from h9s.cli.describe.related import Related
 
@@ -109,6 +110,10 @@ _DESCRIBERS: dict[type[Any], _Describer] = {
     batch_pb2.CronJob: _Describer(batch.describe_cron_job, _CREATION_FIRST),
     policy_pb2.PodDisruptionBudget: _Describer(workloads.describe_disruption_budget, _CREATION_FIRST),
     autoscaling_pb2.HorizontalPodAutoscaler: _Describer(workloads.describe_autoscaler, _CREATION_FIRST),
+    rbac_pb2.Role: _Describer(rbac.describe_role),
+    rbac_pb2.ClusterRole: _Describer(rbac.describe_role),
+    rbac_pb2.RoleBinding: _Describer(rbac.describe_binding),
+    rbac_pb2.ClusterRoleBinding: _Describer(rbac.describe_binding),
     volumes_pb2.PersistentVolume: _Describer(storage.describe_volume),
     volumes_pb2.PersistentVolumeClaim: _Describer(storage.describe_claim, metadata=()),
     volumes_pb2.StorageClass: _Describer(storage.describe_class, metadata=()),

@@ -8,6 +8,7 @@ from h9s._pb import core_pb2, placement_pb2
 from h9s.api.columns.column import NONE
 from h9s.api.columns.pods import pod_status
 from h9s.api.durations import human_duration
+from h9s.api.pods import as_container
 from h9s.cli.describe.containers import add_container, add_volumes
 from h9s.cli.describe.description import Description, Section, format_time
 
@@ -27,6 +28,9 @@ def describe_pod(description: Description, pod: core_pb2.Pod) -> None:
     if spec.init_containers:
         _add_containers(description, "Init Containers", spec.init_containers, status.init_container_statuses)
     _add_containers(description, "Containers", spec.containers, status.container_statuses)
+    if spec.ephemeral_containers:
+        added = map(as_container, spec.ephemeral_containers)
+        _add_containers(description, "Ephemeral Containers", added, status.ephemeral_container_statuses)
     description.add_conditions(pod.status.conditions)
     add_volumes(description, spec.volumes)
     description.add_if_set("QoS Class", pod.status.qos_class)

@@ -70,6 +70,7 @@ def container_config(
     env: Mapping[str, str],
     mounts: tuple[Mount, ...] = (),
     image_user: str = "",
+    target_id: str = "",
     domain: str = etc_files.NO_NAMES.domain,
 ) -> ContainerConfig:
     """The container's configuration. `env` and `mounts` are complete. Raises ContainerConfigError for an
@@ -111,6 +112,7 @@ def container_config(
         host_pid=pod.spec.host_pid,
         host_ipc=pod.spec.host_ipc,
         shared_processes=pod.spec.share_process_namespace,
+        target_id=target_id,
         stdin=container.stdin,
         stdin_once=container.stdin_once,
         tty=container.tty,

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from fractions import Fraction
 
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import quantity
+from h9s.api import pods, quantity
 from h9s.errors import InvalidError
 
 #: The supported resources, besides hugepages.
@@ -51,7 +51,7 @@ def resource_value(
 def _owner(pod: core_pb2.Pod, container: core_pb2.Container | None, name: str) -> core_pb2.Container:
     if not name and container is not None:
         return container
-    for candidate in [*pod.spec.containers, *pod.spec.init_containers]:
+    for candidate in pods.all_containers(pod):
         if candidate.name == name:
             return candidate
     raise InvalidError(f"a resourceFieldRef names container {name!r}, which the pod does not have")

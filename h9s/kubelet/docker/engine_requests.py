@@ -100,6 +100,8 @@ def container_body(
     }
     if config.host_pid or config.shared_processes:
         host_config["PidMode"] = "host" if config.host_pid else sandbox
+    elif config.target_id:
+        host_config["PidMode"] = f"container:{config.target_id}"
     if config.cpu_limit_millis:
         quota = config.cpu_limit_millis * _CPU_PERIOD_MICROSECONDS // 1000
         host_config["CpuPeriod"] = _CPU_PERIOD_MICROSECONDS

@@ -249,6 +249,7 @@ class ActionExecutor:
             container,
             attempt=action.attempt,
             sandbox_id=action.sandbox.id,
+            target_id=action.target_id,
             image_id=image.id,
             image_user=image.user,
             env=options.env,

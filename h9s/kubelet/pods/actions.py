@@ -32,6 +32,8 @@ class RunContainer:
     attempt: int
     sandbox: ObservedSandbox
     container_id: str = ""
+    #: The running container whose processes it sees, if any.
+    target_id: str = ""
 
 
 @dataclass(frozen=True)

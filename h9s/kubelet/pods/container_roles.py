@@ -1,4 +1,4 @@
-"""The roles of containers in a pod: regular init containers, sidecars and main containers.
+"""The roles of containers in a pod: regular init containers, sidecars, main and ephemeral containers.
 
 Names are unique over all of them. A sidecar is an init container with `restartPolicy: Always`.
 """
@@ -6,11 +6,7 @@ Names are unique over all of them. A sidecar is an init container with `restartP
 from __future__ import annotations
 
 from h9s._pb import core_pb2
-
-
-def all_containers(pod: core_pb2.Pod) -> list[core_pb2.Container]:
-    """All containers of the spec, in the order in which they start."""
-    return [*pod.spec.init_containers, *pod.spec.containers]
+from h9s.api.pods import all_containers
 
 
 def find(pod: core_pb2.Pod, name: str) -> core_pb2.Container | None:
@@ -36,3 +32,8 @@ def is_sidecar(pod: core_pb2.Pod, name: str) -> bool:
 def is_regular_init_container(pod: core_pb2.Pod, name: str) -> bool:
     """Whether the container of that name is an init container that has to end."""
     return any(container.name == name for container in regular_init_containers(pod))
+
+
+def is_ephemeral(pod: core_pb2.Pod, name: str) -> bool:
+    """Whether the container of that name was added for debugging."""
+    return any(container.name == name for container in pod.spec.ephemeral_containers)

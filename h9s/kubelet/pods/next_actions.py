@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from h9s._pb import core_pb2
+from h9s.api import pods
 from h9s.api.objects import controller_of
 from h9s.kubelet.containers.container_config import grace_seconds, spec_hash
 from h9s.kubelet.pods import container_roles, node_shutdown
@@ -90,13 +91,15 @@ class _ActionComputer:
     def pod_actions(self) -> PodActions:
         sandbox = self.observed.sandbox
         parts = [self._stop_unknown_containers()]
-        for container in container_roles.all_containers(self.pod):
+        for container in pods.all_containers(self.pod):
             running = [run for run in self.observed.running if run.name == container.name]
             parts += [self._keep_or_stop(container, run, sandbox) for run in running]
         parts += [self._starts(sandbox), self._remove_leftovers(sandbox)]
         pod_actions = merge(parts)
         if not any(isinstance(action, RunContainer) for action in pod_actions.actions):
-            return pod_actions
+            # Last, so that debugging never creates or replaces a sandbox.
+            added = self.pod.spec.ephemeral_containers
+            return merge([pod_actions, *(self._start_ephemeral(each, sandbox) for each in added)])
         if sandbox is None:
             return self._sandbox_first(pod_actions)
         if sandbox.is_outdated and not self._has_work_under_way():
@@ -109,7 +112,7 @@ class _ActionComputer:
         running = {run.name for run in self.observed.running}
         return any(
             container.name in running and restart_policy(self.pod, container) != "Always"
-            for container in container_roles.all_containers(self.pod)
+            for container in pods.all_containers(self.pod)
         )
 
     def _replace(self, sandbox: ObservedSandbox, pod_actions: PodActions) -> PodActions:
@@ -159,6 +162,24 @@ class _ActionComputer:
                 return merge([*parts, self._wait_for_init_containers()])
         parts += [self._start_unless_it_runs(container, sandbox) for container in self.pod.spec.containers]
         return merge(parts)
+
+    def _start_ephemeral(
+        self, container: core_pb2.EphemeralContainer, sandbox: ObservedSandbox | None
+    ) -> PodActions:
+        """It waits for a sandbox and for its target, but not for init containers: it may debug one."""
+        if sandbox is None or self.sync_state.of(container.name).last is not None:
+            return PodActions()
+        target = container.target_container_name
+        target_id = next((run.id for run in self.observed.running if run.name == target), "")
+        if target and not target_id:
+            why = Waiting("ContainerCreating", f"its target container {target} is not running")
+            return PodActions(waiting={container.name: why})
+        start = self._start_unless_it_runs(pods.as_container(container), sandbox)
+        actions = (
+            replace(action, target_id=target_id) if isinstance(action, RunContainer) else action
+            for action in start.actions
+        )
+        return replace(start, actions=tuple(actions))
 
     def _is_initialized(self, sandbox: ObservedSandbox | None) -> bool:
         """Whether one of the pod's main containers was started in this sandbox."""
@@ -273,7 +294,7 @@ class _ActionComputer:
 
     def _stop_unknown_containers(self) -> PodActions:
         """Remove containers that are not in the spec."""
-        known = {container.name for container in container_roles.all_containers(self.pod)}
+        known = {container.name for container in pods.all_containers(self.pod)}
         grace, why = grace_seconds(self.pod), "the pod has no such container"
         parts: list[PodActions] = []
         for container in self.observed.containers:
@@ -289,7 +310,7 @@ class _ActionComputer:
         """Keep each container's newest run, and the one before for `logs --previous`. Keep only the
         sandbox in use."""
         actions: list[Action] = []
-        for container in container_roles.all_containers(self.pod):
+        for container in pods.all_containers(self.pod):
             mine = [run for run in self.observed.containers if run.name == container.name]
             mine.sort(key=lambda run: run.attempt, reverse=True)
             actions += [RemoveContainer(run.id) for run in mine[2:] if run.state is not State.RUNNING]

@@ -11,7 +11,6 @@ from h9s.api import pods
 from h9s.api.components import NODE_SHUTDOWN
 from h9s.api.objects import controller_of
 from h9s.kubelet.containers.container_config import grace_seconds
-from h9s.kubelet.pods import container_roles
 from h9s.kubelet.pods.observed import ObservedPod
 from h9s.kubelet.pods.restart_policy import is_finished
 from h9s.kubelet.pods.sync_state import PodSyncState
@@ -40,7 +39,9 @@ def failure_reason(pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSync
         return ""
     if pod.metadata.HasField("deletion_timestamp"):
         return ""
-    runs = [sync_state.of(container.name).last for container in container_roles.all_containers(pod)]
+    runs = [
+        sync_state.of(container.name).last for container in (*pod.spec.init_containers, *pod.spec.containers)
+    ]
     was_stopped = any(run is not None and run.id in sync_state.stops for run in runs)
     if is_finished(pod, sync_state, now) and not was_stopped:
         return ""

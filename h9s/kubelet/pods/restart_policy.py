@@ -1,7 +1,8 @@
 """Decides whether an ended container may run again, and whether a pod is finished. Pure.
 
 A container's own restart policy overrides its pod's, and rules on exit codes override both. For a regular
-init container, Always means OnFailure; a sidecar restarts until its pod is finished.
+init container, Always means OnFailure; a sidecar restarts until its pod is finished. An ephemeral container
+runs once.
 """
 
 from __future__ import annotations
@@ -22,6 +23,8 @@ DEADLINE_EXCEEDED = "DeadlineExceeded"
 
 def restart_policy(pod: core_pb2.Pod, container: core_pb2.Container) -> str:
     """Always, OnFailure or Never."""
+    if container_roles.is_ephemeral(pod, container.name):
+        return "Never"
     policy = container.restart_policy or pod.spec.restart_policy or "Always"
     if policy == "Always" and container_roles.is_regular_init_container(pod, container.name):
         return "OnFailure"

@@ -13,7 +13,7 @@ from types import MappingProxyType
 from typing import Any
 
 from h9s._pb import core_pb2
-from h9s.kubelet.pods import container_roles
+from h9s.api import pods
 from h9s.kubelet.pods.backoff import Backoff, BackoffPolicy, advance
 from h9s.kubelet.pods.observed import (
     ERROR,
@@ -183,9 +183,8 @@ def remember(
     """Update the state with what is observed now. `reported`: the last reported status, whether or not the
     API has it yet. A container that ran and has vanished is remembered as exited with code 137 and reason
     ContainerStatusUnknown."""
-    statuses = (*reported.init_container_statuses, *reported.container_statuses)
-    by_name = {status.name: status for status in statuses}
-    for container in container_roles.all_containers(pod):
+    by_name = {status.name: status for status in pods.container_statuses(reported)}
+    for container in pods.all_containers(pod):
         known = sync_state.of(container.name)
         newest = observed.newest_run(container.name)
         last = known.last

@@ -19,6 +19,7 @@ import grpc.aio
 from prometheus_client import generate_latest
 
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
+from h9s.api import pods
 from h9s.client.grpc_errors import TRAILER
 from h9s.client.grpc_transport import SERVER_OPTIONS
 from h9s.clock import Clock
@@ -34,7 +35,6 @@ from h9s.errors import (
     UsageError,
 )
 from h9s.kubelet.node.usage import UsageMeter
-from h9s.kubelet.pods import container_roles
 from h9s.kubelet.pods.desired_pods import DesiredPods
 from h9s.kubelet.pods.observed import ObservedContainer, State
 from h9s.kubelet.runtime import (
@@ -264,7 +264,7 @@ def _reason(error: OSError) -> str:
 
 
 def _choose(pod: core_pb2.Pod, container: str) -> str:
-    names = [one.name for one in container_roles.all_containers(pod)]
+    names = [one.name for one in pods.all_containers(pod)]
     if not container and len(pod.spec.containers) == 1:
         return pod.spec.containers[0].name
     if container not in names:

@@ -39,7 +39,8 @@ class StatusSource:
         status.container_id = f"{self.runtime_name}://{last.id}" if last.id else ""
         if last.state is State.RUNNING:
             status.started = readiness.has_started(container, last, self.sync_state)
-            status.ready = readiness.is_ready(container, last, self.sync_state)
+            serves = not container_roles.is_ephemeral(self.pod, container.name)
+            status.ready = serves and readiness.is_ready(container, last, self.sync_state)
             if readiness.is_past_post_start(last, self.sync_state):
                 status.state.running.started_at.CopyFrom(timestamp(last.started_at or last.created_at))
             else:

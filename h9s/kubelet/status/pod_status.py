@@ -36,8 +36,7 @@ def pod_status(
     """The status to report. `pod.status` is the previous one: unchanged conditions keep their times,
     conditions of others stay, and so does what is known of removed containers."""
     previous = pod.status
-    reported = (*previous.init_container_statuses, *previous.container_statuses)
-    before = {status.name: status for status in reported}
+    before = {status.name: status for status in pods.container_statuses(previous)}
     source = StatusSource(pod, observed, sync_state, waiting, before, runtime_name)
     preparing = [source.status(container) for container in pod.spec.init_containers]
     working = [source.status(container) for container in pod.spec.containers]
@@ -52,6 +51,9 @@ def pod_status(
         start_time=previous.start_time if previous.HasField("start_time") else timestamp(now),
         init_container_statuses=preparing,
         container_statuses=working,
+        ephemeral_container_statuses=[
+            source.status(pods.as_container(each)) for each in pod.spec.ephemeral_containers
+        ],
         observed_generation=pod.metadata.generation,
         qos_class=previous.qos_class or pods.qos_class(pod),
     )

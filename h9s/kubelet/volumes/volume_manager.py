@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import quantity
+from h9s.api import pods, quantity
 from h9s.client.object_watches import ObjectReader
 from h9s.errors import InvalidError
 from h9s.kubelet.containers.environment import Referenced, expand, names_in
@@ -297,8 +297,7 @@ def _make_mount_points(outer: Mount, mounts: Sequence[Mount], container: core_pb
 
 def used_volumes(pod: core_pb2.Pod) -> list[volumes_pb2.Volume]:
     """The volumes that a container mounts; the others are not created."""
-    containers: Sequence[core_pb2.Container] = [*pod.spec.init_containers, *pod.spec.containers]
-    names = {mount.name for container in containers for mount in container.volume_mounts}
+    names = {mount.name for container in pods.all_containers(pod) for mount in container.volume_mounts}
     return [volume for volume in pod.spec.volumes if volume.name in names]
 
 

@@ -84,3 +84,12 @@ values = st.text(st.sampled_from("ab\\,= "), max_size=6).map(str.strip)
 def test_a_selector_reads_back_from_its_own_text(requirements):
     selector = FieldSelector(tuple(requirements))
     assert FieldSelector.parse(str(selector)) == selector
+
+
+@pytest.mark.parametrize("path", ["source", "reportingController", "regarding.name", "involvedObject.name"])
+def test_events_have_the_selectors_of_both_api_groups(path):
+    selector = FieldSelector.parse(f"{path}=a")
+    selector.check(find_kind("events"))
+    about = meta_pb2.ObjectReference(name="a")
+    assert selector.matches(core_pb2.Event(reporting_component="a", involved_object=about))
+    assert not selector.matches(core_pb2.Event())

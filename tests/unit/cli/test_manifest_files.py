@@ -15,7 +15,7 @@ def _config_map(name: str, text: str = "x") -> str:
     return f"apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: {name}\ndata:\n  text: {text}\n"
 
 
-ROLE = "apiVersion: rbac.authorization.k8s.io/v1\nkind: Role\nmetadata: {name: app}\nrules: []\n"
+ISSUER = "apiVersion: cert-manager.io/v1\nkind: Issuer\nmetadata: {name: app}\nspec: {}\n"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
@@ -67,15 +67,15 @@ def test_several_files_in_one_option(howbectl: Howbectl, tmp_path: Path) -> None
 
 
 def test_an_unknown_kind_is_reported_once(cluster: FakeCluster, howbectl: Howbectl, tmp_path: Path) -> None:
-    (tmp_path / "a.yaml").write_text("---\n".join([_config_map("a"), ROLE, ROLE.replace("app", "b")]))
+    (tmp_path / "a.yaml").write_text("---\n".join([_config_map("a"), ISSUER, ISSUER.replace("app", "b")]))
     before = cluster.objects.revision
     refused = howbectl("apply -f a.yaml")
     assert (refused.exit_code, cluster.objects.revision) == (1, before)
-    role = "Role (rbac.authorization.k8s.io/v1)"
-    assert refused.stderr == f"error: a.yaml:9: h9s has no kind {role}; --skip-unknown skips such objects\n"
+    issuer = "Issuer (cert-manager.io/v1)"
+    assert refused.stderr == f"error: a.yaml:9: h9s has no kind {issuer}; --skip-unknown skips such objects\n"
     done = howbectl("apply -f a.yaml --skip-unknown")
     assert done.stdout == "configmap/a created\n"
-    assert done.stderr == f"Warning: skipped 2 objects of kinds that h9s does not have: {role}\n"
+    assert done.stderr == f"Warning: skipped 2 objects of kinds that h9s does not have: {issuer}\n"
 
 
 def test_skip_unknown_does_not_skip_misspelled_kinds(howbectl: Howbectl, tmp_path: Path) -> None:

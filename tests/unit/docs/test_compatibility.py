@@ -94,7 +94,7 @@ def test_all_kinds_are_listed_and_every_field_has_its_result():
     ignored = {
         f"{field.message}.{field.name}" for field in found if field.result is Result.IGNORED and field.reason
     }
-    assert ignored == {name for name in IGNORED if "." in name}
+    assert ignored == {name if "." in name else f"{name}.all fields" for name in IGNORED}
 
 
 def test_every_field_that_is_not_acted_on_is_on_the_page():

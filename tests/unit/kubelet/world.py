@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from h9s._pb import core_pb2, meta_pb2, services_pb2
+from h9s.api.pods import container_statuses
 from h9s.kubelet.containers.run_options_generator import RunOptionsGenerator
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
 from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod
@@ -242,7 +243,7 @@ class World:
         return self.reports.reported[self.uid]
 
     def container(self, name: str = "main") -> core_pb2.ContainerStatus:
-        statuses = (*self.status.init_container_statuses, *self.status.container_statuses)
+        statuses = container_statuses(self.status)
         return next(one for one in statuses if one.name == name)
 
     def run_of(self, name: str = "main") -> ObservedContainer:

@@ -1,0 +1,60 @@
+"""Ephemeral containers, with real containers."""
+
+from __future__ import annotations
+
+import pytest
+
+from h9s._pb import api_pb2, config_pb2, core_pb2, meta_pb2
+from h9s.api import pods
+from tests.integration.kubelet.drivers import IMAGE
+from tests.integration.kubelet.live import make_pod, outcome
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+
+def is_in(state):
+    return lambda pod: any(each.state.HasField(state) for each in pod.status.ephemeral_container_statuses)
+
+
+async def test_a_pod_is_debugged_through_a_restart_of_its_howbelet(live):
+    metadata = meta_pb2.ObjectMeta(name="debugging", namespace="default")
+    await live.client.create(config_pb2.Secret(metadata=metadata, data={"WORD": b"hello"}))
+    pod = await live.run(
+        make_pod("app", core_pb2.Container(name="main", image=IMAGE, command=["sleep", "4711"]))
+    )
+    pod.metadata.resource_version = ""
+    has_input = live.runtime == "docker"
+    wait = "read line" if has_input else "until [ -e go ]; do sleep 0.1; done"
+    pod.spec.ephemeral_containers.add(
+        name="debug",
+        image=IMAGE,
+        command=["sh", "-c", f"{wait}; echo $WORD; exit 3"],
+        stdin=has_input,
+        target_container_name="main",
+    ).env_from.add().secret_ref.name = "debugging"
+    await live.client.update(pod)
+    (started,) = (await live.until_pod("app", is_in("running"))).status.ephemeral_container_statuses
+    processes, _, _ = await live.exec("app", "sh", "-c", "cat /proc/[0-9]*/cmdline", container="debug")
+    assert b"sleep\x004711" in processes
+
+    await live.kill()
+    await live.start()
+    # When a new pod runs, the new howbelet knows all pods.
+    await live.run(make_pod("later", pod.spec.containers[0]))
+    call = await live.client.attach(
+        api_pb2.ExecRequest.Start(
+            namespace="default", pod="app", container="debug", stdin=has_input, logs=True
+        )
+    )
+    if has_input:
+        await call.write(api_pb2.ExecRequest(stdin=b"go\n"))
+    else:
+        await live.exec("app", "touch", "go", container="debug")
+    assert await outcome(call) == (b"hello\n", b"", 3)
+
+    after = await live.until_pod("app", is_in("terminated"))
+    (ended,) = after.status.ephemeral_container_statuses
+    assert (ended.container_id, ended.state.terminated.exit_code) == (started.container_id, 3)
+    assert await live.logs("app", container="debug") == b"hello\n"
+    assert pods.is_ready(after)
+    assert after.status.container_statuses[0].container_id == pod.status.container_statuses[0].container_id
