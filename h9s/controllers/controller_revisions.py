@@ -16,6 +16,7 @@ from h9s.api import names
 from h9s.api.objects import is_controlled_by, new_controller_ref
 from h9s.api.pod_templates import (
     HASH_LABEL,
+    REVISION_LABEL,
     revision_data,
     same_template,
     template_hash,
@@ -89,11 +90,13 @@ def new_revision(owner: RevisionOwner, number: int) -> apps_pb2.ControllerRevisi
     """A revision with the owner's current template."""
     template = owner.spec.template
     hashed = template_hash(template, owner.status.collision_count)
+    # Clients match the revisions of a DaemonSet with its pods by the label that the pods have.
+    hash_labels = [HASH_LABEL, REVISION_LABEL] if isinstance(owner, apps_pb2.DaemonSet) else [HASH_LABEL]
     return apps_pb2.ControllerRevision(
         metadata=meta_pb2.ObjectMeta(
             name=names.joined(owner.metadata.name, hashed),
             namespace=owner.metadata.namespace,
-            labels={**template.metadata.labels, HASH_LABEL: hashed},
+            labels={**template.metadata.labels, **dict.fromkeys(hash_labels, hashed)},
             annotations={
                 key: value
                 for key, value in owner.metadata.annotations.items()

@@ -8,13 +8,14 @@ object refers to it. Every commit that deletes dependents checks again that thei
 from __future__ import annotations
 
 import copy
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, ClassVar, NamedTuple
 
 from h9s._pb import api_pb2, meta_pb2
 from h9s.api.kinds import ApiObject, Kind, kind_of, kinds_named
+from h9s.api.manifests.conversion import CONVERTED
 from h9s.client import operations
 from h9s.client.informer import Collection, Index
 from h9s.controllers.adoption import without_owner
@@ -48,15 +49,38 @@ class OwnerSnapshot:
     found: Mapping[OwnerKey, ApiObject | None]
     #: The uids that other objects refer to.
     have_dependents: frozenset[str] = frozenset()
+    #: The result of `waiting_owners` for the owner.
+    waiting: frozenset[str] = frozenset()
 
 
 def owner_key(reference: meta_pb2.OwnerReference, namespace: str) -> OwnerKey | None:
     """The owner that an object in `namespace` refers to; None if the owner's kind is unknown, or if the
     owner is namespaced and the object is not."""
     for kind in kinds_named(reference.kind):
-        if kind.api_version == reference.api_version and (namespace or not kind.namespaced):
+        version = reference.api_version
+        is_served = version == kind.api_version or (version, kind.kind, kind.api_version) in CONVERTED
+        if is_served and (namespace or not kind.namespaced):
             return OwnerKey(kind, namespace if kind.namespaced else "", reference.name, reference.uid)
     return None
+
+
+def waiting_owners(key: OwnerKey, find: Callable[[OwnerKey], ApiObject | None]) -> frozenset[str]:
+    """The uids of an object that is deleted in the foreground, and of all owners that wait for it, directly
+    or through others."""
+    waiting: set[str] = set()
+    pending = [key]
+    while pending:
+        key = pending.pop()
+        found = None if key.uid in waiting else find(key)
+        if found is None or found.metadata.uid != key.uid:
+            continue
+        if (
+            found.metadata.HasField("deletion_timestamp")
+            and FOREGROUND_FINALIZER in found.metadata.finalizers
+        ):
+            waiting.add(key.uid)
+            pending += filter(None, _owners(found))
+    return frozenset(waiting)
 
 
 def decide(snapshot: OwnerSnapshot) -> Decision:
@@ -100,7 +124,8 @@ def _orphan(snapshot: OwnerSnapshot, owner: ApiObject) -> Decision:
 def _delete_first(snapshot: OwnerSnapshot, owner: ApiObject) -> Decision:
     """Delete the dependents without other owners, also in the foreground; then remove the owner's
     finalizer."""
-    if not snapshot.dependents:
+    # In a cycle of owners, each would wait for the next one forever.
+    if all(dependent.metadata.uid in snapshot.waiting for dependent in snapshot.dependents):
         return _remove_finalizer(owner, FOREGROUND_FINALIZER)
     guard = operations.check(owner, uid=owner.metadata.uid)
     changes = [
@@ -207,16 +232,17 @@ class GarbageCollector(Controller[OwnerKey]):
             OwnerSnapshot(
                 owner=key,
                 dependents=tuple(dependents),
-                found={
-                    owner: self._collections[owner.kind].get(owner.namespace, owner.name)
-                    for owner in owners
-                    if owner.kind in self._collections
-                },
+                found={owner: self._find(owner) for owner in owners if owner.kind in self._collections},
+                waiting=waiting_owners(key, self._find),
                 have_dependents=frozenset(
                     obj.metadata.uid for obj in dependents if self._has_dependents(obj.metadata.uid)
                 ),
             )
         )
+
+    def _find(self, key: OwnerKey) -> ApiObject | None:
+        collection = self._collections.get(key.kind)
+        return None if collection is None else collection.get(key.namespace, key.name)
 
     def _has_dependents(self, uid: str) -> bool:
         return any(uid in index for index in self._dependents)

@@ -46,7 +46,7 @@ class Writer:
 
     def write(self, message: Message) -> dict[str, Any]:
         """The JSON object of a message. It shares nothing with other results."""
-        written: dict[str, Any] = self.message_converter(message.DESCRIPTOR)(message)
+        written: dict[str, Any] = self.message_converter(cast(Descriptor, message.DESCRIPTOR))(message)
         return written
 
     def empty_values(self, descriptor: Descriptor) -> EmptyValues:

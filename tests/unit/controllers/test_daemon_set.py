@@ -259,6 +259,7 @@ def test_every_pod_names_its_revision_and_old_ones_are_kept_up_to_the_limit():
     (pod,) = world.own()
     label = pod.metadata.labels["controller-revision-hash"]
     assert newest.metadata.name == f"agent-{label}"
+    assert newest.metadata.labels["controller-revision-hash"] == label
 
 
 def test_an_update_goes_on_where_there_are_more_nodes_than_a_commit_can_check():

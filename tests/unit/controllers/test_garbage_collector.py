@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -13,7 +14,7 @@ from h9s.api.objects import new_controller_ref
 from h9s.client import operations
 from h9s.controllers import cluster
 from h9s.controllers.decision import BATCH_SIZE, Decision
-from h9s.controllers.garbage_collector import OwnerKey, OwnerSnapshot, decide, owner_key
+from h9s.controllers.garbage_collector import OwnerKey, OwnerSnapshot, decide, owner_key, waiting_owners
 from h9s.errors import H9sError
 from tests.unit.controllers.world import World, replica_set
 
@@ -46,7 +47,8 @@ def snapshot_of(world: World, owner: OwnerKey, at: int = -1) -> OwnerSnapshot:
         if (key := owner_key(ref, obj.metadata.namespace)) is not None
     }
     found = {key: world.get(key.kind.message, key.name, key.namespace, at=at) for key in owners}
-    return OwnerSnapshot(owner, dependents, found, frozenset(refers))
+    waiting = waiting_owners(owner, lambda key: world.get(key.kind.message, key.name, key.namespace, at=at))
+    return OwnerSnapshot(owner, dependents, found, frozenset(refers), waiting)
 
 
 def owner_keys(world: World) -> set[OwnerKey]:
@@ -230,6 +232,29 @@ def test_foreground_deletion_deletes_grandchildren_before_children():
     assert "foregroundDeletion" in waiting.metadata.finalizers
     collect(world)
     assert objects(world) == []
+
+
+@pytest.mark.parametrize("length", [1, 2, 3])
+def test_foreground_deletion_ends_in_a_cycle_of_owners(length):
+    world = World()
+    world.put(*(replica_set(f"r{index}") for index in range(length)))
+    cycle = copy.deepcopy(world.all(apps_pb2.ReplicaSet))
+    for index, member in enumerate(cycle):
+        member.metadata.owner_references.append(new_controller_ref(cycle[index - 1]))
+        world.put(member)
+    world.commit([operations.delete(cycle[0], propagation_policy="Foreground")])
+    collect(world)
+    assert objects(world) == []
+
+
+def test_an_owner_may_be_named_in_an_old_api_version():
+    world, owner = make_family()
+    pod = owned_pod("old", owner)
+    pod.metadata.owner_references[0].api_version = "extensions/v1beta1"
+    world.put(pod)
+    world.remove(owner)
+    collect(world)
+    assert pod_names(world) == ["stranger"]
 
 
 def test_very_many_dependents_go_in_several_commits():

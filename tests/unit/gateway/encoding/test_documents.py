@@ -8,7 +8,7 @@ import kubernetes_asyncio.client
 import pytest
 from lightkube import codecs
 
-from h9s._pb import apps_pb2, coordination_pb2, core_pb2
+from h9s._pb import apps_pb2, coordination_pb2, core_pb2, meta_pb2
 from h9s.api.kinds import find_kind
 from h9s.api.pod_templates import revision_data, template_of_revision
 from h9s.errors import InvalidError
@@ -22,6 +22,10 @@ CURRENT = [each for each in STANDARD if "beta" not in each.version]
 
 def read(kind, **document):
     return from_document(document, find_kind(kind)).message
+
+
+def stored_pod(**container):
+    return core_pb2.Pod(spec=core_pb2.PodSpec(containers=[core_pb2.Container(**container)]))
 
 
 @each_of(CURRENT)
@@ -53,7 +57,7 @@ def test_writing_back_what_was_read_changes_only_what_the_client_changed(resourc
 
 
 def test_a_changed_container_keeps_what_the_document_did_not_show():
-    live = core_pb2.Pod(spec={"containers": [{"name": "a", "image": "old", "resources": {}}]})
+    live = stored_pod(name="a", image="old", resources={})
     new = read("Pod", spec={"containers": [{"name": "b"}, {"name": "a", "image": "new"}]})
     keep_unchanged(new, live, "v1")
     assert [each.HasField("resources") for each in new.spec.containers] == [False, True]
@@ -85,7 +89,7 @@ def test_times_have_no_fraction_or_six_digits():
 def test_the_zero_values_of_go_clients_mean_unset():
     container = {"name": "a", "resources": {"claims": []}, "livenessProbe": {"periodSeconds": 0}}
     pod = read("Pod", metadata={"creationTimestamp": None}, spec={"containers": [container]}, status={})
-    assert pod == core_pb2.Pod(spec={"containers": [{"name": "a", "liveness_probe": {}}]})
+    assert pod == stored_pod(name="a", liveness_probe={})
     assert not read("Service", spec={"ports": [{"targetPort": 0}]}).spec.ports[0].HasField("target_port")
     assert read("Deployment", spec={"replicas": 0}).spec.HasField("replicas")
     assert read("ConfigMap", data={"open": None}).data == {"open": ""}
@@ -120,7 +124,7 @@ def test_a_document_that_is_too_deep_is_refused():
 
 
 def test_a_revision_has_the_bytes_that_kubernetes_computes_for_its_template():
-    template = core_pb2.PodTemplateSpec(spec={"containers": [{"name": "a", "image": "b"}]})
+    template = core_pb2.PodTemplateSpec(spec=stored_pod(name="a", image="b").spec)
     data = to_document(apps_pb2.ControllerRevision(data=revision_data(template)), "apps/v1")["data"]
     assert json.dumps(data["spec"]["template"], separators=(",", ":")) == (
         '{"$patch":"replace","metadata":{"creationTimestamp":null},'
@@ -141,7 +145,7 @@ def test_an_idle_autoscaler_shows_a_utilization_of_zero():
 def test_events_have_other_names_in_their_own_group():
     document = {"apiVersion": EVENTS, "note": "hello", "regarding": {"name": "a"}, "count": 3}
     event, unknown = from_document(document, find_kind("Event"))
-    assert event == core_pb2.Event(message="hello", involved_object={"name": "a"})
+    assert event == core_pb2.Event(message="hello", involved_object=meta_pb2.ObjectReference(name="a"))
     assert unknown == ["count"]
     selector = r"regarding.name=note\,note,reportingController!=regarding"
     stored = r"involvedObject.name=note\,note,reportingComponent!=regarding"
