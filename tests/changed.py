@@ -16,18 +16,20 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-ALL = ("unit", "sim", "robustness", "integration", "e2e", "lab")
+ALL = ("unit", "sim", "robustness", "integration", "e2e", "kubernetes", "lab")
 #: By how the path of a changed file begins: the first that fits. What fits none touches no suite.
 SUITES: Mapping[str, Collection[str]] = {
     "pyproject.toml": ALL,
     "requirements-lowest.txt": ("unit", "e2e"),
     "proto/": ALL,
     "h9s/": ALL,
-    "cluster/": ("unit", "integration", "e2e", "lab"),
+    "cluster/": ("unit", "integration", "e2e", "kubernetes", "lab"),
     "scripts/_": ("e2e", "lab"),
+    "scripts/conformance": ("kubernetes",),
     "scripts/lab": ("lab",),
     "scripts/": ("e2e",),
     "benchmarks/": ("unit", "e2e"),
+    "tests/kubernetes/": ("kubernetes",),
     "tests/robustness/": ("robustness",),
 }
 #: They read the whole tree.

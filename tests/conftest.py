@@ -6,7 +6,7 @@ import functools
 import os
 import shutil
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -85,6 +85,14 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         if os.environ.get("CI") == "true":
             pytest.fail(f"needs {what}: {fault}", pytrace=False)
         pytest.skip(f"needs {what}: {fault}")
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _own_kubeconfig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Keep all programs that tests start away from the user's kubeconfig."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("KUBECONFIG", str(tmp_path_factory.mktemp("kube") / "config"))
+        yield
 
 
 @pytest.fixture(scope="session")

@@ -8,9 +8,12 @@ from cluster.lab.layout import (
     API_PORT,
     APISERVER_METRICS_PORT,
     CONTROLLER_MANAGER_METRICS_PORT,
+    GATEWAY_METRICS_PORT,
+    GATEWAY_PORT,
     HOWBELET_METRICS_PORT,
     HOWBELET_PORT,
     JOIN_PORT,
+    LOCAL_API_PORT,
     PEER_PORT,
     PROXY_METRICS_PORT,
     SCHEDULER_METRICS_PORT,
@@ -21,6 +24,7 @@ from cluster.lab.topology import Host, Topology
 
 ENGINE = "dockerd"
 APISERVER = "apiserver"
+GATEWAY = "gateway"
 SCHEDULER = "scheduler"
 CONTROLLER_MANAGER = "controller-manager"
 HOWBELET = "howbelet"
@@ -40,6 +44,12 @@ def commands(host: Host, layout: LabLayout, *, programs: Path) -> dict[str, list
             str(programs / "howbe-apiserver"),
             "serve",
             f"--config={layout.apiserver_config(host.name)}",
+        ]
+        found[GATEWAY] = [
+            str(programs / "howbe-gateway"),
+            f"--client-config={layout.client_config(process_name(host, GATEWAY))}",
+            f"--address={host.address}:{GATEWAY_PORT}",
+            f"--metrics-address={host.address}:{GATEWAY_METRICS_PORT}",
         ]
         for component, port in (
             (SCHEDULER, SCHEDULER_METRICS_PORT),
@@ -71,6 +81,7 @@ def commands(host: Host, layout: LabLayout, *, programs: Path) -> dict[str, list
         f"--node-name={host.name}",
         f"--data-dir={layout.proxy_dir(host.name)}",
         f"--metrics-address={host.address}:{PROXY_METRICS_PORT}",
+        f"--local-api-port={LOCAL_API_PORT}",
     ]
     return found
 

@@ -4,15 +4,25 @@ from __future__ import annotations
 
 import yaml
 
-from cluster.lab.components import CONTROLLER_MANAGER, PROXY, SCHEDULER, apiserver_document, process_name
-from cluster.lab.layout import LabLayout, api_addresses
+from cluster.lab.components import (
+    CONTROLLER_MANAGER,
+    GATEWAY,
+    PROXY,
+    SCHEDULER,
+    apiserver_document,
+    process_name,
+)
+from cluster.lab.layout import GATEWAY_PORT, LOCAL_API_PORT, LabLayout, api_addresses
 from cluster.lab.settings import LabSettings
 from cluster.lab.topology import Host, Topology
 from h9s import pki
 from h9s.apiserver.data.data_dir import initialize
 from h9s.apiserver.secret_encryption import add_key
+from h9s.apiserver.settings import Settings
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
+from h9s.kubeconfig import CONTEXT, kubeconfig_text
+from h9s.local.gateway_config import gateway_hosts, write_gateway_config
 
 _DAYS = 365
 
@@ -36,9 +46,11 @@ def write_lab_configuration(layout: LabLayout, settings: LabSettings) -> None:
         _write_client(layout, topology, ca, process_name(host, PROXY), pki.ROLE_COMPONENT)
         if host.replica_id:
             _write_replica(layout, topology, ca, host, cluster_id=settings.cluster_id)
+            _write_gateway(layout, topology, ca, host)
             for component in (SCHEDULER, CONTROLLER_MANAGER):
                 _write_client(layout, topology, ca, process_name(host, component), pki.ROLE_COMPONENT)
     _write_client(layout, topology, ca, "admin", pki.ROLE_ADMIN)
+    _write_kubeconfigs(layout, topology)
 
 
 def write_hosts_files(layout: LabLayout, topology: Topology) -> None:
@@ -68,6 +80,27 @@ def _write_replica(
     layout.apiserver_config(host.name).write_text(yaml.safe_dump(document, sort_keys=False))
     if not layout.apiserver_dir(host.name).exists():
         initialize(layout.apiserver_dir(host.name), cluster_id=cluster_id, replica_id=host.replica_id)
+
+
+def _write_gateway(layout: LabLayout, topology: Topology, ca: pki.Credential, host: Host) -> None:
+    name = process_name(host, GATEWAY)
+    network = Settings.load(layout.apiserver_config(host.name)).network
+    write_gateway_config(
+        layout.client_config(name),
+        ca,
+        name=name,
+        servers=api_addresses(topology),
+        hosts=gateway_hosts(network, host.name, host.address),
+        clock=SystemClock(),
+    )
+
+
+def _write_kubeconfigs(layout: LabLayout, topology: Topology) -> None:
+    admin = ClientConfig.load(layout.admin_config)
+    each = {f"{CONTEXT}-{host.name}": f"{host.address}:{GATEWAY_PORT}" for host in topology.control_plane}
+    pki.write_private(layout.kubeconfig, kubeconfig_text(admin, each).encode())
+    local = {CONTEXT: f"127.0.0.1:{LOCAL_API_PORT}"}
+    pki.write_private(layout.hosts_kubeconfig, kubeconfig_text(admin, local).encode())
 
 
 def _write_client(

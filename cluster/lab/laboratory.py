@@ -31,9 +31,10 @@ class Laboratory(Hosts):
 
     @cached_property
     def environment(self) -> dict[str, str]:
-        """The environment of commands on hosts, with which howbectl finds the cluster."""
+        """The environment of commands on hosts, with which howbectl and kubectl find the cluster."""
         return {
             "H9S_CONFIG": str(self.layout.admin_config),
+            "KUBECONFIG": str(self.layout.hosts_kubeconfig),
             "PATH": f"{self.programs}:{os.environ['PATH']}:/usr/sbin:/sbin",
             # Processes are started with exec, so gRPC need not support forks, nor warn about them.
             "GRPC_ENABLE_FORK_SUPPORT": "0",

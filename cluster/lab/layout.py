@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.lab.topology import Host, Topology
+from h9s.kubeconfig import GATEWAY_OFFSET, LOCAL_API_OFFSET
 from h9s.local.layout import DEFAULT_BASE_PORT
 
 ROOT = Path("/var/lib/h9s-lab")
@@ -13,6 +14,9 @@ API_PORT = DEFAULT_BASE_PORT
 PEER_PORT = DEFAULT_BASE_PORT + 1
 APISERVER_METRICS_PORT = DEFAULT_BASE_PORT + 2
 JOIN_PORT = DEFAULT_BASE_PORT + 3
+GATEWAY_PORT = DEFAULT_BASE_PORT + GATEWAY_OFFSET
+GATEWAY_METRICS_PORT = GATEWAY_PORT + 1
+LOCAL_API_PORT = DEFAULT_BASE_PORT + LOCAL_API_OFFSET
 SCHEDULER_METRICS_PORT = DEFAULT_BASE_PORT + 40
 CONTROLLER_MANAGER_METRICS_PORT = DEFAULT_BASE_PORT + 50
 HOWBELET_PORT = DEFAULT_BASE_PORT + 60
@@ -76,6 +80,16 @@ class LabLayout:
     def admin_config(self) -> Path:
         """The administrator's client configuration, for this machine and for every host."""
         return self.state_dir / "howbectl.yaml"
+
+    @property
+    def kubeconfig(self) -> Path:
+        """The administrator's kubeconfig for this machine, with a context for each gateway."""
+        return self.state_dir / "kubeconfig"
+
+    @property
+    def hosts_kubeconfig(self) -> Path:
+        """The administrator's kubeconfig for hosts, with their address that leads to all gateways."""
+        return self.state_dir / "hosts-kubeconfig"
 
     @property
     def clients_dir(self) -> Path:

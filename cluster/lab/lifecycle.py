@@ -20,7 +20,7 @@ from cluster.images.published import PUBLISHED_IMAGES
 from cluster.lab.configuration import write_lab_configuration
 from cluster.lab.engines import create_engine_data, create_image_cache
 from cluster.lab.laboratory import Laboratory
-from cluster.lab.layout import LabLayout, api_addresses
+from cluster.lab.layout import GATEWAY_PORT, LabLayout, api_addresses
 from cluster.lab.machines import kill_marked_processes
 from cluster.lab.settings import LabSettings, load_lab_settings, save_lab_settings
 from cluster.lab.topology import MAX_LABORATORIES, Topology
@@ -29,7 +29,7 @@ from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
 from h9s.local.images.recipes import HELLO_IMAGE, Recipe
-from h9s.local.probes import leader_of, missing_from_control_plane, missing_nodes
+from h9s.local.probes import leader_of, missing_from_control_plane, missing_gateways, missing_nodes
 from h9s.local.processes import ProcessRecord, record_of
 from h9s.local.progress import Progress
 from h9s.local.waiting import wait_until
@@ -129,6 +129,16 @@ async def _start(lab: Laboratory, progress: Progress) -> None:
                 on_missing=step.waiting_for,
             )
             step.result = f"{' '.join(names)} ready"
+        with progress.step("gateways") as step:
+            gateways = [(host.address, GATEWAY_PORT) for host in lab.topology.control_plane]
+            await wait_until(
+                lambda: missing_gateways(client, gateways),
+                what="three gateways",
+                timeout=_TIMEOUT,
+                watch=lab.check_alive,
+                on_missing=step.waiting_for,
+            )
+            step.result = "three answer"
 
 
 def remove_laboratory(layout: LabLayout) -> bool:

@@ -7,6 +7,8 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from h9s._pb import network_pb2
+from h9s.api import cluster_network
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests.codec import load_manifests
 from h9s.client import operations
@@ -14,10 +16,10 @@ from h9s.client.client import Client
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.errors import AlreadyExistsError, NotFoundError, TimeoutExpiredError, UsageError
-from h9s.local.configuration import write_configuration
+from h9s.local.configuration import write_configuration, write_gateways
 from h9s.local.images.engine import EngineError, engine_version, ensure_images
 from h9s.local.images.recipes import HELLO, HELLO_IMAGE
-from h9s.local.layout import Layout
+from h9s.local.layout import GATEWAYS, HOST, Layout
 from h9s.local.manager import LocalCluster, exclusive
 from h9s.local.probes import (
     PodAnswer,
@@ -25,6 +27,8 @@ from h9s.local.probes import (
     deployment_pods,
     leader_of,
     missing_from_control_plane,
+    missing_gateway,
+    missing_gateways,
     missing_howbelets,
     missing_ingress,
     missing_nodes,
@@ -104,6 +108,10 @@ async def bring_up(
         example = example and not settings.example_applied
         if example and choice.runtime == "docker":
             _make_example_image(progress)
+        if running and previous is not None and settings.gateways and not previous.gateways:
+            with progress.step("restart") as step:
+                cluster.stop_all()
+                step.result = "the running processes knew no gateways; pods keep running"
         _start(cluster, progress)
         async with open_client(cluster.layout, name="up") as client:
             leader_id = await _await_cluster(cluster, client, progress)
@@ -168,12 +176,38 @@ async def _await_cluster(cluster: LocalCluster, client: Client, progress: Progre
         port = cluster.layout.proxy_metrics_port
         await _wait(cluster, lambda: missing_proxy(port), "a proxy that forwards services", step.waiting_for)
         step.result = "forwarded to their endpoints"
+    if cluster.settings.gateways:
+        with progress.step("gateways") as step:
+            # The cluster keeps its first network, even if the configuration has changed since.
+            write_gateways(cluster.layout, await client.get(network_pb2.ClusterNetwork, cluster_network.NAME))
+            await await_gateways(cluster, client, step.waiting_for)
+            step.result = f"three answer at https://{cluster.layout.local_api_address}"
     if cluster.settings.ingress:
         with progress.step("ingress") as step:
             http, _ = cluster.layout.ingress_ports
             await _wait(cluster, lambda: missing_ingress(http), "an ingress", step.waiting_for)
             step.result = f"accepts requests on port {http}"
     return leader_id
+
+
+async def await_gateways(
+    cluster: LocalCluster, client: Client, on_missing: Callable[[str], None] | None = None
+) -> None:
+    """Wait until all gateways and the address that leads to them answer. Raises H9sError."""
+    layout = cluster.layout
+    addresses = [(HOST, layout.gateway_ports(name)[0]) for name in GATEWAYS]
+
+    async def missing() -> str:
+        fault = await missing_gateways(client, addresses)
+        return fault or await missing_gateway(HOST, layout.local_api_port, client.config.ca)
+
+    await wait_until(
+        missing,
+        what="three gateways",
+        timeout=_TIMEOUT,
+        watch=lambda: cluster.check_alive(GATEWAYS),
+        on_missing=on_missing,
+    )
 
 
 async def _await_example(

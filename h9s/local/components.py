@@ -8,6 +8,7 @@ from pathlib import Path
 
 from h9s.local.layout import (
     CONTROLLER_MANAGER,
+    GATEWAYS,
     HOST,
     INGRESS,
     PROXY,
@@ -32,10 +33,11 @@ def components(layout: Layout, settings: Settings, *, programs: Path) -> dict[st
     """Return all processes of the cluster, in start order. `programs`: the folder of the executables."""
     everything = [
         *(_apiserver(layout, replica_id, programs) for replica_id in REPLICA_IDS),
+        *(_gateway(layout, name, programs) for name in GATEWAYS if settings.gateways),
         _control_loop(layout, SCHEDULER, layout.scheduler_metrics_port, programs),
         _control_loop(layout, CONTROLLER_MANAGER, layout.controller_manager_metrics_port, programs),
         # The proxy starts first, so that pods can resolve names from the beginning.
-        _proxy(layout, node_names(settings.workers), programs),
+        _proxy(layout, settings, programs),
         *(_howbelet(layout, name, settings.runtime, programs) for name in node_names(settings.workers)),
         *([_ingress(layout, node_names(settings.workers)[0], programs)] if settings.ingress else []),
     ]
@@ -58,6 +60,23 @@ def _apiserver(layout: Layout, replica_id: str, programs: Path) -> Component:
             ports.metrics: "metrics",
             ports.join: "joining machines",
         },
+    )
+
+
+def _gateway(layout: Layout, name: str, programs: Path) -> Component:
+    api, metrics = layout.gateway_ports(name)
+    return Component(
+        name=name,
+        command=(
+            str(programs / "howbe-gateway"),
+            "--client-config",
+            str(layout.client_config(name)),
+            "--address",
+            f"{HOST}:{api}",
+            "--metrics-address",
+            f"{HOST}:{metrics}",
+        ),
+        ports={api: "REST API", metrics: "metrics"},
     )
 
 
@@ -107,8 +126,10 @@ def _howbelet(layout: Layout, name: str, runtime: str, programs: Path) -> Compon
     )
 
 
-def _proxy(layout: Layout, nodes: tuple[str, ...], programs: Path) -> Component:
+def _proxy(layout: Layout, settings: Settings, programs: Path) -> Component:
     """Return the proxy for all nodes, which are on one machine. It uses the certificate of the first node."""
+    nodes = node_names(settings.workers)
+    local_api = {layout.local_api_port: "REST API"} if settings.gateways else {}
     return Component(
         name=PROXY,
         command=(
@@ -120,8 +141,9 @@ def _proxy(layout: Layout, nodes: tuple[str, ...], programs: Path) -> Component:
             str(layout.data_dir(PROXY)),
             "--metrics-address",
             f"{HOST}:{layout.proxy_metrics_port}",
+            *(f"--local-api-port={port}" for port in local_api),
         ),
-        ports={layout.proxy_metrics_port: "metrics"},
+        ports={layout.proxy_metrics_port: "metrics", **local_api},
     )
 
 

@@ -15,11 +15,25 @@ from typing import Any
 import yaml
 
 from h9s import pki
+from h9s._pb import network_pb2
 from h9s.apiserver.secret_encryption import add_key
+from h9s.apiserver.settings import Settings as ApiserverSettings
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
-from h9s.local.layout import CONTROLLER_MANAGER, HOST, REPLICA_IDS, SCHEDULER, Layout, node_names
+from h9s.kubeconfig import kubeconfig_text
+from h9s.local.files import replace_file
+from h9s.local.gateway_config import gateway_hosts, write_gateway_config
+from h9s.local.layout import (
+    CONTROLLER_MANAGER,
+    GATEWAYS,
+    HOST,
+    REPLICA_IDS,
+    SCHEDULER,
+    Layout,
+    context_name,
+    node_names,
+)
 from h9s.local.settings import Settings
 
 _DAYS = 3650
@@ -54,7 +68,26 @@ def write_configuration(layout: Layout, settings: Settings, *, before: Settings 
     for name in node_names(settings.workers):
         _write_client(layout, ca, layout.client_config(name), name=name, role=pki.ROLE_NODE)
     _write_client(layout, ca, layout.admin_config, name="admin", role=pki.ROLE_ADMIN)
+    if settings.gateways:
+        write_gateways(layout, ApiserverSettings.load(layout.apiserver_config(REPLICA_IDS[0])).network)
+        contexts = {context_name(layout.state_dir): layout.local_api_address}
+        text = kubeconfig_text(ClientConfig.load(layout.admin_config), contexts)
+        replace_file(layout.kubeconfig, text.encode())
     return [note for note in notes if note]
+
+
+def write_gateways(layout: Layout, network: network_pb2.ClusterNetwork) -> None:
+    """Give the gateways certificates that the pods of this network accept. Raises UsageError."""
+    ca, servers = _certificate_authority(layout), layout.api_addresses
+    for index, name in enumerate(GATEWAYS):
+        write_gateway_config(
+            layout.client_config(name),
+            ca,
+            name=name,
+            servers=servers[index:] + servers[:index],
+            hosts=gateway_hosts(network),
+            clock=SystemClock(),
+        )
 
 
 def _certificate_authority(layout: Layout) -> pki.Credential:

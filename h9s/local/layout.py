@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from pathlib import Path
+
+from h9s.kubeconfig import CONTEXT, GATEWAY_OFFSET, LOCAL_API_OFFSET
 
 HOST = "127.0.0.1"
 DEFAULT_BASE_PORT = 7400
 REPLICA_IDS = ("r1", "r2", "r3")
+#: One beside each replica.
+GATEWAYS = ("g1", "g2", "g3")
 SCHEDULER = "scheduler"
 CONTROLLER_MANAGER = "controller-manager"
 PROXY = "proxy"
@@ -17,6 +22,14 @@ INGRESS = "ingress"
 def default_state_dir() -> Path:
     """Return `~/.h9s`."""
     return Path.home() / ".h9s"
+
+
+def context_name(state_dir: Path) -> str:
+    """Return the name of a cluster in kubeconfigs: `h9s` for the default one, else `h9s-NAME`."""
+    if state_dir.resolve() == default_state_dir().resolve():
+        return CONTEXT
+    name = re.sub(r"[^\w.]+", "-", state_dir.name).strip(".-").removeprefix(f"{CONTEXT}-")
+    return f"{CONTEXT}-{name or 'local'}"
 
 
 def node_names(workers: int) -> tuple[str, ...]:
@@ -53,6 +66,25 @@ class Layout:
         """Return the ports of `r1`, `r2` or `r3`."""
         first = self.base_port + 10 * REPLICA_IDS.index(replica_id)
         return ReplicaPorts(api=first, peer=first + 1, metrics=first + 2, join=first + 3)
+
+    def gateway_ports(self, name: str) -> tuple[int, int]:
+        """Return the ports of `g1`, `g2` or `g3`, for the REST API and for metrics."""
+        first = self.base_port + 10 * GATEWAYS.index(name) + GATEWAY_OFFSET
+        return first, first + 1
+
+    def gateway_address(self, name: str) -> str:
+        """Return the address of one gateway."""
+        return f"{HOST}:{self.gateway_ports(name)[0]}"
+
+    @property
+    def local_api_port(self) -> int:
+        """The port that leads to all gateways."""
+        return self.base_port + LOCAL_API_OFFSET
+
+    @property
+    def local_api_address(self) -> str:
+        """The address that leads to all gateways."""
+        return f"{HOST}:{self.local_api_port}"
 
     def node_ports(self, node_name: str) -> NodePorts:
         """Return the ports of the howbelet of `n1`, `n2`, ..."""
@@ -117,6 +149,11 @@ class Layout:
     def admin_config(self) -> Path:
         """The administrator's client configuration."""
         return self.state_dir / "howbectl.yaml"
+
+    @property
+    def kubeconfig(self) -> Path:
+        """The administrator's kubeconfig, with this cluster alone."""
+        return self.state_dir / "kubeconfig"
 
     @property
     def log_dir(self) -> Path:

@@ -245,6 +245,7 @@ def wipe(layout: Layout) -> None:
     for file in (
         layout.admin_config,
         members_file(layout.admin_config),
+        layout.kubeconfig,
         layout.settings_file,
         layout.lock_file,
     ):

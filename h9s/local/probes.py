@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import re
+import ssl
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any
 
-from h9s._pb import apps_pb2, cluster_pb2, core_pb2
+from h9s._pb import apps_pb2, cluster_pb2, core_pb2, services_pb2
 from h9s.api.pods import is_ready
+from h9s.client import gateways
 from h9s.client.client import Client
 from h9s.errors import H9sError, NotFoundError
+from h9s.kubeconfig import GATEWAY_NAME
 from h9s.local.layout import HOST
 from h9s.local.waiting import wait_until
 from h9s.time_limit import time_limit
@@ -107,6 +111,34 @@ async def missing_proxy(metrics_port: int) -> str:
     return "" if found and float(found[1]) else "the proxy to apply the services"
 
 
+async def missing_gateway(
+    host: str, port: int, ca: bytes, *, path: str = "/readyz", timeout: float = _HTTP_TIMEOUT
+) -> str:
+    """Check that a gateway with a certificate of one of these CAs is ready at the address."""
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.load_verify_locations(cadata=ca.decode())
+    try:
+        await fetch(host, port, path, timeout=timeout, ssl=tls, server_hostname=GATEWAY_NAME)
+    except (OSError, TimeoutError, ValueError) as error:
+        return f"a gateway at {host}:{port} ({str(error) or type(error).__name__})"
+    return ""
+
+
+async def missing_gateways(client: Client, addresses: Collection[tuple[str, int]]) -> str:
+    """Check that these gateways are ready, and that the Service `kubernetes` leads to them."""
+    for host, port in addresses:
+        if await missing_gateway(host, port, client.config.ca):
+            return f"the gateway at {host}:{port} to be ready"
+    try:
+        slices = await client.list(
+            services_pb2.EndpointSlice, gateways.NAMESPACE, label_selector=gateways.SELECTOR
+        )
+    except H9sError as error:
+        return error.message
+    is_complete = set(addresses) <= set(gateways.ready_gateways(slices.items))
+    return "" if is_complete else "the Service kubernetes to lead to all gateways"
+
+
 async def missing_ingress(http_port: int) -> str:
     """Check that the ingress accepts connections."""
     try:
@@ -170,17 +202,17 @@ async def ask_pods(pods: Collection[core_pb2.Pod], port: int) -> list[PodAnswer]
     return list(await asyncio.gather(*(ask(pod) for pod in pods)))
 
 
-async def fetch(host: str, port: int, path: str = "/", *, timeout: float = _HTTP_TIMEOUT) -> str:
+async def fetch(host: str, port: int, path: str = "/", *, timeout: float = _HTTP_TIMEOUT, **tls: Any) -> str:
     """Return the body of an HTTP response. Raises OSError, TimeoutError; ValueError if the status is not
-    200."""
+    200. `tls`: for `asyncio.open_connection`."""
     async with time_limit(timeout):
-        reader, writer = await asyncio.open_connection(host, port)
+        reader, writer = await asyncio.open_connection(host, port, **tls)
         try:
             writer.write(f"GET {path} HTTP/1.0\r\nHost: {host}\r\nConnection: close\r\n\r\n".encode())
             await writer.drain()
             answer = await reader.read()
         finally:
-            writer.close()
+            writer.transport.abort()
     head, _, body = answer.partition(b"\r\n\r\n")
     words = head.split(maxsplit=2)
     if len(words) < 2 or words[1] != b"200":

@@ -18,7 +18,8 @@ RUNTIMES = ("auto", "docker", "process")
 @dataclass(frozen=True)
 class Settings:
     """The settings of one cluster. `runtime` is docker or process. `ingress`: whether howbe-ingress runs.
-    `example_applied`: do not apply the example again, because its user may have deleted it."""
+    `example_applied`: do not apply the example again, because its user may have deleted it. `gateways`:
+    whether they run; clusters of older versions and of many tests have none."""
 
     cluster_id: str
     base_port: int
@@ -26,6 +27,7 @@ class Settings:
     runtime: str
     example_applied: bool = False
     ingress: bool = False
+    gateways: bool = False
 
 
 @dataclass(frozen=True)
@@ -36,6 +38,8 @@ class RequestedSettings:
     workers: int | None = None
     runtime: str | None = None
     ingress: bool | None = None
+    #: Add the gateways. A cluster that has them keeps them.
+    gateways: bool = False
 
 
 def load_settings(state_dir: Path) -> Settings | None:
@@ -96,7 +100,10 @@ def resolve(
     ingress = before.ingress if requested.ingress is None else requested.ingress
     if running and before.ingress and not ingress:
         raise UsageError("howbe-ingress runs; stop the cluster with `h9s down` before you remove it")
-    return replace(before, base_port=base_port, workers=workers, runtime=runtime, ingress=ingress)
+    gateways = before.gateways or requested.gateways
+    return replace(
+        before, base_port=base_port, workers=workers, runtime=runtime, ingress=ingress, gateways=gateways
+    )
 
 
 @dataclass(frozen=True)

@@ -28,13 +28,14 @@ async def temporary_cluster(
     runtime: str = "process",
     example: bool = False,
     ingress: bool = False,
+    gateways: bool = False,
 ) -> AsyncIterator[Running]:
     """Yield a whole cluster, started as by `h9s up`; stop it with all its pods at the end.
 
-    The state directory stays, with the logs.
+    The state directory stays, with the logs. With `gateways` it has a kubeconfig; the user's is not changed.
     """
     requested = RequestedSettings(
-        find_base_port(workers=workers, rng=system_random()), workers, runtime, ingress
+        find_base_port(workers=workers, rng=system_random()), workers, runtime, ingress, gateways
     )
     try:
         yield await bring_up(state_dir, requested, example=example, progress=NoProgress())

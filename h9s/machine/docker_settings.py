@@ -10,9 +10,9 @@ import json
 from pathlib import Path
 
 from h9s.errors import UsageError
+from h9s.local.files import replace_file
 from h9s.machine import systemd
 from h9s.machine.checks.engine import EngineFacts
-from h9s.machine.files import replace_file
 
 DAEMON_JSON = Path("/etc/docker/daemon.json")
 _SETTING = "live-restore"

@@ -32,11 +32,13 @@ from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.daemon import run_daemon
 from h9s.errors import H9sError, UsageError
+from h9s.kubeconfig import GATEWAY_OFFSET
 from h9s.metrics import serve_metrics
 from h9s.network.local_address import remove_local
 from h9s.network.nftables import NftablesError
 from h9s.proxy.backend import Backend
 from h9s.proxy.dns.cluster_dns import ClusterDns
+from h9s.proxy.local_api import LocalApi
 from h9s.proxy.local_ports import LocalPortFilter
 from h9s.proxy.modes import MODES, open_backend
 from h9s.proxy.nftables.backend import clean_up, table_name
@@ -70,6 +72,7 @@ class Arguments:
     metrics_address: str
     cluster_label: str
     dns: bool
+    local_api_port: int | None
     cleanup: bool
 
 
@@ -111,6 +114,11 @@ class Arguments:
     show_default=True,
     help="Whether to serve the cluster's DNS.",
 )
+@click.option(
+    "--local-api-port",
+    type=click.IntRange(1, 65535),
+    help="A port of 127.0.0.1 that leads to all gateways, for kubectl. Default: none.",
+)
 @click.option("--cleanup", is_flag=True, help="Remove the proxy's rules from the kernel, and exit.")
 def main(**options: Any) -> None:
     """Forward services to their endpoints."""
@@ -143,6 +151,7 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
                 # In userspace mode the kernel does not let this process take a port that is in use.
                 return backend
             reserved = {int(server.rpartition(":")[2]) for server in config.servers}
+            reserved |= {port + GATEWAY_OFFSET for port in reserved}
             return LocalPortFilter(backend, reserved=reserved, on_conflict=report_conflict)
 
         def report_conflict(service: ServiceKey, key: FrontendKey) -> None:
@@ -178,6 +187,9 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
                 if arguments.dns:
                     names = ClusterDns(clock=clock, rng=rng)
                     group.create_task(names.follow(proxy.informers, proxy.ready), name="names")
+                if arguments.local_api_port:
+                    local_api = LocalApi(("127.0.0.1", arguments.local_api_port), rng=rng)
+                    group.create_task(local_api.follow(client), name="local-api")
                 group.create_task(policies.run(mode), name="policies")
                 group.create_task(proxy.run(), name="proxy")
 

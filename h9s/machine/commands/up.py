@@ -49,7 +49,9 @@ def command(
     If the cluster runs already, only missing processes are started. The runtime auto means Docker if an
     engine answers, else plain processes.
     """
-    requested = RequestedSettings(base_port=base_port, workers=workers, runtime=runtime, ingress=ingress)
+    requested = RequestedSettings(
+        base_port=base_port, workers=workers, runtime=runtime, ingress=ingress, gateways=True
+    )
     state_dir = state_dir.expanduser().resolve()
     click.echo(f"h9s in {state_dir}")
     try:

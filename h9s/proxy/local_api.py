@@ -1,0 +1,218 @@
+"""An address of this machine that leads to all gateways, because a kubeconfig names only one.
+
+TLS is passed through. The kernel accepts connections even for a frozen gateway, so the client's first TLS
+record goes to one gateway after the other, and the first that answers gets the connection. That record
+contains no request, so nothing is done twice.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import NamedTuple, NoReturn
+
+from h9s._pb import services_pb2
+from h9s.client import Client, gateways
+from h9s.client.informer import Informer
+from h9s.time_limit import time_limit
+
+logger = logging.getLogger(__name__)
+
+Address = tuple[str, int]
+
+_TLS_HANDSHAKE, _TLS_HEADER_BYTES = 22, 5
+_BUFFER_BYTES = 256 << 10
+_BACKLOG = 1024
+
+
+@dataclass(frozen=True)
+class Timings:
+    """In seconds."""
+
+    #: How long a gateway may be silent before the next one is asked too.
+    next_gateway: float = 0.25
+    #: For the client's first record and the first answer to it.
+    handshake: float = 30.0
+    #: How long a gateway that is no longer listed keeps its connections. If it is frozen or its machine is
+    #: off, nothing else ends them.
+    drain: float = 10.0
+    #: Between attempts to listen at a port that is taken.
+    listen: float = 5.0
+
+
+class _Answer(NamedTuple):
+    """A connection to a gateway, and the first bytes from it."""
+
+    gateway: Address
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+    data: bytes
+
+
+class LocalApi:
+    """Forwards the connections of one address."""
+
+    def __init__(
+        self,
+        address: Address,
+        *,
+        own: Sequence[Address] = (),
+        rng: random.Random,
+        timings: Timings = Timings(),
+    ) -> None:
+        """`own`: gateways of this machine. They are asked first, whether they are listed or not."""
+        self._address = address
+        self._own = own
+        self._rng = rng
+        self._timings = timings
+        self._listed: set[Address] = set()
+        self._clients: defaultdict[Address, set[asyncio.StreamWriter]] = defaultdict(set)
+        self._draining: dict[Address, asyncio.TimerHandle] = {}
+
+    async def follow(self, client: Client) -> NoReturn:
+        """Forward to the gateways of the client's cluster, until cancelled."""
+        slices = Informer(
+            client, services_pb2.EndpointSlice, namespace=gateways.NAMESPACE, label_selector=gateways.SELECTOR
+        )
+        slices.add_handler(lambda _old, _new: self.set_gateways(gateways.ready_gateways(slices.items())))
+        async with asyncio.TaskGroup() as group:
+            group.create_task(slices.run(), name="gateways")
+            await self.run()
+
+    def set_gateways(self, addresses: Iterable[Address]) -> None:
+        """These gateways are ready now. If none is, the last ones are still tried."""
+        listed = set(addresses) or self._listed
+        loop = asyncio.get_running_loop()
+        for gateway in self._listed - listed:
+            self._draining[gateway] = loop.call_later(self._timings.drain, self._disconnect, gateway)
+        for gateway in listed & self._draining.keys():
+            self._draining.pop(gateway).cancel()
+        self._listed = listed
+
+    def _disconnect(self, gateway: Address) -> None:
+        del self._draining[gateway]
+        for client in self._clients[gateway]:
+            client.transport.abort()
+
+    async def run(self) -> NoReturn:
+        """Accept connections until cancelled, and then close them all."""
+        async with asyncio.TaskGroup() as group:
+            server = await self._listen(group)
+            try:
+                await asyncio.Event().wait()
+            finally:
+                server.close()
+        raise AssertionError("nothing sets the event")
+
+    async def _listen(self, group: asyncio.TaskGroup) -> asyncio.Server:
+        """Wait for the port if it is taken: the process has other work, which must go on."""
+
+        def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            serving = self._serve(reader, writer)
+            try:
+                group.create_task(serving, name="local-api-connection")
+            except RuntimeError:
+                # `run` has just been cancelled.
+                serving.close()
+                writer.close()
+
+        is_reported = False
+        while True:
+            try:
+                return await asyncio.start_server(
+                    accept, *self._address, backlog=_BACKLOG, limit=_BUFFER_BYTES
+                )
+            except OSError as error:
+                if not is_reported:
+                    logger.error("cannot listen for kubectl at %s:%d, will retry: %s", *self._address, error)
+                is_reported = True
+            await asyncio.sleep(self._timings.listen)
+
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        try:
+            async with time_limit(self._timings.handshake):
+                answer = await self._first_answer(await _read_client_hello(reader))
+            self._clients[answer.gateway].add(writer)
+            try:
+                await _forward(reader, writer, answer)
+            finally:
+                self._clients[answer.gateway].discard(writer)
+        except (OSError, EOFError) as error:
+            logger.debug("a connection was not forwarded: %r", error)
+        finally:
+            writer.close()
+
+    async def _first_answer(self, hello: bytes) -> _Answer:
+        """Raises ConnectionError if all gateways refuse."""
+        others = sorted(self._listed.difference(self._own))
+        untried = [*self._own, *self._rng.sample(others, len(others))]
+        attempts: set[asyncio.Task[_Answer | None]] = set()
+        try:
+            while untried or attempts:
+                if untried:
+                    attempts.add(asyncio.create_task(_ask(untried.pop(0), hello)))
+                done, _ = await asyncio.wait(
+                    attempts, timeout=self._timings.next_gateway, return_when=asyncio.FIRST_COMPLETED
+                )
+                for attempt in done:
+                    attempts.remove(attempt)
+                    if answer := attempt.result():
+                        return answer
+        finally:
+            for attempt in attempts:
+                if not attempt.cancel() and (unused := attempt.result()):
+                    unused.writer.close()
+        raise ConnectionError("no gateway answers")
+
+
+async def _read_client_hello(reader: asyncio.StreamReader) -> bytes:
+    header = await reader.readexactly(_TLS_HEADER_BYTES)
+    if header[0] != _TLS_HANDSHAKE:
+        raise ConnectionError("the client does not speak TLS")
+    return header + await reader.readexactly(int.from_bytes(header[-2:]))
+
+
+async def _ask(gateway: Address, hello: bytes) -> _Answer | None:
+    """Return None if the gateway refuses or closes the connection."""
+    writer, data = None, b""
+    try:
+        reader, writer = await asyncio.open_connection(*gateway, limit=_BUFFER_BYTES)
+        await _send(writer, hello)
+        if data := await reader.read(_BUFFER_BYTES):
+            return _Answer(gateway, reader, writer, data)
+    except OSError as error:
+        logger.debug("the gateway at %s:%d does not answer: %s", *gateway, error)
+    finally:
+        if writer is not None and not data:
+            writer.close()
+    return None
+
+
+async def _forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, answer: _Answer) -> None:
+    """Copy in both directions. The end of one closes its receiver's connection, which ends the other."""
+    try:
+        await _send(writer, answer.data)
+        await asyncio.gather(_copy(reader, answer.writer), _copy(answer.reader, writer))
+    finally:
+        answer.writer.close()
+
+
+async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    # Either side may reset its connection at any time. TLS tells the other that something is missing.
+    with suppress(OSError):
+        while data := await reader.read(_BUFFER_BYTES):
+            await _send(writer, data)
+    writer.close()
+
+
+async def _send(writer: asyncio.StreamWriter, data: bytes) -> None:
+    # uvloop would raise RuntimeError.
+    if writer.is_closing():
+        raise ConnectionResetError
+    writer.write(data)
+    await writer.drain()
