@@ -3,6 +3,7 @@
 #   h9s image
 #   docker-compose -f cluster/compose.yaml up -d
 #   docker-compose -f cluster/compose.yaml exec s1 howbectl get nodes
+#   docker-compose -f cluster/compose.yaml exec -T s1 howbectl kubeconfig --address 127.0.0.1:7743 > h9s.yaml
 
 x-machine: &machine
   image: ${H9S_IMAGE:-h9s}
@@ -29,6 +30,7 @@ x-server: &server
     - h9s
     - server
     - --no-worker
+    - --no-kubeconfig
     - --join=127.0.0.1:7403
     - --join=127.0.0.1:7503
     - --join=127.0.0.1:7603

@@ -13,7 +13,8 @@ from h9s.yaml_files import write_yaml
 CONTEXT = "h9s"
 #: Every gateway's certificate has this name.
 GATEWAY_NAME = "kubernetes"
-#: Counted from the base port: the port of a gateway, and the one on 127.0.0.1 that leads to all gateways.
+LOCAL_API_HOST = "127.0.0.1"
+#: Counted from the base port: the port of a gateway, and the one of that host which leads to all gateways.
 GATEWAY_OFFSET, LOCAL_API_OFFSET = 4, 43
 
 

@@ -197,6 +197,7 @@ def _summary(lab: Laboratory, number: int) -> str:
             "try next:",
             f"  export PATH={lab.programs}:$PATH H9S_CONFIG={lab.layout.admin_config}",
             "  howbectl get nodes -o wide",
+            f"  kubectl --kubeconfig {lab.layout.kubeconfig} get nodes",
             f"  scripts/lab shell h1{suffix}",
             f"  scripts/lab cut h3{suffix}; scripts/lab mend h3{suffix}",
             f"  scripts/lab stop h3{suffix}; scripts/lab start h3{suffix}",

@@ -68,6 +68,7 @@ _SECTIONS: dict[str, dict[str, str]] = {
         "api-resources": "List the kinds of objects",
         "explain": "Show the fields of a kind and their types",
         "config": "Show the configuration in use, choose clusters and namespaces",
+        "kubeconfig": "Print a kubeconfig for kubectl and Helm",
         "completion": "Print the completion script of a shell",
         "version": "Print the versions of client and cluster",
     },

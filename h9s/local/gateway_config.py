@@ -16,23 +16,17 @@ from h9s.api.cluster_network import ranges_of
 from h9s.certificates import fault_of
 from h9s.clock import Clock
 from h9s.config import ClientConfig
+from h9s.errors import UsageError
 from h9s.kubeconfig import GATEWAY_NAME
-from h9s.local.layout import HOST
 
 
 def gateway_hosts(network: network_pb2.ClusterNetwork, *own: str) -> set[str]:
-    """Return the names and IP addresses for a gateway's certificate. `own`: those of its machine."""
-    service = f"{GATEWAY_NAME}.default.svc"
+    """Return the names and IP addresses that a gateway needs beside the usual ones. `own`: its machine's."""
     return {
-        GATEWAY_NAME,
-        f"{GATEWAY_NAME}.default",
-        service,
-        f"{service}.{network.spec.cluster_domain}",
+        f"{GATEWAY_NAME}.default.svc.{network.spec.cluster_domain}",
         ranges_of(network).kubernetes_address,
-        "localhost",
-        HOST,
-        *(str(ip_address(host)) if is_ip(host) else host for host in own if host),
-    }
+        *(str(ip_address(host)) if is_ip(host) else host.lower() for host in own if host),
+    } - {pki.APISERVER_NAME, pki.HOWBELET_NAME}
 
 
 def hosts_of(certificate: bytes) -> set[str]:
@@ -51,7 +45,7 @@ def write_gateway_config(
     """Create the file or bring it up to date. A running gateway uses a new certificate within seconds.
 
     A certificate that is valid for all `hosts` is kept. A new one also has the hosts of the old one, which a
-    user may have added. Raises UsageError, OSError.
+    user may have added. Raises UsageError.
     """
     found = ClientConfig.load(path) if path.exists() else ClientConfig((), b"", b"", b"")
     config = found if set(servers) <= set(found.servers) else replace(found, servers=tuple(servers))
@@ -59,15 +53,10 @@ def write_gateway_config(
     present = set() if fault else hosts_of(found.certificate)
     wanted = present.union(hosts)
     if wanted != present:
-        credential = pki.issue(
-            ca,
-            common_name=name,
-            organization=pki.ROLE_GATEWAY,
-            dns_names=sorted(host for host in wanted if not is_ip(host)),
-            ip_addresses=sorted(filter(is_ip, wanted)),
-            server=True,
-            clock=clock,
-        )
+        credential = pki.issue_gateway(ca, name, hosts=sorted(wanted), clock=clock)
         config = replace(config, ca=ca.certificate, certificate=credential.certificate, key=credential.key)
     if config != found:
-        config.save(path)
+        try:
+            config.save(path)
+        except OSError as error:
+            raise UsageError(f"cannot write {path}: {error.strerror}") from error

@@ -19,6 +19,7 @@ from h9s.client.control_plane import members_file
 from h9s.errors import H9sError, UsageError
 from h9s.ingress.haproxy import running_haproxies
 from h9s.local.components import components
+from h9s.local.kubeconfigs.user_context import UserContext
 from h9s.local.layout import (
     CONTROLLER_MANAGER,
     HOST,
@@ -246,6 +247,7 @@ def wipe(layout: Layout) -> None:
         layout.admin_config,
         members_file(layout.admin_config),
         layout.kubeconfig,
+        UserContext(layout.state_dir).record_file,
         layout.settings_file,
         layout.lock_file,
     ):
@@ -264,6 +266,8 @@ class Stopped:
 
     components: tuple[str, ...]
     workers: tuple[str, ...]
+    #: Why the context is still in the user's kubeconfig after the state was removed.
+    kubeconfig_fault: str = ""
 
 
 def take_down(layout: Layout, *, wipe_state: bool = False) -> Stopped:
@@ -281,6 +285,11 @@ def take_down(layout: Layout, *, wipe_state: bool = False) -> Stopped:
         workers = tuple(cluster.remove_pods())
         if settings.runtime == "docker":
             cluster.clean_up_network()
+        fault = ""
         if wipe_state:
+            try:
+                UserContext(layout.state_dir).remove()
+            except UsageError as error:
+                fault = error.message
             wipe(layout)
-    return Stopped(components, workers)
+    return Stopped(components, workers, fault)

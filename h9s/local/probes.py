@@ -9,10 +9,10 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from h9s._pb import apps_pb2, cluster_pb2, core_pb2, services_pb2
+from h9s._pb import apps_pb2, cluster_pb2, core_pb2
 from h9s.api.pods import is_ready
-from h9s.client import gateways
 from h9s.client.client import Client
+from h9s.client.gateways import list_gateways
 from h9s.errors import H9sError, NotFoundError
 from h9s.kubeconfig import GATEWAY_NAME
 from h9s.local.layout import HOST
@@ -130,12 +130,10 @@ async def missing_gateways(client: Client, addresses: Collection[tuple[str, int]
         if await missing_gateway(host, port, client.config.ca):
             return f"the gateway at {host}:{port} to be ready"
     try:
-        slices = await client.list(
-            services_pb2.EndpointSlice, gateways.NAMESPACE, label_selector=gateways.SELECTOR
-        )
+        listed = await list_gateways(client)
     except H9sError as error:
         return error.message
-    is_complete = set(addresses) <= set(gateways.ready_gateways(slices.items))
+    is_complete = set(addresses) <= set(listed)
     return "" if is_complete else "the Service kubernetes to lead to all gateways"
 
 

@@ -7,10 +7,11 @@ from h9s.local.layout import HOST, REPLICA_IDS, Layout
 from h9s.local.manager import Stopped
 
 
-def up_summary(running: Running, *, is_default: bool, on_path: bool) -> str:
+def up_summary(running: Running, *, is_default: bool, on_path: bool, has_context: bool = True) -> str:
     """Return what runs, its addresses, and commands to try.
 
-    `is_default`: howbectl finds the configuration without help; `on_path`: the shell finds howbectl.
+    `is_default`: howbectl finds the configuration without help; `on_path`: the shell finds howbectl;
+    `has_context`: the user's kubeconfig leads to the cluster.
     """
     layout, choice = running.cluster.layout, running.choice
     replicas = "  ".join(
@@ -21,6 +22,7 @@ def up_summary(running: Running, *, is_default: bool, on_path: bool) -> str:
         "",
         f"running on {choice.runtime} ({choice.reason}):",
         f"  apiservers   {replicas}",
+        f"  gateways     https://{layout.local_api_address}",
         f"  workers      {'  '.join(running.cluster.node_names)}",
         *(
             f"  {answer.pod}  http://{answer.address} on {answer.node}: {answer.text}"
@@ -31,7 +33,7 @@ def up_summary(running: Running, *, is_default: bool, on_path: bool) -> str:
         "",
         "try next:",
     ]
-    lines += [f"  {command}" for command in _suggestions(running, is_default, on_path)]
+    lines += [f"  {command}" for command in _suggestions(running, is_default, on_path, has_context)]
     return "\n".join(lines)
 
 
@@ -42,12 +44,15 @@ def _ingress_lines(running: Running) -> list[str]:
     return [f"  ingress      http://{HOST}:{http}  https://{HOST}:{https}"]
 
 
-def _suggestions(running: Running, is_default: bool, on_path: bool) -> list[str]:
+def _suggestions(running: Running, is_default: bool, on_path: bool, has_context: bool) -> list[str]:
     layout = running.cluster.layout
     state = "" if is_default else f" --state-dir {layout.state_dir}"
     commands = [] if on_path else [f'export PATH="{running.cluster.programs}:$PATH"']
     if not is_default:
         commands.append(f"export H9S_CONFIG={layout.admin_config}")
+    if not has_context:
+        commands.append(f"export KUBECONFIG={layout.kubeconfig}")
+    commands.append("kubectl get nodes")
     commands.append("howbectl get pods -o wide")
     if running.answers:
         commands.append("howbectl scale deployment hello --replicas 5")
@@ -64,4 +69,6 @@ def down_summary(stopped: Stopped, layout: Layout, *, wiped: bool) -> str:
         parts.append(f"the state in {layout.state_dir} is removed")
     elif stopped.components:
         parts.append(f"the state in {layout.state_dir} is kept")
+    if stopped.kubeconfig_fault:
+        parts.append(f"kubectl's context is left: {stopped.kubeconfig_fault}")
     return "; ".join(parts)

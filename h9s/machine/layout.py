@@ -5,9 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
+from h9s.kubeconfig import GATEWAY_OFFSET, LOCAL_API_HOST, LOCAL_API_OFFSET
+
 DEFAULT_BASE_PORT = 7400
 
 APISERVER = "apiserver"
+GATEWAY = "gateway"
 SCHEDULER = "scheduler"
 CONTROLLER_MANAGER = "controller-manager"
 MACHINE_CONTROLLER = "machine-controller"
@@ -38,6 +41,11 @@ class Layout:
     def admin_config(self) -> Path:
         """The administrator's client configuration, on servers."""
         return self.etc / "howbectl.yaml"
+
+    @property
+    def kubeconfig(self) -> Path:
+        """The same as a kubeconfig, for this machine."""
+        return self.etc / "kubeconfig"
 
     @property
     def identity(self) -> Path:
@@ -137,6 +145,21 @@ class Ports:
         return self.base + 3
 
     @property
+    def gateway(self) -> int:
+        """Kubernetes' REST API."""
+        return self.base + GATEWAY_OFFSET
+
+    @property
+    def local_api(self) -> int:
+        """Leads to all gateways, for programs of this machine."""
+        return self.base + LOCAL_API_OFFSET
+
+    @property
+    def local_api_address(self) -> str:
+        """The same as "host:port"."""
+        return f"{LOCAL_API_HOST}:{self.local_api}"
+
+    @property
     def howbelet(self) -> int:
         """Logs, exec and port-forward."""
         return self.base + 60
@@ -145,6 +168,7 @@ class Ports:
         """The port of a component's metrics."""
         offsets = {
             APISERVER: 2,
+            GATEWAY: GATEWAY_OFFSET + 1,
             SCHEDULER: 40,
             CONTROLLER_MANAGER: 50,
             MACHINE_CONTROLLER: 52,

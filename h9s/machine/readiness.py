@@ -11,6 +11,8 @@ from h9s.client.client import Client
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.errors import H9sError
+from h9s.kubeconfig import LOCAL_API_HOST
+from h9s.local.probes import missing_gateway
 from h9s.local.waiting import wait_until
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.layout import HOWBELET, Layout
@@ -33,6 +35,14 @@ async def await_ready(identity: MachineIdentity, settings: MachineSettings, layo
             what=f"{identity.node_name} to be ready",
             timeout=_TIMEOUT_SECONDS,
         )
+
+
+async def await_gateway(settings: MachineSettings, layout: Layout) -> None:
+    """Wait until the address in a server's kubeconfig answers. Raises TimeoutExpiredError."""
+    ca = ClientConfig.load(layout.admin_config).ca
+    # It is not ready while a server of a version without gateways leads.
+    check = partial(missing_gateway, LOCAL_API_HOST, settings.ports.local_api, ca, path="/livez")
+    await wait_until(check, what="the gateway", timeout=_TIMEOUT_SECONDS)
 
 
 async def _missing(client: Client, node_name: str, *, has_node: bool) -> str:

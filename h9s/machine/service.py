@@ -22,11 +22,13 @@ from h9s.clock import SystemClock, system_random
 from h9s.daemon import configure_logging
 from h9s.errors import H9sError, UsageError
 from h9s.machine.adoption.adoption import Adoption
+from h9s.machine.adoption.local_cluster import LocalClusterAdoption
 from h9s.machine.adoption.machine import stop_old_processes
 from h9s.machine.backups.restore import require_new, restore
 from h9s.machine.checks.fault import refuse
 from h9s.machine.checks.preflight import preflight
 from h9s.machine.configuration_file import save_options
+from h9s.machine.gateway_files import GatewayFiles
 from h9s.machine.identity import SERVER, WORKER, MachineIdentity, Role
 from h9s.machine.joining.addresses import find_address
 from h9s.machine.joining.server import set_up_server
@@ -53,6 +55,8 @@ class StartRequest:
     backup: Path | None = None
     #: What a new machine takes over.
     adoption: Adoption | None = None
+    #: Whether the user's kubeconfig gets a context; None: as before.
+    kubeconfig: bool | None = None
 
     def load_identity(self) -> MachineIdentity | None:
         """Return what this machine is; None if it is new. Raises H9sError if it is something else."""
@@ -70,6 +74,14 @@ class StartRequest:
         """Write the options into the configuration file, so that later starts need none. Return whether that
         has changed it."""
         return save_options(self.layout.configuration, self.options)
+
+    def add_context(self, *, is_new: bool) -> str:
+        """On a server, add its context to the user's kubeconfig. Return a sentence about that, or ""."""
+        if self.role != SERVER:
+            return ""
+        adopted = self.adoption.local.state_dir if isinstance(self.adoption, LocalClusterAdoption) else None
+        files = GatewayFiles(self.settings, self.layout)
+        return files.add_context(self.kubeconfig, is_new=is_new, adopted=adopted)
 
     def prepare(self) -> JoinTokens:
         """Check this new machine, and return the tokens that it needs. Asks for one on a terminal.
@@ -111,6 +123,7 @@ def run(request: StartRequest, *, on_set_up: Callable[[MachineIdentity], None]) 
     os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
     with _exclusive(layout):
         identity = request.load_identity()
+        is_new = identity is None
         if identity is None:
             tokens = request.prepare()
             _in_child(lambda: asyncio.run(request.set_up(tokens)))
@@ -122,6 +135,8 @@ def run(request: StartRequest, *, on_set_up: Callable[[MachineIdentity], None]) 
             address = update_server(settings, layout, clock=SystemClock())
         else:
             address = find_address(settings)
+        if note := request.add_context(is_new=is_new):
+            logger.info("%s", note)
         wanted = components(identity, settings, layout, address=address)
         preload(wanted)
         stop_old_processes(layout)

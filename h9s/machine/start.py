@@ -12,6 +12,7 @@ import click
 from h9s._pb import machine_pb2
 from h9s.clock import SystemClock
 from h9s.errors import UsageError
+from h9s.local.kubeconfigs.user_context import UserContext
 from h9s.machine import systemd
 from h9s.machine.adoption.adoption import Adoption, add_options, find_adoption
 from h9s.machine.adoption.replacement import await_replacement
@@ -22,7 +23,7 @@ from h9s.machine.identity import SERVER, WORKER, MachineIdentity, Role
 from h9s.machine.join_commands import introduction
 from h9s.machine.joining.tokens import JoinTokens
 from h9s.machine.layout import Layout
-from h9s.machine.readiness import await_ready
+from h9s.machine.readiness import await_gateway, await_ready
 from h9s.machine.service import StartRequest, run
 from h9s.machine.settings import MachineSettings, load_settings
 from h9s.pki import write_private
@@ -40,6 +41,7 @@ def start(
     install: bool,
     backup: Path | None = None,
     adopt: Path | None = None,
+    kubeconfig: bool | None = None,
 ) -> None:
     """Run this machine as a server or a worker, or let systemd do so. `adopt`: what a new machine takes over.
     Raises H9sError."""
@@ -56,7 +58,7 @@ def start(
     if settings.token_file == "-":
         # Standard input cannot be read again.
         options.ClearField("token_file")
-    request = StartRequest(role, options, settings, layout, backup, adoption)
+    request = StartRequest(role, options, settings, layout, backup, adoption, kubeconfig)
     if adoption is not None:
         _explain_adoption(adoption, settings)
     if install:
@@ -65,6 +67,8 @@ def start(
         if backup is not None or adopt is not None:
             # The supervisor starts itself again after an upgrade, and must not restore or adopt again then.
             sys.argv = [sys.argv[0], _COMMANDS[role]]
+        # This choice is saved too, and an older version would refuse the option.
+        sys.argv = [word for word in sys.argv if word not in ("--kubeconfig", "--no-kubeconfig")]
         # What a service prints is kept in a log, which more people may read.
         shows_tokens = sys.stdout.isatty()
         run(
@@ -93,7 +97,11 @@ def _install(request: StartRequest) -> None:
             layout.etc.mkdir(parents=True, exist_ok=True)
             write_private(layout.token, f"{tokens.server or tokens.worker}\n".encode())
             request.options.token_file = layout.token.name
+            if request.kubeconfig is not None:
+                UserContext(layout.etc).choose(request.kubeconfig)
     is_changed = request.save_options()
+    if identity is not None and (note := request.add_context(is_new=is_new)):
+        click.echo(note)
     if _needs_live_restore(request) and enable_live_restore(note=layout.docker_note):
         click.echo(f"{DAEMON_JSON}: added live-restore, so that pods survive a restart of Docker")
     systemd.install(program=Path(sys.argv[0]).absolute(), command=_COMMANDS[request.role])
@@ -103,6 +111,8 @@ def _install(request: StartRequest) -> None:
         if request.adoption is not None:
             asyncio.run(await_replacement(identity, layout))
         asyncio.run(await_ready(identity, settings, layout))
+        if is_new and identity.role == SERVER:
+            asyncio.run(await_gateway(settings, layout))
         click.echo(f"{identity.node_name} is ready")
     if is_changed and not is_new:
         click.echo(f"{layout.configuration} has changed: `systemctl restart h9s` applies it")

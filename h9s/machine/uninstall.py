@@ -17,10 +17,11 @@ from h9s.client.client import Client
 from h9s.client.retry import RetryPolicy
 from h9s.clock import Clock, system_random
 from h9s.config import ClientConfig
-from h9s.errors import H9sError, NotFoundError, RefusedError, TimeoutExpiredError
+from h9s.errors import H9sError, NotFoundError, RefusedError, TimeoutExpiredError, UsageError
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.pause_image import IMAGE as PAUSE_IMAGE
 from h9s.kubelet.runtime import RuntimeFailureError
+from h9s.local.kubeconfigs.user_context import UserContext
 from h9s.local.manager import ProcessError
 from h9s.local.progress import Progress
 from h9s.machine import docker_settings, systemd
@@ -72,12 +73,22 @@ class Uninstallation:
                 _run([*howbelet, "--remove-pods", "--cleanup"])
                 step.result = asyncio.run(self._remove_pause_image())
         docker_settings.undo(note=self._layout.docker_note)
+        if is_server:
+            with self._progress.step("kubeconfig") as step:
+                step.result = self._remove_context()
         with self._progress.step("files") as step:
             for folder in (self._layout.state, self._layout.etc, self._layout.run):
                 if folder.exists():
                     _remove(folder)
             self._installation.remove()
             step.result = "removed"
+
+    def _remove_context(self) -> str:
+        try:
+            UserContext(self._layout.etc).remove()
+        except UsageError as error:
+            return f"the context is left: {error.message}"
+        return "has no context of this cluster any more"
 
     def _open_client(self) -> Client:
         config = ClientConfig.load(self._layout.admin_config)

@@ -27,6 +27,7 @@ from h9s.client import Client
 from h9s.client.certificate_renewal import CertificateRenewal
 from h9s.client.configuration import cluster_label, load_checked
 from h9s.client.events import EventRecorder
+from h9s.client.gateways import GatewayWatch
 from h9s.client.shared_informers import CheckpointFile
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
@@ -188,8 +189,10 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
                     names = ClusterDns(clock=clock, rng=rng)
                     group.create_task(names.follow(proxy.informers, proxy.ready), name="names")
                 if arguments.local_api_port:
-                    local_api = LocalApi(("127.0.0.1", arguments.local_api_port), rng=rng)
-                    group.create_task(local_api.follow(client), name="local-api")
+                    local_api = LocalApi(arguments.local_api_port, rng=rng)
+                    gateways = GatewayWatch(client, on_change=local_api.set_gateways)
+                    group.create_task(gateways.run(), name="gateways")
+                    group.create_task(local_api.run(), name="local-api")
                 group.create_task(policies.run(mode), name="policies")
                 group.create_task(proxy.run(), name="proxy")
 

@@ -16,14 +16,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple, NoReturn
 
-from h9s._pb import services_pb2
-from h9s.client import Client, gateways
-from h9s.client.informer import Informer
+from h9s.client.gateways import Address
+from h9s.kubeconfig import LOCAL_API_HOST
 from h9s.time_limit import time_limit
 
 logger = logging.getLogger(__name__)
-
-Address = tuple[str, int]
 
 _TLS_HANDSHAKE, _TLS_HEADER_BYTES = 22, 5
 _BUFFER_BYTES = 256 << 10
@@ -59,30 +56,20 @@ class LocalApi:
 
     def __init__(
         self,
-        address: Address,
+        port: int,
         *,
         own: Sequence[Address] = (),
         rng: random.Random,
         timings: Timings = Timings(),
     ) -> None:
         """`own`: gateways of this machine. They are asked first, whether they are listed or not."""
-        self._address = address
+        self._address = (LOCAL_API_HOST, port)
         self._own = own
         self._rng = rng
         self._timings = timings
         self._listed: set[Address] = set()
         self._clients: defaultdict[Address, set[asyncio.StreamWriter]] = defaultdict(set)
         self._draining: dict[Address, asyncio.TimerHandle] = {}
-
-    async def follow(self, client: Client) -> NoReturn:
-        """Forward to the gateways of the client's cluster, until cancelled."""
-        slices = Informer(
-            client, services_pb2.EndpointSlice, namespace=gateways.NAMESPACE, label_selector=gateways.SELECTOR
-        )
-        slices.add_handler(lambda _old, _new: self.set_gateways(gateways.ready_gateways(slices.items())))
-        async with asyncio.TaskGroup() as group:
-            group.create_task(slices.run(), name="gateways")
-            await self.run()
 
     def set_gateways(self, addresses: Iterable[Address]) -> None:
         """These gateways are ready now. If none is, the last ones are still tried."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from ipaddress import IPv4Address
 from typing import NoReturn
 
@@ -61,9 +61,11 @@ class VirtualAddresses:
         clock: Clock,
         vip: str = "",
         api_server: str = "",
+        prefers_others: Callable[[], bool] = lambda: False,
     ) -> None:
         """`vip`: the address of the control plane, which this machine may hold while its own apiserver, at
-        `api_server` ("host:port"), answers and knows a leader. "" on workers. `recorder` has to run."""
+        `api_server` ("host:port"), answers and knows a leader. "" on workers. `prefers_others`: whether
+        another server would serve that address better now, because it has a gateway. `recorder` has to run."""
         self._client = client
         self._node_name = node_name
         self._interface = interface
@@ -71,6 +73,7 @@ class VirtualAddresses:
         self._clock = clock
         self._vip = vip
         self._api_server = api_server
+        self._prefers_others = prefers_others
         self._changed = asyncio.Event()
         self._leases = AddressLeases(node_name)
         self._informer = Informer(
@@ -183,7 +186,7 @@ class VirtualAddresses:
             return {}
         due = self._due_of_services()
         if self._vip:
-            self._is_healthy = await self._may_hold_vip()
+            self._is_healthy = not self._prefers_others() and await self._may_hold_vip()
         if self._vip and self._is_healthy:
             due[self._vip] = self._leases.free_at(self._vip)
         return {address: max(at, self._in_use.get(address, 0.0)) for address, at in due.items()}

@@ -32,6 +32,7 @@ HOWBELET_PROGRAM = "howbelet"
 PROXY_PROGRAM = "howbe-proxy"
 INGRESS_PROGRAM = "howbe-ingress"
 _MODULES = {
+    "howbe-gateway": "h9s.gateway.__main__",
     "howbe-scheduler": "h9s.scheduler.__main__",
     "howbe-controller-manager": "h9s.controllers.__main__",
     HOWBELET_PROGRAM: "h9s.kubelet.__main__",

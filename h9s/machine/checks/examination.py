@@ -12,6 +12,8 @@ from h9s.client.client import Client
 from h9s.clock import Clock, system_random
 from h9s.config import ClientConfig
 from h9s.errors import H9sError
+from h9s.kubeconfig import LOCAL_API_HOST
+from h9s.local.probes import missing_gateway
 from h9s.machine.checks import control_plane
 from h9s.machine.checks.certificates import (
     authority_faults,
@@ -29,6 +31,7 @@ from h9s.machine.checks.machine_files import MachineFiles
 from h9s.machine.checks.replica_data import read_replica_data, replica_data_faults
 from h9s.machine.checks.servers import ServerAnswer, ask_servers, client_configs, cluster_view
 from h9s.machine.checks.supervised import last_lines, read_log, restarting, supervised_faults
+from h9s.machine.layout import GATEWAY, MACHINE_CONTROLLER
 
 #: How long another machine may take to answer, in seconds.
 _TIMEOUT = 1.5
@@ -63,6 +66,7 @@ async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
         _kernel(files),
         _docker(files, clock),
         _cluster(files, clock),
+        _gateways(files),
     )
     errors = tuple(Fault(error, "correct this file") for error in files.errors)
     return [Check("files", "all can be read", errors), *(check for found in checks for check in found)]
@@ -166,6 +170,24 @@ async def _cluster(files: MachineFiles, clock: Clock) -> list[Check]:
     return found
 
 
+async def _gateways(files: MachineFiles) -> list[Check]:
+    if files.client is None or files.supervisor is None:
+        return []
+    ports = files.settings.ports
+    wanted = {MACHINE_CONTROLLER: (LOCAL_API_HOST, ports.local_api)}
+    if files.apiserver is not None:
+        wanted[GATEWAY] = (_host(files.apiserver.api_address), ports.gateway)
+    missing = await asyncio.gather(
+        *(missing_gateway(*address, files.client.ca, timeout=_TIMEOUT) for address in wanted.values())
+    )
+    faults = tuple(
+        Fault(f"kubectl needs {what}", f"see what the {component} logs: `journalctl --unit h9s`")
+        for component, what in zip(wanted, missing, strict=True)
+        if what
+    )
+    return [Check("gateways", f"kubectl reaches them at {ports.local_api_address}", faults)]
+
+
 def _server_faults(files: MachineFiles, reached: Reached) -> Iterator[Fault]:
     view = cluster_view(reached.answers)
     # That this machine's own apiserver does not run is another check's fault.
@@ -206,7 +228,7 @@ async def _tls_error(api: PortAnswer, config: ClientConfig) -> str:
 async def _try_ports(files: MachineFiles, hosts: Iterable[str]) -> list[PortAnswer]:
     """Connect to the ports of other servers that this machine needs."""
     ports = files.settings.ports
-    wanted = [(ports.join, "joining machines", True)]
+    wanted = [(ports.join, "joining machines", True), (ports.gateway, "kubectl", True)]
     if files.is_server:
         wanted.append((ports.peer, "other servers", True))
         # A server need not be a worker.

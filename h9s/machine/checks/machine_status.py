@@ -33,6 +33,8 @@ class ClusterState:
     nodes: tuple[NodeState, ...] = ()
     #: The virtual addresses that this machine holds.
     addresses: tuple[str, ...] = ()
+    #: The addresses of the gateways that are ready.
+    gateways: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -120,6 +122,8 @@ def _cluster_lines(cluster: ClusterState) -> Iterator[str]:
         yield f"  cluster    {cluster.summary}"
     if cluster.replica:
         yield f"  replica    {cluster.replica}"
+    if cluster.gateways:
+        yield f"  gateways   {', '.join(cluster.gateways)}"
     for node in cluster.nodes:
         yield f"  node       {node.name}: {node.status}, {node.running_pods} of {node.pods} pods run"
     if cluster.addresses:

@@ -31,7 +31,12 @@ from h9s.virtual_ip.address_check import interface_of, virtual_ip_error
 
 _MIB = 1 << 20
 _DNS_PORT = 53
-_SERVER_MODULES = ("h9s.apiserver.__main__", "h9s.scheduler.__main__", "h9s.controllers.__main__")
+_SERVER_MODULES = (
+    "h9s.apiserver.__main__",
+    "h9s.gateway.__main__",
+    "h9s.scheduler.__main__",
+    "h9s.controllers.__main__",
+)
 _WORKER_MODULES = ("h9s.kubelet.__main__", "h9s.proxy.__main__")
 #: How the names of h9s's own processes begin.
 _OWN_PROCESSES = ("h9s", "howbe")
@@ -152,14 +157,20 @@ def preflight_faults(
 def needed_ports(settings: MachineSettings, role: Role) -> list[NeededPort]:
     """The ports that this machine's components will listen at."""
     ports = settings.ports
-    found = []
+    found = [NeededPort(TCP, ports.local_api, "kubectl on this machine")]
     if role == "server":
         found += [
             NeededPort(TCP, ports.api, "the API"),
             NeededPort(TCP, ports.peer, "other servers"),
             NeededPort(TCP, ports.join, "joining machines"),
+            NeededPort(TCP, ports.gateway, "the gateway"),
             *_metrics(
-                settings, parts.APISERVER, parts.SCHEDULER, parts.CONTROLLER_MANAGER, parts.MACHINE_CONTROLLER
+                settings,
+                parts.APISERVER,
+                parts.GATEWAY,
+                parts.SCHEDULER,
+                parts.CONTROLLER_MANAGER,
+                parts.MACHINE_CONTROLLER,
             ),
         ]
     if _is_worker(settings, role):

@@ -11,6 +11,7 @@ from pathlib import Path
 from h9s.machine.layout import (
     APISERVER,
     CONTROLLER_MANAGER,
+    GATEWAY,
     HOWBELET,
     INGRESS,
     MACHINE_CONTROLLER,
@@ -21,6 +22,7 @@ from h9s.machine.supervisor.state import SupervisorState
 
 _PROGRAMS = (
     "howbe-apiserver",
+    "howbe-gateway",
     "howbe-scheduler",
     "howbe-controller-manager",
     "howbelet",
@@ -31,7 +33,16 @@ _SUPERVISORS = (("h9s", "server"), ("h9s", "agent"))
 #: The kernel keeps 15 characters of a process's name.
 _COMPONENTS = {
     name[:15]: name
-    for name in (APISERVER, SCHEDULER, CONTROLLER_MANAGER, MACHINE_CONTROLLER, HOWBELET, PROXY, INGRESS)
+    for name in (
+        APISERVER,
+        GATEWAY,
+        SCHEDULER,
+        CONTROLLER_MANAGER,
+        MACHINE_CONTROLLER,
+        HOWBELET,
+        PROXY,
+        INGRESS,
+    )
 }
 _PATH_OPTIONS = ("--config", "--client-config")
 #: The settings of a local cluster, in its state directory (`h9s.local.layout`).

@@ -13,7 +13,7 @@ from h9s.client.client import Client
 from h9s.client.control_plane import load_members
 from h9s.config import ClientConfig
 from h9s.errors import H9sError, UsageError
-from h9s.machine.layout import CONTROLLER_MANAGER, HOWBELET, MACHINE_CONTROLLER, SCHEDULER, Layout
+from h9s.machine.layout import CONTROLLER_MANAGER, GATEWAY, HOWBELET, MACHINE_CONTROLLER, SCHEDULER, Layout
 
 
 @dataclass(frozen=True)
@@ -31,7 +31,7 @@ class ServerAnswer:
 
 def client_configs(layout: Layout) -> list[Path]:
     """The client configurations that this machine may have; those that may read the most come first."""
-    components = (MACHINE_CONTROLLER, SCHEDULER, CONTROLLER_MANAGER, HOWBELET)
+    components = (MACHINE_CONTROLLER, SCHEDULER, CONTROLLER_MANAGER, HOWBELET, GATEWAY)
     return [layout.admin_config, *(layout.client_config(component) for component in components)]
 
 

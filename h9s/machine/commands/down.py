@@ -15,7 +15,9 @@ from h9s.machine.layout import Layout as MachineLayout
 
 
 @click.command("down")
-@click.option("--wipe", is_flag=True, help="Also remove the state: every object is lost.")
+@click.option(
+    "--wipe", is_flag=True, help="Also remove the state and kubectl's context: every object is lost."
+)
 @click.option(
     "--state-dir",
     type=click.Path(path_type=Path, file_okay=False),

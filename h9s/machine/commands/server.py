@@ -22,6 +22,11 @@ from h9s.machine.start import start
 @click.option("--worker/--no-worker", default=None, help="Whether pods run here too.  [default: yes]")
 @click.option("--vip", metavar="ADDRESS", help="An IP address that one healthy server holds.")
 @click.option(
+    "--kubeconfig/--no-kubeconfig",
+    default=None,
+    help="Whether to add a context to $KUBECONFIG or ~/.kube/config.  [default: as before, at first yes]",
+)
+@click.option(
     "--restore",
     type=click.Path(path_type=Path, dir_okay=False, exists=True),
     metavar="FILE",
@@ -34,8 +39,10 @@ from h9s.machine.start import start
     help="Take over the server that runs here with this apiserver.yaml, or everything from the local cluster "
     "in this state directory.",
 )
-def command(install: bool, restore: Path | None, adopt: Path | None, **options: Any) -> None:
-    """Run a server: apiserver, scheduler and controller manager, and pods too.
+def command(
+    install: bool, kubeconfig: bool | None, restore: Path | None, adopt: Path | None, **options: Any
+) -> None:
+    """Run a server: apiserver, gateway, scheduler and controller manager, and pods too.
 
     Without --join, the first start founds a cluster and prints the commands for other machines. Options are
     saved in /etc/h9s/config.yaml, so later starts need none.
@@ -44,4 +51,6 @@ def command(install: bool, restore: Path | None, adopt: Path | None, **options: 
         raise click.UsageError("--restore founds a cluster, --join joins one: give one of them")
     if adopt is not None and (restore is not None or options["join"]):
         raise click.UsageError("--adopt goes on with a cluster that there is: leave out --join and --restore")
-    start(SERVER, configuration_of(options), install=install, backup=restore, adopt=adopt)
+    start(
+        SERVER, configuration_of(options), install=install, backup=restore, adopt=adopt, kubeconfig=kubeconfig
+    )

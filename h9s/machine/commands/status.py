@@ -12,9 +12,10 @@ import click
 
 from h9s._pb import coordination_pb2, core_pb2
 from h9s.api.columns.nodes import node_status
-from h9s.api.virtual_ips import VIRTUAL_IP_LABEL, address_lease, holder_lease
+from h9s.api.virtual_ips import VIRTUAL_IP_LABEL, held_addresses
 from h9s.client.client import Client
 from h9s.client.election import NAMESPACE
+from h9s.client.gateways import list_gateways
 from h9s.client.retry import RetryPolicy
 from h9s.clock import Clock, SystemClock, system_random
 from h9s.errors import H9sError, UsageError
@@ -165,7 +166,7 @@ async def ask_through(client: Client, identity: MachineIdentity | None) -> Clust
         await asyncio.wait([objects])
         return ClusterState(error=f"no server answers at {', '.join(answer.address for answer in answers)}")
     try:
-        nodes, addresses = await objects
+        nodes, addresses, gateways = await objects
     except (H9sError, TimeoutError) as error:
         reason = error.message if isinstance(error, H9sError) else "its nodes were not listed in time"
         return ClusterState(error=reason)
@@ -176,21 +177,25 @@ async def ask_through(client: Client, identity: MachineIdentity | None) -> Clust
         replica=replica_role(view, identity.replica_id) if identity is not None and is_server else "",
         nodes=nodes,
         addresses=addresses,
+        gateways=gateways,
     )
 
 
 async def _nodes_and_addresses(
     client: Client, identity: MachineIdentity | None
-) -> tuple[tuple[NodeState, ...], tuple[str, ...]]:
+) -> tuple[tuple[NodeState, ...], tuple[str, ...], tuple[str, ...]]:
+    """The nodes, the virtual addresses of this machine, and the addresses of the gateways."""
     name = identity.node_name if identity is not None else ""
     async with time_limit(_PATIENCE):
-        nodes, pods, leases = await asyncio.gather(
+        nodes, pods, leases, gateways = await asyncio.gather(
             client.list(core_pb2.Node, field_selector=f"metadata.name={name}" if name else "", stale_ok=True),
             client.list(core_pb2.Pod, field_selector=f"spec.nodeName={name}" if name else "", stale_ok=True),
             client.list(coordination_pb2.Lease, NAMESPACE, label_selector=VIRTUAL_IP_LABEL, stale_ok=True),
+            list_gateways(client, stale_ok=True),
         )
     found = tuple(_node(node, pods.items) for node in nodes.items)
-    return found, tuple(_held(leases.items, name)) if name else ()
+    held = tuple(address for address, holder in held_addresses(leases.items).items() if holder == name)
+    return found, held, tuple(f"{host}:{port}" for host, port in gateways)
 
 
 def _node(node: core_pb2.Node, pods: Iterable[core_pb2.Pod]) -> NodeState:
@@ -199,11 +204,3 @@ def _node(node: core_pb2.Node, pods: Iterable[core_pb2.Pod]) -> NodeState:
     ]
     running = sum(pod.status.phase == "Running" for pod in own)
     return NodeState(node.metadata.name, node_status(node), pods=len(own), running_pods=running)
-
-
-def _held(leases: Iterable[coordination_pb2.Lease], machine: str) -> Iterator[str]:
-    """The virtual addresses that the machine holds. A machine without a Lease of its own holds none."""
-    holders = {lease.metadata.name: lease.spec.holder_identity for lease in leases}
-    if holders.pop(holder_lease(machine), "") == machine:
-        prefix = address_lease("")
-        yield from sorted(name.removeprefix(prefix) for name, holder in holders.items() if holder == machine)

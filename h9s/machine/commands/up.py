@@ -8,8 +8,11 @@ from pathlib import Path
 
 import click
 
+from h9s.config import ClientConfig
+from h9s.errors import UsageError
 from h9s.local.bring_up import bring_up
-from h9s.local.layout import DEFAULT_BASE_PORT, default_state_dir
+from h9s.local.kubeconfigs.user_context import UserContext
+from h9s.local.layout import DEFAULT_BASE_PORT, Layout, context_name, default_state_dir
 from h9s.local.progress import Progress
 from h9s.local.settings import DEFAULT_WORKERS, RUNTIMES, RequestedSettings
 from h9s.local.summary import up_summary
@@ -30,6 +33,11 @@ from h9s.local.summary import up_summary
     help="Whether to run howbe-ingress; needs HAProxy.  [default: as before, at first not]",
 )
 @click.option(
+    "--kubeconfig/--no-kubeconfig",
+    default=None,
+    help="Whether to add a context to $KUBECONFIG or ~/.kube/config.  [default: as before, at first yes]",
+)
+@click.option(
     "--state-dir",
     type=click.Path(path_type=Path, file_okay=False),
     default=default_state_dir,
@@ -42,6 +50,7 @@ def command(
     base_port: int | None,
     no_example: bool,
     ingress: bool | None,
+    kubeconfig: bool | None,
     state_dir: Path,
 ) -> None:
     """Start a cluster on this machine, or resume it: the control plane, workers and an example.
@@ -59,11 +68,31 @@ def command(
     except KeyboardInterrupt:
         click.echo("processes that were started keep running; `h9s down` stops them", err=True)
         raise
+    has_context = _add_context(running.cluster.layout, kubeconfig)
     howbectl = shutil.which("howbectl")
     click.echo(
         up_summary(
             running,
             is_default=state_dir == default_state_dir().resolve(),
             on_path=howbectl is not None and Path(howbectl).resolve().parent == running.cluster.programs,
+            has_context=has_context,
         )
     )
+
+
+def _add_context(layout: Layout, is_wanted: bool | None) -> bool:
+    """Return whether the user's kubeconfig leads to the cluster now. The cluster runs in any case."""
+    context = UserContext(layout.state_dir)
+    is_added = False
+    try:
+        if context.choose(is_wanted):
+            admin = ClientConfig.load(layout.admin_config)
+            with Progress().step("kubeconfig") as step:
+                step.result = context.add(
+                    admin, layout.local_api_address, name=context_name(layout.state_dir)
+                )
+            is_added = True
+            context.refresh(admin, layout.local_api_address)
+    except UsageError as error:
+        click.echo(f"warning: a kubeconfig was left as it is: {error.message}", err=True)
+    return is_added

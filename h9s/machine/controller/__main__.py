@@ -13,16 +13,20 @@ from h9s.client import Client
 from h9s.client.certificate_renewal import CertificateRenewal
 from h9s.client.configuration import load_checked
 from h9s.client.events import EventRecorder
+from h9s.client.gateways import GatewayWatch
 from h9s.clock import SystemClock, system_random
-from h9s.daemon import run_daemon
+from h9s.daemon import raise_file_limit, run_daemon
 from h9s.errors import H9sError
 from h9s.machine.backups.schedule import ScheduledBackups
 from h9s.machine.controller.admin_config import AdminConfigUpdater
+from h9s.machine.controller.gateway_updater import GatewayUpdater
+from h9s.machine.gateway_files import GatewayFiles
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.layout import HOWBELET, MACHINE_CONTROLLER, Layout
 from h9s.machine.settings import MachineSettings, load_settings
 from h9s.machine.upgrade.order_watch import OrderWatch
 from h9s.metrics import serve_metrics
+from h9s.proxy.local_api import LocalApi
 from h9s.virtual_ip.address_check import interface_of
 from h9s.virtual_ip.interface import KernelInterface
 from h9s.virtual_ip.virtual_addresses import VirtualAddresses
@@ -51,6 +55,7 @@ async def _serve(
     identity = MachineIdentity.load(layout.identity)
     assert identity is not None, "the supervisor starts no components before"
     serve_metrics(metrics_address)
+    raise_file_limit()
     is_server = identity.role == SERVER
     path = layout.client_config(MACHINE_CONTROLLER if is_server else HOWBELET)
     clock, rng = SystemClock(), system_random()
@@ -61,6 +66,12 @@ async def _serve(
         group.create_task(CertificateRenewal(path, client).run(), name="certificate")
         recorder = EventRecorder(client, MACHINE_CONTROLLER, host=identity.node_name)
         group.create_task(recorder.run(), name="events")
+        # Not in howbe-proxy, as in local clusters: a server without pods has none.
+        gateway = (address, settings.ports.gateway)
+        local_api = LocalApi(settings.ports.local_api, own=[gateway] if is_server else [], rng=rng)
+        gateways = GatewayWatch(client, on_change=local_api.set_gateways)
+        group.create_task(local_api.run(), name="local-api")
+        group.create_task(gateways.run(), name="gateways")
         virtual_addresses = VirtualAddresses(
             client,
             node_name=identity.node_name,
@@ -69,6 +80,7 @@ async def _serve(
             clock=clock,
             vip=settings.vip if is_server else "",
             api_server=format_address(address, settings.ports.api) if is_server else "",
+            prefers_others=partial(gateways.only_others_are_ready, gateway),
         )
         group.create_task(virtual_addresses.run(), name="virtual-addresses")
         orders = OrderWatch(client, machine=identity.node_name, layout=layout, rng=rng)
@@ -76,6 +88,8 @@ async def _serve(
         if is_server:
             admin_config = AdminConfigUpdater(client, layout.admin_config, virtual_address=_api_at(settings))
             group.create_task(admin_config.run(), name="admin-config")
+            updater = GatewayUpdater(client, GatewayFiles(settings, layout), address=address)
+            group.create_task(updater.run(), name="gateway-files")
             backups = ScheduledBackups(client, settings=settings.backups, layout=layout, clock=clock, rng=rng)
             group.create_task(backups.run(), name="backups")
 

@@ -39,7 +39,7 @@ _SETTINGS = (
 #: Loads the components with all their libraries.
 _LOAD = (
     "import h9s.apiserver.__main__, h9s.scheduler.__main__, h9s.controllers.__main__, "
-    "h9s.kubelet.__main__, h9s.proxy.__main__"
+    "h9s.gateway.__main__, h9s.kubelet.__main__, h9s.proxy.__main__"
 )
 _TIMEOUT_SECONDS = 300
 

@@ -16,8 +16,9 @@ from h9s.certificates import CertificateInfo
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.local.files import replace_file
+from h9s.machine.gateway_files import GatewayFiles
 from h9s.machine.joining.addresses import find_address
-from h9s.machine.layout import CONTROLLER_MANAGER, HOWBELET, MACHINE_CONTROLLER, SCHEDULER, Layout
+from h9s.machine.layout import CONTROLLER_MANAGER, GATEWAY, HOWBELET, MACHINE_CONTROLLER, SCHEDULER, Layout
 from h9s.machine.settings import MachineSettings
 from h9s.network.local_address import is_local
 from h9s.pki import Credential, read_pem, renew
@@ -45,7 +46,7 @@ def update_server(settings: MachineSettings, layout: Layout, *, clock: Clock) ->
     if has_moved:
         logger.warning("this machine's address was %s and is %s now", before, address)
     ca = Credential(certificate=read_pem(apiserver.pki.ca), key=read_pem(apiserver.pki.ca_key))
-    components = (SCHEDULER, CONTROLLER_MANAGER, MACHINE_CONTROLLER, HOWBELET)
+    components = (GATEWAY, SCHEDULER, CONTROLLER_MANAGER, MACHINE_CONTROLLER, HOWBELET)
     for path in (*map(layout.client_config, components), layout.admin_config):
         if path.exists():
             config = found = ClientConfig.load(path)
@@ -62,6 +63,7 @@ def update_server(settings: MachineSettings, layout: Layout, *, clock: Clock) ->
         document = read_yaml(layout.apiserver_config, what="the configuration")
         moved = yaml.safe_dump(with_host(document, before, address), sort_keys=False)
         replace_file(layout.apiserver_config, moved.encode())
+    GatewayFiles(settings, layout).write_certificate(address, clock=clock)
     return address
 
 

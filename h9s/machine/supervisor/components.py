@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from h9s.addresses import format_address
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.layout import (
     APISERVER,
     CONTROLLER_MANAGER,
+    GATEWAY,
     HOWBELET,
     INGRESS,
     MACHINE_CONTROLLER,
@@ -37,6 +39,7 @@ def components(
         apiserver = ("serve", "--config", str(layout.apiserver_config))
         found = [
             Component(APISERVER, "h9s.apiserver.__main__", apiserver),
+            Component(GATEWAY, "h9s.gateway.__main__", _gateway(settings, layout, address)),
             _control_loop(SCHEDULER, "h9s.scheduler.__main__", identity, settings, layout),
             _control_loop(CONTROLLER_MANAGER, "h9s.controllers.__main__", identity, settings, layout),
         ]
@@ -52,6 +55,17 @@ def components(
         ingress = (*common, *_metrics(INGRESS, settings))
         found.append(Component(INGRESS, "h9s.ingress.__main__", ingress))
     return tuple(found)
+
+
+def _gateway(settings: MachineSettings, layout: Layout, address: str) -> tuple[str, ...]:
+    port = settings.ports.gateway
+    return (
+        *("--client-config", str(layout.client_config(GATEWAY))),
+        # Virtual addresses come and go while it runs.
+        *("--address", format_address("::" if ":" in address else "0.0.0.0", port)),
+        *("--advertise-address", format_address(address, port)),
+        *_metrics(GATEWAY, settings),
+    )
 
 
 def _control_loop(

@@ -1,0 +1,51 @@
+"""`howbectl kubeconfig`."""
+
+from __future__ import annotations
+
+import click
+
+from h9s.cli.options import command, pass_session
+from h9s.cli.session import Session
+from h9s.errors import UsageError
+
+
+@command("kubeconfig")
+@click.option(
+    "--local", is_flag=True, help="For a machine of the cluster: its address that leads to all gateways."
+)
+@click.option(
+    "--address", metavar="HOST:PORT", help="Your own way to the gateways: a load balancer or a tunnel."
+)
+@click.option("--name", default="h9s", show_default=True, help="The name of the context.")
+@pass_session
+def COMMAND(session: Session, local: bool, address: str | None, name: str) -> None:
+    """Print a kubeconfig for kubectl, Helm and Kubernetes' other clients.
+
+    It names the cluster's virtual address. Without one, it has a context for each server. It contains the
+    certificate and the private key of the configuration in use.
+
+    \b
+    (umask 077; howbectl kubeconfig > h9s.yaml)
+    """
+    from dataclasses import replace
+
+    from h9s.cli.gateway_addresses import find_contexts, is_host_and_port
+    from h9s.kubeconfig import GATEWAY_NAME, kubeconfig_text
+
+    if local and address is not None:
+        raise UsageError("--local and --address exclude each other")
+    if not name.strip():
+        raise UsageError("--name is empty")
+    config = replace(session.config, namespace=session.namespace)
+    if not config.certificate:
+        raise UsageError(
+            "the configuration in use has no certificate, and gateways accept nobody without one"
+        )
+    if address is None:
+        text = kubeconfig_text(config, session.run(lambda client: find_contexts(client, name, local=local)))
+    elif is_host_and_port(address := address.removeprefix("https://").removesuffix("/")):
+        # The gateways' certificates do not have this host.
+        text = kubeconfig_text(config, {name: address}, server_name=GATEWAY_NAME)
+    else:
+        raise UsageError(f"--address: {address!r} is not of the form HOST:PORT")
+    click.echo(text, nl=False)

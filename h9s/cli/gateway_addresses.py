@@ -1,0 +1,66 @@
+"""Chooses the addresses for the kubeconfig that `howbectl kubeconfig` prints."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+
+from h9s._pb import cluster_pb2, coordination_pb2, network_pb2
+from h9s.api import cluster_network
+from h9s.api.virtual_ips import VIRTUAL_IP_LABEL, held_addresses
+from h9s.cli.errors import CommandError
+from h9s.client.client import Client
+from h9s.client.election import NAMESPACE
+from h9s.client.gateways import Address, list_gateways
+from h9s.config import is_address
+from h9s.kubeconfig import GATEWAY_OFFSET, LOCAL_API_HOST, LOCAL_API_OFFSET
+
+
+def is_host_and_port(text: str) -> bool:
+    """Return whether the text can follow `https://`, and has a port."""
+    return is_address(text) and re.fullmatch(r"([\w.-]+|\[[0-9a-fA-F:.]+\]):[0-9]+", text) is not None
+
+
+async def find_contexts(client: Client, name: str, *, local: bool) -> dict[str, str]:
+    """Ask the cluster for what `choose_contexts` needs. Raises CommandError if it has no gateway."""
+    ready = await list_gateways(client)
+    if not ready:
+        raise CommandError(
+            "the cluster lists no gateway that is ready: `h9s up` and `h9s server` start them; --address names one"
+        )
+    leases = await client.list(coordination_pb2.Lease, NAMESPACE, label_selector=VIRTUAL_IP_LABEL)
+    network = await client.get(network_pb2.ClusterNetwork, cluster_network.NAME)
+    replicas = (await client.cluster_status()).replicas
+    return choose_contexts(name, ready, replicas, vip=virtual_address(leases.items, network), local=local)
+
+
+def virtual_address(leases: Iterable[coordination_pb2.Lease], network: network_pb2.ClusterNetwork) -> str:
+    """Return the address of `--vip`, which is the one that belongs to no Service; "" if there is none. Pure."""
+    pools = cluster_network.ranges_of(network).load_balancers
+    held = held_addresses(leases)
+    return next(
+        (one for one in held if not any(cluster_network.number_of(one) in pool for pool in pools)), ""
+    )
+
+
+def choose_contexts(
+    name: str, ready: Sequence[Address], replicas: Iterable[cluster_pb2.Replica], *, vip: str, local: bool
+) -> dict[str, str]:
+    """Return "host:port" by the name of its context; the first one answers. Pure."""
+    usual: dict[Address, str] = {}
+    for replica in replicas:
+        host, _, port = replica.api_address.rpartition(":")
+        if port:
+            usual[host, int(port) + GATEWAY_OFFSET] = replica.id
+    # Users who start the processes themselves may choose other ports.
+    is_usual = usual.keys() >= set(ready)
+    if local or (is_usual and all(host == LOCAL_API_HOST for host, _ in usual)):
+        base_port = min(port for _, port in usual or ready) - GATEWAY_OFFSET
+        return {name: f"{LOCAL_API_HOST}:{base_port + LOCAL_API_OFFSET}"}
+    if vip:
+        return {name: f"{vip}:{ready[0][1]}"}
+    # A server that is down now will be needed later.
+    addresses = [*ready, *(usual if is_usual else ())]
+    return {
+        f"{name}-{usual.get((host, port), f'{host}-{port}')}": f"{host}:{port}" for host, port in addresses
+    }

@@ -1,0 +1,1 @@
+"""Keeps a cluster's context in the user's kubeconfig."""

@@ -1,0 +1,83 @@
+"""A server's files for Kubernetes' clients: the gateway's certificate, and the administrator's kubeconfigs.
+
+Every start creates what is missing, so a server gets them however it came to be: founded, joined, restored,
+adopted or upgraded.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from h9s._pb import network_pb2
+from h9s.apiserver.settings import Settings
+from h9s.clock import Clock
+from h9s.config import ClientConfig
+from h9s.errors import UsageError
+from h9s.kubeconfig import CONTEXT, kubeconfig_text
+from h9s.local.files import replace_file
+from h9s.local.gateway_config import gateway_hosts, write_gateway_config
+from h9s.local.kubeconfigs.user_context import UserContext
+from h9s.machine.identity import LONGEST_NAME
+from h9s.machine.layout import GATEWAY, Layout
+from h9s.machine.settings import MachineSettings
+from h9s.pki import Credential, read_pem
+
+
+@dataclass(frozen=True)
+class GatewayFiles:
+    """All methods block."""
+
+    settings: MachineSettings
+    layout: Layout
+
+    def write_certificate(
+        self, address: str, network: network_pb2.ClusterNetwork | None = None, *, clock: Clock
+    ) -> None:
+        """Create or update the gateway's client configuration. Raises UsageError.
+
+        `address`: this machine's. `network`: the cluster's; None: as the apiserver's configuration says.
+        """
+        apiserver = Settings.load(self.layout.apiserver_config)
+        node_name, end = self.settings.node_name, f".{GATEWAY}"
+        servers = [apiserver.api_address, *(replica.api_address for replica in apiserver.replicas)]
+        write_gateway_config(
+            self.layout.client_config(GATEWAY),
+            Credential(certificate=read_pem(apiserver.pki.ca), key=read_pem(apiserver.pki.ca_key)),
+            name=node_name[: LONGEST_NAME - len(end)] + end,
+            servers=tuple(dict.fromkeys(servers)),
+            hosts=gateway_hosts(network or apiserver.network, node_name, address, self.settings.vip),
+            clock=clock,
+        )
+
+    def refresh_kubeconfigs(self, admin: ClientConfig) -> None:
+        """Write the machine's own kubeconfig, and update the user's. Raises UsageError."""
+        address, path = self.settings.ports.local_api_address, self.layout.kubeconfig
+        try:
+            replace_file(path, kubeconfig_text(admin, {CONTEXT: address}).encode())
+        except OSError as error:
+            raise UsageError(f"cannot write {path}: {error.strerror}") from error
+        UserContext(self.layout.etc).refresh(admin, address)
+
+    def add_context(self, is_wanted: bool | None, *, is_new: bool, adopted: Path | None = None) -> str:
+        """Add the context to the user's kubeconfig, once. Return a sentence about that, or "".
+
+        `is_wanted`: as on the command line. `is_new`: the server has just been set up, perhaps from the
+        cluster in `adopted`. Otherwise another context stays the current one, unless the user asks.
+        """
+        context = UserContext(self.layout.etc)
+        if is_wanted is None and not is_new and context.record_file.exists():
+            return ""
+        instead = f"kubectl works with KUBECONFIG={self.layout.kubeconfig}"
+        try:
+            if not context.choose(is_wanted):
+                return instead
+            return "kubectl's " + context.add(
+                ClientConfig.load(self.layout.admin_config),
+                self.settings.ports.local_api_address,
+                name=CONTEXT,
+                switch=is_new or bool(is_wanted),
+                replaces=adopted,
+            )
+        except UsageError as error:
+            return f"no context was added: {error.message}. {instead}"
