@@ -30,7 +30,6 @@ x-server: &server
     - h9s
     - server
     - --no-worker
-    - --no-kubeconfig
     - --join=127.0.0.1:7403
     - --join=127.0.0.1:7503
     - --join=127.0.0.1:7603

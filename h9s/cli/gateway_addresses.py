@@ -25,9 +25,7 @@ async def find_contexts(client: Client, name: str, *, local: bool) -> dict[str, 
     """Ask the cluster for what `choose_contexts` needs. Raises CommandError if it has no gateway."""
     ready = await list_gateways(client)
     if not ready:
-        raise CommandError(
-            "the cluster lists no gateway that is ready: `h9s up` and `h9s server` start them; --address names one"
-        )
+        raise CommandError("no gateway is ready: `h9s up` and `h9s server` start them; --address names one")
     leases = await client.list(coordination_pb2.Lease, NAMESPACE, label_selector=VIRTUAL_IP_LABEL)
     network = await client.get(network_pb2.ClusterNetwork, cluster_network.NAME)
     replicas = (await client.cluster_status()).replicas
@@ -35,7 +33,7 @@ async def find_contexts(client: Client, name: str, *, local: bool) -> dict[str, 
 
 
 def virtual_address(leases: Iterable[coordination_pb2.Lease], network: network_pb2.ClusterNetwork) -> str:
-    """Return the address of `--vip`, which is the one that belongs to no Service; "" if there is none. Pure."""
+    """Return the address of `--vip`, which belongs to no Service; "" if there is none. Pure."""
     pools = cluster_network.ranges_of(network).load_balancers
     held = held_addresses(leases)
     return next(

@@ -65,7 +65,7 @@ class VirtualAddresses:
     ) -> None:
         """`vip`: the address of the control plane, which this machine may hold while its own apiserver, at
         `api_server` ("host:port"), answers and knows a leader. "" on workers. `prefers_others`: whether
-        another server would serve that address better now, because it has a gateway. `recorder` has to run."""
+        another server would serve that address better, because it has a gateway. `recorder` has to run."""
         self._client = client
         self._node_name = node_name
         self._interface = interface

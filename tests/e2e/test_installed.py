@@ -66,6 +66,7 @@ def test_a_local_cluster_runs_from_an_empty_folder(programs: Path, tmp_path: Pat
             "h9s", "up", "--runtime=process", "--workers=1", f"--base-port={base_port}"
         )
         assert run("howbectl", "get", "pods").count("Running") == 3
+        assert "current-context: h9s\n" in (tmp_path / ".kube/config").read_text()
     finally:
         run("h9s", "down", "--wipe")
     assert [path.name for path in tmp_path.iterdir()] == ["empty"]

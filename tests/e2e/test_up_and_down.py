@@ -16,7 +16,16 @@ from h9s.local.ports import find_base_port
 from h9s.local.probes import ask_pods
 from h9s.local.settings import load_settings
 from tests.conftest import ROOT
-from tests.e2e.support import PATIENCE_SECONDS, Done, Howbectl, await_ready_pods, client_of, until
+from tests.e2e.conftest import start
+from tests.e2e.support import (
+    PATIENCE_SECONDS,
+    Done,
+    Howbectl,
+    await_ready_pods,
+    client_of,
+    container_ids,
+    until,
+)
 
 
 async def script(name: str, *arguments: str) -> Done:
@@ -43,13 +52,19 @@ def state_dir(tmp_path: Path) -> Iterator[Path]:
         take_down(Layout(folder))
 
 
+@pytest.fixture(autouse=True)
+def kubeconfig(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.setenv("KUBECONFIG", str(tmp_path / "kubeconfig"))
+    return tmp_path / "kubeconfig"
+
+
 def cluster_in(state_dir: Path) -> LocalCluster:
     settings = load_settings(state_dir)
     assert settings is not None
     return LocalCluster(Layout(state_dir, settings.base_port), settings)
 
 
-async def test_up_resumes_and_down_stops(state_dir: Path):
+async def test_up_resumes_and_down_stops(state_dir: Path, kubeconfig: Path):
     """The life of a cluster: up, up again, a process lost, down, up again, wiped."""
     base_port = str(find_base_port(workers=2, rng=system_random()))
     options = ["--runtime", "process", "--base-port", base_port, "--state-dir", str(state_dir)]
@@ -59,6 +74,8 @@ async def test_up_resumes_and_down_stops(state_dir: Path):
     assert "running on process (as asked for)" in first.out
     assert f"H9S_CONFIG={state_dir}/howbectl.yaml" in first.out
     cluster = cluster_in(state_dir)
+    assert "current-context: h9s-state\n" in kubeconfig.read_text()
+    assert f"server: https://{cluster.layout.local_api_address}\n" in kubeconfig.read_text()
     howbectl = Howbectl(cluster)
     await howbectl.ok("scale", "deployment", "hello", "--replicas=2")
     uid = (await howbectl.json("get", "deployment", "hello"))["metadata"]["uid"]
@@ -73,6 +90,7 @@ async def test_up_resumes_and_down_stops(state_dir: Path):
     down = await script("down", "--state-dir", str(state_dir))
     assert down.code == 0, down.out + down.err
     assert cluster.running() == []
+    assert kubeconfig.exists()
 
     third = await script("up", "--state-dir", str(state_dir))
     assert third.code == 0, third.out + third.err
@@ -90,6 +108,28 @@ async def test_up_resumes_and_down_stops(state_dir: Path):
     wiped = await script("down", "--wipe", "--state-dir", str(state_dir))
     assert wiped.code == 0, wiped.out + wiped.err
     assert not state_dir.exists()
+    assert not kubeconfig.exists()
+
+
+async def test_a_running_cluster_without_gateways_gets_them_and_keeps_its_pods(
+    state_dir: Path, kubeconfig: Path
+):
+    cluster = (await asyncio.to_thread(start, state_dir, runtime="process", workers=1, example=True)).cluster
+    kubeconfig.write_text("[")
+    async with client_of(cluster) as client:
+        before = container_ids(await await_ready_pods(client, "app=hello", 3))
+    done = await script("up", f"--state-dir={state_dir}")
+    assert done.code == 0, done.out + done.err
+    assert f"three answer at https://{cluster.layout.local_api_address}" in done.out
+    async with client_of(cluster) as client:
+        assert container_ids(await await_ready_pods(client, "app=hello", 3)) == before
+    assert f"cannot use {kubeconfig}" in done.err
+    assert kubeconfig.read_text() == "["
+
+    kubeconfig.unlink()
+    done = await script("up", "--no-kubeconfig", f"--state-dir={state_dir}")
+    assert f"export KUBECONFIG={state_dir}/kubeconfig" in done.out
+    assert not kubeconfig.exists()
 
 
 async def test_a_taken_port_is_reported_before_anything_is_started(state_dir: Path):

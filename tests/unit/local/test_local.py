@@ -33,7 +33,7 @@ def settings(**changes: object) -> Settings:
 @given(workers=st.integers(1, 50), base_port=st.integers(1024, 64000))
 def test_no_two_processes_share_a_port(workers: int, base_port: int):
     layout = Layout(Path("/state"), base_port)
-    every = components(layout, settings(workers=workers, ingress=True), programs=Path("/bin"))
+    every = components(layout, settings(workers=workers, ingress=True, gateways=True), programs=Path("/bin"))
     ports = [port for component in every.values() for port in component.ports]
     assert len(ports) == len(set(ports))
     assert min(ports) == base_port

@@ -20,7 +20,7 @@ def arguments(name, *, role="server", **settings):
     return next(component.arguments for component in made if component.name == name)
 
 
-SERVER = ["apiserver", "scheduler", "controller-manager", "machine-controller"]
+SERVER = ["apiserver", "gateway", "scheduler", "controller-manager", "machine-controller"]
 
 
 @pytest.mark.parametrize(

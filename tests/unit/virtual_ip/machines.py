@@ -112,6 +112,7 @@ class Machine:
         # Each process chooses request ids of its own.
         client = new_client(self.link, seed=next(_seeds))
         self.recorder = EventRecorder(client, "test")
+        self.prefers_others = False
         self.addresses = VirtualAddresses(
             client,
             node_name=name,
@@ -120,6 +121,7 @@ class Machine:
             clock=client.clock,
             vip=VIP if server else "",
             api_server=server,
+            prefers_others=lambda: self.prefers_others,
         )
         self.task = asyncio.create_task(self.addresses.run())
 

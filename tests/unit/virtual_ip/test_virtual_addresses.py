@@ -71,6 +71,18 @@ async def test_a_server_that_stops_leaves_the_address_at_once():
 
 
 @virtual
+async def test_the_address_moves_to_a_server_that_has_a_gateway():
+    network = Network()
+    machines = servers(FakeApi(), network)
+    holder = await holder_of(network, machines)
+    for heir in (next(one for one in machines if one is not holder), holder):
+        for machine in machines:
+            machine.prefers_others = machine is not heir
+        await asyncio.sleep(3.0)
+        assert network.holders(VIP) == [heir.name]
+
+
+@virtual
 async def test_a_server_that_is_cut_off_loses_the_address_before_another_has_it():
     network = Network()
     machines = servers(FakeApi(), network)
