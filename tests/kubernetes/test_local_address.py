@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster.images.published import own_name
 from h9s.config import ClientConfig
 from h9s.local.kubeconfigs.user_context import UserContext
 from h9s.local.manager import LocalCluster
@@ -62,7 +63,7 @@ def test_the_context_is_still_known_after_kubectl_has_rewritten_the_file(
 async def test_pods_reach_the_gateways(cluster: LocalCluster, namespace: str):
     howbectl = Howbectl(cluster)
     ca = ClientConfig.load(cluster.layout.admin_config).ca.decode()
-    options = ["--image=python", "--restart=Never", f"--env=CA={ca}", "--command"]
+    options = [f"--image={own_name('python')}", "--restart=Never", f"--env=CA={ca}", "--command"]
     await howbectl.ok("run", "asker", "-n", namespace, *options, "--", "python3", "-c", ASK)
     await howbectl.wait_for(
         "jsonpath={.status.containerStatuses[0].state.terminated}", "pod/asker", "-n", namespace
