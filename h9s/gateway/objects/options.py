@@ -175,7 +175,7 @@ class DeleteOptions:
             # Kubernetes takes a negative period for one second.
             grace = 1 if grace < 0 else min(grace, 2**63 - 1)
         version = field_of(document, "preconditions.resourceVersion", str)
-        dry_run = field_of(document, "dryRun", list) or query.getall("dryRun", [])
+        dry_run = [*(field_of(document, "dryRun", list) or ()), *query.getall("dryRun", ())]
         return cls(
             dry_run=_is_dry_run("DeleteOptions", dry_run),
             grace_period_seconds=grace,

@@ -1,7 +1,6 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
 
 import yaml
 
@@ -170,7 +169,7 @@ async def test_without_a_certificate_there_are_only_health_and_version(apiserver
             (await nobody.get(path)).status for path in ("/livez", "/healthz", "/readyz", "/version")
         ] == [200] * 4
         assert [(await nobody.get(path)).status for path in (MAPS, "/api", "/openapi/v2")] == [401] * 3
-        apiserver.store.set_leadership(replace(apiserver.store.leadership(), leader_id=""))
+        apiserver.store.set_leadership(apiserver.store.leadership()._replace(leader_id=""))
         unready = await nobody.get("/readyz")
         assert (unready.status, (await nobody.get("/livez")).status) == (500, 200)
         assert b"[-]apiservers failed: there is no leader" in unready.body
