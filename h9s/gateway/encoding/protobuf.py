@@ -16,7 +16,7 @@ Document = dict[str, Any]
 _PREFIX = b"k8s\0"
 #: Clients send and expect these under the version of any group.
 META_KINDS = frozenset({"DeleteOptions", "PartialObjectMetadata", "PartialObjectMetadataList", "Status"})
-_SAME_MESSAGES = {"autoscaling/v2beta2": "autoscaling/v2"}
+SAME_MESSAGES = {"autoscaling/v2beta2": "autoscaling/v2"}
 
 
 def supports(api_version: str, kind: str) -> bool:
@@ -75,7 +75,7 @@ def _serialized(message_name: str, /, **values: Any) -> bytes:
 
 
 def _message_name(api_version: str, kind: str) -> str:
-    return f"meta.{kind}" if kind in META_KINDS else f"{_SAME_MESSAGES.get(api_version, api_version)}.{kind}"
+    return f"meta.{kind}" if kind in META_KINDS else f"{SAME_MESSAGES.get(api_version, api_version)}.{kind}"
 
 
 def _message_of(document: Document) -> str:

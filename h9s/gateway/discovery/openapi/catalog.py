@@ -1,11 +1,13 @@
-"""The types of Kubernetes' API as h9s serves them: their names, fields and descriptions in each version.
+"""The types of the API: their names, fields and descriptions.
 
-They come from the messages, and from the two YAML files beside this one.
+A type is named as in the protobuf tables: `apps/v1.Deployment`, `meta.Time`. These tables have Kubernetes'
+types in each version; h9s' messages add its own kinds, and how fields are merged. Fields that h9s lacks stay
+in, with a remark, so that a client's validation leaves it to the server to say why it refuses them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterator
 from functools import cache
 from importlib.resources import files
 from typing import Any, NamedTuple
@@ -13,168 +15,127 @@ from typing import Any, NamedTuple
 import yaml
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
+from h9s._pb import meta_pb2
 from h9s.api.kinds import KINDS
 from h9s.api.manifests import merge_rules
-from h9s.api.manifests.json_mapping import QUANTITIES
+from h9s.api.manifests.json_writer import map_value
 from h9s.api.manifests.unsupported_fields import DROPPED, IGNORED, REFUSED
-from h9s.gateway.encoding import field_rules
+from h9s.gateway.encoding.protobuf import SAME_MESSAGES
+from h9s.gateway.encoding.protobuf_schema import INLINE, LIST, MAP, SCALARS, Field, messages
 from h9s.gateway.resources import RESOURCES
 
-_SCALARS = {
-    FieldDescriptor.TYPE_BOOL: "boolean",
-    FieldDescriptor.TYPE_BYTES: "bytes",
-    FieldDescriptor.TYPE_INT32: "int32",
-    FieldDescriptor.TYPE_INT64: "int64",
-    FieldDescriptor.TYPE_STRING: "string",
-}
-_RENAMED = {"Struct": "RawExtension", "Timestamp": "Time"}
-_META = (
-    *("Condition", "DeleteOptions", "FieldsV1", "LabelSelector", "LabelSelectorRequirement", "ListMeta"),
-    *("ManagedFieldsEntry", "MicroTime", "ObjectMeta", "OwnerReference", "Patch", "Preconditions"),
-    *("Status", "StatusCause", "StatusDetails", "Time"),
-)
-#: Types that belong to no group, and their packages.
-_MACHINERY = {
-    **dict.fromkeys(_META, "apis.meta.v1"),
-    "IntOrString": "util.intstr",
-    "Quantity": "api.resource",
-    "RawExtension": "runtime",
-}
+META = "meta"
+
+_SCALAR_NAMES: dict[int, str] = {number: name for name, number in SCALARS.items()}
+_META_PACKAGES = {"IntOrString": "util.intstr", "Quantity": "api.resource", "RawExtension": "runtime"}
 _PACKAGES = {"h9s.io": "io.h9s", "metrics.k8s.io": "io.k8s.metrics.pkg.apis.metrics"}
-#: Types of the core group that events.k8s.io has its own of.
-_EVENT_TYPES = ("Event", "EventList", "EventSeries")
-_KINDS = {"Eviction", "Scale", *(resource.kind for resource in RESOURCES.values())}
-_TYPE_META = {"apiVersion": "string", "kind": "string"}
+_KINDS = {"DeleteOptions", "Eviction", "Scale", "Status", *(each.kind for each in RESOURCES.values())}
+_TYPE_META = (Field(0, "apiVersion", "", "string"), Field(0, "kind", "", "string"))
+_OPTIONAL_IN_V1BETA1 = {"pathType", "selector"}
 _REMARKS = (("No effect in h9s", IGNORED), ("Left out by h9s", DROPPED), ("Refused by h9s", REFUSED))
 
 
-class Field(NamedTuple):
-    """`type` is a name, `[]T` or `map[string]T`. `keywords`: what else its schema says."""
-
-    type: str
-    description: str
-    required: bool
-    keywords: dict[str, Any]
-
-
 class ObjectType(NamedTuple):
-    """A type with fields. `is_kind`: it is a kind, or the list of one."""
+    """A type with fields. `is_kind`: it has `apiVersion` and `kind`. `keywords`: what its schema says
+    besides its fields; `fields` has the same for each field."""
 
-    fields: dict[str, Field]
-    description: str
+    fields: dict[Field, dict[str, Any]]
     is_kind: bool
     keywords: dict[str, Any]
 
 
-def home_of(name: str, api_version: str) -> str:
-    """The API version that defines the type which `api_version` knows by this name."""
-    is_core = name in _core_types() and name not in _EVENT_TYPES
-    return "v1" if is_core or name in _MACHINERY else api_version
-
-
-def definition_name(name: str, home: str) -> str:
+def definition_name(type_name: str) -> str:
     """`io.k8s.api.apps.v1.Deployment`."""
-    if name in _MACHINERY:
-        return f"io.k8s.apimachinery.pkg.{_MACHINERY[name]}.{name}"
-    group, _, version = home.rpartition("/")
+    api_version, _, name = type_name.rpartition(".")
+    if api_version == META:
+        return f"io.k8s.apimachinery.pkg.{_META_PACKAGES.get(name, 'apis.meta.v1')}.{name}"
+    group, _, version = api_version.rpartition("/")
     package = _PACKAGES.get(group) or f"io.k8s.api.{group.partition('.')[0] or 'core'}"
-    return f"{package}.{version}.{'EndpointPort' if name == 'EndpointSlicePort' else name}"
+    return f"{package}.{version}.{name}"
 
 
-def object_type(name: str, home: str) -> ObjectType:
-    """A type in the version that defines it."""
-    facts, message = data_file("types"), _messages().get(name)
-    declared = {field.json_name: field for field in message.fields} if message else {}
-    item = name.removesuffix("List")
-    if message is not None:
-        types = {key: _type_of(message, field) for key, field in declared.items()}
-        # With these in the schema, a client's validation leaves it to the server to say what is wrong.
-        absent = (each.partition(".") for each in (*DROPPED, *REFUSED))
-        types = {key: "any" for owner, _, key in absent if owner == name} | types
-    else:
-        types = facts["other"][name] if item == name else {"metadata": "ListMeta", "items": f"[]{item}"}
-    changes = facts["versions"].get(home, {}).get(name, {})
-    required = set(facts["required"].get(name, ())) - set(changes)
-    fields = {
-        key: Field(
-            type_name,
-            _field_description(message.name if message else name, key),
-            key in required,
-            _keywords(name, declared[key]) if key in declared else {},
-        )
-        for key, type_name in sorted(((_TYPE_META if item in _KINDS else {}) | types | changes).items())
-        if type_name is not None
+def object_type(type_name: str) -> ObjectType:
+    """The type of this name, with its fields in alphabetical order."""
+    api_version, _, name = type_name.rpartition(".")
+    is_kind = name.removesuffix("List") in _KINDS
+    fields = sorted([*(_TYPE_META if is_kind else ()), *_fields(type_name)], key=lambda field: field.name)
+    required = set(data_file("required").get(name, ()))
+    if api_version.endswith("/v1beta1"):
+        required -= _OPTIONAL_IN_V1BETA1
+    message = _message(name)
+    keywords = {
+        "description": _type_description(name),
+        "required": [field.name for field in fields if field.name in required],
+        **(merge_rules.message_extensions(message) if message else {}),
     }
-    text = data_file("descriptions")["kinds"].get(name, "") if item == name else f"A list of {item} objects."
-    remark = f" In h9s it {IGNORED[name]}." if name in IGNORED else ""
-    keywords = merge_rules.message_extensions(message) if message else {}
-    return ObjectType(fields, text + remark, item in _KINDS, keywords)
+    return ObjectType({field: _field_keywords(name, field.name) for field in fields}, is_kind, keywords)
 
 
 @cache
 def data_file(name: str) -> Any:
-    """The content of `types.yaml` or `descriptions.yaml`."""
+    """The content of `required.yaml` or `descriptions.yaml`."""
     text = files(__package__).joinpath(f"{name}.yaml").read_bytes()
     return yaml.load(text, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
 
 
-def _field_description(owner: str, key: str) -> str:
-    texts, name = data_file("descriptions"), f"{owner}.{key}"
-    text = texts["fields"].get(owner, {}).get(key) or texts["common"].get(key, "")
-    return " ".join(
-        [text, *(f"{words}: {table[name]}." for words, table in _REMARKS if name in table)]
-    ).strip()
+def _fields(type_name: str) -> Iterator[Field]:
+    api_version, _, name = type_name.rpartition(".")
+    known = messages().get(f"{SAME_MESSAGES.get(api_version, api_version)}.{name}")
+    if known is not None:
+        for field in known:
+            yield from _fields(field.type) if field.name == INLINE else [field]
+    elif name.endswith("List"):
+        yield Field(1, "metadata", "", "meta.ListMeta")
+        yield Field(2, "items", LIST, type_name.removesuffix("List"))
+    else:
+        yield from (_own_field(field, api_version) for field in _own_messages()[name].fields)
 
 
-def _keywords(owner: str, field: FieldDescriptor) -> dict[str, Any]:
-    keywords = merge_rules.field_extensions(field)
+def _own_field(field: FieldDescriptor, api_version: str) -> Field:
+    value = map_value(field) or field
+    shape = MAP if value is not field else LIST if field.is_repeated else ""
+    if value.message_type is None:
+        return Field(field.number, field.json_name, shape, _SCALAR_NAMES[value.type])
+    name = value.message_type.name
+    home = next((each for each in (META, "v1") if f"{each}.{name}" in messages()), api_version)
+    return Field(field.number, field.json_name, shape, f"{home}.{name}")
+
+
+def _type_description(name: str) -> str:
+    if name.endswith("List"):
+        return f"A list of {name.removesuffix('List')} objects."
+    text: str = data_file("descriptions")["kinds"].get(name, "")
+    return f"{text} In h9s it {IGNORED[name]}." if name in IGNORED else text
+
+
+def _field_keywords(owner: str, key: str) -> dict[str, Any]:
+    message, texts, path = _message(owner), data_file("descriptions"), f"{owner}.{key}"
+    text = texts["fields"].get(message.name if message else owner, {}).get(key) or texts["common"].get(
+        key, ""
+    )
+    remarks = (f"{words}: {table[path]}." for words, table in _REMARKS if path in table)
+    keywords: dict[str, Any] = {"description": " ".join([text, *remarks]).strip()}
+    for field in message.fields if message else ():
+        if field.json_name == key:
+            keywords |= merge_rules.field_extensions(field)
     # Clients need the default of a key to tell the items of a list apart.
-    if owner in ("ContainerPort", "ServicePort") and field.json_name in merge_rules.KEY_DEFAULTS:
-        keywords["default"] = merge_rules.KEY_DEFAULTS[field.json_name]
+    if owner in ("ContainerPort", "ServicePort") and key in merge_rules.KEY_DEFAULTS:
+        keywords["default"] = merge_rules.KEY_DEFAULTS[key]
     return keywords
 
 
-def _type_of(owner: Descriptor, field: FieldDescriptor) -> str:
-    value = _value_field(field)
-    prefix = "map[string]" if value is not field else "[]" if field.is_repeated else ""
-    if value.message_type is None:
-        return prefix + ("Quantity" if field.full_name in QUANTITIES else _SCALARS[value.type])
-    if field.json_name in field_rules.MICRO_TIMES.get(owner.name, ()):
-        return "MicroTime"
-    return prefix + _name_in(owner, value.message_type)
-
-
-def _name_in(owner: Descriptor, message: Descriptor) -> str:
-    """Kubernetes' name for the type of a field. Most kinds have their own type of conditions."""
-    if message.name == "Condition" and owner.name not in field_rules.STANDARD_CONDITIONS:
-        return f"{owner.name.removesuffix('Status')}Condition"
-    return _RENAMED.get(message.name, message.name)
-
-
-def _value_field(field: FieldDescriptor) -> FieldDescriptor:
-    message: Descriptor | None = field.message_type
-    return message.fields_by_name["value"] if message and message.GetOptions().map_entry else field
+def _message(name: str) -> Descriptor | None:
+    """h9s' message for a type of Kubernetes, if it has one."""
+    return meta_pb2.Condition.DESCRIPTOR if name.endswith("Condition") else _own_messages().get(name)
 
 
 @cache
-def _messages() -> dict[str, Descriptor]:
-    return _reachable(kind.message.DESCRIPTOR for kind in KINDS)
-
-
-@cache
-def _core_types() -> frozenset[str]:
-    return frozenset(_reachable(kind.message.DESCRIPTOR for kind in KINDS if not kind.group))
-
-
-def _reachable(roots: Iterable[Descriptor]) -> dict[str, Descriptor]:
-    """These messages and all below them, by Kubernetes' names."""
-    found = {root.name: root for root in roots}
-    pending = list(found.values())
+def _own_messages() -> dict[str, Descriptor]:
+    found: dict[str, Descriptor] = {}
+    pending: list[Descriptor] = [kind.message.DESCRIPTOR for kind in KINDS]
     while pending:
-        owner = pending.pop()
-        for field in owner.fields:
-            below = _value_field(field).message_type
-            if below is not None and (name := _name_in(owner, below)) not in found:
-                found[name] = below
-                pending.append(below)
+        message = pending.pop()
+        if message.name not in found:
+            found[message.name] = message
+            pending += filter(None, ((map_value(field) or field).message_type for field in message.fields))
     return found

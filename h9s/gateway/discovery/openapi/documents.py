@@ -65,7 +65,7 @@ def _operation(operation: Operation, schemas: Schemas) -> Document:
         for name, (type_name, description) in operation.parameters.items()
     ]
     produces = ("*/*",) if operation.returns == "string" else _OBJECTS
-    returned = {"schema": schemas.of(operation.returns, operation.api_version)}
+    returned = {"schema": schemas.of(operation.returns)}
     response = {"content": dict.fromkeys(produces, returned)} if schemas.v3 else returned
     code, description = ("201", "Created") if operation.action == "post" else ("200", "OK")
     written: Document = {
@@ -78,7 +78,7 @@ def _operation(operation: Operation, schemas: Schemas) -> Document:
     }
     if operation.takes:
         consumes = _PATCHES if operation.method == "patch" else _OBJECTS
-        taken = {"schema": schemas.of(operation.takes, operation.api_version)}
+        taken = {"schema": schemas.of(operation.takes)}
         required = operation.method != "delete"
         if schemas.v3:
             written["requestBody"] = {"required": required, "content": dict.fromkeys(consumes, taken)}

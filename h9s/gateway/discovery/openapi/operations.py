@@ -77,14 +77,16 @@ _VERBS = {
     "list": _Verb("get", "list", _LIST, "", "{}List"),
     "create": _Verb("post", "create", _WRITE, "{}", "{}"),
     "update": _Verb("put", "replace", _WRITE, "{}", "{}"),
-    "patch": _Verb("patch", "patch", _PATCH, "Patch", "{}"),
-    "delete": _Verb("delete", "delete", _DELETE, "DeleteOptions", "Status"),
-    "deletecollection": _Verb("delete", "delete", {**_SELECT, **_DELETE}, "DeleteOptions", "Status"),
+    "patch": _Verb("patch", "patch", _PATCH, "meta.Patch", "{}"),
+    "delete": _Verb("delete", "delete", _DELETE, "meta.DeleteOptions", "meta.Status"),
+    "deletecollection": _Verb(
+        "delete", "delete", {**_SELECT, **_DELETE}, "meta.DeleteOptions", "meta.Status"
+    ),
 }
 
 
 class Operation(NamedTuple):
-    """One method on one path. `takes` and `returns` are types in `api_version`; "": no body."""
+    """One method on one path. `takes` and `returns` are types of the catalog; "": no body."""
 
     path: str
     method: str
@@ -139,6 +141,6 @@ def _operation(
         api_version,
         kind,
         parameters,
-        takes.format(kind),
-        returns.format(kind),
+        takes.format(f"{api_version}.{kind}"),
+        returns.format(f"{api_version}.{kind}"),
     )

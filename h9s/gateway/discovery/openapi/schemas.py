@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from h9s.gateway.discovery.groups import Document, group_version_kind
 from h9s.gateway.discovery.openapi import catalog
+from h9s.gateway.encoding.protobuf_schema import LIST, MAP, Field
 
-_SCALARS: dict[str, Document] = {
-    "any": {"x-kubernetes-preserve-unknown-fields": True},
-    "boolean": {"type": "boolean"},
+_UNNAMED: dict[str, Document] = {
+    "ExtraValue": {"type": "array", "items": {"type": "string"}},
+    "bool": {"type": "boolean"},
     "bytes": {"type": "string", "format": "byte"},
     "int32": {"type": "integer", "format": "int32"},
     "int64": {"type": "integer", "format": "int64"},
@@ -16,6 +17,7 @@ _SCALARS: dict[str, Document] = {
 _TIME = {"type": "string", "format": "date-time"}
 #: Named types without fields.
 _LEAVES: dict[str, Document] = {
+    "Duration": {"type": "string", "description": "A length of time such as 1m30s."},
     "FieldsV1": {"type": "object", "description": "A set of fields, as a tree of their names."},
     "IntOrString": {"type": "string", "format": "int-or-string", "description": "An integer or a string."},
     "MicroTime": {**_TIME, "description": "A time such as 2024-05-01T10:00:00.000000Z."},
@@ -35,20 +37,14 @@ class Schemas:
         self.v3 = v3
         self.definitions: Document = {}
 
-    def of(self, type_name: str, api_version: str) -> Document:
-        """The schema of a type as `api_version` knows it. What it refers to is defined."""
-        if (item := type_name.removeprefix("[]")) != type_name:
-            return {"type": "array", "items": self.of(item, api_version)}
-        if (item := type_name.removeprefix("map[string]")) != type_name:
-            return {"type": "object", "additionalProperties": self.of(item, api_version)}
-        if type_name in _SCALARS:
-            return _SCALARS[type_name]
-        home = catalog.home_of(type_name, api_version)
-        name = catalog.definition_name(type_name, home)
+    def of(self, type_name: str) -> Document:
+        """The schema of a type. What it refers to is defined."""
+        short = type_name.rpartition(".")[2]
+        if short in _UNNAMED:
+            return _UNNAMED[short]
+        name = catalog.definition_name(type_name)
         if name not in self.definitions:
-            self.definitions[name] = (
-                self._leaf(type_name) if type_name in _LEAVES else self._object(type_name, home)
-            )
+            self.definitions[name] = self._leaf(short) if short in _LEAVES else self._object(type_name)
         return {"$ref": f"#/components/schemas/{name}" if self.v3 else f"#/definitions/{name}"}
 
     def _leaf(self, name: str) -> Document:
@@ -57,25 +53,28 @@ class Schemas:
             schema["oneOf"] = [{"type": _NUMBERS[name]}, {"type": schema.pop("type")}]
         return schema
 
-    def _object(self, name: str, home: str) -> Document:
-        found = catalog.object_type(name, home)
-        schema = {
-            "description": found.description,
-            "type": "object",
-            "required": [key for key, field in found.fields.items() if field.required],
-            "properties": {key: self._property(field, home) for key, field in found.fields.items()},
-            "x-kubernetes-group-version-kind": [group_version_kind(home, name)] if found.is_kind else [],
-            **found.keywords,
+    def _object(self, type_name: str) -> Document:
+        found = catalog.object_type(type_name)
+        properties = {
+            field.name: _without_empty(keywords) | self._property(field)
+            for field, keywords in found.fields.items()
         }
-        return {key: value for key, value in schema.items() if value}
+        schema = _without_empty({**found.keywords, "type": "object", "properties": properties})
+        if found.is_kind:
+            api_version, _, kind = type_name.rpartition(".")
+            named = group_version_kind("v1" if api_version == catalog.META else api_version, kind)
+            schema["x-kubernetes-group-version-kind"] = [named]
+        return schema
 
-    def _property(self, field: catalog.Field, home: str) -> Document:
-        schema = self.of(field.type, home)
-        if self.v3 and "$ref" in schema:
-            # In v3, whatever stands beside a reference is ignored.
-            schema = {"allOf": [schema]}
-        return {
-            **({"description": field.description} if field.description else {}),
-            **schema,
-            **field.keywords,
-        }
+    def _property(self, field: Field) -> Document:
+        schema = self.of(field.type)
+        if field.shape == LIST:
+            return {"type": "array", "items": schema}
+        if field.shape == MAP:
+            return {"type": "object", "additionalProperties": schema}
+        # In v3, whatever stands beside a reference is ignored.
+        return {"allOf": [schema]} if self.v3 and "$ref" in schema else schema
+
+
+def _without_empty(schema: Document) -> Document:
+    return {key: value for key, value in schema.items() if value}

@@ -86,6 +86,11 @@ def test_only_the_first_usage_request_waits_for_a_second_measurement(tmp_path):
         assert loop.time() == started
         assert response.pods[0].containers[0].cpu_millis == pytest.approx(500, abs=50)
         assert response.nodes[0].memory_bytes == 400 * 1024
+        measured, (container,) = response.nodes[0], response.pods[0].containers
+        assert (measured.measured_at_ms, measured.window_ms) == (
+            container.measured_at_ms,
+            container.window_ms,
+        )
 
     run_virtual(work)
 
