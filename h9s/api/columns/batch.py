@@ -7,7 +7,7 @@ from typing import Any
 from h9s._pb import batch_pb2
 from h9s.api import conditions
 from h9s.api.columns.column import AGE, NAME, NONE, Cell, Column, joined, selector_text, since
-from h9s.api.durations import human_duration
+from h9s.durations import human_duration
 
 
 def job_status(job: batch_pb2.Job) -> str:

@@ -9,8 +9,8 @@ from typing import Any, Literal
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import meta_pb2
-from h9s.api.durations import human_duration
 from h9s.api.labels import Selector
+from h9s.durations import human_duration
 
 NONE = "<none>"
 UNKNOWN = "<unknown>"

@@ -7,7 +7,7 @@ from typing import Any
 
 from h9s._pb import cluster_pb2, config_pb2, coordination_pb2, core_pb2
 from h9s.api.columns.column import AGE, CREATED_AT, NAME, NONE, UNKNOWN, Cell, Column
-from h9s.api.durations import human_duration
+from h9s.durations import human_duration
 
 
 def used_of(quota: config_pb2.ResourceQuota, *, limits: bool) -> str:

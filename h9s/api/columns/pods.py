@@ -11,7 +11,7 @@ from typing import Any
 from h9s._pb import core_pb2, pod_classes_pb2
 from h9s.api import conditions, pods
 from h9s.api.columns.column import AGE, NAME, NONE, Cell, Column, joined, label_text
-from h9s.api.durations import human_duration
+from h9s.durations import human_duration
 
 
 def pod_status(pod: core_pb2.Pod) -> str:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from h9s.api.durations import human_duration, parse_duration
+from h9s.durations import human_duration, parse_duration
 from h9s.errors import CompactedError, UsageError
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from h9s.api.durations import human_duration
 from h9s.cli.cluster_status import ClusterView
+from h9s.durations import human_duration
 from h9s.machine.identity import SERVER, WORKER
 
 

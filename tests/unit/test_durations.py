@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from h9s.api.durations import human_duration, parse_duration
+from h9s.durations import human_duration, parse_duration
 
 
 @pytest.mark.parametrize(
