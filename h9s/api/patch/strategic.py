@@ -88,7 +88,7 @@ class _Merger:
         if not isinstance(patch, list):
             return patch
         changes = [item for item in patch if _directive(item) == "merge"]
-        is_merged = isinstance(current, list) and current and "merge" in rule.patch_strategy
+        is_merged = isinstance(current, list) and bool(current) and "merge" in rule.patch_strategy
         if not is_merged or "replace" in map(_directive, patch):
             return [self._merge_value(None, item, rule) for item in changes]
         key = partial(self._key, rule)

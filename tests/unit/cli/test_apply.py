@@ -281,3 +281,17 @@ def test_a_conflict_between_transactions_loses_no_result(cluster: FakeCluster, h
     cluster.before_commit = [lambda: None, lambda: None, lambda: cluster.put(other)]
     result = howbectl("apply -f -", stdin=_boards(3, 1_000_000))
     assert [line.split()[1] for line in result.lines] == ["created", "created", "configured"]
+
+
+def test_replace_reads_again_after_a_concurrent_change(cluster: FakeCluster, howbectl: Howbectl) -> None:
+    howbectl("apply -f -", stdin=WEB)
+    cluster.before_commit = [lambda: _edit(cluster, replicas=5)]
+    assert howbectl("replace -f -", stdin=WEB).exit_code == 0
+    assert _deployment(cluster).spec.replicas == 2
+
+
+@pytest.mark.parametrize("flag", ["--force-conflicts", "--field-manager="])
+def test_senseless_flags_are_refused(howbectl: Howbectl, flag: str) -> None:
+    result = howbectl(f"apply -f - {flag}", stdin=WEB)
+    assert result.exit_code == 2
+    assert flag.rstrip("=") in result.stderr

@@ -11,6 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from h9s._pb import api_pb2, apps_pb2, autoscaling_pb2
+from h9s.api.managed_fields import record_update
 from h9s.api.objects import from_any
 from h9s.client import Client
 from h9s.config import ClientConfig
@@ -294,3 +295,14 @@ def test_utilization_beyond_int32_is_reported_as_its_maximum():
     world.step()
     assert world.replicas > 1
     assert world.status.current_metrics[0].resource.current.average_utilization == 2**31 - 1
+
+
+def test_the_autoscaler_takes_the_replicas_over():
+    world = AutoscalerWorld(2)
+    world.change(world.deployment, lambda changed: record_update(changed, None, manager="creator", now=1))
+    world.use(100, 100)
+    world.step()
+    (owner,) = [
+        each for each in world.deployment.metadata.managed_fields if b"f:replicas" in each.fields_v1.raw
+    ]
+    assert (owner.manager, owner.subresource) == ("howbe-controller-manager", "scale")
