@@ -17,7 +17,9 @@ _SYSTEMD_STUB = "127.0.0.53"
 _SYSTEMD_RESOLV_CONF = "/run/systemd/resolve/resolv.conf"
 #: The longest name that the kernel takes for a host.
 _HOSTNAME_LIMIT = 63
+#: Programs tell by the first line that the file is generated for a pod.
 _LOCAL_HOSTS = """\
+# Kubernetes-managed hosts file.
 127.0.0.1\tlocalhost
 ::1\tlocalhost ip6-localhost ip6-loopback
 fe00::0\tip6-localnet

@@ -40,7 +40,7 @@ def test_the_hosts_file_has_the_pods_names_and_its_aliases():
     alias = core_pb2.HostAlias(ip="192.0.2.7", hostnames=["a", "b"])
     pod = make_pod(hostname="box", subdomain="rack", host_aliases=[alias])
     lines = files(pod, pod_ip="10.0.0.2")["/etc/hosts"].splitlines()
-    assert lines[0] == "127.0.0.1\tlocalhost"
+    assert lines[:2] == ["# Kubernetes-managed hosts file.", "127.0.0.1\tlocalhost"]
     assert lines[-2:] == ["10.0.0.2\tbox.rack.default.svc.cluster.local\tbox", "192.0.2.7\ta\tb"]
 
 
