@@ -12,7 +12,8 @@ import shutil
 import socket
 import subprocess
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +21,7 @@ import docker
 
 from cluster.images.published import own_name
 from cluster.lab.layout import LabLayout
-from cluster.lab.machines import Machine
+from cluster.lab.machines import Machine, remove_control_groups
 from h9s.clock import SystemClock
 from h9s.local.images.engine import EngineError, ensure_images, open_engine
 from h9s.local.images.recipes import Recipe
@@ -106,8 +107,20 @@ def create_image_cache(layout: LabLayout, images: Mapping[str, Recipe]) -> Path:
     if layout.images_dir.exists():
         # Hosts keep their hard links to an older cache.
         shutil.rmtree(layout.images_dir)
-    scratch = layout.images_dir / "new"
+    with new_image_cache(template) as address:
+        _copy_images(address, images)
+    return template
+
+
+@contextmanager
+def new_image_cache(template: Path) -> Iterator[str]:
+    """Yield the address of an empty engine without a network. Its images become the cache `template`.
+
+    Raises EngineError, MachineError.
+    """
+    scratch = template.with_name("new")
     scratch.mkdir(parents=True)
+    cgroup = f"h9s-lab-builder-{template.name}"
     builder = Machine(
         name="builder",
         state_dir=scratch,
@@ -120,20 +133,20 @@ def create_image_cache(layout: LabLayout, images: Mapping[str, Recipe]) -> Path:
     try:
         builder.start()
         data, log = scratch / "data", scratch / "dockerd.log"
-        command = [*engine_command(data, "h9s-lab-builder"), "--bridge=none", "--iptables=false"]
+        command = [*engine_command(data, cgroup), "--bridge=none", "--iptables=false"]
         process = builder.start_process(command, log=log, environment={})
         await_engine(builder, process, log)
-        _copy_images(engine_address(builder), images)
+        yield engine_address(builder)
         process.stop(grace=20.0)
     finally:
         builder.stop()
-    done = scratch / digest
+        remove_control_groups(cgroup)
+    done = scratch / template.name
     done.mkdir()
     for name in (_LAYERS_DIR, _IMAGES_DIR):
         (data / name).rename(done / name)
     done.rename(template)
     shutil.rmtree(scratch)
-    return template
 
 
 def _copy_images(address: str, images: Mapping[str, Recipe]) -> None:

@@ -58,12 +58,14 @@ DEFAULT_NUMBER = 0
 
 @dataclass(frozen=True)
 class LabOptions:
-    """The hosts and images of a new laboratory. `bare`: nothing is installed on the hosts."""
+    """The hosts and images of a new laboratory. `bare`: nothing is installed on the hosts. `image_cache`: one
+    from `new_image_cache`, instead of `images`."""
 
     near: int = 3
     far: int = 0
     images: Mapping[str, Recipe] = field(default_factory=lambda: IMAGES)
     bare: bool = False
+    image_cache: Path | None = None
 
 
 def open_lab_client(lab: Laboratory, *, name: str = "lab") -> Client:
@@ -85,8 +87,8 @@ async def start_laboratory(
     require_root()
     with lock_laboratories():
         with progress.step("images") as step:
-            template = create_image_cache(LabLayout(0), options.images)
-            step.result = f"{len(options.images)} images in {template}"
+            template = options.image_cache or create_image_cache(LabLayout(0), options.images)
+            step.result = f"in {template}"
         lab = Laboratory(*claim_laboratory(options, number))
         with progress.step("configuration") as step:
             write_lab_configuration(lab.layout, lab.settings)

@@ -1,0 +1,81 @@
+"""`scripts/conformance`."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import sys
+import tempfile
+from datetime import UTC, datetime
+from pathlib import Path
+
+import click
+
+from cluster.conformance.page import updated_page
+from cluster.conformance.results import PASSED, is_unexpected
+from cluster.conformance.runner import RunOptions, run_tests
+from cluster.conformance.suite import CHECKOUT, default_source, prepare_suite
+from h9s import __version__
+from h9s.clock import SystemClock
+from h9s.command_line import run_command
+from h9s.errors import UsageError
+from h9s.local.progress import Progress
+
+_PAGE = CHECKOUT / "docs" / "conformance.md"
+_FOLDER = click.Path(file_okay=False, path_type=Path)
+
+
+@click.command(context_settings={"help_option_names": ["-h", "--help"], "show_default": True})
+@click.argument("focus", default="")
+@click.option(
+    "--suite",
+    "source",
+    type=_FOLDER,
+    default=default_source,
+    show_default="$H9S_CONFORMANCE, or ../shared/kubernetes",
+    help="The folder of the suite.",
+)
+@click.option("--parallel", type=click.IntRange(1), default=16, help="How many tests run at a time.")
+@click.option("--timeout", type=click.IntRange(1), default=600, help="Seconds after which a test is ended.")
+@click.option("--logs", type=_FOLDER, show_default="a new temporary one", help="The folder for the logs.")
+@click.option("--no-page", is_flag=True, help="Leave docs/conformance.md as it is.")
+def main(focus: str, source: Path, parallel: int, timeout: int, logs: Path | None, no_page: bool) -> int:
+    """Run Kubernetes' conformance tests on a new cluster, and write the results to docs/conformance.md.
+
+    FOCUS is a regular expression for the names of the tests; without it all run. The exit code is 1 if a test
+    fails for a cause that is not known. Needs root.
+    """
+    try:
+        pattern = re.compile(focus)
+    except re.error as error:
+        raise UsageError(f"{focus!r} is no regular expression: {error}") from error
+    progress, clock = Progress(), SystemClock()
+    with progress.step("suite") as step:
+        suite = prepare_suite(source)
+        tests = [test for test in suite.tests() if pattern.search(test)]
+        if not tests:
+            raise UsageError(f"no test matches {focus!r}; their names are in {suite.tests_file}")
+        options = RunOptions(logs or Path(tempfile.mkdtemp(prefix="h9s-conformance-")), parallel, timeout)
+        step.result = f"{len(tests)} of {len(suite.tests())} tests, logs in {options.logs}"
+    begin = clock.monotonic()
+    results = asyncio.run(run_tests(suite, tests, options, progress=progress))
+    if not no_page:
+        run = (
+            f"{datetime.fromtimestamp(clock.wall(), UTC):%Y-%m-%d}, h9s {__version__}, {parallel} at a time, "
+            f"{(clock.monotonic() - begin) / 60:.0f} min on {os.cpu_count()} cores"
+        )
+        previous = _PAGE.read_text() if _PAGE.exists() else ""
+        _PAGE.write_text(updated_page(previous, suite.tests(), results, run=run))
+    failed = [test for test in tests if is_unexpected(results[test])]
+    for test in failed:
+        click.echo(f"failed: {options.log_file(test)}")
+    passed = sum(result == PASSED for result in results.values())
+    click.echo(
+        f"{passed} passed, {len(failed)} failed, {len(tests) - passed - len(failed)} known not to pass"
+    )
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(run_command(main, name="scripts/conformance", interrupted="interrupted; the page is unchanged"))

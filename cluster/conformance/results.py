@@ -1,0 +1,85 @@
+"""The result of a test, from its output or from what it needs. Pure."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from enum import StrEnum
+
+
+class Verdict(StrEnum):
+    """What the page says of a test."""
+
+    PASSES = "passes"
+    NOT_YET = "not yet"
+    NEVER = "never"
+
+
+@dataclass(frozen=True)
+class Result:
+    """A verdict, and why a test does not pass."""
+
+    verdict: Verdict
+    reason: str = ""
+
+
+PASSED = Result(Verdict.PASSES)
+#: The exit codes of `timeout` when it had to interrupt or kill.
+_TIMED_OUT = (124, 137, -9)
+_REASON_LENGTH = 200
+
+#: The parts of access control and API extension that h9s lacks, by a part of the test's name.
+_MISSING_FEATURES = {
+    "] AdmissionWebhook ": "webhooks",
+    "] Aggregator ": "aggregation",
+    "] CustomResource": "custom resources",
+    "ServiceAccounts should allow opting out of API token automount": "tokens",
+    "ServiceAccounts should mount ": "tokens",
+}
+#: Other tests that could only wait for their time-outs.
+_NOT_RUN = {
+    "PreemptionExecutionPath": Result(Verdict.NOT_YET, "not run: needs preemption"),
+    "SchedulerPreemption [Serial] validates": Result(Verdict.NOT_YET, "not run: needs preemption"),
+}
+#: Tests that run and are known to fail: a part of the name, a part of the output, and the cause.
+_KNOWN_FAILURES = (
+    (
+        "Kubectl version should check",
+        "Item Client Version:  value is not valid",
+        Result(Verdict.NEVER, "the suite's own kubectl is built without a commit id; Kubernetes fails too"),
+    ),
+)
+
+
+def missing_feature(test: str) -> str:
+    """Return which of tokens, custom resources, webhooks and aggregation a test needs; "" if none."""
+    return next((feature for part, feature in _MISSING_FEATURES.items() if part in test), "")
+
+
+def result_without_running(test: str) -> Result | None:
+    """Return why a test cannot pass; None if it has to run."""
+    if feature := missing_feature(test):
+        return Result(Verdict.NOT_YET, f"not run: needs {feature}")
+    return next((result for part, result in _NOT_RUN.items() if part in test), None)
+
+
+def result_of(test: str, exit_code: int, output: str) -> Result:
+    """Return the result of an e2e.test that ran this one test. A test that skips itself has not passed."""
+    if exit_code == 0:
+        passed = re.search(r"^SUCCESS! -- 1 Passed \| 0 Failed", output, re.MULTILINE)
+        return PASSED if passed else Result(Verdict.NOT_YET, "fails: the suite skipped it")
+    for part, sign, result in _KNOWN_FAILURES:
+        if part in test and sign in output:
+            return result
+    if failure := re.search(r"FAIL: (.*?)(?:\nFull Stack Trace|\Z)", output, re.DOTALL):
+        # Gomega prints an error's structure, with addresses, before its text.
+        text = re.sub(r"^    <.*?>: \{$.*?^    \}$", "", failure[1], flags=re.DOTALL | re.MULTILINE)
+        why = " ".join(text.split())[:_REASON_LENGTH].rstrip()
+    else:
+        why = "it did not end in time" if exit_code in _TIMED_OUT else f"exit code {exit_code}"
+    return Result(Verdict.NOT_YET, f"fails: {why}")
+
+
+def is_unexpected(result: Result) -> bool:
+    """Return whether a test failed for a cause that is not known."""
+    return result.reason.startswith("fails: ")
