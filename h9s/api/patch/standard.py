@@ -14,7 +14,6 @@ from h9s.errors import InvalidError, TooLargeError
 MAX_OPERATIONS = 10_000
 #: Each `copy` can double the document, so a short patch could fill the memory.
 MAX_COPIED_BYTES = 3 * 1024 * 1024
-#: The library's messages can quote the whole document.
 _MAX_REASON_LENGTH = 200
 
 
@@ -72,7 +71,9 @@ def json_patch(document: dict[str, Any], operations: Any) -> dict[str, Any]:
             TypeError,
             ValueError,
         ) as error:
-            reason = str(error)[:_MAX_REASON_LENGTH]
+            is_about_path = isinstance(error, JsonPointerException | jsonpatch.JsonPatchConflict)
+            # The library's messages about paths can quote the whole document.
+            reason = "the document has no such path" if is_about_path else str(error)[:_MAX_REASON_LENGTH]
             raise InvalidError(
                 f"operation {number} of the patch, {_describe(operation)}: {reason}"
             ) from error
@@ -86,6 +87,8 @@ def _check(operation: Any) -> None:
     for name in ("op", "path", "from") if operation.get("op") in ("copy", "move") else ("op", "path"):
         if not isinstance(operation.get(name), str):
             raise ValueError(f"{name!r} must be a string")
+        if name != "op" and operation[name][:1] not in ("", "/"):
+            raise ValueError(f"{name!r} must begin with '/'")
 
 
 def _apply_operation(document: dict[str, Any], operation: dict[str, Any]) -> dict[str, Any]:
@@ -96,7 +99,11 @@ def _apply_operation(document: dict[str, Any], operation: dict[str, Any]) -> dic
                 parent[name] = None
             elif operation.get("value") is None:
                 return document
-    patched = jsonpatch.apply_patch(document, [operation], in_place=True)
+    try:
+        patched = jsonpatch.apply_patch(document, [operation], in_place=True)
+    except jsonpatch.JsonPatchTestFailed as error:
+        found = JsonPointer(operation["path"]).resolve(document, None)
+        raise ValueError(f"test failed: the value is {orjson.dumps(found).decode()}") from error
     if not isinstance(patched, dict):
         raise ValueError("it leaves no object")
     return patched

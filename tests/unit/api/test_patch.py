@@ -157,6 +157,13 @@ def test_a_missing_field_counts_as_null_in_a_json_patch() -> None:
     assert json_patch({}, [{"op": "replace", "path": "/a", "value": 1}]) == {"a": 1}
 
 
+def test_json_patch_errors_name_the_cause() -> None:
+    with pytest.raises(InvalidError, match=r'test /a: test failed: the value is "x"$'):
+        json_patch({"a": "x"}, [{"op": "test", "path": "/a", "value": "y"}])
+    with pytest.raises(InvalidError, match=r"remove /b/c: the document has no such path$"):
+        json_patch({"a": "x"}, [{"op": "remove", "path": "/b/c"}])
+
+
 def test_a_json_patch_is_bounded() -> None:
     with pytest.raises(TooLargeError, match="10000 operations"):
         json_patch({"a": 1}, [{"op": "test", "path": "/a", "value": 1}] * 10_001)
