@@ -63,9 +63,15 @@ def test_the_context_is_still_known_after_kubectl_has_rewritten_the_file(
 async def test_pods_reach_the_gateways(cluster: LocalCluster, namespace: str):
     howbectl = Howbectl(cluster)
     ca = ClientConfig.load(cluster.layout.admin_config).ca.decode()
-    options = [f"--image={own_name('python')}", "--restart=Never", f"--env=CA={ca}", "--command"]
+    options = [
+        f"--image={own_name('python')}",
+        "--image-pull-policy=Never",
+        "--restart=Never",
+        f"--env=CA={ca}",
+        "--command",
+    ]
     await howbectl.ok("run", "asker", "-n", namespace, *options, "--", "python3", "-c", ASK)
     await howbectl.wait_for(
-        "jsonpath={.status.containerStatuses[0].state.terminated}", "pod/asker", "-n", namespace
+        "jsonpath={.status.containerStatuses[0].state.terminated.reason}", "pod/asker", "-n", namespace
     )
     assert await howbectl.ok("logs", "asker", "-n", namespace) == "ok\nok\n"

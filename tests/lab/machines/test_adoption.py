@@ -13,6 +13,7 @@ from h9s.client.client import Client
 from h9s.clock import SystemClock, system_random
 from tests.e2e.support import await_ready_pods
 from tests.lab.machines.old_version import FOLDER, OldCluster, install_old_version, python_of
+from tests.lab.machines.rest_api import nodes_seen_on, roots_kubeconfig
 from tests.lab.machines.support import longest_write_pause, new_writer, require_all_stored
 
 SERVERS = {"r1": "h1", "r2": "h2", "r3": "h3"}
@@ -129,6 +130,7 @@ async def test_servers_and_workers_are_adopted_while_the_cluster_serves(hosts: B
         assert {host: containers(hosts, host) for host in hosts.topology.hosts} == before
     tokens = {hosts.run(host, "cat", "/var/lib/h9s/server/join-tokens.yaml") for host in SERVERS.values()}
     assert len(tokens) == 1
+    assert WORKER in await nodes_seen_on(hosts, "h1", roots_kubeconfig(hosts, "h1"))
     assert "howbe" not in hosts.run("h1", "systemctl", "list-unit-files", "--state=enabled")
 
     # The program itself stays for the next test.
@@ -151,6 +153,7 @@ async def test_a_server_goes_on_with_everything_from_a_local_cluster(hosts: Bare
     secret = hosts.run(WORKER, *howbectl, "get", "secret", "password", "-o", "jsonpath={.data.it}")
     assert secret == "aHVudGVyMg=="
     assert hosts.run(WORKER, *howbectl, "get", "nodes", "-o", "name").split() == [f"node/{WORKER}"]
+    assert await nodes_seen_on(hosts, WORKER, roots_kubeconfig(hosts, WORKER)) == [WORKER]
 
 
 async def run_on(lab: BareLaboratory, host: str, *command: str) -> str:

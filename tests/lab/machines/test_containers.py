@@ -26,6 +26,7 @@ from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.local.waiting import wait_until
 from tests.conftest import ROOT
+from tests.lab.machines.rest_api import nodes_seen_on
 
 HOST = "h1"
 FILE = "/root/compose.yaml"
@@ -137,6 +138,9 @@ async def test_a_cluster_of_containers_outlives_its_leader(lab: BareLaboratory):
         )
         compose(lab, *howbectl, "rollout", "status", "deployment/web", "--timeout=60s")
         assert (await asyncio.to_thread(ask, lab.address(HOST))).startswith("Hello from web-")
+
+        kubeconfig = compose(lab, *howbectl, "kubeconfig", "--address=127.0.0.1:7743")
+        assert await nodes_seen_on(lab, HOST, kubeconfig) == [HOST]
 
         verdict, pause = await kill_leader_under_writes(lab, client)
         print(f"{verdict.writes} writes, the longest pause {pause:.2f} s")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import threading
 import time
 import urllib.request
@@ -17,8 +18,10 @@ from h9s._pb import core_pb2
 from h9s.api import conditions
 from h9s.api.components import READY
 from h9s.client.client import Client
+from h9s.local.probes import missing_gateways
 from h9s.local.waiting import wait_until
 from tests.conftest import ROOT
+from tests.lab.machines.rest_api import await_rest_api, nodes_seen_on, roots_kubeconfig
 from tests.lab.machines.support import (
     SERVERS,
     WORKER,
@@ -103,11 +106,17 @@ def follow_page(lab: BareLaboratory, address: str) -> None:
 
 async def lose_each_machine(lab: BareLaboratory, client: Client, address: str, writer: Writer) -> None:
     """Each loses its power and returns. Assert that the application and the API are never away for long."""
+    remote = await asyncio.to_thread(lab.run, "h1", "howbectl", "kubeconfig")
+    local = roots_kubeconfig(lab, "h1")
+    assert f"server: https://{address}:7404\n" in remote
+    assert "server: https://127.0.0.1:7443\n" in local
     with visitor(address) as visits:
         for name in (*SERVERS, WORKER):
             begin = time.monotonic()
             await asyncio.to_thread(lab.lose_power, name)
             await wait_until(partial(is_noticed, client, name), what=f"{name} to be missed", timeout=20)
+            await await_rest_api(remote)
+            assert name in await nodes_seen_on(lab, "h1" if name == WORKER else WORKER, local)
             await asyncio.to_thread(lab.start_host, name)
             await wait_until(lambda: missing_machines(client), what=f"{name} to return", timeout=90)
             application = longest_pause(begin, visits)
@@ -115,6 +124,26 @@ async def lose_each_machine(lab: BareLaboratory, client: Client, address: str, w
             print(f"{name}: application {application:.1f} s, API {api:.1f} s")
             assert application < LONGEST_PAUSE
             assert api < LONGEST_PAUSE
+
+
+async def freeze_holders_gateway(lab: BareLaboratory, client: Client, address: str) -> None:
+    """Assert that the REST API outlives it, at each machine's own address and at the virtual one."""
+    gateways = [(lab.address(name), 7404) for name in SERVERS]
+    await wait_until(lambda: missing_gateways(client, gateways), what="the gateways", timeout=60)
+    remote = lab.run("h1", "howbectl", "kubeconfig", f"--address={address}:7404")
+    await await_rest_api(remote)
+    (holder,) = (name for name in SERVERS if f" {address}/" in lab.run(name, "ip", "address"))
+    components = json.loads(lab.run(holder, "cat", "/run/h9s/supervisor.json"))["components"]
+    (pid,) = (str(one["pid"]) for one in components if one["name"] == "gateway")
+    lab.run(holder, "kill", "-STOP", pid)
+    begin = time.monotonic()
+    for name in (holder, WORKER):
+        assert await nodes_seen_on(lab, name, roots_kubeconfig(lab, holder)) == [*SERVERS, WORKER]
+    await await_rest_api(remote)
+    print(f"without the gateway of {holder}: REST API {time.monotonic() - begin:.1f} s")
+    said = lab.run(holder, "sh", "-c", "h9s doctor || true")
+    assert f"kubectl needs a gateway at {lab.address(holder)}:7404" in said
+    lab.run(holder, "kill", "-CONT", pid)
 
 
 async def test_an_application_outlives_each_machine(installed: BareLaboratory):
@@ -142,6 +171,7 @@ async def test_an_application_outlives_each_machine(installed: BareLaboratory):
             await lose_each_machine(lab, client, address, writer)
             writer.stop()
         await require_all_stored(client, writer)
+        await freeze_holders_gateway(lab, client, address)
 
     for name in (WORKER, *reversed(SERVERS)):
         await asyncio.to_thread(lab.run, name, "h9s", "uninstall", "--yes", timeout=120)
