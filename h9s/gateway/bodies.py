@@ -27,6 +27,12 @@ class Parsed(NamedTuple):
     duplicates: tuple[str, ...] = ()
 
 
+def send_continue(http: web.BaseRequest) -> None:
+    """Answer `Expect: 100-continue`, if the client waits for that."""
+    if http.headers.get("Expect", "").lower() == "100-continue" and http.transport is not None:
+        http.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+
+
 async def read_body(http: web.BaseRequest) -> bytes:
     """The whole body. Raises StatusError if it is too large, too slow, compressed or broken."""
     if not http.body_exists:
@@ -36,8 +42,7 @@ async def read_body(http: web.BaseRequest) -> bytes:
     _require_size(http.content_length or 0)
     body = bytearray()
     try:
-        if http.headers.get("Expect", "").lower() == "100-continue" and http.transport is not None:
-            http.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+        send_continue(http)
         async with time_limit(BODY_SECONDS):
             while chunk := await http.content.readany():
                 body += chunk

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Mapping, Sequence
 
 from aiohttp import WebSocketError, WSCloseCode, WSMsgType, web
 
@@ -43,6 +43,17 @@ def _negotiate(offered: Sequence[str], supported: Sequence[str]) -> str:
         "Forbidden",
         f"unable to upgrade: the client speaks {', '.join(offered)}, the server {', '.join(supported)}",
     )
+
+
+async def _shielded(write: Awaitable[None]) -> None:
+    """All writers of a connection wait for one future of aiohttp's: to cancel one would cancel the others.
+
+    `asyncio.shield` would report it to the event loop if the client leaves after the cancellation.
+    """
+    task = asyncio.ensure_future(write)
+    task.add_done_callback(lambda _: task.cancelled() or task.exception())
+    await asyncio.wait([task])
+    task.result()
 
 
 class _WebSocketResponse(web.WebSocketResponse):
@@ -92,9 +103,8 @@ class WebSocket:
 
     async def write(self, data: bytes) -> None:
         """Raises ConnectionError."""
-        # All writers wait for one future of aiohttp's: to cancel one of them would cancel the others.
         kind = WSMsgType.TEXT if self.is_base64 else WSMsgType.BINARY
-        await asyncio.shield(self.response.send_frame(data, kind))
+        await _shielded(self.response.send_frame(data, kind))
 
     async def close(self, cause: str = "", code: int = WSCloseCode.PROTOCOL_ERROR) -> None:
         """Close normally, or with `code` if there is a `cause`."""
@@ -136,8 +146,7 @@ class RawConnection:
 
     async def write(self, data: bytes) -> None:
         """Raises ConnectionError."""
-        # Shielded as in WebSocket.write.
-        await asyncio.shield(self._writer.write(data))
+        await _shielded(self._writer.write(data))
 
 
 async def accept_spdy(http: web.BaseRequest, protocols: Sequence[str]) -> tuple[RawConnection, str]:

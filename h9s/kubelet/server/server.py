@@ -282,8 +282,7 @@ async def _relay_exec(
     except H9sError as error:
         await _abort(context, error)
     finally:
-        # The caller may cancel the call as soon as it has the exit code.
-        await asyncio.shield(session.close())
+        await session.close()
     if keep_open:
         await asyncio.Event().wait()
 

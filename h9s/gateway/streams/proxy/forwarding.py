@@ -11,6 +11,7 @@ from multidict import CIMultiDict
 
 from h9s.addresses import format_address
 from h9s.errors import NotFoundError, RefusedError, UnavailableError
+from h9s.gateway.bodies import send_continue
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.status import bad_request
 from h9s.gateway.streams.byte_streams import CHUNK_BYTES, copy, run_with, until_first_ends
@@ -55,6 +56,7 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
         async with connect(request.client, request.namespace, target.pod, target.port) as pod:
             exchange = Exchange(await TlsStream(pod).handshake() if target.uses_tls else pod)
             await exchange.send(head)
+            send_continue(http)
             return await run_with(_respond(http, exchange, links), _send_body(http, exchange))
     except (NotFoundError, RefusedError, UnavailableError) as error:
         raise unavailable(f"error trying to reach service: {error.message}") from error
