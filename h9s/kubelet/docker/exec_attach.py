@@ -65,6 +65,8 @@ class HijackedSession(ABC):
                 yield frame
 
     async def write(self, data: bytes) -> None:
+        if self._response.writer.is_closing():
+            return
         try:
             self._response.writer.write(data)
             await self._response.writer.drain()

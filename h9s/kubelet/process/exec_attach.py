@@ -100,9 +100,10 @@ class ProcessExec:
         try:
             if self._terminal >= 0:
                 await self._write_terminal(data)
-            elif self._process is not None and self._process.stdin is not None:
-                self._process.stdin.write(data)
-                await self._process.stdin.drain()
+            # uvloop raises RuntimeError for a write to a pipe that it has closed.
+            elif self._process is not None and (stdin := self._process.stdin) and not stdin.is_closing():
+                stdin.write(data)
+                await stdin.drain()
         except OSError:
             # The program has ended, or does not read its input any more.
             return

@@ -110,8 +110,11 @@ async def relay(
 
 async def _to_pod(requests: AsyncIterator[api_pb2.PortForwardRequest], writer: asyncio.StreamWriter) -> None:
     async for request in requests:
-        if request.eof:
+        if request.eof or writer.is_closing():
             break
         writer.write(request.data)
         await writer.drain()
+    if writer.is_closing():
+        # uvloop would raise RuntimeError for a write.
+        raise ConnectionResetError("the pod has closed the connection")
     writer.write_eof()

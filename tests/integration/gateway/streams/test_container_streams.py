@@ -33,7 +33,7 @@ EXIT_3 = "command terminated with non-zero exit code: 3"
 
 
 def shell_pod(name, script, **spec):
-    container = core_pb2.Container(name="main", image="shell", command=["sh", "-c", script], stdin=True)
+    container = core_pb2.Container(name="main", image="shell", command=["sh", "-c", script])
     return make_pod(name, container, **spec)
 
 
@@ -196,14 +196,20 @@ async def test_a_terminal_is_resized_while_the_command_runs(https):
         assert json.loads((await read_channels(socket))[3])["status"] == "Success"
 
 
-async def test_kubectl_attaches_while_an_empty_log_is_followed(kubectl, live, https):
-    name = kubectl.program.parent.name
-    await live.run(shell_pod(name, "read word; echo got $word; exit 3", restart_policy="Never"))
+async def test_kubectl_attaches_while_an_empty_log_is_followed(kubectl, live, https, tmp_path):
+    name, switch = kubectl.program.parent.name, tmp_path / "on"
+    script = (
+        f"until [ -e {switch} ]; do sleep 0.05; done; while [ -e {switch} ]; do echo on; sleep 0.05; done"
+    )
+    await live.run(shell_pod(name, f"{script}; echo off; exit 3", restart_policy="Never"))
     async with https.session.get(f"{PODS}/{name}/log?follow=true") as log:
-        async with kubectl.running("attach", "-i", name) as process:
-            process.stdin.write(b"it\n")
-            assert (await process.stdout.read(), await process.wait()) == (b"got it\n", 0)
-        assert await log.read() == b"got it\n"
+        switch.touch()
+        async with kubectl.running("attach", name) as process:
+            assert await process.stdout.readline() == b"on\n"
+            switch.unlink()
+            assert (await process.stdout.read()).endswith(b"off\n")
+            assert await process.wait() == 0
+        assert (await log.read()).endswith(b"on\noff\n")
 
 
 async def test_closing_delivers_the_input_and_ends_it(https, tmp_path, monkeypatch):
