@@ -211,7 +211,13 @@ _CONVERSIONS: dict[tuple[str, str], tuple[str, _Change | None]] = {
     ("extensions/v1beta1", "ReplicaSet"): ("apps/v1", _OPEN_SELECTOR),
     ("networking.k8s.io/v1beta1", "Ingress"): ("networking.k8s.io/v1", _INGRESS),
     ("networking.k8s.io/v1beta1", "IngressClass"): ("networking.k8s.io/v1", None),
+    ("node.k8s.io/v1beta1", "RuntimeClass"): ("node.k8s.io/v1", None),
     ("policy/v1beta1", "PodDisruptionBudget"): ("policy/v1", _BUDGET),
+    ("rbac.authorization.k8s.io/v1beta1", "ClusterRole"): ("rbac.authorization.k8s.io/v1", None),
+    ("rbac.authorization.k8s.io/v1beta1", "ClusterRoleBinding"): ("rbac.authorization.k8s.io/v1", None),
+    ("rbac.authorization.k8s.io/v1beta1", "Role"): ("rbac.authorization.k8s.io/v1", None),
+    ("rbac.authorization.k8s.io/v1beta1", "RoleBinding"): ("rbac.authorization.k8s.io/v1", None),
+    ("scheduling.k8s.io/v1beta1", "PriorityClass"): ("scheduling.k8s.io/v1", None),
     ("storage.k8s.io/v1beta1", "StorageClass"): ("storage.k8s.io/v1", None),
 }
 #: What is converted, for documents.

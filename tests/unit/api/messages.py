@@ -71,6 +71,9 @@ def messages(descriptor: Descriptor) -> st.SearchStrategy[Message]:
     if descriptor.full_name == "h9s.v1.IntOrString":
         numbers = st.builds(cls, int_value=st.integers(-(2**31), 2**31 - 1))
         return numbers | st.builds(cls, string_value=strings)
+    if descriptor.full_name == "h9s.v1.FieldsV1":
+        texts = ["{}", '{"f:data":{".":{},"f:ü":{}}}', r'{"f:ports":{"k:{\"port\":80}":{}}}']
+        return st.builds(cls, raw=st.sampled_from(texts).map(str.encode))
     if cls is Struct:
         return structs
     return some_of(descriptor.fields).flatmap(

@@ -6,8 +6,10 @@ import pytest
 
 from h9s.api.kinds import kind_of
 from h9s.api.manifests.codec import load_manifests
+from h9s.errors import InvalidError
 from h9s.gateway.encoding import protobuf
 from h9s.gateway.encoding.documents import from_document, to_document
+from tests.unit.gateway.encoding.examples import STORED, each_of, filled
 
 AUTOSCALER = """
 kind: HorizontalPodAutoscaler
@@ -78,3 +80,28 @@ def test_a_budget_for_all_pods_stays_one():
         "selector"
     ]
     assert selector["matchExpressions"][0]["operator"] == "DoesNotExist"
+
+
+def replacements(value, wrong):
+    """Copies of a JSON value, each with one of its parts replaced."""
+    yield wrong
+    if isinstance(value, dict):
+        for key, item in value.items():
+            yield from ({**value, key: each} for each in replacements(item, wrong))
+    elif isinstance(value, list):
+        yield from ([each] for each in replacements(value[0], wrong))
+
+
+RESHAPED = ("autoscaling/v1", "discovery.k8s.io/v1beta1", "networking.k8s.io/v1beta1", "policy/v1beta1")
+
+
+@each_of([each for each in STORED if each.api_version in RESHAPED])
+def test_a_value_of_the_wrong_type_is_refused_wherever_it_stands(resource):
+    document = to_document(filled(resource.stored.message()), resource.api_version)
+    del document["kind"], document["apiVersion"]
+    for wrong in ([[1]], -1.5e300):
+        for changed in list(replacements(document, wrong))[1:]:
+            # fieldsV1 holds any JSON.
+            if f'"f:spec": {json.dumps(wrong)}' not in json.dumps(changed):
+                with pytest.raises(InvalidError):
+                    from_document({**changed, "apiVersion": resource.api_version}, resource.stored)
