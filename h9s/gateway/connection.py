@@ -48,6 +48,7 @@ def refusal(code: int, message: str) -> bytes:
 
 
 def _status(code: int, message: str) -> bytes:
+    logger.debug("closing a connection with %d: %s", code, message)
     _REFUSALS.labels(code).inc()
     return orjson.dumps(
         StatusError(code, _REASONS[code], message).document(), option=orjson.OPT_APPEND_NEWLINE
@@ -84,6 +85,8 @@ class Connection(web.RequestHandler):
         )
         #: From the end of a request's head to the end of its response.
         self.is_busy = False
+        #: Done when all is sent and the client has closed its side, or the connection broke.
+        self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._last_body: StreamReader | None = None
         self._head_seconds = head_seconds
         self._timer: asyncio.TimerHandle | None = None
@@ -101,6 +104,8 @@ class Connection(web.RequestHandler):
 
     def connection_lost(self, exc: BaseException | None) -> None:
         self._cancel_timer()
+        if not self.closed.done():
+            self.closed.set_result(None)
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:

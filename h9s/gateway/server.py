@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import socket
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -25,9 +26,10 @@ Handler = Callable[[web.BaseRequest, Identity | None], Awaitable[web.StreamRespo
 
 _METHODS = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"})
 _WATCH, _CONNECT = "WATCH", "CONNECT"
+_WATCH_PATH = re.compile(r"/(api|apis/[^/]+)/[^/]+/watch/")
 #: In metrics, the code of a request that was cancelled. Proxies use the same.
 _CANCELLED = 499
-#: How long cancelled handlers may take to clean up when the server stops.
+#: When the server stops: how long cancelled handlers may clean up, and clients may read what is left.
 _CLEANUP_SECONDS = 0.5
 
 _REQUEST_SECONDS = Histogram(
@@ -99,9 +101,10 @@ class Server:
 
     async def _stop(self) -> None:
         self._is_stopping = True
-        transports = [each.transport for each in self._http.connections if each.transport is not None]
-        for connection in self._http.connections:
-            if not cast(Connection, connection).is_busy:
+        connections = cast(list[Connection], self._http.connections)
+        transports = [each.transport for each in connections if each.transport is not None]
+        for connection in connections:
+            if not connection.is_busy:
                 connection.force_close()
         for task, verb in self._requests.items():
             if verb in (_WATCH, _CONNECT):
@@ -111,8 +114,9 @@ class Server:
         for task in self._requests:
             task.cancel()
         await self._http.shutdown(_CLEANUP_SECONDS)
+        if connections:
+            await asyncio.wait([each.closed for each in connections], timeout=_CLEANUP_SECONDS)
         for transport in transports:
-            # Otherwise TLS waits for the client to close too.
             transport.abort()
         await asyncio.sleep(0)
 
@@ -156,6 +160,7 @@ class Server:
 def _verb(http: web.BaseRequest) -> str:
     if "Upgrade" in http.headers:
         return _CONNECT
-    if http.method == "GET" and http.query.get("watch", "0").lower() not in ("0", "false"):
+    has_flag = http.query.get("watch", "0").lower() not in ("0", "false")
+    if http.method == "GET" and (has_flag or _WATCH_PATH.match(http.rel_url.raw_path)):
         return _WATCH
     return http.method if http.method in _METHODS else "other"

@@ -20,6 +20,7 @@ from multidict import CIMultiDictProxy
 from h9s import pki
 from h9s.client import Client
 from h9s.config import ClientConfig
+from h9s.gateway.router import Router
 from h9s.gateway.server import Server
 from h9s.gateway.tls import listen
 from tests.integration.apiserver.serving import CA, CLOCK, PATIENT, Serving
@@ -126,8 +127,6 @@ async def running(server: Server) -> AsyncIterator[Gateway]:
 @asynccontextmanager
 async def serving_gateway(apiserver: Serving) -> AsyncIterator[Gateway]:
     """Run a gateway of the apiserver until the block ends."""
-    from h9s.gateway.router import Router
-
     config = gateway_config(apiserver.address)
     async with (
         Client(config, clock=CLOCK, rng=random.Random(), retry=PATIENT, name="test") as client,

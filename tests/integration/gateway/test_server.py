@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import gzip
-import json
 import logging
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack
 from dataclasses import replace
 
 import aiohttp
@@ -19,20 +17,8 @@ from h9s.clock import SystemClock
 from h9s.gateway.server import Limits, Server
 from h9s.metrics import REGISTRY
 from tests.integration.apiserver.serving import CA, CLOCK, until
-from tests.integration.gateway.serving import Gateway, client_context, gateway_config, running
-
-GET = b"GET / HTTP/1.1\r\nHost: h\r\n"
-MALFORMED = {
-    "long URL": (b"GET /" + b"a" * 3_000_000 + b" HTTP/1.1\r\n\r\n", 431, "the URL is longer"),
-    "long header": (GET + b"X: " + b"a" * 3_000_000 + b"\r\n\r\n", 431, "a header is longer"),
-    "endless headers": (GET + b"X: a\r\n" * 100_000, 431, "more than 100 headers"),
-    "garbage": (bytes(range(255, 0, -1)), 400, "not valid HTTP"),
-    "UTF-16": ((GET + b"\r\n").decode().encode("utf-16"), 400, "not valid HTTP"),
-    "length": (GET + b"Content-Length: many\r\n\r\n", 400, "Content-Length"),
-    "host in URL": (b"GET http://[ HTTP/1.1\r\nHost: h\r\n\r\n", 400, "not valid HTTP"),
-    "port in URL": (b"GET http://h:9999999/ HTTP/1.1\r\nHost: h\r\n\r\n", 400, "not valid HTTP"),
-    "chunk": (GET + b"Transfer-Encoding: chunked\r\n\r\nzz\r\n", 400, "chunk size"),
-}
+from tests.integration.gateway.raw_http import GET, MALFORMED, connected, read_response
+from tests.integration.gateway.serving import gateway_config, running
 
 
 class Echo:
@@ -59,27 +45,6 @@ class Echo:
 
 def server_of(echo: Echo | None = None, **limits) -> Server:
     return Server(echo or Echo(), gateway_config(), clock=CLOCK, limits=Limits(**limits))
-
-
-@asynccontextmanager
-async def connected(
-    gateway: Gateway, *, tls: bool = True
-) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
-    reader, writer = await asyncio.open_connection(
-        "127.0.0.1", gateway.port, ssl=client_context() if tls else None
-    )
-    try:
-        async with asyncio.timeout(60):
-            yield reader, writer
-    finally:
-        writer.transport.abort()
-        await asyncio.sleep(0)
-
-
-async def read_response(reader: asyncio.StreamReader):
-    head = await reader.readuntil(b"\r\n\r\n")
-    length = int(head.partition(b"Content-Length: ")[2].split()[0])
-    return int(head.split()[1]), json.loads(await reader.readexactly(length))
 
 
 def warnings_in(caplog) -> list[str]:

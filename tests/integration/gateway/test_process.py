@@ -1,0 +1,137 @@
+"""`howbe-gateway` as a process of its own, on its real event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import resource
+import sys
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from h9s import pki
+from h9s._pb import services_pb2
+from h9s.api.gateways import ApiEndpoint, gateways_in
+from h9s.certificates import CertificateInfo
+from h9s.cli.cluster_status import Component
+from h9s.cli.commands.cluster import list_components
+from h9s.clock import SystemClock
+from h9s.config import ClientConfig
+from h9s.errors import UsageError
+from h9s.gateway.__main__ import main
+from h9s.gateway.tls import ClientCertificate, listen
+from tests.integration.apiserver.serving import CA, Serving, until
+from tests.integration.gateway.raw_http import GET, MALFORMED, connected, read_response
+from tests.integration.gateway.serving import ALICE, Gateway, gateway_config
+
+
+class InFourMinutes(SystemClock):
+    def wall(self) -> float:
+        return super().wall() + 240
+
+
+def endpoints(apiserver: Serving) -> list[ApiEndpoint]:
+    stored = apiserver.store.view().scan("/discovery.k8s.io/EndpointSlice/")
+    return gateways_in(services_pb2.EndpointSlice.FromString(each.value) for each in stored)
+
+
+@asynccontextmanager
+async def started(
+    apiserver: Serving, config: ClientConfig, directory: Path
+) -> AsyncIterator[tuple[asyncio.subprocess.Process, Gateway]]:
+    config.save(directory / "gateway.yaml")
+    command = ["-m", "h9s.gateway", f"--client-config={directory / 'gateway.yaml'}", "--address=127.0.0.1:0"]
+    with (directory / "log").open("wb") as log:
+        process = await asyncio.create_subprocess_exec(sys.executable, *command, stderr=log)
+    try:
+        await until(lambda: bool(endpoints(apiserver)) or process.returncode is not None)
+        assert process.returncode is None, (directory / "log").read_text()
+        yield process, Gateway(endpoints(apiserver)[0].port)
+    finally:
+        if process.returncode is None:
+            process.kill()
+        await process.wait()
+
+
+async def test_bad_input_disturbs_no_watch_and_the_stop_is_orderly(apiserver, tmp_path):
+    async with (
+        started(apiserver, gateway_config(apiserver.address), tmp_path) as (process, gateway),
+        gateway.https() as https,
+        https.session.get("/api/v1/namespaces/default/configmaps?watch=1") as watch,
+    ):
+        for sent, code, _ in MALFORMED.values():
+            async with connected(gateway) as (reader, writer):
+                writer.write(sent)
+                assert (await read_response(reader))[0] == code
+        for tls in (False, True):
+            for sent in (b"", b"\x16", b"\x16" * 999, GET, GET + b"\r\n", GET + b"Content-Length: 9\r\n\r\n"):
+                async with connected(gateway, tls=tls) as (_, writer):
+                    writer.write(sent)
+        created = await https.post("/api/v1/namespaces/default/configmaps", {"metadata": {"name": "after"}})
+        assert created.status == 201
+        assert b'"after"' in await watch.content.readline()
+        async with connected(gateway, tls=False) as (_, stalled):
+            stalled.write(b"\x16")
+            process.terminate()
+            assert await watch.read() == b""
+            assert await process.wait() == 0
+    await until(lambda: not any(each.ready for each in endpoints(apiserver)))
+    assert "Traceback" not in (tmp_path / "log").read_text()
+
+
+async def test_it_renews_its_certificate_survives_a_lack_of_files_and_is_missed_when_killed(
+    apiserver, client, tmp_path
+):
+    # It is valid from ten minutes before the CA was made, so less than a third of its time is left.
+    ending = pki.issue_gateway(CA, "g1", days=0, clock=InFourMinutes())
+    config = replace(gateway_config(apiserver.address), certificate=ending.certificate, key=ending.key)
+    async with started(apiserver, config, tmp_path) as (process, gateway):
+        log, path = tmp_path / "log", tmp_path / "gateway.yaml"
+        await until(lambda: "renewed the certificate" in log.read_text())
+        async with connected(gateway) as (_, writer):
+            shown = ClientCertificate.of(writer.transport)
+        renewed = CertificateInfo.of(ClientConfig.load(path).certificate)
+        assert shown == ClientCertificate(pki.Identity("g1", pki.ROLE_GATEWAY), renewed)
+        known = await client.certificates.known_by(apiserver.address, timeout=30)
+        assert "gateway/g1" in [each.holder for each in known.certificates]
+
+        limits = resource.prlimit(process.pid, resource.RLIMIT_NOFILE)
+        resource.prlimit(process.pid, resource.RLIMIT_NOFILE, (64, limits[1]))
+        async with AsyncExitStack() as stack:
+            for _ in range(64):
+                await stack.enter_async_context(connected(gateway, tls=False))
+            await until(lambda: "cannot accept connections" in log.read_text())
+        resource.prlimit(process.pid, resource.RLIMIT_NOFILE, limits)
+        async with gateway.https() as https:
+            assert (await https.get("/api/v1/namespaces")).status == 200
+
+        assert await list_components(client) == [
+            Component("howbe-gateway", f"127.0.0.1:{gateway.port}", "ready")
+        ]
+    await until(lambda: not endpoints(apiserver)[0].ready)
+    assert [each.state for each in await list_components(client)] == ["silent"]
+
+
+@pytest.mark.parametrize(
+    ("address", "cause"),
+    [
+        ("6443", "not of the form HOST:PORT"),
+        ("127.0.0.1:70000", "not of the form HOST:PORT"),
+        ("0.0.0.0:0", "set --advertise-address"),
+        ("127.0.0.1:0", "the role h9s:gateway, found h9s:admin"),
+    ],
+)
+def test_a_wrong_command_line_is_explained(tmp_path, address, cause):
+    replace(gateway_config(), certificate=ALICE.certificate, key=ALICE.key).save(tmp_path / "c")
+    result = CliRunner().invoke(main, [f"--client-config={tmp_path / 'c'}", f"--address={address}"])
+    assert result.exit_code != 0
+    assert cause in result.output
+
+
+def test_a_port_in_use_is_explained():
+    with listen("127.0.0.1", 0) as taken, pytest.raises(UsageError, match="already in use"):
+        listen(*taken.getsockname())
