@@ -49,7 +49,7 @@ class Arguments:
 def _host_and_port(text: str) -> tuple[str, int]:
     host, _, port = text.rpartition(":")
     if not host or not port.isdecimal() or int(port) > 65535:
-        raise ValueError(f"{text!r} is not of the form HOST:PORT")
+        raise click.BadParameter(f"{text!r} is not of the form HOST:PORT")
     return host.strip("[]"), int(port)
 
 

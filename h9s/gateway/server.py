@@ -49,7 +49,7 @@ _CONNECTIONS = Gauge("h9s_gateway_connections", "Open connections of clients", r
 class Limits:
     """What slow clients may take."""
 
-    handshake_seconds: float = 10.0
+    handshake_seconds: float = 32.0
     #: With more handshakes in progress, the oldest is ended.
     handshakes: int = 1024
     #: For the URL and the headers of one request.
@@ -86,7 +86,7 @@ class Server:
 
     def use(self, config: ClientConfig) -> None:
         """Use this certificate and these CAs from now on. Running requests continue. Raises UsageError."""
-        self._acceptor.context = server_context(config)
+        self._acceptor.use(server_context(config))
         self._removed_cas |= {info.key_id for info in infos(self._trusted)}
         self._removed_cas -= {info.key_id for info in infos(config.ca)}
         self._trusted = config.ca

@@ -113,8 +113,7 @@ class TlsAcceptor:
         max_handshakes: int,
         clock: Clock,
     ) -> None:
-        #: For the next connections.
-        self.context = context
+        self.use(context)
         self._new_protocol = new_protocol
         self._handshake_seconds = handshake_seconds
         self._max_handshakes = max_handshakes
@@ -122,6 +121,11 @@ class TlsAcceptor:
         #: Oldest first.
         self._handshakes: dict[asyncio.Task[None], socket.socket] = {}
         self._next_warning = clock.monotonic()
+
+    def use(self, context: ssl.SSLContext) -> None:
+        """Use this context for the next connections."""
+        context.sslobject_class = _sending_alerts(self._report_failure)
+        self._context = context
 
     async def run(self, listening: socket.socket) -> NoReturn:
         """Accept connections until cancelled, then close the socket."""
@@ -164,25 +168,49 @@ class TlsAcceptor:
                     await asyncio.get_running_loop().connect_accepted_socket(
                         self._new_protocol,
                         connection.dup(),
-                        ssl=self.context,
+                        ssl=self._context,
                         ssl_handshake_timeout=self._handshake_seconds,
                         ssl_shutdown_timeout=_SHUTDOWN_SECONDS,
                     )
                 elif first:
                     await _refuse_plain_text(connection)
-        except ssl.SSLCertVerificationError as error:
-            TLS_FAILURES.labels("client").inc()
-            self._warn(f"refused the certificate of a client at {host}: {error.verify_message}")
-        except ssl.SSLError as error:
-            self._warn(f"the TLS handshake with {host} failed: {error}")
         except OSError as error:
             logger.debug("the connection from %s ended before its handshake: %r", host, error)
+
+    def _report_failure(self, error: ssl.SSLError) -> None:
+        if isinstance(error, ssl.SSLCertVerificationError):
+            TLS_FAILURES.labels("client").inc()
+            self._warn(f"refused the certificate of a client: {error.verify_message}")
+        else:
+            self._warn(f"a TLS handshake failed: {error}")
 
     def _warn(self, message: str) -> None:
         now = self._clock.monotonic()
         if now >= self._next_warning:
             self._next_warning = now + _WARNING_SECONDS
             logger.warning("%s", message)
+
+
+def _sending_alerts(report: Callable[[ssl.SSLError], None]) -> type[ssl.SSLObject]:
+    """When a handshake fails, event loops drop the alert that tells the client why ("expired certificate").
+    They send it if the handshake seems to go on, so this class raises the failure one step later."""
+
+    class Session(ssl.SSLObject):
+        _has_failed = False
+
+        def do_handshake(self) -> None:
+            if self._has_failed:
+                raise ssl.SSLError("the handshake has failed")
+            try:
+                super().do_handshake()
+            except (ssl.SSLWantReadError, ssl.SSLSyscallError):
+                raise
+            except ssl.SSLError as error:
+                self._has_failed = True
+                report(error)
+                raise ssl.SSLWantReadError from error
+
+    return Session
 
 
 def _disconnect(connection: socket.socket) -> None:

@@ -62,7 +62,7 @@ async def test_a_certificate_of_another_ca_is_refused_and_logged_once(caplog):
     stranger = pki.issue(pki.create_ca("test"), common_name="alice", organization=pki.ROLE_ADMIN)
     async with running(server_of()) as gateway, gateway.https(stranger) as https:
         for _ in range(3):
-            with pytest.raises(aiohttp.ClientConnectionError):
+            with pytest.raises(aiohttp.ClientConnectionError, match="alert unknown ca"):
                 await https.get("/")
     (warning,) = warnings_in(caplog)
     assert "refused the certificate of a client" in warning
