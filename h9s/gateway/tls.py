@@ -10,6 +10,7 @@ import ssl
 import tempfile
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import IO, NoReturn
 
 from h9s.certificates import TLS_FAILURES, CertificateInfo
@@ -25,8 +26,8 @@ logger = logging.getLogger(__name__)
 #: The first byte of every TLS connection.
 _HANDSHAKE_RECORD = b"\x16"
 _BACKLOG = 4096
-#: How many connections are accepted before other work gets a turn.
-_ACCEPT_BATCH = 16
+#: How many connections are accepted before other work gets a turn. A handshake takes milliseconds.
+_ACCEPT_BATCH = 2
 _ACCEPT_RETRY_SECONDS = 0.2
 #: How long a client may take to read the rest of a connection that is closed.
 _SHUTDOWN_SECONDS = 60.0
@@ -43,18 +44,21 @@ class ClientCertificate:
     user: Identity
     info: CertificateInfo
 
-    @classmethod
-    def of(cls, transport: asyncio.BaseTransport) -> ClientCertificate | None:
+    @staticmethod
+    def of(transport: asyncio.BaseTransport) -> ClientCertificate | None:
         """None if the client has shown none, or one without a name and a role."""
         der = transport.get_extra_info("ssl_object").getpeercert(binary_form=True)
-        if der is None:
-            return None
-        pem = ssl.DER_cert_to_PEM_cert(der).encode()
-        try:
-            return cls(Identity.of_certificate(pem), CertificateInfo.of(pem))
-        except InvalidError as error:
-            logger.debug("a client certificate has no identity: %s", error.message)
-            return None
+        return None if der is None else _parse(der)
+
+
+@lru_cache(maxsize=256)
+def _parse(der: bytes) -> ClientCertificate | None:
+    pem = ssl.DER_cert_to_PEM_cert(der).encode()
+    try:
+        return ClientCertificate(Identity.of_certificate(pem), CertificateInfo.of(pem))
+    except InvalidError as error:
+        logger.debug("a client certificate has no identity: %s", error.message)
+        return None
 
 
 def server_context(config: ClientConfig) -> ssl.SSLContext:
@@ -63,6 +67,8 @@ def server_context(config: ClientConfig) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_mode = ssl.CERT_OPTIONAL
     context.options |= ssl.OP_NO_RENEGOTIATION
+    # Session tickets make every handshake slower, and few clients resume a session.
+    context.num_tickets = 0
     context.set_alpn_protocols(["http/1.1"])
     try:
         context.load_verify_locations(cadata=config.ca.decode("ascii"))
