@@ -36,6 +36,12 @@ _CODES: dict[type[H9sError], tuple[int, str]] = {
 _OBJECT = re.compile(r'(\w+) "(.*?)"(?: in namespace "[^"]*")? (not found|already exists|is being deleted)')
 _BY_SINGULAR = {kind.singular: RESOURCES.get((kind.api_version, kind.plural)) for kind in KINDS}
 _MAX_CAUSES = 100
+#: By the beginning of a fault's message.
+_CAUSE_TYPES = {
+    "required": "FieldValueRequired",
+    "unsupported value": "FieldValueNotSupported",
+    "duplicate value": "FieldValueDuplicate",
+}
 
 
 class StatusError(Exception):
@@ -98,7 +104,13 @@ def conflict(resource: Resource, name: str, cause: str) -> StatusError:
 
 def invalid(group: str, kind: str, name: str, faults: Sequence[FieldFault]) -> StatusError:
     """The object breaks rules of its kind."""
-    faults = faults[:_MAX_CAUSES]
+    # Deployment tools search for Kubernetes' words to decide that they must replace the object.
+    faults = [
+        FieldFault(each.path, f"{each.message} (field is immutable)")
+        if "cannot be changed" in each.message
+        else each
+        for each in faults[:_MAX_CAUSES]
+    ]
     listed = str(faults[0]) if len(faults) == 1 else f"[{', '.join(map(str, faults))}]"
     causes = [{"reason": _cause_type(each), "message": each.message, "field": each.path} for each in faults]
     details = {"name": name, "group": group, "kind": kind, "causes": causes}
@@ -166,4 +178,5 @@ def _cause(reason: str, message: str, **more: str) -> dict[str, Any]:
 
 
 def _cause_type(fault: FieldFault) -> str:
-    return "FieldValueRequired" if fault.message.startswith("required") else "FieldValueInvalid"
+    found = (name for start, name in _CAUSE_TYPES.items() if fault.message.startswith(start))
+    return next(found, "FieldValueInvalid")

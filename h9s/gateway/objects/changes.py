@@ -53,6 +53,8 @@ class Change:
             if not isinstance(patched, dict):
                 raise InvalidError("its result is not an object")
         except InvalidError as error:
+            if request.content_type == STRATEGIC_MERGE_PATCH:
+                raise bad_request(error.message) from error
             raise self._unreadable(error.message) from error
         return self._updated(self._decode(patched, live)[0], live)
 
@@ -65,6 +67,13 @@ class Change:
             raise bad_request("metadata.managedFields must be nil")
         _, config = self._decode(self._body, live)
         current = live.message() if live else None
+
+        def read(document: dict[str, Any]) -> ApiObject:
+            merged = from_document(document, request.kind).message
+            if current is not None:
+                keep_unchanged(merged, current, request.kind.api_version)
+            return merged
+
         try:
             new = managed_fields.apply(
                 current,
@@ -74,6 +83,7 @@ class Change:
                 force=options.force,
                 now=self._now,
                 subresource=request.subresource,
+                read=read,
             )
         except managed_fields.ApplyConflictError as error:
             causes = [
@@ -81,19 +91,16 @@ class Change:
                 for fault in error.faults
             ]
             raise StatusError(409, "Conflict", error.message, {"causes": causes}) from error
-        return self._restricted(new, current)
+        return restrict(new, current, request.subresource)
 
     def _updated(self, new: ApiObject, live: SerializedObject | None) -> ApiObject:
         current, subresource = live.message() if live else None, self._request.subresource
-        new = self._restricted(new, current)
+        if current is not None:
+            keep_unchanged(new, current, self._request.resource.api_version)
+        new = restrict(new, current, subresource)
         manager = self._options.field_manager
         managed_fields.record_update(new, current, manager=manager, now=self._now, subresource=subresource)
         return new
-
-    def _restricted(self, new: ApiObject, current: ApiObject | None) -> ApiObject:
-        if current is not None:
-            keep_unchanged(new, current, self._request.resource.api_version)
-        return restrict(new, current, self._request.subresource)
 
     def _decode(
         self, document: dict[str, Any], live: SerializedObject | None

@@ -20,6 +20,10 @@ _WRITTEN = {
     "finalize": ("spec.finalizers",),
     "ephemeralcontainers": ("spec.ephemeral_containers",),
 }
+_RESERVED_POD_FIELDS = (
+    ("ephemeral_containers", "spec.ephemeralContainers", "ephemeralcontainers"),
+    ("node_name", "spec.nodeName", "binding"),
+)
 _SCALE_METADATA = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 
@@ -33,9 +37,10 @@ def restrict(new: ApiObject, live: ApiObject | None, subresource: str) -> ApiObj
     if subresource:
         return _take(copy.deepcopy(live), new, *_WRITTEN[subresource], "metadata.managed_fields")
     if isinstance(new, core_pb2.Pod) and isinstance(live, core_pb2.Pod):
-        if new.spec.ephemeral_containers != live.spec.ephemeral_containers:
-            message = "can be changed only through the subresource ephemeralcontainers"
-            raise invalid("", "Pod", live.metadata.name, [FieldFault("spec.ephemeralContainers", message)])
+        for name, path, way in _RESERVED_POD_FIELDS:
+            if getattr(new.spec, name) != getattr(live.spec, name):
+                fault = FieldFault(path, f"can be set only through the subresource {way}")
+                raise invalid("", "Pod", live.metadata.name, [fault])
     elif isinstance(new, core_pb2.Namespace):
         _take(new, live, "spec.finalizers")
     return _take(new, live, "status") if kind_of(new).has_status else new

@@ -102,6 +102,12 @@ async def test_apply_conflicts_with_a_scale(https):
     ] == {"replicas": 7}
 
 
+async def test_an_immutable_field_is_named_in_the_words_of_kubernetes(https):
+    await created(https, DEPLOYMENTS, DEPLOYMENT)
+    answer = await patch(https, WEB, {"spec": {"selector": {"matchLabels": {"app": "other"}}}})
+    assert "field is immutable" in answer.json["message"]
+
+
 async def test_status_and_spec_are_written_apart(https):
     await created(https, DEPLOYMENTS, DEPLOYMENT)
     for path, number, expected in ((f"{WEB}/status", 5, (2, 5)), (WEB, 6, (6, 5))):
@@ -117,6 +123,7 @@ async def test_status_and_spec_are_written_apart(https):
 
 async def test_subresources_of_a_pod(https):
     await created(https, PODS, POD)
+    assert (await patch(https, f"{PODS}/web", {"spec": {"nodeName": "n1"}})).status == 422
     binding = {"metadata": {"name": "web"}, "target": {"name": "n1"}}
     assert [(await https.post(f"{PODS}/web/binding", binding)).status for _ in range(2)] == [201, 409]
     debug = {"spec": {"ephemeralContainers": [{"name": "debug", "image": "tools:1"}]}}
