@@ -171,7 +171,12 @@ def _event_faults(event: core_pb2.Event) -> Faults:
     if namespace and namespace != event.metadata.namespace:
         message = f"{namespace!r} is not the event's own, {event.metadata.namespace!r}"
         faults.append(FieldFault("involvedObject.namespace", message))
-    if event.type and (message := enum_fault(event.type, ("Normal", "Warning"))):
+    # As in Kubernetes, events of the older form may have types of their own.
+    if (
+        event.HasField("event_time")
+        and event.type
+        and (message := enum_fault(event.type, ("Normal", "Warning")))
+    ):
         faults.append(FieldFault("type", message))
     if event.count < 0:
         faults.append(FieldFault("count", "must be greater than or equal to 0"))

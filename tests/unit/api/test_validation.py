@@ -137,7 +137,10 @@ def test_only_namespaced_kinds_have_a_namespace():
             NODE_WITH % "{type: A, status: Unknown}, {type: A, status: Unknown}",
             "status.conditions[1].type: duplicate value: 'A'",
         ),
-        (EVENT.replace("Normal", "Odd"), "type: unsupported value: 'Odd': supported values: Normal, Warning"),
+        (
+            EVENT.replace("Normal", "Odd\neventTime: 2024-05-01T10:00:00Z"),
+            "type: unsupported value: 'Odd': supported values: Normal, Warning",
+        ),
         (EVENT.replace("type: Normal", "count: -1"), "count: must be greater than or equal to 0"),
         (
             EVENT.replace("web, namespace: default", "web, namespace: other"),
@@ -233,3 +236,7 @@ def test_an_object_that_older_rules_accepted_can_still_update_its_status():
         "status.phase: unsupported value: 'Jogging': "
         "supported values: Pending, Running, Succeeded, Failed, Unknown"
     ]
+
+
+def test_an_event_without_an_event_time_may_have_any_type():
+    assert faults(complete(EVENT.replace("Normal", "Error"))) == []

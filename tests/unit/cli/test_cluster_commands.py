@@ -300,6 +300,10 @@ def test_api_resources(howbectl: Howbectl) -> None:
         "persistentvolumes",
         "storageclasses.storage.k8s.io",
         "ingressclasses.networking.k8s.io",
+        "clusterroles.rbac.authorization.k8s.io",
+        "clusterrolebindings.rbac.authorization.k8s.io",
+        "priorityclasses.scheduling.k8s.io",
+        "runtimeclasses.node.k8s.io",
         "clusternetworks.h9s.io",
         "allocations.h9s.io",
     ]

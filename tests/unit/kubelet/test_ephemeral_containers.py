@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import closing
 
 from h9s._pb import core_pb2
@@ -41,7 +40,7 @@ def test_a_new_howbelet_does_not_repeat_one_that_only_the_status_knows():
         debug(world)
         finish(world, "debug")
         world.deliver()
-        asyncio.run(world.runtime.remove_container(world.run_of("debug").id))
+        world.runtime.lose_container(world.run_of("debug").id)
         world.worker = world.new_worker()
         world.settle_for(60)
         assert running(world) == ["main"]

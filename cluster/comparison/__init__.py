@@ -1,0 +1,1 @@
+"""Compares the answers of the gateway with those of a Kubernetes apiserver."""

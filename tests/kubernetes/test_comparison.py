@@ -1,0 +1,50 @@
+"""h9s answers as Kubernetes' own apiserver does, but for the known differences."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import shutil
+import subprocess
+
+import pytest
+
+from cluster.kubernetes_apiserver import kubernetes_apiserver, kubernetes_folder, missing_for_apiserver
+from tests.conftest import ROOT
+
+
+@pytest.fixture
+def etcd() -> None:
+    if (
+        kubernetes_folder().is_dir()
+        and not shutil.which("etcd")
+        and shutil.which("apt-get")
+        and os.geteuid() == 0
+    ):
+        # The package must not start its service.
+        quiet = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "RUNLEVEL": "1", "SYSTEMD_OFFLINE": "1"}
+        for command in ("update", "install --yes --no-install-recommends etcd-server xz-utils curl openssl"):
+            subprocess.run(["apt-get", *command.split()], env=quiet, check=True)
+    if missing := missing_for_apiserver():
+        pytest.skip(missing)
+
+
+def compare(*arguments: object) -> subprocess.CompletedProcess[str]:
+    command = [ROOT / "scripts" / "compare-with-kubernetes", *arguments]
+    return subprocess.run(list(map(str, command)), capture_output=True, text=True, check=False)
+
+
+@pytest.mark.usefixtures("etcd")
+async def test_there_are_no_new_differences(tmp_path):
+    async with kubernetes_apiserver(tmp_path) as kubeconfig:
+        done = await asyncio.to_thread(compare, kubeconfig)
+    assert done.returncode == 0, done.stdout + done.stderr
+    counted = re.search(r"(\d+) requests: ", done.stdout)
+    assert counted is not None
+    assert int(counted[1]) > 200
+
+
+def test_a_missing_kubeconfig_is_named(tmp_path):
+    done = compare(tmp_path / "missing")
+    assert (done.returncode, str(tmp_path / "missing") in done.stderr) == (2, True)
