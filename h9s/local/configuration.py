@@ -21,9 +21,8 @@ from h9s.apiserver.settings import Settings as ApiserverSettings
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
-from h9s.kubeconfig import kubeconfig_text
-from h9s.local.files import replace_file
 from h9s.local.gateway_config import gateway_hosts, write_gateway_config
+from h9s.local.kubeconfigs.user_context import UserContext
 from h9s.local.layout import (
     CONTROLLER_MANAGER,
     GATEWAYS,
@@ -70,9 +69,8 @@ def write_configuration(layout: Layout, settings: Settings, *, before: Settings 
     _write_client(layout, ca, layout.admin_config, name="admin", role=pki.ROLE_ADMIN)
     if settings.gateways:
         write_gateways(layout, ApiserverSettings.load(layout.apiserver_config(REPLICA_IDS[0])).network)
-        contexts = {context_name(layout.state_dir): layout.local_api_address}
-        text = kubeconfig_text(ClientConfig.load(layout.admin_config), contexts)
-        replace_file(layout.kubeconfig, text.encode())
+        admin, name = ClientConfig.load(layout.admin_config), context_name(layout.state_dir)
+        UserContext(layout.state_dir).write_own(layout.kubeconfig, admin, layout.local_api_address, name=name)
     return [note for note in notes if note]
 
 

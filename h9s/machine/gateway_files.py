@@ -14,8 +14,7 @@ from h9s.apiserver.settings import Settings
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
-from h9s.kubeconfig import CONTEXT, kubeconfig_text
-from h9s.local.files import replace_file
+from h9s.kubeconfig import CONTEXT
 from h9s.local.gateway_config import gateway_hosts, write_gateway_config
 from h9s.local.kubeconfigs.user_context import UserContext
 from h9s.machine.identity import LONGEST_NAME
@@ -52,12 +51,9 @@ class GatewayFiles:
 
     def refresh_kubeconfigs(self, admin: ClientConfig) -> None:
         """Write the machine's own kubeconfig, and update the user's. Raises UsageError."""
-        address, path = self.settings.ports.local_api_address, self.layout.kubeconfig
-        try:
-            replace_file(path, kubeconfig_text(admin, {CONTEXT: address}).encode())
-        except OSError as error:
-            raise UsageError(f"cannot write {path}: {error.strerror}") from error
-        UserContext(self.layout.etc).refresh(admin, address)
+        context, address = UserContext(self.layout.etc), self.settings.ports.local_api_address
+        context.write_own(self.layout.kubeconfig, admin, address, name=CONTEXT)
+        context.refresh(admin, address)
 
     def add_context(self, is_wanted: bool | None, *, is_new: bool, adopted: Path | None = None) -> str:
         """Add the context to the user's kubeconfig, once. Return a sentence about that, or "".

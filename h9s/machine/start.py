@@ -97,8 +97,8 @@ def _install(request: StartRequest) -> None:
             layout.etc.mkdir(parents=True, exist_ok=True)
             write_private(layout.token, f"{tokens.server or tokens.worker}\n".encode())
             request.options.token_file = layout.token.name
-            if request.kubeconfig is not None:
-                UserContext(layout.etc).choose(request.kubeconfig)
+            if request.role == SERVER:
+                UserContext(layout.etc).postpone(request.kubeconfig)
     is_changed = request.save_options()
     if identity is not None and (note := request.add_context(is_new=is_new)):
         click.echo(note)

@@ -62,7 +62,7 @@ class LocalApi:
         rng: random.Random,
         timings: Timings = Timings(),
     ) -> None:
-        """`own`: gateways of this machine. They are asked first, whether they are listed or not."""
+        """`own`: gateways of this machine. They are asked first while they are listed, else last."""
         self._address = (LOCAL_API_HOST, port)
         self._own = own
         self._rng = rng
@@ -138,6 +138,7 @@ class LocalApi:
         """Raises ConnectionError if all gateways refuse."""
         others = sorted(self._listed.difference(self._own))
         untried = [*self._own, *self._rng.sample(others, len(others))]
+        untried.sort(key=lambda gateway: gateway not in self._listed)
         attempts: set[asyncio.Task[_Answer | None]] = set()
         try:
             while untried or attempts:

@@ -42,8 +42,8 @@ class _Dumper(yaml.SafeDumper):
 for _type in ("str", "int", "float", "bool", "timestamp", "binary", "value"):
     _Loader.add_constructor(f"tag:yaml.org,2002:{_type}", _Loader.construct_as_written)
 # Unlike the usual ones, these refuse a value that contains itself.
-_Loader.add_constructor("tag:yaml.org,2002:map", _Loader.construct_mapping)
-_Loader.add_constructor("tag:yaml.org,2002:seq", _Loader.construct_sequence)
+_Loader.add_constructor("tag:yaml.org,2002:map", lambda loader, node: loader.construct_mapping(node))
+_Loader.add_constructor("tag:yaml.org,2002:seq", lambda loader, node: loader.construct_sequence(node))
 _Dumper.add_representer(_Scalar, _Dumper.represent_as_written)
 
 

@@ -10,7 +10,7 @@ import json
 import os
 import stat
 from collections.abc import Callable
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from h9s.config import ClientConfig
@@ -28,6 +28,8 @@ class _Record:
     files: list[str] = field(default_factory=list)
     #: Files and directories that did not exist before. They go with the context if nothing else is in them.
     created: list[str] = field(default_factory=list)
+    #: The user's files for the next `add`, if a process with another environment does that.
+    postponed: list[str] = field(default_factory=list)
 
 
 class UserContext:
@@ -46,6 +48,19 @@ class UserContext:
         self._save(record)
         return record.is_wanted
 
+    def postpone(self, is_wanted: bool | None) -> None:
+        """Remember the user's choice and $KUBECONFIG, for a service that adds the context later."""
+        self.choose(is_wanted)
+        self._save(replace(self._load(), postponed=[str(path) for path in files.user_files()]))
+
+    def write_own(self, path: Path, config: ClientConfig, address: str, *, name: str) -> None:
+        """Create or update the kubeconfig in the cluster's directory. It may be the user's $KUBECONFIG."""
+        with files.editing(path) as document:
+            document |= entries.with_entries(
+                document, kubeconfig_document(config, {name: address}), self._owner
+            )
+            document[CURRENT] = document.get(CURRENT) or name
+
     def add(
         self,
         config: ClientConfig,
@@ -60,7 +75,7 @@ class UserContext:
         `switch`: it becomes the current context even if there is one. `replaces`: the directory of a cluster
         whose context gives way.
         """
-        paths = files.user_files()
+        paths = [Path(each) for each in self._load().postponed] or files.user_files()
         path = files.file_for_new_entries(paths)
         # kubectl merges the files by names.
         others = [
@@ -78,7 +93,7 @@ class UserContext:
             )
             if switch or not any(one.get(CURRENT) for one in (document, *others)):
                 document[CURRENT] = name
-            record = self._load()
+            record = replace(self._load(), postponed=[])
             record.files = sorted({*record.files, str(path)})
             record.created = sorted({*record.created, *created})
             self._save(record)

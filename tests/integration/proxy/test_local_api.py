@@ -72,7 +72,7 @@ def test_no_connection_fails_while_one_gateway_answers(run):
             async with (
                 gateway() as good,
                 gateway(answers=False) as stopping,
-                running(good, dead, stopping, own=[frozen.getsockname()]) as (_, port),
+                running(good, dead, stopping, frozen.getsockname(), own=[frozen.getsockname()]) as (_, port),
             ):
                 for _ in range(10):
                     async with connected(port) as (reader, writer):
@@ -113,7 +113,7 @@ async def test_a_connection_that_leads_nowhere_is_closed(sent: bytes, seconds: f
 async def test_a_taken_port_is_reported_and_waited_for(caplog: pytest.LogCaptureFixture):
     (port,) = free_ports(1)
     with socket.create_server((HOST, port)) as other:
-        async with gateway() as one, running(one, port=port):
+        async with gateway() as one, running(own=[one], port=port):
             while f"cannot listen for kubectl at {HOST}:{port}" not in caplog.text:
                 await asyncio.sleep(0.005)
             other.close()

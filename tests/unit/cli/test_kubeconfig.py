@@ -30,7 +30,9 @@ def test_contexts(ready, vip, local, expected):
 
 def test_addresses_of_services_and_of_nobody_are_not_the_virtual_address():
     def lease(name, holder):
-        return coordination_pb2.Lease(metadata={"name": name}, spec={"holder_identity": holder})
+        made = coordination_pb2.Lease()
+        made.metadata.name, made.spec.holder_identity = name, holder
+        return made
 
     network = default_network()
     network.spec.load_balancer_addresses.append("192.0.2.16/28")

@@ -251,6 +251,19 @@ def test_new_certificates_leave_the_users_choices_alone(context, file):
     assert file.read_text() == THEIRS
 
 
+def test_the_clusters_own_file_may_be_the_users(context, file):
+    file.write_text(THEIRS)
+    context.write_own(file, ADMIN, ADDRESS, name="h9s")
+    add(context)
+    assert list(named(file, "context")) == ["work", "h9s"]
+
+
+def test_a_service_uses_the_file_of_whoever_installed_it(context, file, monkeypatch):
+    context.postpone(None)
+    monkeypatch.delenv("KUBECONFIG")
+    assert add(context) == f"context h9s is in {file}"
+
+
 def test_the_choice_is_remembered(context):
     assert [context.choose(each) for each in (None, False, None, True, None)] == [
         True,
