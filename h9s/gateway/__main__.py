@@ -94,7 +94,9 @@ def _load(path: Path) -> ClientConfig:
 async def _serve(arguments: Arguments, config: ClientConfig) -> None:
     clock = SystemClock()
     async with Client(config, clock=clock, rng=system_random(), name=COMPONENT) as client:
-        server = Server(Router(client, clock=clock).handle, config, clock=clock)
+        server = Server(
+            Router(client, clock=clock).handle, config, clock=clock, apiservers=lambda: client.servers
+        )
         listening = listen(*arguments.address)
         bound = listening.getsockname()[1]
         host, port = arguments.advertise_address or arguments.address

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 import socket
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import NoReturn, cast
 from weakref import WeakKeyDictionary
@@ -17,6 +17,7 @@ from h9s.certificates import infos
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.gateway.connection import Connection
+from h9s.gateway.passthrough import Passthrough
 from h9s.gateway.tls import ClientCertificate, TlsAcceptor, server_context
 from h9s.metrics import LATENCY_BUCKETS, REGISTRY
 from h9s.pki import Identity
@@ -62,9 +63,16 @@ class Server:
     """Belongs to one event loop."""
 
     def __init__(
-        self, handler: Handler, config: ClientConfig, *, clock: Clock, limits: Limits = Limits()
+        self,
+        handler: Handler,
+        config: ClientConfig,
+        *,
+        clock: Clock,
+        limits: Limits = Limits(),
+        apiservers: Callable[[], Sequence[str]] | None = None,
     ) -> None:
-        """`config`: the certificate to show, and the CAs of clients. Raises UsageError."""
+        """`config`: the certificate to show, and the CAs of clients. `apiservers`: their current addresses;
+        default: those of `config`. Raises UsageError."""
         self._handler = handler
         self._clock = clock
         self._limits = limits
@@ -72,6 +80,7 @@ class Server:
         self._acceptor = TlsAcceptor(
             server_context(config),
             lambda: Connection(self._http, head_seconds=limits.head_seconds),
+            passthrough=Passthrough(apiservers or (lambda: config.servers)),
             handshake_seconds=limits.handshake_seconds,
             max_handshakes=limits.handshakes,
             clock=clock,

@@ -18,6 +18,7 @@ from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import InvalidError, UsageError
 from h9s.gateway.connection import LINGER_SECONDS, refusal
+from h9s.gateway.passthrough import Passthrough, is_for_apiserver
 from h9s.pki import Identity
 from h9s.time_limit import time_limit
 
@@ -115,16 +116,18 @@ class TlsAcceptor:
         context: ssl.SSLContext,
         new_protocol: Callable[[], asyncio.Protocol],
         *,
+        passthrough: Passthrough,
         handshake_seconds: float,
         max_handshakes: int,
         clock: Clock,
     ) -> None:
         self.use(context)
         self._new_protocol = new_protocol
+        self._passthrough = passthrough
         self._handshake_seconds = handshake_seconds
         self._max_handshakes = max_handshakes
         self._clock = clock
-        #: Oldest first.
+        #: Oldest first. A connection that is passed through counts as one for as long as it lasts.
         self._handshakes: dict[asyncio.Task[None], socket.socket] = {}
         self._next_warning = clock.monotonic()
 
@@ -168,8 +171,10 @@ class TlsAcceptor:
             with connection:
                 async with time_limit(self._handshake_seconds):
                     await _readable(connection)
-                first = connection.recv(1, socket.MSG_PEEK)
-                if first == _HANDSHAKE_RECORD:
+                first = connection.recv(4096, socket.MSG_PEEK)
+                if is_for_apiserver(first):
+                    await self._passthrough.forward(connection)
+                elif first.startswith(_HANDSHAKE_RECORD):
                     # The transport owns a copy: event loops differ in what they close after a failure.
                     await asyncio.get_running_loop().connect_accepted_socket(
                         self._new_protocol,
