@@ -49,10 +49,8 @@ Roles, bindings, PriorityClasses and RuntimeClasses have no effect, and h9s warn
 - {case: (rbac|scheduling|node)\..*, path: warnings, h9s: '.* is stored, but .*'}
 - {case: "v1 Pod: .*", path: body.spec.(priority|preemptionPolicy), h9s: absent}
 - {case: "v1 Pod: missing priority class", path: code, h9s: 201}
-An update can assign a pod to a node:
-- {case: "pod: set the node", path: code, h9s: 200}
 The cause of an invalid object may name a more exact field, or have the general type FieldValueInvalid:
-- {path: body.details.causes\..*, kubernetes: '"FieldValue(Duplicate|Forbidden|NotFound|NotSupported)"', h9s: '"FieldValueInvalid"'}
+- {path: body.details.causes\..*, kubernetes: '"FieldValue(Forbidden|NotFound|NotSupported)"', h9s: '"FieldValueInvalid"'}
 - case: ".*: (bad label|bad finalizer|incomplete owner|key twice|too large|request above limit|both limits)"
   path: body.details.causes\..*
 - {case: ".* Ingress: empty|pod: (change the spec|set the node)", path: body.details.causes.spec.*}
