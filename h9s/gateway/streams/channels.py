@@ -24,7 +24,7 @@ V5 = "v5.channel.k8s.io"
 #: In version 5, a message on this channel ends the input of the channel that it names.
 _CLOSE = 255
 #: How long input that has arrived is still delivered after the client has closed.
-_FLUSH_SECONDS = 2.0
+_FLUSH_SECONDS = 5.0
 #: How often to ping a client that is not being read: only a write shows that it has left.
 _PING_SECONDS = 2.0
 

@@ -185,7 +185,7 @@ class _TerminalSizes:
         text, brace, self._buffer = self._buffer.partition(b"}")
         try:
             fields = {name.lower(): value for name, value in orjson.loads(text + brace).items()}
-            size = api_pb2.TerminalSize(columns=fields.get("width"), rows=fields.get("height"))
+            size = api_pb2.TerminalSize(columns=fields.get("width", 0), rows=fields.get("height", 0))
         except (ValueError, TypeError, AttributeError) as error:
             raise ProtocolError(f"a terminal size must be JSON with Width and Height: {error}") from error
         if max(size.columns, size.rows) > 0xFFFF:

@@ -65,6 +65,9 @@ class FakeHowbelet(api_pb2_grpc.PodsServicer):
                 yield api_pb2.ExecResponse(stdout=request.stdin.upper())
         yield api_pb2.ExecResponse(exit_code=4)
 
+    async def InspectNode(self, request, context):
+        return api_pb2.InspectNodeResponse(metrics="up 1")
+
     async def PortForward(self, request_iterator, context):
         async for request in request_iterator:
             if request.HasField("start"):
@@ -162,6 +165,21 @@ async def test_exec_passes_both_ways():
 def forward(pod="web", port=80):
     start = api_pb2.PortForwardRequest.Start(namespace="default", pod=pod, port=port)
     return api_pb2.PortForwardRequest(start=start)
+
+
+async def test_a_dry_run_does_not_reach_the_howbelet():
+    async with with_howbelet() as (howbelet, stub, _):
+        request = forward(port=0)
+        request.start.dry_run = True
+        assert await collect(stub.PortForward(iter([request]))) == []
+        assert howbelet.requests == []
+
+
+async def test_a_node_is_inspected_by_asking_its_howbelet():
+    async with with_howbelet() as (_, _, api), api.client() as client:
+        assert (await client.inspect_node("n1", metrics=True)).metrics == "up 1"
+        with pytest.raises(NotFoundError):
+            await client.inspect_node("n2")
 
 
 async def test_a_connection_passes_both_ways():

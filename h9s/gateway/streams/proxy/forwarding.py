@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 import h11
 from aiohttp import web
+from aiohttp.http_exceptions import HttpProcessingError
 from multidict import CIMultiDict
 
 from h9s.addresses import format_address
@@ -95,9 +96,12 @@ def _raw(text: str) -> bytes:
 
 
 async def _send_body(http: web.BaseRequest, exchange: Exchange) -> None:
-    while data := await http.content.read(CHUNK_BYTES):
-        await exchange.send(h11.Data(data))
-    await exchange.send(h11.EndOfMessage())
+    try:
+        while data := await http.content.read(CHUNK_BYTES):
+            await exchange.send(h11.Data(data))
+        await exchange.send(h11.EndOfMessage())
+    except (HttpProcessingError, web.RequestPayloadError, h11.LocalProtocolError) as error:
+        raise bad_request(f"the body cannot be read: {error}") from error
 
 
 async def _respond(http: web.BaseRequest, exchange: Exchange, links: LinkRewriter) -> web.StreamResponse:
