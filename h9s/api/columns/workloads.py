@@ -146,7 +146,7 @@ def _controller(revision: apps_pb2.ControllerRevision) -> str:
 _CONTROLLER_REVISION = (
     NAME,
     Column("Controller", _controller),
-    Column("Revision", lambda revision: revision.revision, type="integer"),
+    Column("Revision", lambda revision: revision.revision),
     AGE,
 )
 
@@ -163,8 +163,8 @@ _AUTOSCALER = (
     Column("Reference", lambda hpa: reference_text(hpa.spec.scale_target_ref)),
     Column("Targets", lambda hpa: ", ".join(target_texts(hpa)) or NONE),
     Column("MinPods", lambda hpa: str(hpa.spec.min_replicas)),
-    Column("MaxPods", lambda hpa: hpa.spec.max_replicas, type="integer"),
-    Column("Replicas", lambda hpa: hpa.status.current_replicas, type="integer"),
+    Column("MaxPods", lambda hpa: hpa.spec.max_replicas),
+    Column("Replicas", lambda hpa: hpa.status.current_replicas),
     AGE,
 )
 

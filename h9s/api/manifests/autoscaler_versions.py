@@ -54,6 +54,8 @@ def read_v2beta1(document: Document) -> None:
 def write_v2beta1(document: Document) -> None:
     """Change autoscaling/v2 into v2beta1."""
     _to_annotation(document, "behavior", "spec", "behavior")
+    for condition in _map(document.get("status")).get("conditions") or ():
+        condition.pop("observedGeneration", None)
     for side, name, source in _sources(document):
         for group, old_names in _old_names(side, name).items():
             values = source.pop(group, {})
