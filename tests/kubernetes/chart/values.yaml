@@ -1,0 +1,4 @@
+image: ""
+greeting: hello
+budget: true
+migration: "true"

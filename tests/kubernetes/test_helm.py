@@ -1,0 +1,81 @@
+"""Helm 4 takes a release through its whole life."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.kubernetes import tools
+from tests.kubernetes.kubectl.manifests import IMAGE
+from tests.kubernetes.programs import Kubectl, Program, until
+
+
+@pytest.fixture
+def helm(kubeconfig, namespace, tmp_path):
+    shutil.copytree(Path(__file__).with_name("chart"), tmp_path / "chart")
+    return Program(tools.helm(), tmp_path, kubeconfig, namespace)
+
+
+@pytest.fixture
+def kubectl(kubeconfig, namespace, tmp_path):
+    return Kubectl(tools.kubectl(), tmp_path, kubeconfig, namespace)
+
+
+def served(kubectl):
+    return kubectl.run(f"get --raw /api/v1/namespaces/{kubectl.namespace}/services/web:80/proxy/").stdout
+
+
+@pytest.mark.parametrize(
+    "flags", ["--server-side=true --wait", "--server-side=false --wait=legacy"], ids=["helm 4", "as helm 3"]
+)
+def test_install_upgrade_rollback_test_and_uninstall(helm, kubectl, flags):
+    release = f"shop ./chart --set image={IMAGE} {flags}"
+    roles = f"role,rolebinding,clusterrole,clusterrolebinding --field-selector=metadata.name={helm.namespace}"
+    assert 'nodes: "2"' in helm(f"install {release} --dry-run=server")
+    assert helm.json("list") == []
+
+    helm(f"install {release}")
+    assert kubectl.field("deploy web", ".status.readyReplicas") == "1"
+    assert kubectl("logs job/migrate") == "revision 1\n"
+    assert (len(kubectl.names(roles)), kubectl.names("pdb")) == (4, ["web"])
+    until(lambda: served(kubectl) == "hello")
+    address = kubectl.field("service web", ".spec.clusterIP")
+
+    helm(f"upgrade --install {release} --set greeting=welcome,budget=false")
+    assert kubectl("logs job/migrate") == "revision 2\n"
+    assert (kubectl.names("pdb"), kubectl.field("service web", ".spec.clusterIP")) == ([], address)
+    until(lambda: served(kubectl) == "welcome")
+    assert "page: welcome" in helm("test shop --logs")
+
+    assert "pre-upgrade hooks failed" in helm.fails(f"upgrade {release} --set-string migration=false")
+    helm(f"rollback shop 1 {flags}")
+    until(lambda: served(kubectl) == "hello")
+    assert kubectl.names("pdb") == ["web"]
+    assert [each["status"] for each in helm.json("history shop")] == [
+        "superseded",
+        "superseded",
+        "failed",
+        "deployed",
+    ]
+    assert helm.json("get values shop") == {"image": IMAGE}
+    assert "UP-TO-DATE" in helm("status shop")
+
+    helm("uninstall shop --wait")
+    assert kubectl.names(roles) == kubectl.names("deploy,service,pdb,secret") == []
+    assert "uninstalled" in kubectl.names("cm")
+
+
+def test_the_chart_of_helm_create_installs_and_meets_other_managers(helm, kubectl):
+    helm("create starter")
+    release = "starter ./starter --set replicaCount=0,ingress.enabled=true"
+    helm(f"install {release}")
+    assert kubectl.names("deploy,service,ingress") == ["starter"] * 3
+    kubectl("set image deploy/starter starter=other")
+    assert 'conflict with "kubectl-set"' in helm.fails(f"upgrade {release}")
+    helm(f"upgrade {release} --force-conflicts")
+    assert kubectl.field("deploy starter", ".spec.template.spec.containers[0].image").startswith("nginx")
+
+
+def test_a_chart_for_a_later_kubernetes_is_refused(helm):
+    helm.write("later/Chart.yaml", "{apiVersion: v2, name: later, version: 1.0.0, kubeVersion: '>=1.38.0'}")
+    assert "incompatible with Kubernetes v1.37.0" in helm.fails("install later ./later")
