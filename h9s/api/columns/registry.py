@@ -7,6 +7,7 @@ from typing import Any
 
 from h9s.api.columns import batch, config, events, networking, nodes, pods, rbac, storage, workloads
 from h9s.api.columns.column import AGE, NAME, Column, Program
+from h9s.api.kinds import Kind
 
 _COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     **pods.COLUMNS,
@@ -24,8 +25,8 @@ _DEFAULT_COLUMNS = (NAME, AGE)
 
 
 @cache
-def columns_of(message_type: type[Any], program: Program) -> tuple[Column, ...]:
+def columns_of(kind: Kind, program: Program) -> tuple[Column, ...]:
     """Return the columns that a program shows for a kind, in order, the wide ones too."""
     return tuple(
-        each for each in _COLUMNS.get(message_type, _DEFAULT_COLUMNS) if each.only in (None, program)
+        each for each in _COLUMNS.get(kind.message, _DEFAULT_COLUMNS) if each.only in (None, program)
     )

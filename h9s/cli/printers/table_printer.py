@@ -77,6 +77,4 @@ class TablePrinter:
         return cells + ([label_text(metadata.labels) or NONE] if style.labels else [])
 
     def _columns(self, kind: Kind) -> list[Column]:
-        return [
-            column for column in columns_of(kind.message, "howbectl") if self._style.wide or not column.wide
-        ]
+        return [column for column in columns_of(kind, "howbectl") if self._style.wide or not column.wide]

@@ -6,10 +6,12 @@ import hashlib
 from collections.abc import Sequence
 
 from aiohttp import web
-from isal import igzip
+from isal import isal_zlib
 
 from h9s.gateway.negotiation import JSON, accepts_gzip, ranked
 from h9s.gateway.status import StatusError
+
+_GZIP = 16 + isal_zlib.MAX_WBITS
 
 
 class StaticBody:
@@ -17,7 +19,7 @@ class StaticBody:
 
     def __init__(self, body: bytes, content_type: str = JSON) -> None:
         self.hash = hashlib.sha256(body).hexdigest().upper()
-        self._compressed = igzip.compress(body, mtime=0)
+        self._compressed = isal_zlib.compress(body, wbits=_GZIP)
         self._content_type = content_type
 
     def response(self, http: web.BaseRequest, *, immutable: bool = False) -> web.Response:
@@ -32,7 +34,7 @@ class StaticBody:
         headers["Content-Type"] = self._content_type
         if accepts_gzip(http.headers.get("Accept-Encoding", "")):
             return web.Response(body=self._compressed, headers={**headers, "Content-Encoding": "gzip"})
-        return web.Response(body=igzip.decompress(self._compressed), headers=headers)
+        return web.Response(body=isal_zlib.decompress(self._compressed, _GZIP), headers=headers)
 
 
 def choose_media_type(http: web.BaseRequest, offered: Sequence[str]) -> str:

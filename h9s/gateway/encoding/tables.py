@@ -7,7 +7,7 @@ from typing import Any
 import orjson
 
 from h9s.api.columns.registry import columns_of
-from h9s.api.kinds import ApiObject, Kind
+from h9s.api.kinds import ApiObject, Kind, kind_of
 
 
 def column_definitions(kind: Kind) -> list[dict[str, Any]]:
@@ -20,7 +20,7 @@ def column_definitions(kind: Kind) -> list[dict[str, Any]]:
             "description": f"{column.name} of the {kind.kind}.",
             "priority": int(column.wide),
         }
-        for column in columns_of(kind.message, "kubectl")
+        for column in columns_of(kind, "kubectl")
     ]
 
 
@@ -31,7 +31,7 @@ class RowCells:
     __slots__ = ("_template", "_timed")
 
     def __init__(self, message: ApiObject) -> None:
-        cells = [column.cell(message) for column in columns_of(type(message), "kubectl")]
+        cells = [column.cell(message) for column in columns_of(kind_of(message), "kubectl")]
         self._timed = tuple(filter(callable, cells))
         escaped = [
             cell.replace("%", "%%") if isinstance(cell, str) else "%s" if callable(cell) else cell
