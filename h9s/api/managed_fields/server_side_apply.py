@@ -104,6 +104,8 @@ class Applier:
             )
         #: What the manager has applied before.
         self.entry = self.others.pop(manager, Entry(kind.api_version, self._now))
+        #: Recorded for the manager besides the paths of the configuration.
+        self.extra_paths: set[Path] = set()
 
     def refuse_duplicates(self) -> None:
         """Raise InvalidError if two items of a list in the configuration have the same key."""
@@ -143,7 +145,7 @@ class Applier:
         `from_last_applied`: fields that are still as the last-applied annotation has them are no conflicts.
         """
         before, after = self.before, object_values(result, self._manager.subresource)
-        applied = applied_paths(self.wanted)
+        applied = applied_paths(self.wanted) | self.extra_paths
         added = after.keys() - before.keys()
         # An updater can still name a field that a controller has removed without recording it.
         release(

@@ -6,12 +6,14 @@
 - a field that leaves the manifest stays only if another applier has it or somebody has changed it since;
 - what a rollback or `replace` has written counts as applied, so it goes if the manifest does not have it;
 - a field of a union, such as the source of a volume, removes the others;
+- entries that others have added to a nodeSelector or to a Service's selector stay;
 - a list may have two items with the same key.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Any
 
 from h9s.api.kinds import ApiObject, Kind
 from h9s.api.managed_fields.documents import object_values
@@ -30,7 +32,7 @@ from h9s.api.managed_fields.managers import (
     read_managers,
     write_managers,
 )
-from h9s.api.managed_fields.paths import Document, Path, applied_paths, is_within, with_parent_fields
+from h9s.api.managed_fields.paths import Document, Path, Values, applied_paths, is_within, with_parent_fields
 from h9s.api.managed_fields.server_side_apply import Applier
 from h9s.api.managed_fields.updates import LAST_APPLIER
 from h9s.api.manifests.merge_rules import Shape
@@ -94,10 +96,12 @@ def apply_document(
     applier = Applier(live, config, kind, Manager(options.manager, APPLY), options.now)
     # --prune must also find an object whose manifest has only a name.
     applier.entry.keep_empty = True
+    applier.extra_paths = _selector_entries(applier.wanted, kind)
     # Another manager may apply just a part of the object, and must not remove the rest.
     is_main = options.manager == DEFAULT_MANAGER
     if is_main and live is not None:
-        applier.entry.paths |= applied_paths(last_applied_values(live))
+        last_applied = last_applied_values(live)
+        applier.entry.paths |= applied_paths(last_applied) | _selector_entries(last_applied, kind)
         if LAST_APPLIER in applier.others:
             applier.entry.paths |= applier.others.pop(LAST_APPLIER).paths
     if options.server_side:
@@ -108,6 +112,7 @@ def apply_document(
             _adopt_restored_fields(applier, kind)
         appliers = [entry for manager, entry in applier.others.items() if manager.operation == APPLY]
         result = applier.merge(keep=appliers, clear_unions=True)
+        _keep_added_selector_entries(result, applier, kind)
     of_kubectl = (entry for manager, entry in applier.others.items() if manager.name.startswith("kubectl"))
     if is_main and LAST_APPLIED_PATH not in owned_paths(of_kubectl):
         result.metadata.annotations.pop(LAST_APPLIED, None)
@@ -117,6 +122,29 @@ def apply_document(
     if is_main:
         update_last_applied(result, config)
     return result
+
+
+def _selector_entries(values: Values, kind: Kind) -> set[Path]:
+    """The paths that the entries of selectors would have. To field managers, a selector is one value."""
+    step = "f:selector" if kind.kind == "Service" else "f:nodeSelector"
+    return {
+        (*path, f"f:{key}")
+        for path, value in values.items()
+        if path[-1] == step and isinstance(value, dict)
+        for key in value
+    }
+
+
+def _keep_added_selector_entries(result: ApiObject, applier: Applier, kind: Kind) -> None:
+    """Put back the entries that the manager has never applied."""
+    for path in _selector_entries(applier.before, kind) - applier.extra_paths - applier.entry.paths:
+        parent, key = path[:-1], path[-1].removeprefix("f:")
+        if parent in applier.wanted:
+            selector: Any = result
+            for step in parent:
+                field = selector.DESCRIPTOR.fields_by_camelcase_name[step.removeprefix("f:")]
+                selector = getattr(selector, field.name)
+            selector[key] = applier.before[parent][key]
 
 
 def _adopt_restored_fields(applier: Applier, kind: Kind) -> None:
@@ -129,10 +157,12 @@ def _adopt_restored_fields(applier: Applier, kind: Kind) -> None:
         for path in entry.paths - restored[manager] - ours
         if applier.before.get(path) is Shape.STRUCT
     }
+    entries = _selector_entries(applier.before, kind)
     for manager, paths in restored.items():
         adopted = {path for path in paths if not is_within(path, foreign)}
         applier.others[manager].paths -= adopted
         applier.entry.paths |= adopted
+        applier.entry.paths |= {path for path in entries if path[:-1] in adopted}
 
 
 def _restored_paths(manager: Manager, entry: Entry, kind: Kind) -> set[Path]:

@@ -9,7 +9,7 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from h9s._pb import apps_pb2, config_pb2, core_pb2
+from h9s._pb import apps_pb2, config_pb2, core_pb2, services_pb2
 from h9s.api.names import LAST_APPLIED
 from h9s.cli.resources.manifests import with_explicit_zeros
 from tests.unit.cli.conftest import Howbectl
@@ -295,3 +295,44 @@ def test_senseless_flags_are_refused(howbectl: Howbectl, flag: str) -> None:
     result = howbectl(f"apply -f - {flag}", stdin=WEB)
     assert result.exit_code == 2
     assert flag.rstrip("=") in result.stderr
+
+
+def _with_node_selector(entries: str) -> str:
+    return WEB.replace("      containers:", f"      nodeSelector: {{{entries}}}\n      containers:")
+
+
+@pytest.mark.parametrize("by_annotation", [False, True])
+def test_what_others_added_to_a_node_selector_stays(
+    cluster: FakeCluster, howbectl: Howbectl, by_annotation: bool
+) -> None:
+    first = _with_node_selector("os: linux, disk: ssd")
+    howbectl("apply -f -", stdin=first)
+    if by_annotation:
+        current = _deployment(cluster)
+        current.metadata.ClearField("managed_fields")
+        current.metadata.annotations[LAST_APPLIED] = json.dumps(yaml.safe_load(first))
+        cluster.put(current)
+    howbectl("""patch deploy web -p '{"spec":{"template":{"spec":{"nodeSelector":{"zone":"a"}}}}}'""")
+    for result in ("configured", "unchanged"):
+        assert result in howbectl("apply -f -", stdin=_with_node_selector("os: linux")).stdout
+        assert dict(_deployment(cluster).spec.template.spec.node_selector) == {"os": "linux", "zone": "a"}
+    howbectl("apply -f -", stdin=WEB)
+    assert not _deployment(cluster).spec.template.spec.node_selector
+
+
+def test_what_others_added_to_a_service_selector_stays(cluster: FakeCluster, howbectl: Howbectl) -> None:
+    service = "{kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}"
+    howbectl("apply -f -", stdin=service)
+    howbectl("""patch service web -p '{"spec":{"selector":{"track":"green"}}}'""")
+    howbectl("apply -f -", stdin=service)
+    assert dict(cluster.stored(services_pb2.Service, "web").spec.selector) == {"app": "web", "track": "green"}
+
+
+@pytest.mark.parametrize("command", ["replace", "apply --server-side"])
+def test_a_selector_that_was_written_as_a_whole_is_replaced(
+    cluster: FakeCluster, howbectl: Howbectl, command: str
+) -> None:
+    howbectl("apply -f -", stdin=_with_node_selector("os: linux"))
+    howbectl(f"{command} -f -", stdin=_with_node_selector("os: linux, zone: a"))
+    howbectl("apply -f -", stdin=_with_node_selector("os: linux"))
+    assert dict(_deployment(cluster).spec.template.spec.node_selector) == {"os": "linux"}
