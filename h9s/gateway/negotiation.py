@@ -26,7 +26,7 @@ class Accepted(NamedTuple):
 
 
 @lru_cache(maxsize=64)
-def negotiate(accept: str, *, with_forms: bool) -> Accepted:
+def negotiate(accept: str) -> Accepted:
     """The best offer for an Accept header. Raises StatusError 406.
 
     A client that takes both protobuf and JSON gets JSON, because those bytes are cached.
@@ -38,7 +38,7 @@ def negotiate(accept: str, *, with_forms: bool) -> Accepted:
         is_known = form == METADATA or (form == TABLE and media_type != PROTOBUF)
         if media_type and not form:
             offers.append(Accepted(media_type))
-        elif media_type and with_forms and is_known and version in ("meta.k8s.io/v1", "meta.k8s.io/v1beta1"):
+        elif media_type and is_known and version in ("meta.k8s.io/v1", "meta.k8s.io/v1beta1"):
             offers.append(Accepted(media_type, form, version))
     if not offers:
         message = f"cannot answer with {accept!r}: the media types are {JSON}, {YAML} and {PROTOBUF}"

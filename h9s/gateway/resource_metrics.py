@@ -7,12 +7,12 @@ from typing import Any
 
 import orjson
 from aiohttp import web
-from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, core_pb2, meta_pb2
 from h9s.api import quantity
 from h9s.api.kinds import M
 from h9s.errors import NotFoundError
+from h9s.gateway.encoding.times import format_time
 from h9s.gateway.negotiation import TABLE, negotiate
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.responses import send_json
@@ -25,7 +25,7 @@ _Usage = api_pb2.NodeUsage | api_pb2.ContainerUsage
 async def serve(request: ApiRequest) -> web.StreamResponse:
     """Get or list NodeMetrics or PodMetrics. What is not measured is left out; a warning names each node
     that did not answer."""
-    accepted = negotiate(request.http.headers.get("Accept", ""), with_forms=True)
+    accepted = negotiate(request.http.headers.get("Accept", ""))
     resource = request.resource
     items = await (_pods(request) if resource.namespaced else _nodes(request))
     if request.name and not items:
@@ -84,7 +84,12 @@ async def _selected(request: ApiRequest, cls: type[M]) -> Sequence[M]:
 async def _measure(request: ApiRequest, nodes: set[str]) -> api_pb2.UsageResponse:
     if not nodes:
         return api_pb2.UsageResponse()
-    usage = await request.client.usage(request.namespace, node_name=min(nodes) if len(nodes) == 1 else "")
+    only = min(nodes) if len(nodes) == 1 else ""
+    try:
+        usage = await request.client.usage(request.namespace, node_name=only)
+    except NotFoundError as error:
+        # A pod may name a node that does not exist.
+        usage = api_pb2.UsageResponse(missing={only: error.message})
     for name in sorted(nodes.intersection(usage.missing)):
         request.warnings.append(f"node {name} did not answer: {usage.missing[name]}")
     return usage
@@ -94,18 +99,14 @@ def _metadata(metadata: meta_pb2.ObjectMeta) -> Document:
     fields = {
         "name": metadata.name,
         "namespace": metadata.namespace,
-        "creationTimestamp": _time(metadata.creation_timestamp.seconds),
+        "creationTimestamp": format_time(metadata.creation_timestamp.seconds),
         "labels": dict(sorted(metadata.labels.items())),
     }
     return {key: value for key, value in fields.items() if value}
 
 
-def _time(seconds: int) -> str:
-    return Timestamp(seconds=seconds).ToJsonString()
-
-
 def _period(used: _Usage) -> Document:
-    return {"timestamp": _time(used.measured_at_ms // 1000), "window": f"{used.window_ms / 1000}s"}
+    return {"timestamp": format_time(used.measured_at_ms // 1000), "window": f"{used.window_ms / 1000}s"}
 
 
 def _amounts(used: _Usage) -> dict[str, str]:

@@ -27,8 +27,11 @@ _MAX_WARNING_LENGTH = 256
 
 
 def respond(request: ApiRequest, document: dict[str, Any], status: int = 200) -> web.Response:
-    """The response with a short document. Raises StatusError if the client accepts no media type."""
-    media_type = negotiate(request.http.headers.get("Accept", ""), with_forms=False).media_type
+    """The response with a short document, which is never sent as a Table or as metadata.
+
+    Raises StatusError if the client accepts no media type.
+    """
+    media_type = negotiate(request.http.headers.get("Accept", "")).media_type
     body = _serialize(document, media_type, pretty=request.flag("pretty"))
     response = web.Response(status=status, body=body, content_type=media_type)
     add_warnings(response, request.warnings)

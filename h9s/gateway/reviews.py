@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from typing import Any, TypeVar
+from typing import Any
 
 from aiohttp import web
 
 from h9s._pb.cluster_pb2 import ResourceAccess
 from h9s.errors import FieldFault
+from h9s.gateway.objects.changes import require_type
+from h9s.gateway.objects.options import field_of
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.resources import RESOURCES
 from h9s.gateway.responses import respond
 from h9s.gateway.status import bad_request, invalid
 
-T = TypeVar("T")
 _Document = dict[str, Any]
 
 #: Every verb of every resource and subresource that is served, as (group, resource, subresource, verb).
@@ -34,15 +35,12 @@ async def review(request: ApiRequest) -> web.StreamResponse:
     """Answer the creation of one of the three reviews. Nothing is stored."""
     document = await request.document()
     answer: _Document = {"kind": request.resource.kind, "apiVersion": request.resource.api_version}
-    for name, expected in answer.items():
-        if (found := _field(document, name, str)) and found != expected:
-            raise bad_request(f"the body has the {name} {found!r}, expected {expected!r}")
-    spec = _field(document, "spec", dict)
+    require_type(document, request.resource.kind, request.resource.api_version)
     answer["metadata"] = {}
     if request.resource.kind == "SelfSubjectAccessReview":
-        answer |= await _access(request, spec)
+        answer |= await _access(request, document)
     elif request.resource.kind == "SelfSubjectRulesReview":
-        answer |= await _rules(request, spec)
+        answer |= await _rules(request, document)
     else:
         user = await request.client.review_self()
         answer["status"] = {
@@ -51,18 +49,19 @@ async def review(request: ApiRequest) -> web.StreamResponse:
     return respond(request, answer, 201)
 
 
-async def _access(request: ApiRequest, spec: _Document) -> _Document:
+async def _access(request: ApiRequest, document: _Document) -> _Document:
+    spec = field_of(document, "spec", dict) or {}
     given = [name for name in ("resourceAttributes", "nonResourceAttributes") if spec.get(name) is not None]
     if len(given) != 1:
         fault = FieldFault("spec.resourceAttributes", "give either this or spec.nonResourceAttributes")
         raise invalid(request.resource.group, request.resource.kind, "", [fault])
     (name,) = given
     if name == "resourceAttributes":
-        attributes = _strings(spec, name, *ResourceAccess.DESCRIPTOR.fields_by_name, "version")
+        attributes = _strings(document, name, *ResourceAccess.DESCRIPTOR.fields_by_name, "version")
         access = ResourceAccess(**{key: value for key, value in attributes.items() if key != "version"})
         (denial,) = (await request.client.review_self([access])).denials
     else:
-        attributes = _strings(spec, name, "path", "verb")
+        attributes = _strings(document, name, "path", "verb")
         # No path but those of resources is forbidden to a user whom the apiservers accept.
         await request.client.review_self()
         denial = ""
@@ -70,8 +69,8 @@ async def _access(request: ApiRequest, spec: _Document) -> _Document:
     return {"spec": {name: attributes}, "status": status}
 
 
-async def _rules(request: ApiRequest, spec: _Document) -> _Document:
-    namespace = _field(spec, "spec.namespace", str)
+async def _rules(request: ApiRequest, document: _Document) -> _Document:
+    namespace = field_of(document, "spec.namespace", str) or ""
     if not 0 < len(namespace) <= 63:
         raise bad_request("spec.namespace must be the name of a namespace")
     asked = [
@@ -96,16 +95,5 @@ async def _rules(request: ApiRequest, spec: _Document) -> _Document:
     return {"spec": {"namespace": namespace}, "status": status}
 
 
-def _strings(spec: _Document, name: str, *keys: str) -> dict[str, str]:
-    attributes = _field(spec, f"spec.{name}", dict)
-    return {key: value for key in keys if (value := _field(attributes, f"spec.{name}.{key}", str))}
-
-
-def _field(parent: _Document, path: str, expected: type[T]) -> T:
-    """The field that the last part of `path` names; empty if it is missing."""
-    value = parent.get(path.rpartition(".")[2])
-    if value is None:
-        return expected()
-    if not isinstance(value, expected):
-        raise bad_request(f"{path} must be {'a string' if expected is str else 'an object'}")
-    return value
+def _strings(document: _Document, name: str, *keys: str) -> dict[str, str]:
+    return {key: value for key in keys if (value := field_of(document, f"spec.{name}.{key}", str))}

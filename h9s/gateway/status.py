@@ -145,10 +145,7 @@ def status_response(error: StatusError | H9sError) -> web.Response:
     """The HTTP response for an error."""
     status = error if isinstance(error, StatusError) else status_of(error)
     body = orjson.dumps(status.document(), option=orjson.OPT_APPEND_NEWLINE)
-    response = web.Response(status=status.code, body=body, content_type="application/json")
-    if seconds := (status.details or {}).get("retryAfterSeconds"):
-        response.headers["Retry-After"] = str(seconds)
-    return response
+    return web.Response(status=status.code, body=body, content_type="application/json")
 
 
 def _about_object(error: H9sError, resource: Resource, name: str) -> StatusError | None:

@@ -32,9 +32,8 @@ def writable_config(config: Document, kind: Kind, subresource: str = "") -> Docu
     part = _writable(config, kind, subresource)
     if kind.kind == "Secret" and (texts := _object(part.pop("stringData", None))):
         part["data"] = _object(part.get("data")) | {
-            key: base64.b64encode(text.encode()).decode()
+            key: base64.b64encode(text.encode()).decode() if isinstance(text, str) else None
             for key, text in texts.items()
-            if isinstance(text, str)
         }
     return part
 

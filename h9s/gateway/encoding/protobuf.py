@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Any
 
 from google.protobuf.message import DecodeError
@@ -45,29 +44,16 @@ def decode(body: bytes) -> Document:
 
 def encode(document: Document) -> bytes:
     """The body for a well-formed document. Raises InvalidError if its kind has no protobuf encoding."""
-    return _enveloped(document, encode_item(document))
-
-
-def encode_item(document: Document) -> bytes:
-    """A document without its envelope, for `encode_list`."""
     name = _message_of(document)
-    return _serialized(name, **codec(name).encode(document))
-
-
-def encode_list(head: Document, items: Iterable[bytes]) -> bytes:
-    """The body for a list, from its kind, apiVersion and metadata, and from results of `encode_item`."""
-    return _enveloped(head, encode_item(head) + _serialized("meta.EncodedItems", items=items))
+    raw = _serialized(name, **codec(name).encode(document))
+    type_meta = {"apiVersion": document["apiVersion"], "kind": document["kind"]}
+    return _PREFIX + _serialized("meta.Unknown", typeMeta=type_meta, raw=raw)
 
 
 def encode_watch_event(event_type: str, document: Document) -> bytes:
     """One frame of a watch: its length, then the event."""
     event = _serialized("meta.WatchEvent", type=event_type, object={"raw": encode(document)})
     return len(event).to_bytes(4, "big") + event
-
-
-def _enveloped(document: Document, raw: bytes) -> bytes:
-    type_meta = {"apiVersion": document["apiVersion"], "kind": document["kind"]}
-    return _PREFIX + _serialized("meta.Unknown", typeMeta=type_meta, raw=raw)
 
 
 def _serialized(message_name: str, /, **values: Any) -> bytes:

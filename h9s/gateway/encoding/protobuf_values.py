@@ -3,29 +3,19 @@
 from __future__ import annotations
 
 import base64
-import re
 from collections.abc import Callable
 from datetime import datetime, timedelta
-from fractions import Fraction
 from functools import cache
 from typing import Any, NamedTuple
 
 import orjson
 
+from h9s.durations import parse_duration
 from h9s.gateway.encoding.protobuf_schema import INLINE, LIST, MAP, Field, messages
 from h9s.gateway.encoding.times import EPOCH, format_micro_time, format_time
 
 #: Go sends every string that is not a pointer, empty or not. In these fields empty differs from unset.
 _MEANINGFUL_WHEN_EMPTY = frozenset({"appProtocol", "ingressClassName", "storageClassName"})
-_NANOSECONDS = {
-    "ns": 1,
-    "us": 10**3,
-    "µs": 10**3,
-    "ms": 10**6,
-    "s": 10**9,
-    "m": 60 * 10**9,
-    "h": 3600 * 10**9,
-}
 
 
 class Codec(NamedTuple):
@@ -92,8 +82,7 @@ def _encode_time(text: str) -> dict[str, int]:
 
 
 def _encode_duration(text: str) -> dict[str, int]:
-    parts = re.findall(r"([\d.]+)([^\d.]+)", text)
-    return {"duration": int(sum(Fraction(number) * _NANOSECONDS[unit] for number, unit in parts))}
+    return {"duration": round(parse_duration(text) * 1e9)}
 
 
 def _encode_json(value: Any) -> dict[str, bytes]:

@@ -41,7 +41,7 @@ class Renderer:
         """Raises StatusError if there is no such form: make it before anything is written."""
         self._request, self._clock = request, clock
         accept = request.http.headers.get("Accept", "")
-        self.media_type, self._form, form_version = negotiate(accept, with_forms=True)
+        self.media_type, self._form, form_version = negotiate(accept)
         self._include = request.query.get("includeObject") or "Metadata"
         if self._form == TABLE and self._include not in ("None", "Metadata", "Object"):
             raise bad_request(f"includeObject is None, Metadata or Object, not {self._include!r}")

@@ -177,6 +177,12 @@ class Writes:
             for each in answer.warnings
         )
         (stored,) = answer.objects
+        if live and stored.value.value == live.value and not new.metadata.finalizers:
+            last = live.message()
+            if last.metadata.finalizers:
+                # Removing them deleted the object, and the apiserver answers with its last stored version.
+                last.metadata.ClearField("finalizers")
+                return SerializedObject(request.resource, live.revision, last.SerializeToString())
         if options.dry_run:
             return SerializedObject(request.resource, live.revision if live else 0, stored.value.value)
         if not stored.HasField("value"):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from h9s._pb import core_pb2
 from h9s.client import Client
+from tests.integration.gateway.objects import patch
 from tests.integration.gateway.serving import Https
 
 
@@ -19,3 +20,11 @@ async def test_applying_what_was_created_changes_no_field(https: Https, client: 
     assert answer.status == 200, answer.body
     applied = await client.get(core_pb2.Pod, "web", "default")
     assert (applied.spec, dict(applied.metadata.labels)) == (created.spec, {"open": ""})
+
+
+async def test_a_key_of_string_data_without_a_value_is_stored_empty(https: Https) -> None:
+    secret = {"apiVersion": "v1", "kind": "Secret", "stringData": {"open": None}}
+    answer = await patch(
+        https, "/api/v1/namespaces/default/secrets/a", secret, "apply-patch+yaml", fieldManager="a"
+    )
+    assert answer.json["data"] == {"open": ""}

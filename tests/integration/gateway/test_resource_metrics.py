@@ -8,6 +8,7 @@ from h9s.client import Client
 METRICS = "/apis/metrics.k8s.io/v1beta1"
 PODS = f"{METRICS}/namespaces/default/pods"
 USED = {"cpu_millis": 250, "memory_bytes": 2**20, "measured_at_ms": 1_700_000_000_000, "window_ms": 1500}
+REAL_USAGE = Client.usage
 
 
 @pytest.fixture(autouse=True)
@@ -69,3 +70,9 @@ async def test_a_table_sums_the_containers(https):
         f"{PODS}/web", headers={"Accept": "application/json;as=Table;g=meta.k8s.io;v=v1"}
     )
     assert [row["cells"] for row in answer.json["rows"]] == [["web", "500m", "2Mi", "1.5s"]]
+
+
+async def test_pods_of_a_deleted_node_are_left_out(https, monkeypatch):
+    monkeypatch.setattr(Client, "usage", REAL_USAGE)
+    await https.request("DELETE", "/api/v1/nodes/n1")
+    assert (await https.get(PODS)).json["items"] == []

@@ -63,7 +63,7 @@ async def test_others_than_users_get_no_review(gateway):
 
 async def test_a_malformed_review_is_told_why(https):
     for path, document, code, cause in (
-        (WHO, {"kind": "Pod"}, 400, "expected 'SelfSubjectReview'"),
+        (WHO, {"kind": "Pod"}, 400, "does not match that of the URL (SelfSubjectReview)"),
         (ACCESS, {}, 422, "give either"),
         (ACCESS, {"spec": {"resourceAttributes": {}, "nonResourceAttributes": {}}}, 422, "give either"),
         (ACCESS, {"spec": []}, 400, "spec must be an object"),

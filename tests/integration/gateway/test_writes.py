@@ -203,3 +203,19 @@ async def test_bodies_as_people_save_them(https):
                 headers={"Content-Type": f"application/{media}"},
             )
             assert answer.json["data"] == {"key": "ü"}
+
+
+async def test_the_answer_to_removing_the_last_finalizer_does_not_have_it(https):
+    await created(https, MAPS, {"metadata": {"name": "a", "finalizers": ["example.com/hold"]}})
+    marked = (await https.request("DELETE", f"{MAPS}/a")).json["metadata"]
+    last = (await patch(https, f"{MAPS}/a", {"metadata": {"finalizers": None}})).json["metadata"]
+    assert (last["uid"], last.get("finalizers")) == (marked["uid"], None)
+    assert (await https.get(f"{MAPS}/a")).status == 404
+
+
+async def test_a_write_is_not_refused_afterwards_for_the_form_of_its_answer(https):
+    await created(https, DEPLOYMENTS, DEPLOYMENT)
+    headers = {"Accept": "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"}
+    scaled = await https.request("PUT", f"{WEB}/scale", json={"metadata": {"name": "web"}}, headers=headers)
+    deleted = await https.request("DELETE", WEB, headers=headers)
+    assert (scaled.status, deleted.status) == (200, 200)

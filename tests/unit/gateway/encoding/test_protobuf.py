@@ -39,8 +39,9 @@ def test_kubernetes_has_every_field_that_is_written(resource):
     document = to_document(filled(resource.stored.message()), resource.api_version)
     assert protobuf.decode(protobuf.encode(document)) == document
     head = {"apiVersion": resource.api_version, "kind": f"{resource.kind}List", "metadata": {"continue": "c"}}
-    listed = protobuf.encode_list(head, [protobuf.encode_item(document)] * 2)
-    assert listed == protobuf.encode({**head, "items": [document] * 2})
+    item = {name: value for name, value in document.items() if name not in ("apiVersion", "kind")}
+    listed = {**head, "items": [item] * 2}
+    assert protobuf.decode(protobuf.encode(listed)) == listed
 
 
 @pytest.mark.parametrize(
