@@ -10,7 +10,6 @@ import asyncio
 import errno
 import logging
 import os
-import resource
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -31,7 +30,7 @@ from h9s.client.gateways import GatewayWatch
 from h9s.client.shared_informers import CheckpointFile
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
-from h9s.daemon import run_daemon
+from h9s.daemon import raise_file_limit, run_daemon
 from h9s.errors import H9sError, UsageError
 from h9s.kubeconfig import GATEWAY_OFFSET
 from h9s.metrics import serve_metrics
@@ -138,7 +137,7 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
     label = _label(config, arguments)
     nodes = arguments.node_name or (socket.gethostname().lower(),)
     clock, rng = SystemClock(), system_random()
-    _raise_file_limit()
+    raise_file_limit()
     with _exclusive(label):
         if arguments.metrics_address:
             serve_metrics(arguments.metrics_address)
@@ -230,12 +229,6 @@ def _exclusive(label: str) -> Iterator[None]:
                 raise
             raise UsageError("a howbe-proxy of this cluster already runs on this machine") from None
         yield
-
-
-def _raise_file_limit() -> None:
-    """In userspace mode every connection needs two file descriptors."""
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
 if __name__ == "__main__":
