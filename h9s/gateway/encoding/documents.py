@@ -67,8 +67,10 @@ def to_stored_version(document: Document) -> Document:
 
 def stored_field_selector(api_version: str, kind_name: str, selector: str) -> str:
     """A field selector for this version, with the names that the fields have in the stored one."""
-    is_renamed = (api_version, kind_name) == (events.API_VERSION, "Event")
-    return events.core_field_selector(selector) if is_renamed else selector
+    if kind_name != "Event":
+        return selector
+    is_renamed = api_version == events.API_VERSION
+    return events.with_own_sources(events.core_field_selector(selector) if is_renamed else selector)
 
 
 def keep_unchanged(new: ApiObject, live: ApiObject, api_version: str) -> None:

@@ -20,6 +20,8 @@ _CORE_NAMES = {
 _SWAPPED = _CORE_NAMES | {core: name for name, core in _CORE_NAMES.items()}
 #: A requirement of a field selector: the first part of its field, and the rest up to an unescaped comma.
 _REQUIREMENT = re.compile(r"(\w+)((?:\\.|[^,])*)")
+#: The programs of h9s that report what these programs of Kubernetes report.
+_SOURCES = {"kubelet": "howbelet", "default-scheduler": "howbe-scheduler"}
 
 
 def to_core(document: dict[str, Any]) -> dict[str, Any]:
@@ -46,6 +48,16 @@ def path_from_core(path: str) -> str:
 def core_field_selector(selector: str) -> str:
     """The selector with the names that its fields have in the core group."""
     return _REQUIREMENT.sub(lambda found: _CORE_NAMES.get(found[1], found[1]) + found[2], selector)
+
+
+def with_own_sources(selector: str) -> str:
+    """The selector of core events, in which `source=kubelet` selects the howbelets' events, and so on."""
+
+    def renamed(found: re.Match[str]) -> str:
+        field, equals, value = found[0].rpartition("=")
+        return field + equals + _SOURCES.get(value, value) if field.rstrip("!=") == "source" else found[0]
+
+    return _REQUIREMENT.sub(renamed, selector)
 
 
 def _swapped(document: dict[str, Any]) -> dict[str, Any]:

@@ -151,3 +151,9 @@ def test_events_have_other_names_in_their_own_group():
     stored = r"involvedObject.name=note\,note,reportingComponent!=regarding"
     assert stored_field_selector(EVENTS, "Event", selector) == stored
     assert stored_field_selector("v1", "Event", selector) == selector
+
+
+def test_events_are_selected_by_the_names_of_kubernetes_programs():
+    selector = "source=kubelet,reason=kubelet,source!=default-scheduler,source.host=kubelet,source==mine"
+    stored = "source=howbelet,reason=kubelet,source!=howbe-scheduler,source.host=kubelet,source==mine"
+    assert stored_field_selector("v1", "Event", selector) == stored
