@@ -70,14 +70,14 @@ def chains_of(service: ServiceKey, rules: ServiceRules) -> ServiceChains:
 
 
 def affinity_targets(service: ServiceKey, rules: ServiceRules) -> dict[str, set[str]]:
-    """The valid targets in each session affinity map, in the syntax of nft."""
+    """The valid targets in each session affinity map, in the syntax of nft. No targets, no map."""
     found: dict[str, set[str]] = {}
     for frontend in rules.frontends:
         if frontend.affinity_seconds:
             builder = _ChainBuilder(service, frontend, ServiceChains())
             for group in (frontend.internal, frontend.external):
-                targets = found.setdefault(builder.affinity(group), set())
-                targets.update(f"{target.address} . {target.port}" for target in group.targets)
+                for target in group.targets:
+                    found.setdefault(builder.affinity(group), set()).add(f"{target.address} . {target.port}")
     return found
 
 
