@@ -35,18 +35,24 @@ _MISSING_FEATURES = {
     "] CustomResource": "custom resources",
     "ServiceAccounts should allow opting out of API token automount": "tokens",
     "ServiceAccounts should mount ": "tokens",
+    # Its server, `agnhost nettest`, exits if its pod has no token.
+    "PreStop should call prestop when killing a pod": "tokens",
 }
-#: Other tests that could only wait for their time-outs.
+#: Other tests that cannot pass.
 _NOT_RUN = {
+    "] Certificates API ": Result(Verdict.NOT_YET, "not run: needs the kind CertificateSigningRequest"),
     "PreemptionExecutionPath": Result(Verdict.NOT_YET, "not run: needs preemption"),
     "SchedulerPreemption [Serial] validates": Result(Verdict.NOT_YET, "not run: needs preemption"),
+    "Should recreate evicted statefulset": Result(
+        Verdict.NEVER, "not run: a pod whose host port is in use waits for it; the test wants it to fail"
+    ),
 }
 #: Tests that run and are known to fail: a part of the name, a part of the output, and the cause.
 _KNOWN_FAILURES = (
     (
         "Kubectl version should check",
-        "Item Client Version:  value is not valid",
-        Result(Verdict.NEVER, "the suite's own kubectl is built without a commit id; Kubernetes fails too"),
+        'GitCommit:""',
+        Result(Verdict.NOT_YET, "/version has no gitCommit: a build of h9s does not record its commit"),
     ),
 )
 

@@ -53,8 +53,8 @@ def test_a_failure_has_its_cause(exit_code: int, output: str, reason: str):
 
 
 def test_a_known_failure_excuses_no_other_one():
-    known = result_of(VERSION, 1, "FAIL: Item Client Version:  value is not valid")
-    assert known.verdict is Verdict.NEVER
+    known = result_of(VERSION, 1, 'FAIL: value is not valid in Server Version: GitCommit:""')
+    assert "no gitCommit" in known.reason
     assert not is_unexpected(known)
     assert is_unexpected(result_of(VERSION, 1, FAILURE))
 
