@@ -35,6 +35,8 @@ _MISSING_FEATURES = {
     "] CustomResource": "custom resources",
     "ServiceAccounts should allow opting out of API token automount": "tokens",
     "ServiceAccounts should mount ": "tokens",
+    # They wait for the token of their namespace's default service account, whatever the options say.
+    "Namespaces [Serial] should ensure that all ": "tokens",
     # Its server, `agnhost nettest`, exits if its pod has no token.
     "PreStop should call prestop when killing a pod": "tokens",
 }

@@ -18,8 +18,8 @@ DESIRED_REPLICAS_ANNOTATION = "deployment.kubernetes.io/desired-replicas"
 MAX_REPLICAS_ANNOTATION = "deployment.kubernetes.io/max-replicas"
 LAST_APPLIED_ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
 
-#: Longer numbers are ignored: this controller did not write them.
-_LONGEST_NUMBER = 18
+#: Longer numbers are ignored: in Kubernetes they have 64 bits.
+_LONGEST_NUMBER = 19
 #: A Deployment's annotations that are not copied to its ReplicaSets.
 _NOT_INHERITED = frozenset(
     {

@@ -69,6 +69,13 @@ def test_an_invalid_revision_annotation_is_ignored():
     assert created.metadata.annotations[REVISION] == "1"
 
 
+def test_a_revision_may_have_64_bits():
+    old, new = replica_set("old"), replica_set("new")
+    old.metadata.annotations[REVISION] = str(2**63 - 2)
+    revisions.annotate_new(new, apps_pb2.Deployment(), [old])
+    assert revisions.revision_of(new) == 2**63 - 1
+
+
 def test_a_replica_set_carries_the_hash_of_its_template():
     world = settled()
     hashed = world.new.metadata.labels[TEMPLATE_HASH_LABEL]
