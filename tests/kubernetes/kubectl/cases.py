@@ -12,6 +12,7 @@ TABLE = Path(__file__).parents[3] / "docs" / "kubectl-commands.md"
 #: The commands that have a case.
 COMMANDS: set[str] = set()
 
+_HELP: dict[tuple[Path, str], str] = {}
 _HEAD = """\
 # kubectl's commands
 
@@ -51,7 +52,10 @@ def rows() -> dict[str, str]:
 
 def subcommands(kubectl: Kubectl, command: str = "") -> set[str]:
     """What the help lists below a command, or below kubectl itself."""
-    sections = re.findall(r"(?m)^\S.*Commands.*:\n((?:.+\n)+)", kubectl.run(f"{command} --help").stdout)
+    key = kubectl.path, command
+    if key not in _HELP:
+        _HELP[key] = kubectl.run(f"{command} --help").stdout
+    sections = re.findall(r"(?m)^\S.*Commands.*:\n((?:.+\n)+)", _HELP[key])
     return set(re.findall(r"(?m)^  ([a-z-]+) ", "".join(sections)))
 
 

@@ -19,6 +19,11 @@ def kubectls(kubeconfig: Path, tmp_path: Path) -> Iterator[tuple[Kubectl, Kubect
         for path in (tools.kubectl(), tools.old_kubectl())
     )
     for kubectl in (new, old):
+        # As on a user's machine, discovery is cached after the first command.
+        cache = tmp_path.parent / f"cache-{kubectl.home.name}"
+        cache.mkdir(exist_ok=True)
+        (kubectl.home / ".kube").mkdir()
+        (kubectl.home / ".kube" / "cache").symlink_to(cache)
         kubectl(f"create namespace {kubectl.namespace}")
     yield new, old
     new(f"delete namespace {new.namespace} {old.namespace} --wait=false")

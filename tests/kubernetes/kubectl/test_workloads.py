@@ -127,5 +127,6 @@ def test_debug(kubectl):
     until(lambda: "copied" in kubectl.run("logs copy -c look").stdout)
     if kubectl.is_new:
         kubectl("wait pod web --for=condition=Ready --timeout=120s")
-        shell = f"debug web -i --image={IMAGE} --target=main --profile=baseline -- sh"
-        assert "httpd" in kubectl(shell, "ps; exit\n")
+        kubectl(f"debug web -i -c shell --image={IMAGE} --target=main --profile=baseline -- sh", "ps; exit\n")
+        # Without stdinOnce, the end of the input detaches kubectl, perhaps before the output comes.
+        until(lambda: "httpd" in kubectl("logs web -c shell"))
