@@ -17,6 +17,7 @@ from h9s.api.gateways import ANNOUNCE_SECONDS
 from h9s.client import Client
 from h9s.client.certificate_renewal import CertificateRenewal
 from h9s.client.configuration import load_checked
+from h9s.client.grpc_transport import GrpcTransport
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.daemon import raise_file_limit, run_daemon
@@ -34,6 +35,9 @@ COMPONENT = "howbe-gateway"
 _EVERY_ADDRESS = ("0.0.0.0", "::")
 _TIMEOUT_SECONDS = 3.0
 _STOP_SECONDS = 0.5
+#: The gateway's watches have rare bookmarks, so pings must show that an apiserver is frozen or its machine
+#: lost. By default gRPC waits a minute for their answers.
+_CHANNEL_OPTIONS = (("grpc.http2.ping_timeout_ms", 2500),)
 
 
 @dataclass(frozen=True)
@@ -93,7 +97,10 @@ def _load(path: Path) -> ClientConfig:
 
 async def _serve(arguments: Arguments, config: ClientConfig) -> None:
     clock = SystemClock()
-    async with Client(config, clock=clock, rng=system_random(), name=COMPONENT) as client:
+    transport = GrpcTransport(config, changed_options=_CHANNEL_OPTIONS)
+    async with Client(
+        config, clock=clock, rng=system_random(), name=COMPONENT, transport=transport
+    ) as client:
         server = Server(
             Router(client, clock=clock).handle, config, clock=clock, apiservers=lambda: client.servers
         )

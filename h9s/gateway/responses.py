@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Iterable, Iterator, Sequence
 from typing import Any
 
 import orjson
@@ -61,15 +61,15 @@ async def send_json(
         body = _gzip(body)
     await response.prepare(request.http)
     for chunk in body:
-        await write(response, chunk)
+        await drain(response.write(chunk))
     return response
 
 
-async def write(response: web.StreamResponse, chunk: bytes) -> None:
-    """Send a chunk, and let other requests run. Raises ConnectionError if the client does not read it."""
+async def drain(write: Awaitable[None]) -> None:
+    """Wait for a write, and let other requests run. Raises ConnectionError if the client does not read."""
     try:
         async with time_limit(WRITE_SECONDS):
-            await response.write(chunk)
+            await write
     except TimeoutError:
         raise ConnectionAbortedError(f"the client has read nothing for {WRITE_SECONDS:g} s") from None
     await asyncio.sleep(0)

@@ -27,7 +27,7 @@ from h9s.gateway.objects.options import ListOptions, key_of
 from h9s.gateway.objects.reads import list_pages
 from h9s.gateway.objects.rendering import Renderer, time_sliced
 from h9s.gateway.request import ApiRequest
-from h9s.gateway.responses import add_warnings, chunks, write
+from h9s.gateway.responses import add_warnings, chunks, drain
 from h9s.gateway.status import StatusError, status_of
 from h9s.time_limit import time_limit
 
@@ -79,7 +79,7 @@ async def _over_http(request: ApiRequest, media_type: str, forward: _Forward) ->
 
     async def send(events: Sequence[_Event]) -> None:
         for chunk in chunks(map(_Event.as_json if is_json else _Event.as_protobuf, events)):
-            await write(response, chunk)
+            await drain(response.write(chunk))
 
     await response.prepare(request.http)
     await forward(send)
@@ -92,10 +92,10 @@ async def _over_websocket(request: ApiRequest, media_type: str, forward: _Forwar
     async def send(events: Sequence[_Event]) -> None:
         for event in events:
             if media_type == JSON:
-                await socket.send_str(event.as_json().decode())
+                await drain(socket.send_str(event.as_json().decode()))
             else:
                 # A message has its own length.
-                await socket.send_bytes(event.as_protobuf()[4:])
+                await drain(socket.send_bytes(event.as_protobuf()[4:]))
 
     async def answer_pings() -> None:
         async for _ in socket:

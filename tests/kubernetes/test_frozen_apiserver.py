@@ -1,0 +1,23 @@
+from __future__ import annotations
+
+import asyncio
+import json
+
+from cluster.kubernetes_apiserver import open_session
+from h9s.gateway.objects.watches import BOOKMARK_SECONDS
+from h9s.local.layout import REPLICA_IDS
+
+
+async def test_a_watch_leaves_a_frozen_apiserver_before_it_misses_a_bookmark(kubeconfig, namespace, faults):
+    path = f"/api/v1/namespaces/{namespace}/configmaps"
+    async with (
+        open_session(kubeconfig, raise_for_status=True) as session,
+        session.get(f"{path}?watch=1") as watch,
+    ):
+        for replica in REPLICA_IDS:
+            faults.freeze(replica)
+            async with session.post(path, json={"metadata": {"name": replica}}) as response:
+                created = await response.json()
+            async with asyncio.timeout(BOOKMARK_SECONDS / 2):
+                assert json.loads(await watch.content.readline()) == {"type": "ADDED", "object": created}
+            await asyncio.to_thread(faults.repair)
