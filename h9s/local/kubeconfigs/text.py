@@ -33,6 +33,11 @@ class _Loader(yaml.SafeLoader):
         scalar.node = node
         return scalar
 
+    def construct_collection(self, node: Any) -> Any:
+        """Unlike the usual constructors, refuse a value that contains itself."""
+        is_list = isinstance(node, yaml.SequenceNode)
+        return self.construct_sequence(node) if is_list else self.construct_mapping(node)
+
 
 class _Dumper(yaml.SafeDumper):
     def represent_as_written(self, scalar: _Scalar) -> yaml.ScalarNode:
@@ -41,9 +46,8 @@ class _Dumper(yaml.SafeDumper):
 
 for _type in ("str", "int", "float", "bool", "timestamp", "binary", "value"):
     _Loader.add_constructor(f"tag:yaml.org,2002:{_type}", _Loader.construct_as_written)
-# Unlike the usual ones, these refuse a value that contains itself.
-_Loader.add_constructor("tag:yaml.org,2002:map", lambda loader, node: loader.construct_mapping(node))
-_Loader.add_constructor("tag:yaml.org,2002:seq", lambda loader, node: loader.construct_sequence(node))
+for _type in ("map", "seq"):
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_type}", _Loader.construct_collection)
 _Dumper.add_representer(_Scalar, _Dumper.represent_as_written)
 
 

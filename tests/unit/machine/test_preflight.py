@@ -132,7 +132,7 @@ def test_ports_follow_the_settings():
     assert {9000, 9001, 9002, 9003, 9004, 9005, 9040, 9043, 9050, 9052} == {
         one.port for one in needed_ports(server, "server")
     }
-    assert {9060, 9061, 9055, 8472, 53} == {one.port for one in needed_ports(server, "worker")}
+    assert {9043, 9060, 9061, 9055, 8472, 53} == {one.port for one in needed_ports(server, "worker")}
     assert {80, 443, 9056} <= {one.port for one in needed_ports(replace(server, ingress=True), "worker")}
 
 
