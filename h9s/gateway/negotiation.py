@@ -47,6 +47,12 @@ def negotiate(accept: str) -> Accepted:
     return as_json if offers[0].media_type == PROTOBUF and as_json in offers else offers[0]
 
 
+def require_plain_form(accept: str, kind: str) -> None:
+    """Raise StatusError 406 if the client takes only Tables or metadata, which this kind does not have."""
+    if all(parameters.get("as") for _, parameters in ranked(accept or JSON)):
+        raise StatusError(406, "NotAcceptable", f"a {kind} cannot be sent as {accept!r}")
+
+
 def accepts_gzip(accept_encoding: str) -> bool:
     """Whether an Accept-Encoding header allows gzip."""
     return any(name == "gzip" for name, _ in ranked(accept_encoding))

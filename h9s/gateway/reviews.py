@@ -8,6 +8,7 @@ from aiohttp import web
 
 from h9s._pb.cluster_pb2 import ResourceAccess
 from h9s.errors import FieldFault
+from h9s.gateway.negotiation import require_plain_form
 from h9s.gateway.objects.changes import require_type
 from h9s.gateway.objects.options import field_of
 from h9s.gateway.request import ApiRequest
@@ -46,6 +47,7 @@ async def review(request: ApiRequest) -> web.StreamResponse:
         answer["status"] = {
             "userInfo": {"username": user.name, "groups": [user.role, "system:authenticated"]}
         }
+    require_plain_form(request.http.headers.get("Accept", ""), request.resource.kind)
     return respond(request, answer, 201)
 
 
