@@ -20,7 +20,7 @@ from h9s.local.configuration import write_configuration, write_gateways
 from h9s.local.images.engine import EngineError, engine_version, ensure_images
 from h9s.local.images.recipes import HELLO, HELLO_IMAGE
 from h9s.local.layout import GATEWAYS, HOST, Layout
-from h9s.local.manager import LocalCluster, exclusive
+from h9s.local.manager import LocalCluster, check_ports, exclusive
 from h9s.local.probes import (
     PodAnswer,
     ask_pods,
@@ -104,14 +104,14 @@ async def bring_up(
             runtime=choice.runtime,
             running=running,
         )
-        cluster = _prepare(layout, settings, previous, progress)
+        cluster = LocalCluster(replace(layout, base_port=settings.base_port), settings)
+        _require_programs(cluster)
+        if running and previous is not None and settings.gateways and not previous.gateways:
+            _stop_for_gateways(cluster, previous, progress)
+        _configure(cluster, previous, progress)
         example = example and not settings.example_applied
         if example and choice.runtime == "docker":
             _make_example_image(progress)
-        if running and previous is not None and settings.gateways and not previous.gateways:
-            with progress.step("restart") as step:
-                cluster.stop_all()
-                step.result = "the running processes knew no gateways; pods keep running"
         _start(cluster, progress)
         async with open_client(cluster.layout, name="up") as client:
             leader_id = await _await_cluster(cluster, client, progress)
@@ -119,21 +119,31 @@ async def bring_up(
     return Running(cluster, choice, leader_id, answers)
 
 
-def _prepare(
-    layout: Layout, settings: Settings, previous: Settings | None, progress: Progress
-) -> LocalCluster:
-    layout = replace(layout, base_port=settings.base_port)
-    cluster = LocalCluster(layout, settings)
+def _require_programs(cluster: LocalCluster) -> None:
     for program in sorted({component.command[0] for component in cluster.components.values()}):
         if not os.access(program, os.X_OK):
             raise UsageError(f"{program} is missing: install h9s again, with its commands")
+
+
+def _stop_for_gateways(cluster: LocalCluster, previous: Settings, progress: Progress) -> None:
+    """Stop a cluster that runs without gateways. If a port that they need is taken, it keeps running."""
+    before = LocalCluster(cluster.layout, previous).components.values()
+    in_use = {port for component in before for port in component.ports}
+    for name, component in cluster.components.items():
+        check_ports(name, {port: purpose for port, purpose in component.ports.items() if port not in in_use})
+    with progress.step("restart") as step:
+        cluster.stop_all()
+        step.result = "the running processes knew no gateways; pods keep running"
+
+
+def _configure(cluster: LocalCluster, previous: Settings | None, progress: Progress) -> None:
+    layout, settings = cluster.layout, cluster.settings
     with progress.step("configuration") as step:
         layout.state_dir.mkdir(parents=True, exist_ok=True)
         save_settings(settings, layout.state_dir)
         notes = write_configuration(layout, settings, before=previous)
         cluster.initialize_replicas()
         step.result = "; ".join((f"certificates and settings in {layout.state_dir}", *notes))
-    return cluster
 
 
 def _make_example_image(progress: Progress) -> None:

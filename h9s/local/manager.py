@@ -235,8 +235,16 @@ def exclusive(layout: Layout) -> Iterator[None]:
         yield
 
 
-def wipe(layout: Layout) -> None:
-    """Remove the state of a stopped cluster, but no other files in the directory."""
+def wipe(layout: Layout) -> str:
+    """Remove the state of a stopped cluster and its contexts, but no other files in the directory.
+
+    Returns why a context is left in a kubeconfig, or "".
+    """
+    context, fault = UserContext(layout.state_dir), ""
+    try:
+        context.remove(layout.kubeconfig)
+    except UsageError as error:
+        fault = error.message
     ours = [layout.pki_dir, layout.run_dir, layout.log_dir, layout.client_config("x").parent]
     ours += [path for path in layout.state_dir.glob("[rn][0-9]*") if path.is_dir()]
     ours += [layout.data_dir(PROXY), layout.data_dir(INGRESS)]
@@ -246,14 +254,14 @@ def wipe(layout: Layout) -> None:
     for file in (
         layout.admin_config,
         members_file(layout.admin_config),
-        layout.kubeconfig,
-        UserContext(layout.state_dir).record_file,
+        context.record_file,
         layout.settings_file,
         layout.lock_file,
     ):
         file.unlink(missing_ok=True)
     if not any(layout.state_dir.iterdir()):
         os.rmdir(layout.state_dir)
+    return fault
 
 
 def _has_content(folder: Path) -> bool:
@@ -285,11 +293,5 @@ def take_down(layout: Layout, *, wipe_state: bool = False) -> Stopped:
         workers = tuple(cluster.remove_pods())
         if settings.runtime == "docker":
             cluster.clean_up_network()
-        fault = ""
-        if wipe_state:
-            try:
-                UserContext(layout.state_dir).remove()
-            except UsageError as error:
-                fault = error.message
-            wipe(layout)
+        fault = wipe(layout) if wipe_state else ""
     return Stopped(components, workers, fault)

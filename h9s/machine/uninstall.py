@@ -79,13 +79,15 @@ class Uninstallation:
         with self._progress.step("files") as step:
             for folder in (self._layout.state, self._layout.etc, self._layout.run):
                 if folder.exists():
-                    _remove(folder)
+                    _remove(folder, keep=self._layout.kubeconfig)
             self._installation.remove()
             step.result = "removed"
+            if self._layout.kubeconfig.exists():
+                step.result += f", except {self._layout.kubeconfig}, which may have keys of other clusters"
 
     def _remove_context(self) -> str:
         try:
-            UserContext(self._layout.etc).remove()
+            UserContext(self._layout.etc).remove(self._layout.kubeconfig)
         except UsageError as error:
             return f"the context is left: {error.message}"
         return "has no context of this cluster any more"
@@ -148,15 +150,15 @@ class Uninstallation:
             time.sleep(0.1)
 
 
-def _remove(folder: Path) -> None:
-    """Remove a folder. One that a container has from outside stays, empty."""
-    if not folder.is_mount():
+def _remove(folder: Path, *, keep: Path) -> None:
+    """Remove a folder, but not the file `keep` in it. One that a container has from outside stays, empty."""
+    if not folder.is_mount() and keep not in folder.iterdir():
         shutil.rmtree(folder)
         return
     for entry in folder.iterdir():
         if entry.is_dir() and not entry.is_symlink():
             shutil.rmtree(entry)
-        else:
+        elif entry != keep:
             entry.unlink()
 
 

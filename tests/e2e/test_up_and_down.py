@@ -118,6 +118,10 @@ async def test_a_running_cluster_without_gateways_gets_them_and_keeps_its_pods(
     kubeconfig.write_text("[")
     async with client_of(cluster) as client:
         before = container_ids(await await_ready_pods(client, "app=hello", 3))
+    with socket.create_server((HOST, cluster.layout.local_api_port)):
+        done = await script("up", f"--state-dir={state_dir}")
+    assert f"port {cluster.layout.local_api_port} on {HOST} (proxy: REST API) cannot be used" in done.err
+    assert cluster.running() == list(cluster.components)
     done = await script("up", f"--state-dir={state_dir}")
     assert done.code == 0, done.out + done.err
     assert f"three answer at https://{cluster.layout.local_api_address}" in done.out

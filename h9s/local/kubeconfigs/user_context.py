@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import os
 import stat
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
@@ -44,7 +44,8 @@ class UserContext:
         """Remember whether the user wants the context, and return it. None: as before, at first yes."""
         record = self._load()
         if is_wanted is not None:
-            record.is_wanted = is_wanted
+            # The $KUBECONFIG of this choice counts, not that of an earlier one.
+            record.is_wanted, record.postponed = is_wanted, []
         self._save(record)
         return record.is_wanted
 
@@ -107,27 +108,29 @@ class UserContext:
             own = kubeconfig_document(config, {entries.own_name(document, self._owner): address})
             document |= entries.with_credentials(document, own)
 
-        if self._load().is_wanted:
-            self._change_all(update)
+        record = self._load()
+        if record.is_wanted:
+            self._change_all(map(Path, record.files), update)
 
-    def remove(self) -> None:
-        """Remove the context wherever it is."""
-        created = [Path(name) for name in self._load().created]
+    def remove(self, *own: Path) -> None:
+        """Remove the context wherever it is. `own`: files of `write_own`; other entries in them stay too."""
+        record = self._load()
+        created = [*own, *map(Path, record.created)]
 
         def remove(path: Path, document: Document) -> None:
             document |= entries.without_entries(document, self._owner)
             if path in created and not path.is_symlink() and entries.is_empty(document):
                 document.clear()
 
-        self._change_all(remove)
+        self._change_all([*map(Path, record.files), *own], remove)
         for path in reversed(created):
             if os.path.isdir(path) and not path.is_symlink() and not os.listdir(path):
                 path.rmdir()
 
-    def _change_all(self, change: Callable[[Path, Document], None]) -> None:
+    def _change_all(self, paths: Iterable[Path], change: Callable[[Path, Document], None]) -> None:
         """One file that cannot be used does not keep the others from being changed."""
         faults = []
-        for path in filter(os.path.exists, map(Path, self._load().files)):
+        for path in filter(os.path.exists, paths):
             try:
                 with files.editing(path) as document:
                     if entries.own_name(document, self._owner):

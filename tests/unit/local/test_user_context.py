@@ -17,7 +17,8 @@ from h9s.config import ClientConfig
 from h9s.errors import UsageError
 from h9s.local.kubeconfigs import files
 from h9s.local.kubeconfigs.user_context import UserContext
-from h9s.local.layout import context_name, default_state_dir
+from h9s.local.layout import Layout, context_name, default_state_dir
+from h9s.local.manager import wipe
 
 ADMIN = ClientConfig(("127.0.0.1:7400",), b"ca", b"certificate", b"key")
 ADDRESS = "127.0.0.1:7443"
@@ -256,6 +257,24 @@ def test_the_clusters_own_file_may_be_the_users(context, file):
     context.write_own(file, ADMIN, ADDRESS, name="h9s")
     add(context)
     assert list(named(file, "context")) == ["work", "h9s"]
+
+
+@pytest.mark.parametrize("others", [THEIRS, None])
+def test_wiping_a_cluster_keeps_other_entries_of_its_own_file(context, tmp_path, others):
+    layout = Layout(tmp_path / "state")
+    layout.state_dir.mkdir()
+    if others:
+        layout.kubeconfig.write_text(others)
+    context.write_own(layout.kubeconfig, ADMIN, ADDRESS, name="h9s")
+    assert wipe(layout) == ""
+    assert (layout.kubeconfig.read_text() if layout.state_dir.exists() else None) == others
+
+
+def test_a_new_choice_uses_its_own_file(context, file, monkeypatch):
+    context.postpone(False)
+    monkeypatch.setenv("KUBECONFIG", f"{file}-2")
+    context.choose(True)
+    assert add(context) == f"context h9s is in {file}-2"
 
 
 def test_a_service_uses_the_file_of_whoever_installed_it(context, file, monkeypatch):
