@@ -202,7 +202,7 @@ def _done(revision: int) -> str:
 def restore_fields(current: M, old: M) -> None:
     """Restore labels, annotations and spec of `old` in `current`, in place.
 
-    Identity, finalizers, owners and status stay those of `current`.
+    Identity, finalizers, owners, ephemeral containers and status stay those of `current`.
     """
     now: Any = copy.deepcopy(current)
     then: Any = current
@@ -216,6 +216,9 @@ def restore_fields(current: M, old: M) -> None:
         then.ClearField("status")
         if now.HasField("status"):
             then.status.CopyFrom(now.status)
+    if isinstance(current, core_pb2.Pod):
+        current.spec.ClearField("ephemeral_containers")
+        current.spec.ephemeral_containers.extend(now.spec.ephemeral_containers)
 
 
 def new_from_old(old: M, *, existing_owners: Collection[str]) -> M:
@@ -235,4 +238,6 @@ def new_from_old(old: M, *, existing_owners: Collection[str]) -> M:
     if isinstance(new, core_pb2.Pod):
         # The scheduler chooses a node again: the old one may be gone or full.
         new.spec.ClearField("node_name")
+        # Only a pod that exists can get them.
+        new.spec.ClearField("ephemeral_containers")
     return new
