@@ -8,8 +8,9 @@ import os
 import shutil
 import signal
 import ssl
+import subprocess
 import tempfile
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -23,6 +24,7 @@ from h9s.time_limit import time_limit
 from h9s.yaml_files import read_yaml
 
 _START_SECONDS = 180.0
+APISERVER_PACKAGES = {"etcd": "etcd-server", "xz": "xz-utils", "curl": "curl", "openssl": "openssl"}
 
 
 def kubernetes_folder() -> Path:
@@ -35,7 +37,29 @@ def missing_for_apiserver() -> str:
     """Return why Kubernetes' apiserver cannot be started; "" if it can."""
     if not (kubernetes_folder() / "start-apiserver").is_file():
         return f"{kubernetes_folder()} has no start-apiserver: name its folder in H9S_CONFORMANCE"
-    return "" if shutil.which("etcd") else "etcd is missing: apt-get install etcd-server"
+    missing = " ".join(missing_packages(APISERVER_PACKAGES))
+    return missing and f"programs are missing: apt-get install {missing}"
+
+
+def missing_packages(packages: Mapping[str, str]) -> list[str]:
+    """Return the packages whose program is not installed. `packages`: Debian's package for each program."""
+    return [package for program, package in packages.items() if shutil.which(program) is None]
+
+
+def install_packages(packages: Sequence[str]) -> None:
+    """Install Debian packages. The service of a new etcd starts neither now nor at boot. Raises H9sError."""
+    if not packages:
+        return
+    if shutil.which("apt-get") is None:
+        raise UsageError(f"the programs of these Debian packages are missing: {' '.join(packages)}")
+    commands = ["apt-get update", f"apt-get install --yes --no-install-recommends {' '.join(packages)}"]
+    if "etcd-server" in packages and shutil.which("systemctl"):
+        commands.append("systemctl disable etcd")
+    offline = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "RUNLEVEL": "1", "SYSTEMD_OFFLINE": "1"}
+    for command in commands:
+        done = subprocess.run(command.split(), env=offline, input="", capture_output=True, text=True)
+        if done.returncode != 0:
+            raise UsageError(f"{command}: exit code {done.returncode}:\n{done.stderr[-2000:]}")
 
 
 @asynccontextmanager

@@ -15,7 +15,8 @@ import click
 from cluster.conformance.page import updated_page
 from cluster.conformance.results import PASSED, is_unexpected
 from cluster.conformance.runner import RunOptions, run_tests
-from cluster.conformance.suite import CHECKOUT, default_source, prepare_suite
+from cluster.conformance.suite import CHECKOUT, prepare_suite
+from cluster.kubernetes_apiserver import kubernetes_folder
 from h9s import __version__
 from h9s.clock import SystemClock
 from h9s.command_line import run_command
@@ -32,7 +33,7 @@ _FOLDER = click.Path(file_okay=False, path_type=Path)
     "--suite",
     "source",
     type=_FOLDER,
-    default=default_source,
+    default=kubernetes_folder,
     show_default="$H9S_CONFORMANCE, or ../shared/kubernetes",
     help="The folder of the suite.",
 )

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from xml.etree import ElementTree
 
+from cluster.kubernetes_apiserver import install_packages, missing_packages
 from cluster.lab.engines import new_image_cache
 from cluster.lab.layout import ROOT
 from cluster.lab.lifecycle import require_root
@@ -81,11 +82,6 @@ class Suite:
         return self.tests_file.read_text().splitlines()
 
 
-def default_source() -> Path:
-    """Return the folder in which the suite is expected."""
-    return Path(os.environ.get("H9S_CONFORMANCE") or CHECKOUT.parent / "shared" / "kubernetes")
-
-
 def find_archive(source: Path) -> Path | None:
     """Return the archive of the suite in a folder; None if the folder has no complete suite."""
     return max(source.glob(_ARCHIVE), default=None) if (source / _MAKE_IMAGES).is_file() else None
@@ -125,15 +121,11 @@ def prepare_suite(source: Path) -> Suite:
 
 
 def _install_packages() -> None:
-    missing = [package for program, package in _PACKAGES.items() if shutil.which(program) is None]
+    missing = missing_packages(_PACKAGES)
     busybox = Path("/bin/busybox")
     if not busybox.exists() or not is_static_elf(busybox.read_bytes()):
         missing.append("busybox-static")
-    if missing:
-        # etcd is only copied into an image: its service must not start.
-        quiet = {"DEBIAN_FRONTEND": "noninteractive", "RUNLEVEL": "1", "SYSTEMD_OFFLINE": "1"}
-        _run("apt-get", "update")
-        _run("apt-get", "install", "--yes", "--no-install-recommends", *missing, environment=quiet)
+    install_packages(missing)
 
 
 def _make_images(source: Path, suite: Suite) -> None:

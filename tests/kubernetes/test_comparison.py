@@ -10,22 +10,21 @@ import subprocess
 
 import pytest
 
-from cluster.kubernetes_apiserver import kubernetes_apiserver, kubernetes_folder, missing_for_apiserver
+from cluster.kubernetes_apiserver import (
+    APISERVER_PACKAGES,
+    install_packages,
+    kubernetes_apiserver,
+    kubernetes_folder,
+    missing_for_apiserver,
+    missing_packages,
+)
 from tests.conftest import ROOT
 
 
 @pytest.fixture
 def etcd() -> None:
-    if (
-        kubernetes_folder().is_dir()
-        and not shutil.which("etcd")
-        and shutil.which("apt-get")
-        and os.geteuid() == 0
-    ):
-        # The package must not start its service.
-        quiet = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "RUNLEVEL": "1", "SYSTEMD_OFFLINE": "1"}
-        for command in ("update", "install --yes --no-install-recommends etcd-server xz-utils curl openssl"):
-            subprocess.run(["apt-get", *command.split()], env=quiet, check=True)
+    if kubernetes_folder().is_dir() and shutil.which("apt-get") and os.geteuid() == 0:
+        install_packages(missing_packages(APISERVER_PACKAGES))
     if missing := missing_for_apiserver():
         pytest.skip(missing)
 

@@ -8,7 +8,8 @@ import pytest
 
 from cluster.conformance.results import PASSED
 from cluster.conformance.runner import RunOptions, run_tests
-from cluster.conformance.suite import default_source, find_archive, prepare_suite
+from cluster.conformance.suite import find_archive, prepare_suite
+from cluster.kubernetes_apiserver import kubernetes_folder
 from h9s.local.progress import Progress
 
 #: Short tests of each area that wait with generous time limits, and do not race with a controller.
@@ -32,9 +33,9 @@ SELECTION = (
 
 
 @pytest.mark.lab
-@pytest.mark.skipif(find_archive(default_source()) is None, reason=f"no suite in {default_source()}")
+@pytest.mark.skipif(find_archive(kubernetes_folder()) is None, reason=f"no suite in {kubernetes_folder()}")
 async def test_a_selection_of_the_conformance_suite_passes(tmp_path: Path):
-    suite = prepare_suite(default_source())
+    suite = prepare_suite(kubernetes_folder())
     tests = [test for test in suite.tests() if any(part in test for part in SELECTION)]
     assert len(tests) == len(SELECTION)
     options = RunOptions(tmp_path, parallel=4, timeout=180)
