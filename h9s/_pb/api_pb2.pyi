@@ -224,6 +224,7 @@ class WatchRequest(_message.Message):
     AFTER_REVISION_FIELD_NUMBER: _builtins.int
     PREVIOUS_FIELD_NUMBER: _builtins.int
     MIN_BOOKMARK_INTERVAL_MS_FIELD_NUMBER: _builtins.int
+    REQUIRE_LEADER_FIELD_NUMBER: _builtins.int
     label_selector: _builtins.str
     field_selector: _builtins.str
     after_revision: _builtins.int
@@ -232,6 +233,10 @@ class WatchRequest(_message.Message):
     """Also send the object as it was before."""
     min_bookmark_interval_ms: _builtins.int
     """No bookmark sooner than this after the last response, for clients with many idle watches."""
+    require_leader: _builtins.bool
+    """Fail with UNAVAILABLE if the replica has had no leader for some seconds. It may be cut off from
+    the others, and would then send no more events.
+    """
     @_builtins.property
     def key(self) -> Global___ObjectKey:
         """Empty kind: every kind. Empty namespace: all. A name: that object only."""
@@ -245,10 +250,11 @@ class WatchRequest(_message.Message):
         after_revision: _builtins.int | None = ...,
         previous: _builtins.bool = ...,
         min_bookmark_interval_ms: _builtins.int = ...,
+        require_leader: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision", "after_revision", b"after_revision", "key", b"key"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision", "after_revision", b"after_revision", "field_selector", b"field_selector", "key", b"key", "label_selector", b"label_selector", "min_bookmark_interval_ms", b"min_bookmark_interval_ms", "previous", b"previous"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision", "after_revision", b"after_revision", "field_selector", b"field_selector", "key", b"key", "label_selector", b"label_selector", "min_bookmark_interval_ms", b"min_bookmark_interval_ms", "previous", b"previous", "require_leader", b"require_leader"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__after_revision: _TypeAlias = _typing.Literal["after_revision"]  # noqa: Y015
     _WhichOneofArgType__after_revision: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision"]  # noqa: Y015

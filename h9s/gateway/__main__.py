@@ -22,6 +22,7 @@ from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.daemon import raise_file_limit, run_daemon
 from h9s.errors import H9sError, UnavailableError, UsageError
+from h9s.gateway.health import has_leader
 from h9s.gateway.router import Router
 from h9s.gateway.server import Server
 from h9s.gateway.tls import listen
@@ -118,7 +119,7 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
 
 
 async def _require_leader(client: Client) -> None:
-    if not (await client.cluster_status(timeout=_TIMEOUT_SECONDS)).leader_id:
+    if not await has_leader(client):
         raise UnavailableError("the apiservers have no leader")
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 
 from aiohttp import web
@@ -36,11 +37,26 @@ async def serve(http: web.BaseRequest, client: Client) -> web.Response:
     return web.Response(status=500 if failed else 200, text="\n".join(lines))
 
 
+async def has_leader(client: Client) -> bool:
+    """Whether an apiserver knows a leader. Raises H9sError if none answers."""
+    if (await client.cluster_status(timeout=_TIMEOUT)).leader_id:
+        return True
+
+    async def ask(server: str) -> str:
+        try:
+            return (await client.cluster_status(server, timeout=_TIMEOUT)).leader_id
+        except H9sError as error:
+            logger.debug("%s does not answer: %s", server, error.message)
+            return ""
+
+    # The one that answered may be cut off from the others.
+    return any(await asyncio.gather(*map(ask, client.servers)))
+
+
 async def _apiserver_fault(client: Client) -> str:
     try:
-        status = await client.cluster_status(timeout=_TIMEOUT)
+        return "" if await has_leader(client) else "there is no leader"
     except H9sError as error:
         # Anybody may ask, so the addresses in the message stay in the log.
         logger.warning("not ready: %s", error.message)
         return "no apiserver answers"
-    return "" if status.leader_id else "there is no leader"

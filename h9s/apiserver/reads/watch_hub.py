@@ -18,7 +18,7 @@ from h9s.apiserver import metrics
 from h9s.apiserver.reads.listing import write_object
 from h9s.apiserver.reads.selection import POD, Selection
 from h9s.apiserver.secret_encryption import NO_ENCRYPTION, SecretEncryption
-from h9s.errors import CompactedError, HistoryNotHeldError
+from h9s.errors import CompactedError, HistoryNotHeldError, UnavailableError
 from h9s.store.model import Change
 from h9s.store.protocol import Store, View
 
@@ -42,9 +42,11 @@ class Watcher:
         after_revision: int,
         previous: bool,
         bookmark_periods: float = 0,
+        require_leader: bool = False,
     ) -> None:
         """`bookmark_periods`: after how many of the hub's periods without a response a bookmark is due."""
         self._bookmark_periods = bookmark_periods
+        self._require_leader = require_leader
         self._silent_periods = 0
         self._hub = hub
         self._selection = selection
@@ -57,11 +59,14 @@ class Watcher:
         self._woken: asyncio.Future[None] | None = None
 
     async def next(self) -> api_pb2.WatchResponse:
-        """The next events, or a bookmark. Raises CompactedError.
+        """The next events, or a bookmark. Raises CompactedError, and UnavailableError if the watch
+        requires a leader and the replica has lost it.
 
         The first response comes at once. It may be a bookmark, with the revision at which the watch starts.
         """
         while True:
+            if self._lacks_leader:
+                raise UnavailableError(f"replica {self._hub.store.leadership().replica_id} has no leader")
             response = self._read() if self._is_recent else await self._read_old()
             if response.events or (self._bookmark_due and not self._next_revision):
                 self._bookmark_due, self._silent_periods = False, 0
@@ -86,6 +91,12 @@ class Watcher:
         if self._silent_periods > self._bookmark_periods:
             self._bookmark_due = True
             self._wake()
+        elif self._lacks_leader:
+            self._wake()
+
+    @property
+    def _lacks_leader(self) -> bool:
+        return self._require_leader and self._hub.has_lost_leader
 
     @property
     def _after(self) -> int:
@@ -171,6 +182,13 @@ class WatchHub:
         #: The number of watchers of one node's pods.
         self._node_watchers = 0
         self._count = 0
+        #: How many bookmark periods in a row have begun without a leader.
+        self._leaderless_periods = 0
+
+    @property
+    def has_lost_leader(self) -> bool:
+        """Whether the replica has been without a leader for longer than an election takes."""
+        return self._leaderless_periods > 1 and not self.store.leadership().leader_id
 
     def __len__(self) -> int:
         """The number of watchers."""
@@ -178,12 +196,23 @@ class WatchHub:
 
     @contextmanager
     def watch(
-        self, selection: Selection, *, after_revision: int, previous: bool, min_bookmark_seconds: float = 0
+        self,
+        selection: Selection,
+        *,
+        after_revision: int,
+        previous: bool,
+        min_bookmark_seconds: float = 0,
+        require_leader: bool = False,
     ) -> Iterator[Watcher]:
         """A watcher of the changes after `after_revision`, which this replica need not have applied yet."""
         periods = min_bookmark_seconds / self._bookmark_seconds
         watcher = Watcher(
-            self, selection, after_revision=after_revision, previous=previous, bookmark_periods=periods
+            self,
+            selection,
+            after_revision=after_revision,
+            previous=previous,
+            bookmark_periods=periods,
+            require_leader=require_leader,
         )
         place = (selection.prefix, selection.node_name)
         watchers = self._watchers.setdefault(place, {})
@@ -240,6 +269,9 @@ class WatchHub:
     async def _send_bookmarks(self) -> None:
         """One bookmark for every watcher in each period, in batches that are spread over it."""
         while True:
+            self._leaderless_periods = (
+                0 if self.store.leadership().leader_id else self._leaderless_periods + 1
+            )
             watchers = self._all_watchers()
             starts = range(0, max(1, len(watchers)), _BOOKMARK_BATCH)
             for start in starts:

@@ -120,6 +120,7 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
             after_revision=after,
             previous=request.previous,
             min_bookmark_seconds=request.min_bookmark_interval_ms / 1000,
+            require_leader=request.require_leader,
         ) as watcher:
             response = None
             while True:

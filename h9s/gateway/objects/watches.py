@@ -176,6 +176,7 @@ class _Watch:
             field_selector=self._options.field_selector,
             after_revision=resource_versions.last_complete_revision(self._version),
             min_bookmark_interval_ms=int(BOOKMARK_SECONDS * 1000),
+            require_leader=True,
         )
         async with aclosing(self._request.client.stored.watch(wanted)) as responses:
             yield await self._advance(await anext(responses))

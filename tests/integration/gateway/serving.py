@@ -10,7 +10,7 @@ import ssl
 import tempfile
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -125,9 +125,9 @@ async def running(server: Server) -> AsyncIterator[Gateway]:
 
 
 @asynccontextmanager
-async def serving_gateway(apiserver: Serving) -> AsyncIterator[Gateway]:
-    """Run a gateway of the apiserver until the block ends."""
-    config = gateway_config(apiserver.address)
+async def serving_gateway(*apiservers: Serving) -> AsyncIterator[Gateway]:
+    """Run a gateway of the apiservers until the block ends."""
+    config = replace(gateway_config(), servers=tuple(each.address for each in apiservers))
     async with (
         Client(config, clock=CLOCK, rng=random.Random(), retry=PATIENT, name="test") as client,
         running(Server(Router(client, clock=CLOCK).handle, config, clock=CLOCK)) as gateway,

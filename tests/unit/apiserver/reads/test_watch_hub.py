@@ -12,7 +12,7 @@ from h9s.api.objects import from_object
 from h9s.apiserver.reads.selection import ObjectCache, select
 from h9s.apiserver.reads.watch_hub import Watcher, WatchHub
 from h9s.client.operations import create, delete, key_of, update
-from h9s.errors import CompactedError
+from h9s.errors import CompactedError, UnavailableError
 from h9s.testing.virtual_loop import run_virtual
 from tests.unit.apiserver.support import ADMIN, OPERATOR, Cluster, lease, namespace, pod, virtual
 
@@ -27,22 +27,24 @@ class Watching:
         self.hub = hub
         self._tasks = tasks
 
-    def open(self, key=None, *, after=None, labels="", fields="", caller=ADMIN, previous=False):
+    def open(self, key=None, *, after=None, labels="", fields="", caller=ADMIN, previous=False, **options):
         selection = select(
             key or key_of(core_pb2.Pod), labels=labels, fields=fields, caller=caller, objects=ObjectCache()
         )
         collected = Collected()
         after = self.cluster.store.revision if after is None else after
-        collected.task = self._tasks.create_task(self._collect(collected, selection, after, previous))
+        collected.task = self._tasks.create_task(
+            self._collect(collected, selection, after, previous, options)
+        )
         return collected
 
-    async def _collect(self, collected, selection, after, previous):
-        with self.hub.watch(selection, after_revision=after, previous=previous) as watcher:
+    async def _collect(self, collected, selection, after, previous, options):
+        with self.hub.watch(selection, after_revision=after, previous=previous, **options) as watcher:
             try:
                 while True:
                     await collected.gate.wait()
                     collected.responses.append(await watcher.next())
-            except CompactedError as error:
+            except (CompactedError, UnavailableError) as error:
                 collected.error = error
 
 
@@ -150,6 +152,20 @@ async def test_bookmarks_come_when_nothing_happens(world):
     await asyncio.sleep(3.1)
     assert watch.events == []
     assert [response.revision for response in watch.responses] == [1, 2, 2, 2]
+
+
+@watching
+async def test_a_watch_that_requires_a_leader_outlasts_an_election_but_not_isolation(world):
+    store, leadership = world.cluster.store, world.cluster.store.leadership()
+    plain, strict = world.open(), world.open(require_leader=True, min_bookmark_seconds=60)
+    store.set_leadership(leadership._replace(leader_id=""))
+    await asyncio.sleep(0.9)
+    store.set_leadership(leadership)
+    await asyncio.sleep(5)
+    assert strict.error is None
+    store.set_leadership(leadership._replace(leader_id=""))
+    await asyncio.sleep(3.1)
+    assert (plain.error, type(strict.error)) == (None, UnavailableError)
 
 
 @watching
