@@ -35,6 +35,8 @@ _POD_ACTIONS = {
     "proxy": "forward ports of",
 }
 _METRICS_GROUP = "metrics.k8s.io"
+#: The REST API does not serve these kinds, so the group "*" does not stand for them.
+_OWN_GROUP = "h9s.io"
 _KINDS = {(kind.group, kind.plural): kind for kind in KINDS} | {
     ("events.k8s.io", "events"): kind_of(core_pb2.Event)
 }
@@ -45,7 +47,8 @@ def denial_of(caller: Identity, access: ResourceAccess, view: View) -> str:
     kinds = [
         kind
         for (group, plural), kind in _KINDS.items()
-        if access.group in (group, _ANY) and access.resource in (plural, _ANY)
+        if (access.group == group or (access.group == _ANY and group != _OWN_GROUP))
+        and access.resource in (plural, _ANY)
     ]
     try:
         if access.group == _METRICS_GROUP:

@@ -35,6 +35,7 @@ async def test_what_an_admin_may_do(https):
 
     assert await status(verb="create", resource="pods", subresource="exec") == {"allowed": True}
     assert await status(verb="*", resource="*") == {"allowed": True}
+    assert await status(verb="*", group="*", resource="*") == {"allowed": True}
     assert (await https.post(ACCESS, OF_PATH)).json["status"] == {"allowed": True}
     assert not (await status(verb="impersonate", resource="users"))["allowed"]
     assert await status(verb="delete", group="h9s.io", resource="allocations", name="a") == {
