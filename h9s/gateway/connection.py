@@ -21,6 +21,10 @@ logger = logging.getLogger(__name__)
 MAX_URL_BYTES = 1024 * 1024
 MAX_HEADER_BYTES = 64 * 1024
 MAX_HEADERS = 100
+#: Each item of these lists takes microseconds to parse, on the event loop.
+MAX_PARAMETERS = 10_000
+MAX_LIST_HEADER_BYTES = 4 * 1024
+_LIST_HEADERS = ("Accept", "Accept-Encoding", "If-None-Match")
 #: How long input is read and dropped after a refusal. To close with unread input resets the connection, and
 #: the client may lose the answer.
 LINGER_SECONDS = 1.0
@@ -45,6 +49,22 @@ def refusal(code: int, message: str) -> bytes:
         f"Content-Length: {len(body)}\r\nConnection: close\r\n\r\n"
     )
     return head.encode() + body
+
+
+def refusal_of_long_lists(http: web.BaseRequest) -> web.Response | None:
+    """The response if the query or a header has too many items; None if the request may be served."""
+    if http.rel_url.raw_query_string.count("&") >= MAX_PARAMETERS:
+        return _last_response(431, f"the URL has more than {MAX_PARAMETERS} parameters")
+    for name in _LIST_HEADERS:
+        if sum(map(len, http.headers.getall(name, ()))) > MAX_LIST_HEADER_BYTES:
+            return _last_response(431, f"the header {name} is longer than {MAX_LIST_HEADER_BYTES} bytes")
+    return None
+
+
+def _last_response(code: int, message: str) -> web.Response:
+    response = web.Response(status=code, body=_status(code, message), content_type="application/json")
+    response.force_close()
+    return response
 
 
 def _status(code: int, message: str) -> bytes:
@@ -162,9 +182,7 @@ class Connection(web.RequestHandler):
             raise ConnectionError("a part of another response is sent already")
         self._is_refused = True
         self._cancel_timer()
-        response = web.Response(status=status, body=_status(status, message), content_type="application/json")
-        response.force_close()
-        return response
+        return _last_response(status, message)
 
     def log_exception(self, *args: Any, **kw: Any) -> None:
         """A damaged body that no handler has read is the client's fault."""

@@ -95,6 +95,8 @@ class ApiRequest:
     warnings: list[str] = field(default_factory=list)
     #: Paths of the keys that the body has twice, once it is parsed.
     duplicate_fields: tuple[str, ...] = ()
+    #: A short body may stand for megabytes: it has YAML aliases, or is a JSON patch that copies.
+    body_may_expand: bool = False
     _body: bytes | None = None
 
     @property
@@ -135,6 +137,7 @@ class ApiRequest:
     async def parse(self, parser: Callable[[bytes], Parsed]) -> Any:
         """The value of the body."""
         body = await self.body()
+        self.body_may_expand = parser is parse_yaml and b"&" in body and b"*" in body
         value, self.duplicate_fields = await self.compute(lambda: parser(body))
         return value
 
@@ -150,7 +153,8 @@ class ApiRequest:
 
     async def compute(self, work: Callable[[], T], *, size: int = 0) -> T:
         """Run pure work on the body and `size` more bytes; in a thread if that is much."""
-        return await asyncio.to_thread(work) if len(self._body or b"") + size > INLINE_BYTES else work()
+        is_much = self.body_may_expand or len(self._body or b"") + size > INLINE_BYTES
+        return await asyncio.to_thread(work) if is_much else work()
 
     def unsupported_media_type(self, *supported: str) -> StatusError:
         """The error for a body of none of these types."""

@@ -16,7 +16,7 @@ from prometheus_client import Gauge, Histogram
 from h9s.certificates import infos
 from h9s.clock import Clock
 from h9s.config import ClientConfig
-from h9s.gateway.connection import Connection
+from h9s.gateway.connection import Connection, refusal_of_long_lists
 from h9s.gateway.passthrough import Passthrough
 from h9s.gateway.tls import ClientCertificate, TlsAcceptor, server_context
 from h9s.metrics import LATENCY_BUCKETS, REGISTRY
@@ -55,7 +55,7 @@ class Limits:
     handshakes: int = 1024
     #: For the URL and the headers of one request.
     head_seconds: float = 32.0
-    #: For requests in progress when the server stops. Watches and streams end at once.
+    #: For requests in progress when the server stops. Watches and upgraded connections end at once.
     stop_seconds: float = 2.0
 
 
@@ -132,6 +132,8 @@ class Server:
     async def _handle(self, http: web.BaseRequest) -> web.StreamResponse:
         connection = cast(Connection, http.protocol)
         connection.begin_request(http)
+        if (refusal := refusal_of_long_lists(http)) is not None:
+            return refusal
         verb, code, started = _verb(http), 500, self._clock.monotonic()
         task = asyncio.current_task()
         assert task is not None

@@ -127,8 +127,9 @@ class TlsAcceptor:
         self._handshake_seconds = handshake_seconds
         self._max_handshakes = max_handshakes
         self._clock = clock
-        #: Oldest first. A connection that is passed through counts as one for as long as it lasts.
+        #: Oldest first.
         self._handshakes: dict[asyncio.Task[None], socket.socket] = {}
+        self._passed_through: dict[asyncio.Task[None], socket.socket] = {}
         self._next_warning = clock.monotonic()
 
     def use(self, context: ssl.SSLContext) -> None:
@@ -151,10 +152,11 @@ class TlsAcceptor:
                     await asyncio.sleep(_ACCEPT_RETRY_SECONDS)
         finally:
             listening.close()
-            for connection in self._handshakes.values():
+            remaining = self._handshakes | self._passed_through
+            for connection in remaining.values():
                 _disconnect(connection)
-            if self._handshakes:
-                await asyncio.wait(self._handshakes)
+            if remaining:
+                await asyncio.wait(remaining)
 
     def _accept(self, listening: socket.socket) -> None:
         connection, (host, *_) = listening.accept()
@@ -173,7 +175,7 @@ class TlsAcceptor:
                     await _readable(connection)
                 first = connection.recv(4096, socket.MSG_PEEK)
                 if is_for_apiserver(first):
-                    await self._passthrough.forward(connection)
+                    await self._pass_through(connection)
                 elif first.startswith(_HANDSHAKE_RECORD):
                     # The transport owns a copy: event loops differ in what they close after a failure.
                     await asyncio.get_running_loop().connect_accepted_socket(
@@ -187,6 +189,17 @@ class TlsAcceptor:
                     await _refuse_plain_text(connection)
         except OSError as error:
             logger.debug("the connection from %s ended before its handshake: %r", host, error)
+
+    async def _pass_through(self, connection: socket.socket) -> None:
+        """The connection no longer counts as a handshake, so new ones do not end it."""
+        task = asyncio.current_task()
+        assert task is not None
+        self._handshakes.pop(task, None)
+        self._passed_through[task] = connection
+        try:
+            await self._passthrough.forward(connection)
+        finally:
+            del self._passed_through[task]
 
     def _report_failure(self, error: ssl.SSLError) -> None:
         if isinstance(error, ssl.SSLCertVerificationError):

@@ -68,7 +68,8 @@ class LocalApi:
         self._rng = rng
         self._timings = timings
         self._listed: set[Address] = set()
-        self._clients: defaultdict[Address, set[asyncio.StreamWriter]] = defaultdict(set)
+        #: Both sides of each connection that is forwarded to a gateway.
+        self._connections: defaultdict[Address, set[asyncio.StreamWriter]] = defaultdict(set)
         self._draining: dict[Address, asyncio.TimerHandle] = {}
 
     def set_gateways(self, addresses: Iterable[Address]) -> None:
@@ -83,8 +84,8 @@ class LocalApi:
 
     def _disconnect(self, gateway: Address) -> None:
         del self._draining[gateway]
-        for client in self._clients[gateway]:
-            client.transport.abort()
+        for side in self._connections[gateway]:
+            side.transport.abort()
 
     async def run(self) -> NoReturn:
         """Accept connections until cancelled, and then close them all."""
@@ -124,11 +125,11 @@ class LocalApi:
         try:
             async with time_limit(self._timings.handshake):
                 answer = await self._first_answer(await _read_client_hello(reader))
-            self._clients[answer.gateway].add(writer)
+            self._connections[answer.gateway] |= {writer, answer.writer}
             try:
                 await _forward(reader, writer, answer)
             finally:
-                self._clients[answer.gateway].discard(writer)
+                self._connections[answer.gateway] -= {writer, answer.writer}
         except (OSError, EOFError) as error:
             logger.debug("a connection was not forwarded: %r", error)
         finally:

@@ -87,6 +87,9 @@ class Writes:
         if request.content_type == JSON_PATCH:
             if not isinstance(body, list):
                 raise bad_request("a JSON patch must be a list of operations")
+            request.body_may_expand = any(
+                isinstance(each, dict) and each.get("op") == "copy" for each in body
+            )
         elif not isinstance(body, dict):
             raise bad_request(f"a patch of type {request.content_type} must be an object")
         change = Change(request, body, options, now=self._clock.wall())

@@ -14,6 +14,16 @@ MALFORMED = {
     "long URL": (b"GET /" + b"a" * 3_000_000 + b" HTTP/1.1\r\n\r\n", 431, "the URL is longer"),
     "long header": (GET + b"X: " + b"a" * 3_000_000 + b"\r\n\r\n", 431, "a header is longer"),
     "endless headers": (GET + b"X: a\r\n" * 100_000, 431, "more than 100 headers"),
+    "many parameters": (
+        b"GET /?" + b"a&" * 400_000 + b" HTTP/1.1\r\nHost: h\r\n\r\n",
+        431,
+        "10000 parameters",
+    ),
+    "many media types": (
+        GET + (b"Accept: " + b"a," * 1000 + b"\r\n") * 90 + b"\r\n",
+        431,
+        "Accept is longer",
+    ),
     "garbage": (bytes(range(255, 0, -1)), 400, "not valid HTTP"),
     "UTF-16": ((GET + b"\r\n").decode().encode("utf-16"), 400, "not valid HTTP"),
     "length": (GET + b"Content-Length: many\r\n\r\n", 400, "Content-Length"),

@@ -4,8 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import io
+import json
+import threading
+
+import pytest
 
 from h9s.gateway import bodies
+from h9s.gateway.objects import changes
 from tests.integration.gateway.objects import MAPS, config_map, created
 
 ONE = f"{MAPS}/a"
@@ -80,3 +85,27 @@ async def test_slow_and_endless_bodies_are_ended(https, monkeypatch):
     assert (
         "the body did not arrive" in (await https.post(MAPS, data=body(1), headers=headers)).json["message"]
     )
+
+
+@pytest.mark.parametrize(
+    ("media", "body", "is_inline"),
+    [
+        ("json-patch+json", json.dumps([{"op": "copy", "from": "/data", "path": "/metadata/labels"}]), False),
+        ("json-patch+json", json.dumps([{"op": "remove", "path": "/data"}]), True),
+        ("apply-patch+yaml", "{kind: ConfigMap, apiVersion: v1, data: {b: &x c, d: *x}}", False),
+        ("apply-patch+yaml", "{kind: ConfigMap, apiVersion: v1, data: {b: c}}", True),
+    ],
+)
+async def test_a_short_body_that_may_expand_leaves_the_event_loop(https, monkeypatch, media, body, is_inline):
+    await created(https, MAPS, config_map(a="1"))
+    threads, convert = set(), changes.from_document
+
+    def recorded(*arguments):
+        threads.add(threading.current_thread())
+        return convert(*arguments)
+
+    monkeypatch.setattr(changes, "from_document", recorded)
+    headers = {"Content-Type": f"application/{media}"}
+    answer = await https.request("PATCH", f"{ONE}?fieldManager=test", data=body, headers=headers)
+    assert answer.status == 200, answer.body
+    assert (threads == {threading.current_thread()}) is is_inline
