@@ -24,7 +24,7 @@ from h9s._pb import (
     volumes_pb2,
 )
 from h9s.api.suggestions import suggestion
-from h9s.errors import InvalidError
+from h9s.errors import H9sError, InvalidError
 
 #: Every message that can be stored. Further kinds, once registered, look the same: they have `metadata`.
 ApiObject: TypeAlias = (
@@ -201,10 +201,15 @@ def unknown_kind(name: str) -> str:
     return f"unknown kind {name!r}" + (hint or "; `howbectl api-resources` lists what there is")
 
 
+def is_unknown_kind(error: H9sError) -> bool:
+    """Whether an apiserver has answered that it does not know a kind."""
+    return isinstance(error, InvalidError) and error.message.startswith("unknown kind")
+
+
 def is_too_new(kind: Kind, error: InvalidError) -> bool:
     """Whether the error is that of an older apiserver which does not know the kind. No objects of the kind
     are stored while the cluster has such a replica."""
-    return kind.feature_level > 0 and error.message.startswith("unknown kind")
+    return kind.feature_level > 0 and is_unknown_kind(error)
 
 
 _OWN_NOTHING = frozenset(

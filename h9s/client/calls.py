@@ -17,6 +17,7 @@ from typing import TypeVar
 from google.protobuf.message import Message
 
 from h9s._pb import api_pb2
+from h9s.api.kinds import is_unknown_kind
 from h9s.client.retry import Backoff, RetryPolicy, is_retriable
 from h9s.client.servers import Servers
 from h9s.client.transport import (
@@ -264,7 +265,9 @@ async def watch(
         except TimeoutError:
             error: H9sError = TimeoutExpiredError(f"{server}: the watch was silent for too long")
         except H9sError as raised:
-            if isinstance(raised, ClientClosedError) or not is_retriable(raised):
+            # During an upgrade, an old replica cannot send the objects of a kind that a newer leader stores.
+            is_too_old = not request.key.kind and is_unknown_kind(raised)
+            if isinstance(raised, ClientClosedError) or not (is_retriable(raised) or is_too_old):
                 raise
             if confirm and isinstance(raised, FutureRevisionError):
                 raise

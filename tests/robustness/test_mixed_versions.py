@@ -144,16 +144,23 @@ async def test_a_cluster_is_upgraded_one_replica_at_a_time_under_load(replicas):
 
 async def test_a_new_kind_is_stored_once_all_replicas_know_it(replicas):
     role = rbac_pb2.Role(metadata=meta("system:view", "default"))
-    async with replicas.client() as client, asyncio.TaskGroup() as tasks:
-        # A new controller manager may start before any replica is upgraded.
-        cache = Cache(client, (core_pb2.Namespace, rbac_pb2.Role))
+    async with (
+        replicas.client() as client,
+        replicas.client(servers=(replicas.addresses["r3"],)) as watching,
+        asyncio.TaskGroup() as tasks,
+    ):
+        # A new controller manager may start before any replica is upgraded, and watch the one that is last.
+        cache = Cache(watching, (core_pb2.Namespace, rbac_pb2.Role))
         caching = tasks.create_task(cache.run())
         await cache.synced.wait()
+        while len(watching.servers) < len(replicas.ids):
+            await watching.cluster_status()
         for name in ("r1", "r2"):
             await upgrade(replicas, name)
         await is_led_by(replicas, (await replicas.answer_of("r1")).version)
         with pytest.raises(RefusedError, match="until every replica has been started with this version"):
             await client.create(role)
+        await cache.wait_for(int((await client.create(lease("later"))).metadata.resource_version))
         await upgrade(replicas, "r3")
         await all_upgraded(replicas)
         stored = await client.create(role)
