@@ -145,6 +145,8 @@ def main(
             folder.rmdir()
         raise
     shutil.rmtree(folder)
+    # The benchmark gateway measures its peer whenever that is there.
+    peer |= benchmark == "gateway" and any(result.peer is not None for result in results)
     report = Report(benchmark, machine, asdict(settings) | {"peer": peer}, results)
     click.echo(to_json(report) if as_json else to_table(report))
 

@@ -46,23 +46,39 @@ async def send_json(
     if media_type != JSON or pretty:
         text = b"".join(parts)
         parts = [await request.compute(lambda: _convert(text, media_type, pretty=pretty), size=size)]
-    response: web.StreamResponse
     if size <= _CHUNK_BYTES or request.http.method == "HEAD":
         response = web.Response(status=status, body=b"".join(parts), content_type=media_type)
         add_warnings(response, request.warnings)
         return response
-    response = web.StreamResponse(
-        status=status, headers={"Content-Type": media_type, "Vary": "Accept-Encoding"}
-    )
-    add_warnings(response, request.warnings)
-    body = chunks(parts)
-    if accepts_gzip(request.http.headers.get("Accept-Encoding", "")):
-        response.headers["Content-Encoding"] = "gzip"
-        body = _gzip(body)
-    await response.prepare(request.http)
-    for chunk in body:
-        await drain(response.write(chunk))
-    return response
+    chunked = ChunkedResponse(request, media_type=media_type, status=status)
+    await chunked.write(parts)
+    return await chunked.finish()
+
+
+class ChunkedResponse:
+    """A long answer, compressed if the client accepts that. It begins with the first write."""
+
+    def __init__(self, request: ApiRequest, *, media_type: str, status: int = 200) -> None:
+        self._http = request.http
+        headers = {"Content-Type": media_type, "Vary": "Accept-Encoding"}
+        self._response = web.StreamResponse(status=status, headers=headers)
+        add_warnings(self._response, request.warnings)
+        self._gzip = None
+        if accepts_gzip(request.http.headers.get("Accept-Encoding", "")):
+            self._response.headers["Content-Encoding"] = "gzip"
+            self._gzip = isal_zlib.compressobj(1, wbits=16 + isal_zlib.MAX_WBITS)
+
+    async def write(self, parts: Iterable[bytes]) -> None:
+        """Send the next parts of the body. Raises ConnectionError if the client does not read."""
+        await self._response.prepare(self._http)
+        for chunk in chunks(parts):
+            await drain(self._response.write(self._gzip.compress(chunk) if self._gzip else chunk))
+
+    async def finish(self) -> web.StreamResponse:
+        """The response for the handler to return."""
+        if self._gzip:
+            await drain(self._response.write(self._gzip.flush()))
+        return self._response
 
 
 async def drain(write: Awaitable[None]) -> None:
@@ -97,12 +113,6 @@ def add_warnings(response: web.StreamResponse, warnings: Sequence[str]) -> None:
         text = "".join(each if each.isprintable() else " " for each in warning[:_MAX_WARNING_LENGTH])
         quoted = text.replace("\\", "\\\\").replace('"', '\\"')
         response.headers.add("Warning", f'299 - "{quoted}"')
-
-
-def _gzip(plain: Iterable[bytes]) -> Iterator[bytes]:
-    compressor = isal_zlib.compressobj(1, wbits=16 + isal_zlib.MAX_WBITS)
-    yield from map(compressor.compress, plain)
-    yield compressor.flush()
 
 
 def _convert(text: bytes, media_type: str, *, pretty: bool) -> bytes:

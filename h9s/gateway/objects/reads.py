@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 
 from aiohttp import web
@@ -41,13 +41,25 @@ class Reads:
     async def list(self, request: ApiRequest) -> web.StreamResponse:
         """A collection, or one page of it."""
         renderer, options = Renderer(request, self._clock), ListOptions.of(request)
-        items = []
+
+        async def items_of(page: api_pb2.ListResponse) -> list[bytes]:
+            objects = time_sliced(page.objects, self._clock)
+            return [renderer.item(self._cache.get(request.resource, stored)) async for stored in objects]
+
+        async def all_items(first: list[bytes]) -> AsyncIterator[list[bytes]]:
+            yield first
+            async for later in pages:
+                yield await items_of(later)
+
         async with aclosing(list_pages(request, options)) as pages:
+            page = await anext(pages)
+            items = await items_of(page)
+            if page.continue_token and not options.limit and renderer.can_stream:
+                # The client reads one page while the apiserver builds the next.
+                whole = api_pb2.ListResponse(revision=page.revision)
+                return await renderer.stream_list(all_items(items), list_metadata(whole, options))
             async for page in pages:
-                items += [
-                    renderer.item(self._cache.get(request.resource, stored))
-                    async for stored in time_sliced(page.objects, self._clock)
-                ]
+                items += await items_of(page)
         return await renderer.send_list(items, list_metadata(page, options))
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterable, AsyncIterator, Iterable, Sequence
 from typing import Any, TypeVar
 
 import orjson
@@ -12,10 +12,10 @@ from aiohttp import web
 from h9s.clock import Clock
 from h9s.gateway.encoding import protobuf
 from h9s.gateway.encoding.tables import column_definitions
-from h9s.gateway.negotiation import METADATA, PROTOBUF, TABLE, negotiate
+from h9s.gateway.negotiation import JSON, METADATA, PROTOBUF, TABLE, negotiate
 from h9s.gateway.objects.cache import SerializedObject
 from h9s.gateway.request import ApiRequest
-from h9s.gateway.responses import send_json
+from h9s.gateway.responses import ChunkedResponse, send_json
 from h9s.gateway.status import StatusError, bad_request
 
 T = TypeVar("T")
@@ -83,17 +83,36 @@ class Renderer:
             self._request, [*self._list(items, metadata), b"\n"], media_type=self.media_type
         )
 
+    @property
+    def can_stream(self) -> bool:
+        """Whether the answer is the cached JSON as it is. Other forms are made from the whole list."""
+        request = self._request
+        return self.media_type == JSON and not request.flag("pretty") and request.http.method == "GET"
+
+    async def stream_list(
+        self, pages: AsyncIterable[Sequence[bytes]], metadata: dict[str, Any]
+    ) -> web.StreamResponse:
+        """Answer with a list, each page as soon as it is there. An error breaks the connection."""
+        response, is_first = ChunkedResponse(self._request, media_type=JSON), True
+        await response.write([self._list_start(metadata)])
+        async for items in pages:
+            await response.write(_with_commas(items)[is_first:])
+            is_first &= not items
+        await response.write([b"]}\n"])
+        return await response.finish()
+
     def _list(self, items: Sequence[bytes], metadata: dict[str, Any]) -> list[bytes]:
+        start = self._list_start(metadata)
+        self._has_sent_columns |= bool(items)
+        return [start, *_with_commas(items)[1:], b"]}"]
+
+    def _list_start(self, metadata: dict[str, Any]) -> bytes:
         if self._form == TABLE:
             columns = None if self._has_sent_columns else column_definitions(self._request.kind)
-            self._has_sent_columns |= bool(items)
             kind, key = TABLE, b'"columnDefinitions":%b,"rows"' % orjson.dumps(columns)
         else:
             kind, key = f"{self._kind}List", b'"items"'
-        separated = [b","] * (2 * len(items) - 1)
-        separated[::2] = items
-        head = b'%b"metadata":%b,%b:[' % (_start(kind, self._api_version), orjson.dumps(metadata), key)
-        return [head, *separated, b"]}"]
+        return b'%b"metadata":%b,%b:[' % (_start(kind, self._api_version), orjson.dumps(metadata), key)
 
     def _row_object(self, entry: SerializedObject) -> bytes:
         if self._include == "Metadata":
@@ -105,6 +124,13 @@ class Renderer:
 
     def _metadata(self, entry: SerializedObject) -> bytes:
         return b'%b"metadata":%b}' % (self._metadata_start, entry.metadata)
+
+
+def _with_commas(items: Sequence[bytes]) -> list[bytes]:
+    """A comma before each item."""
+    parts = [b","] * (2 * len(items))
+    parts[1::2] = items
+    return parts
 
 
 def _start(kind: str, api_version: str) -> bytes:

@@ -10,6 +10,7 @@ import threading
 import pytest
 
 from h9s.gateway import bodies
+from h9s.gateway.encoding.documents import from_document
 from h9s.gateway.objects import changes
 from tests.integration.gateway.objects import MAPS, config_map, created
 
@@ -98,11 +99,11 @@ async def test_slow_and_endless_bodies_are_ended(https, monkeypatch):
 )
 async def test_a_short_body_that_may_expand_leaves_the_event_loop(https, monkeypatch, media, body, is_inline):
     await created(https, MAPS, config_map(a="1"))
-    threads, convert = set(), changes.from_document
+    threads = set()
 
     def recorded(*arguments):
         threads.add(threading.current_thread())
-        return convert(*arguments)
+        return from_document(*arguments)
 
     monkeypatch.setattr(changes, "from_document", recorded)
     headers = {"Content-Type": f"application/{media}"}

@@ -34,5 +34,6 @@ async def test_stalled_handshakes_do_not_end_its_connection(apiserver, client):
         stalled = [await stack.enter_async_context(connected(gateway, tls=False)) for _ in range(2)]
         assert await stalled[0][0].read() == b""
         await client.create(core_pb2.Namespace(metadata=meta_pb2.ObjectMeta(name="later")))
-        while not (await watch.read()).events:
+        while isinstance(response := await watch.read(), api_pb2.WatchResponse) and not response.events:
             continue
+        assert isinstance(response, api_pb2.WatchResponse)

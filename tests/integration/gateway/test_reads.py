@@ -1,10 +1,14 @@
 from __future__ import annotations
 
 import json
+from contextlib import aclosing
 
+import aiohttp
+import pytest
 import yaml
 
 from h9s._pb import log_pb2
+from h9s.errors import UnavailableError
 from h9s.gateway.encoding import protobuf
 from h9s.gateway.encoding.documents import to_document
 from h9s.gateway.negotiation import PROTOBUF
@@ -42,6 +46,34 @@ async def test_every_stored_resource_can_be_listed(https):
         listed = (await https.get(path)).json
         assert (listed["kind"], listed["apiVersion"]) == (f"{resource.kind}List", resource.api_version)
         assert len((await https.get(path, headers=accept("Table"))).json["rows"]) == len(listed["items"])
+
+
+async def test_a_whole_list_is_the_same_however_many_pages_it_has(https, client, monkeypatch):
+    async def forms():
+        plain = [{"Accept-Encoding": "identity"}, {"Accept-Encoding": "gzip"}, {"Accept": "application/yaml"}]
+        answers = [await https.get(MAPS, headers=each) for each in (*plain, accept("PartialObjectMetadata"))]
+        table = (await https.get(MAPS, headers=accept("Table"))).json
+        return [each.body for each in answers], [row["object"] for row in table["rows"]]
+
+    await create_together(client, "abcde")
+    in_one = await forms()
+    monkeypatch.setattr(reads, "_PAGE_SIZE", 2)
+    assert await forms() == in_one
+    assert (await https.get(MAPS)).headers["Transfer-Encoding"] == "chunked"
+
+
+async def test_a_list_that_fails_after_its_first_page_does_not_look_complete(https, client, monkeypatch):
+    async def failing(request, options):
+        async with aclosing(list_pages(request, options)) as pages:
+            yield await anext(pages)
+        raise UnavailableError("no apiserver answers")
+
+    await create_together(client, "abcde")
+    list_pages = reads.list_pages
+    monkeypatch.setattr(reads, "_PAGE_SIZE", 2)
+    monkeypatch.setattr(reads, "list_pages", failing)
+    with pytest.raises(aiohttp.ClientError):
+        await https.get(MAPS)
 
 
 async def test_pages_show_one_state(https, client, monkeypatch):

@@ -162,7 +162,7 @@ async def test_a_watch_that_requires_a_leader_outlasts_an_election_but_not_isola
     await asyncio.sleep(0.9)
     store.set_leadership(leadership)
     await asyncio.sleep(5)
-    assert strict.error is None
+    assert not strict.task.done()
     store.set_leadership(leadership._replace(leader_id=""))
     await asyncio.sleep(3.1)
     assert (plain.error, type(strict.error)) == (None, UnavailableError)
