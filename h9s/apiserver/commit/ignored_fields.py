@@ -70,7 +70,7 @@ def event(
     about: ApiObject, found: Sequence[IgnoredField], *, name: str, uid: str, now: Timestamp
 ) -> core_pb2.Event:
     """The event for those who look at the object later."""
-    message = "accepted, but have no effect: "
+    message = "accepted, but not fully acted on: "
     message += "; ".join(f"{path}: {reason}" for path, reason in found[:_MAX_LISTED_FIELDS])
     message += f"; and {len(found) - _MAX_LISTED_FIELDS} more" if len(found) > _MAX_LISTED_FIELDS else ""
     if found[0].path == WHOLE_KIND:
