@@ -8,6 +8,7 @@ import json
 import shutil
 import subprocess
 import sys
+import uuid
 from pathlib import Path
 
 import grpc.aio
@@ -90,8 +91,18 @@ async def start(replicas, name):
 
 async def is_led_by(replicas, version):
     """Restart leaders until one of that version leads."""
-    while (await replicas.answer_of(leader := await replicas.leader())).version != version:
+    while (found := await versions(replicas))[leader := await replicas.leader()] != version:
+        # Two replicas of the other version could succeed each other for minutes. One that lacks a write
+        # cannot be elected.
+        rivals = [name for name in replicas.ids if name != leader and found[name] != version]
+        for name in rivals:
+            await replicas.stop(name)
+            async with replicas.client() as client:
+                await client.create(lease(f"missed-{uuid.uuid4()}"))
         await replicas.stop(leader)
+        for name in rivals:
+            await start(replicas, name)
+            await replicas.leader()
         await start(replicas, leader)
 
 
