@@ -47,12 +47,14 @@ def load_settings(state_dir: Path) -> Settings | None:
 
     Raises UsageError if the directory contains something else, or the file is damaged.
     """
-    path = Layout(state_dir).settings_file
+    layout = Layout(state_dir)
+    path = layout.settings_file
     try:
         document = yaml.safe_load(path.read_text())
         return Settings(**document)
     except FileNotFoundError:
-        if state_dir.is_dir() and any(entry.name != "lock" for entry in state_dir.iterdir()):
+        # A kubeconfig with entries of other clusters stays when a cluster is removed.
+        if state_dir.is_dir() and set(state_dir.iterdir()) - {layout.lock_file, layout.kubeconfig}:
             raise UsageError(
                 f"{state_dir} holds no cluster, but it is not empty: name an empty or a new directory"
             ) from None

@@ -19,6 +19,7 @@ from h9s.local.kubeconfigs import files
 from h9s.local.kubeconfigs.user_context import UserContext
 from h9s.local.layout import Layout, context_name, default_state_dir
 from h9s.local.manager import wipe
+from h9s.local.settings import load_settings
 
 ADMIN = ClientConfig(("127.0.0.1:7400",), b"ca", b"certificate", b"key")
 ADDRESS = "127.0.0.1:7443"
@@ -268,6 +269,7 @@ def test_wiping_a_cluster_keeps_other_entries_of_its_own_file(context, tmp_path,
     context.write_own(layout.kubeconfig, ADMIN, ADDRESS, name="h9s")
     assert wipe(layout) == ""
     assert (layout.kubeconfig.read_text() if layout.state_dir.exists() else None) == others
+    assert load_settings(layout.state_dir) is None
 
 
 def test_a_new_choice_uses_its_own_file(context, file, monkeypatch):
