@@ -1,6 +1,7 @@
 """Everyday work with lightkube. It has no port-forward."""
 
 import asyncio
+import threading
 from typing import Any
 
 import httpx2
@@ -51,9 +52,21 @@ class Work:
     async def streams(self):
         self.client.wait(Pod, "web", for_conditions=["Ready"])
         assert list(self.client.log("web")) == ["serving\n"]
-        run = self.client.exec("web", command=COMMAND, stdout=True, stderr=True)
+        run = self.exec(command=COMMAND, stdout=True, stderr=True)
         assert (run.stdout, run.stderr, run.exit_code) == ("out\n", "err\n", 3)
-        assert self.client.exec("web", command=["cat"], stdin="in", stdout=True).stdout == "in"
+        assert self.exec(command=["cat"], stdin="in", stdout=True).stdout == "in"
+
+    def exec(self, **options):
+        """Run a command in the pod, and wait until the threads of its WebSocket have ended.
+
+        httpx2 closes the socket while one of them may still read from it. The next connection gets the same
+        file descriptor, and would lose bytes of its TLS handshake to that thread, whatever the server is.
+        """
+        before = set(threading.enumerate())
+        result = self.client.exec("web", **options)
+        for thread in set(threading.enumerate()) - before:
+            thread.join()
+        return result
 
     async def watch(self, version):
         for kind, changed in self.client.watch(
