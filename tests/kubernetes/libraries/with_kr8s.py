@@ -7,6 +7,8 @@ import httpx
 import kr8s.asyncio
 from kr8s.asyncio.objects import ConfigMap, Deployment, Pod
 
+from h9s.clock import system_random
+from h9s.local.ports import find_base_port
 from tests.kubernetes.libraries.commands import (
     COMMAND,
     JSON_PATCH,
@@ -45,7 +47,8 @@ class Work:
         assert [line async for line in pod.logs()] == ["serving"]
         run = await pod.exec(COMMAND, check=False)
         assert (run.stdout, run.stderr, run.returncode) == (b"out\n", b"err\n", 3)
-        async with pod.portforward(PORT, local_port=None) as port:
+        # Left to itself, kr8s may pick a port that an outgoing connection holds.
+        async with pod.portforward(PORT, local_port=find_base_port(workers=0, rng=system_random())) as port:
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
             with closing(writer):
                 writer.write(REQUEST)
