@@ -99,6 +99,27 @@ async def test_connections_end_when_their_gateway_is_no_longer_listed():
             pass
 
 
+async def test_a_connection_ends_although_its_frozen_gateway_takes_no_more_data():
+    with socket.create_server((HOST, 0)) as server:
+        server.setblocking(False)
+        frozen = server.getsockname()
+        async with gateway() as other, running(frozen) as (api, port):
+            reader, writer = await asyncio.open_connection(HOST, port)
+            writer.write(HELLO)
+            accepted, _ = await asyncio.get_running_loop().sock_accept(server)
+            with accepted, closing(writer):
+                accepted.send(HELLO)
+                assert await reader.readexactly(len(HELLO)) == HELLO
+                writer.write(bytes(64 << 20))
+                sides = api._connections[frozen]
+                while not any(side.transport.get_write_buffer_size() for side in sides):
+                    await asyncio.sleep(0.005)
+                (forwarding,) = (t for t in asyncio.all_tasks() if t.get_name() == "local-api-connection")
+                api.set_gateways([other])
+                await asyncio.wait_for(forwarding, 30)
+                writer.transport.abort()
+
+
 @pytest.mark.parametrize(
     ("sent", "seconds"), [(HELLO, 600.0), (b"GET / HTTP/1.1\r\n\r\n", 600.0), (HELLO[:7], 0.1), (b"", 0.1)]
 )

@@ -1,4 +1,16 @@
+from unittest.mock import AsyncMock
+
+import pytest
+
+from h9s.clock import SystemClock
+from h9s.local.kubeconfigs.user_context import UserContext
+from h9s.local.progress import NoProgress
 from h9s.machine import systemd
+from h9s.machine.identity import SERVER, MachineIdentity
+from h9s.machine.installation import Installation
+from h9s.machine.layout import Layout
+from h9s.machine.uninstall import Uninstallation
+from tests.unit.local.test_user_context import ADDRESS, ADMIN, THEIRS
 
 
 def test_the_shutdown_service_stops_only_without_its_command(tmp_path, monkeypatch):
@@ -10,3 +22,23 @@ def test_the_shutdown_service_stops_only_without_its_command(tmp_path, monkeypat
     assert list(tmp_path.iterdir()) == []
     assert [words[0] for words in called] == ["disable", "stop", "daemon-reload", "stop", "reset-failed"]
     assert called[-2] == ("stop", "h9s-shutdown.service*")
+
+
+@pytest.mark.parametrize("others", [THEIRS, None], ids=["with other entries", "without"])
+def test_only_other_entries_of_the_servers_kubeconfig_stay(tmp_path, monkeypatch, others):
+    monkeypatch.setattr(systemd, "uninstall", lambda: None)
+    for step in ("_remove_replica", "_delete_node"):
+        monkeypatch.setattr(Uninstallation, step, AsyncMock(return_value="done"))
+    layout = Layout(tmp_path / "etc", tmp_path / "state", tmp_path / "run")
+    layout.etc.mkdir()
+    layout.token.touch()
+    if others:
+        layout.kubeconfig.write_text(others)
+    UserContext(layout.etc).write_own(layout.kubeconfig, ADMIN, ADDRESS, name="h9s")
+    installation = Installation(tmp_path / "opt", tmp_path / "bin")
+    uninstallation = Uninstallation(
+        layout, installation=installation, progress=NoProgress(), clock=SystemClock()
+    )
+    uninstallation.run(MachineIdentity(SERVER, "one", "cluster"), force=False)
+    assert sorted(tmp_path.rglob("*")) == ([layout.etc, layout.kubeconfig] if others else [])
+    assert others is None or layout.kubeconfig.read_text() == others
