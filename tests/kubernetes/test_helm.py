@@ -35,7 +35,9 @@ def test_install_upgrade_rollback_test_and_uninstall(helm, kubectl, flags):
     assert helm.json("list") == []
 
     helm(f"install {release}")
-    assert kubectl.field("deploy web", ".status.readyReplicas") == "1"
+    # Helm 3 waits for the ReplicaSet. The Deployment's status follows in a later commit.
+    assert kubectl.field("rs" if "legacy" in flags else "deploy", ".items[*].status.readyReplicas") == "1"
+    until(lambda: kubectl.field("deploy web", ".status.readyReplicas") == "1")
     assert kubectl("logs job/migrate") == "revision 1\n"
     assert (len(kubectl.names(roles)), kubectl.names("pdb")) == (4, ["web"])
     until(lambda: served(kubectl) == "hello")

@@ -68,6 +68,8 @@ async def test_each_user_has_one_commit_stream_and_is_the_author(own, streams):
 
 async def test_the_number_of_commit_streams_is_bounded(own, streams, monkeypatch):
     monkeypatch.setattr(grpc_transport, "MAX_COMMIT_STREAMS", 2)
+    # Connect first: retries of a slow first connection would change the order of the users.
+    await own.cluster_status()
     await asyncio.gather(*(create_many(own, pki.Identity(name, pki.ROLE_ADMIN), name) for name in "abcd"))
     await until(lambda: sorted(streams) == ["c", "d"])
 

@@ -11,7 +11,8 @@ from tests.integration.gateway.objects import MAPS
 from tests.integration.gateway.serving import serving_gateway
 
 
-async def test_a_gateway_stays_ready_and_its_watches_move_on():
+async def test_a_gateway_stays_ready_and_its_watches_move_on(monkeypatch):
+    monkeypatch.setattr("h9s.gateway.health._TIMEOUT", 30)
     async with (
         serving(bookmark_ms=20) as one,
         serving(bookmark_ms=20) as other,

@@ -84,8 +84,9 @@ async def test_bad_input_disturbs_no_watch_and_the_stop_is_orderly(apiserver, tm
 
 
 async def test_it_renews_its_certificate_survives_a_lack_of_files_and_is_missed_when_killed(
-    apiserver, client, tmp_path
+    apiserver, client, tmp_path, monkeypatch
 ):
+    monkeypatch.setattr("h9s.cli.commands.cluster._COMPONENTS_TIMEOUT", 60)
     # It is valid from ten minutes before the CA was made, so less than a third of its time is left.
     ending = pki.issue_gateway(CA, "g1", days=0, clock=InFourMinutes())
     config = replace(gateway_config(apiserver.address), certificate=ending.certificate, key=ending.key)

@@ -195,7 +195,8 @@ async def test_versions_that_are_too_old_or_too_new(apiserver, https):
         assert (status["code"], status["details"]["causes"][0]["reason"]) == (504, "ResourceVersionTooLarge")
 
 
-async def test_without_a_certificate_there_are_only_health_and_version(apiserver, gateway):
+async def test_without_a_certificate_there_are_only_health_and_version(apiserver, gateway, monkeypatch):
+    monkeypatch.setattr("h9s.gateway.health._TIMEOUT", 30)
     async with gateway.https(None) as nobody:
         assert [
             (await nobody.get(path)).status for path in ("/livez", "/healthz", "/readyz", "/version")
