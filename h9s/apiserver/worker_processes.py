@@ -1,0 +1,289 @@
+"""Child processes for work whose length a user decides: CEL, patterns, large schemas.
+
+The apiserver's event loop also runs Raft, and a thread would hold the interpreter lock and cannot be stopped.
+A child is a new interpreter that runs this module: it reads one pickled job at a time from a socket, and
+writes the outcome back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import pickle
+import resource
+import signal
+import socket
+import subprocess
+import sys
+import traceback
+from collections import deque
+from collections.abc import Callable
+from typing import Any, Protocol, TypeVar, TypeVarTuple, cast
+
+from h9s.errors import H9sError, InternalError, InvalidError, OverloadedError, UnavailableError
+from h9s.time_limit import time_limit
+
+log = logging.getLogger(__name__)
+
+R = TypeVar("R")
+Arguments = TypeVarTuple("Arguments")
+
+PROCESSES = 3
+IDLE_SECONDS = 300.0
+MEMORY_BYTES = 512 * 2**20
+#: So many jobs of one queue may wait.
+QUEUE_LENGTH = 1000
+#: A queue whose last job took longer is slow. Slow queues together leave one process to the others.
+SLOW_SECONDS = 0.25
+#: How much longer than its processor time a job may take on a busy machine.
+_GRACE_SECONDS = 30.0
+_NICENESS = 5
+_LENGTH_BYTES = 4
+_PR_SET_PDEATHSIG = 1
+
+
+class WorkerLimitError(InvalidError):
+    """A job needed more processor time or memory than it may have."""
+
+
+class Workers(Protocol):
+    """Runs pure module-level functions."""
+
+    async def run(
+        self, function: Callable[[*Arguments], R], *arguments: *Arguments, seconds: float, queue: str = ""
+    ) -> R: ...
+
+
+class InlineWorkers:
+    """Calls the function at once and without limits: for virtual time, where no process can be waited for."""
+
+    async def run(
+        self, function: Callable[[*Arguments], R], *arguments: *Arguments, seconds: float, queue: str = ""
+    ) -> R:
+        del seconds, queue
+        return function(*arguments)
+
+
+class WorkerProcesses:
+    """A few processes of low priority. They start when needed, and end when idle and with this process."""
+
+    def __init__(self, *, processes: int = PROCESSES, idle_seconds: float = IDLE_SECONDS) -> None:
+        self._turns = _Turns(processes)
+        self._idle_seconds = idle_seconds
+        self._processes: set[_Process] = set()
+        #: With the timers that end them. The last one has the warmest caches.
+        self._idle: dict[_Process, asyncio.TimerHandle] = {}
+        self._endings: set[asyncio.Future[int]] = set()
+        self._closed = False
+
+    async def run(
+        self, function: Callable[[*Arguments], R], *arguments: *Arguments, seconds: float, queue: str = ""
+    ) -> R:
+        """The result of `function(*arguments)`, or its H9sError.
+
+        `queue` names the origin of the job. Jobs of one queue run one after the other, and queues take turns.
+        Raises WorkerLimitError after `seconds` of processor time or beyond MEMORY_BYTES, and OverloadedError
+        if the queue is full or the machine too busy.
+        """
+        loop = asyncio.get_running_loop()
+        await self._turns.take(queue)
+        started = loop.time()
+        try:
+            return cast("R", await self._run(pickle.dumps((function, arguments, seconds)), seconds))
+        finally:
+            self._turns.give_back(queue, slow=loop.time() - started > SLOW_SECONDS)
+
+    async def close(self) -> None:
+        """End all processes. Jobs that run or wait raise UnavailableError."""
+        self._closed = True
+        for process in list(self._processes):
+            self._end(process)
+        await asyncio.gather(*self._endings)
+
+    async def _run(self, job: bytes, seconds: float) -> Any:
+        process = self._process()
+        try:
+            async with time_limit(seconds + _GRACE_SECONDS):
+                result, error = pickle.loads(await process.exchange(job))
+        except TimeoutError:
+            self._end(process)
+            raise OverloadedError("the apiserver's machine is too busy to check this request") from None
+        except (EOFError, OSError):
+            raise self._why_ended(await asyncio.shield(self._end(process)), seconds) from None
+        except BaseException:
+            self._end(process)
+            raise
+        if isinstance(error, MemoryError):
+            self._end(process)
+            raise WorkerLimitError(f"stopped: it needs more than {MEMORY_BYTES >> 20} MiB of memory")
+        if not self._closed:
+            self._idle[process] = asyncio.get_running_loop().call_later(
+                self._idle_seconds, self._end, process
+            )
+        if isinstance(error, str):
+            log.error("a job of a worker process failed:\n%s", error)
+            raise InternalError(f"a job of a worker process failed: {error.splitlines()[-1]}")
+        if error is not None:
+            raise error
+        return result
+
+    def _process(self) -> _Process:
+        if self._closed:
+            raise UnavailableError("the apiserver is shutting down")
+        while self._idle:
+            process, timer = self._idle.popitem()
+            timer.cancel()
+            if process.alive():
+                return process
+            self._end(process)
+        try:
+            process = _Process()
+        except OSError as error:
+            raise UnavailableError(f"the apiserver cannot start a worker process: {error}") from error
+        self._processes.add(process)
+        return process
+
+    def _end(self, process: _Process) -> asyncio.Future[int]:
+        self._processes.discard(process)
+        if timer := self._idle.pop(process, None):
+            timer.cancel()
+        ending = process.kill()
+        self._endings.add(ending)
+        ending.add_done_callback(self._endings.discard)
+        return ending
+
+    def _why_ended(self, status: int, seconds: float) -> H9sError:
+        if self._closed:
+            return UnavailableError("the apiserver is shutting down")
+        if status == -signal.SIGPROF:
+            return WorkerLimitError(f"stopped: it needs more than {seconds:g} s of processor time")
+        return InternalError(f"a worker process of the apiserver ended with status {status}")
+
+
+class _Turns:
+    """Decides whose job runs next: one job of a queue at a time, and the queues in rotation."""
+
+    def __init__(self, processes: int) -> None:
+        self._processes = processes
+        #: In the order of their turns.
+        self._waiting: dict[str, deque[asyncio.Future[None]]] = {}
+        self._running: set[str] = set()
+        self._slow: set[str] = set()
+
+    async def take(self, queue: str) -> None:
+        waiting = self._waiting.setdefault(queue, deque())
+        if len(waiting) >= QUEUE_LENGTH:
+            raise OverloadedError(f"{QUEUE_LENGTH} requests wait for their checks already ({queue})")
+        turn = asyncio.get_running_loop().create_future()
+        waiting.append(turn)
+        self._grant()
+        try:
+            await turn
+        except asyncio.CancelledError:
+            if not turn.cancelled():
+                self.give_back(queue, slow=queue in self._slow)
+            raise
+
+    def give_back(self, queue: str, *, slow: bool) -> None:
+        self._running.remove(queue)
+        (self._slow.add if slow else self._slow.discard)(queue)
+        if queue in self._waiting:
+            self._waiting[queue] = self._waiting.pop(queue)
+        self._grant()
+
+    def _grant(self) -> None:
+        for queue, waiting in list(self._waiting.items()):
+            if len(self._running) == self._processes:
+                return
+            while waiting and waiting[0].cancelled():
+                waiting.popleft()
+            if waiting and self._may_run(queue):
+                self._running.add(queue)
+                waiting.popleft().set_result(None)
+            if not waiting:
+                del self._waiting[queue]
+
+    def _may_run(self, queue: str) -> bool:
+        if queue in self._running:
+            return False
+        return queue not in self._slow or len(self._running & self._slow) < max(1, self._processes - 1)
+
+
+class _Process:
+    """One child, and the socket to it."""
+
+    def __init__(self) -> None:
+        self._socket, theirs = socket.socketpair()
+        self._socket.setblocking(False)
+        self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
+        with theirs:
+            try:
+                # Popen uses vfork. The event loop's own way forks, which copies the page tables and runs
+                # gRPC's fork handlers.
+                self._child = subprocess.Popen(
+                    [sys.executable, "-P", "-m", __name__],
+                    stdin=theirs,
+                    stdout=subprocess.DEVNULL,
+                    env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)},
+                    start_new_session=True,
+                )
+            except OSError:
+                self._socket.close()
+                raise
+
+    def alive(self) -> bool:
+        return self._child.poll() is None
+
+    async def exchange(self, job: bytes) -> bytes:
+        if self._streams is None:
+            self._streams = await asyncio.open_unix_connection(sock=self._socket)
+        reader, writer = self._streams
+        writer.write(_framed(job))
+        return await reader.readexactly(int.from_bytes(await reader.readexactly(_LENGTH_BYTES)))
+
+    def kill(self) -> asyncio.Future[int]:
+        """Kill it. The result is its exit status."""
+        self._child.kill()
+        if self._streams is None:
+            self._socket.close()
+        else:
+            self._streams[1].close()
+        return asyncio.get_running_loop().run_in_executor(None, self._child.wait)
+
+
+def _framed(message: bytes) -> bytes:
+    return len(message).to_bytes(_LENGTH_BYTES) + message
+
+
+def _serve() -> None:
+    """The child: answers jobs until the socket is closed."""
+    if sys.platform == "linux":
+        import ctypes
+
+        # A child in the middle of a job would not notice the closed socket.
+        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL))
+        if not 0 <= resource.getrlimit(resource.RLIMIT_DATA)[0] < MEMORY_BYTES:
+            resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES, MEMORY_BYTES))
+    os.nice(_NICENESS)
+    with socket.socket(fileno=0) as connection, connection.makefile("rb") as jobs:
+        while length := jobs.read(_LENGTH_BYTES):
+            connection.sendall(_framed(_outcome(jobs.read(int.from_bytes(length)))))
+
+
+def _outcome(job: bytes) -> bytes:
+    try:
+        function, arguments, seconds = pickle.loads(job)
+        # The signal has no handler, so it also ends a call into C.
+        signal.setitimer(signal.ITIMER_PROF, seconds)
+        return pickle.dumps((function(*arguments), None))
+    except (H9sError, MemoryError) as error:
+        return pickle.dumps((None, error.with_traceback(None)))
+    except Exception:  # noqa: BLE001 - the parent logs and raises it
+        return pickle.dumps((None, traceback.format_exc(limit=-20)))
+    finally:
+        signal.setitimer(signal.ITIMER_PROF, 0)
+
+
+if __name__ == "__main__":
+    _serve()
