@@ -13,8 +13,9 @@ import ipaddress
 import os
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -28,11 +29,16 @@ from h9s.errors import InvalidError, UsageError
 from h9s.server_names import APISERVER_NAME as APISERVER_NAME
 from h9s.server_names import HOWBELET_NAME as HOWBELET_NAME
 
+if TYPE_CHECKING:
+    from h9s._pb.access_pb2 import RequestInfo
+
 ROLE_ADMIN = "h9s:admin"
 ROLE_REPLICA = "h9s:replica"
 ROLE_COMPONENT = "h9s:component"
 ROLE_NODE = "h9s:node"
 ROLE_GATEWAY = "h9s:gateway"
+#: Has no rights of its own, only those that role bindings give: users and service accounts.
+ROLE_USER = "h9s:user"
 
 #: Under these, every gateway is reached from its own machine and from pods.
 _GATEWAY_HOSTS = (
@@ -88,6 +94,15 @@ class Identity:
 
     name: str
     role: str
+    #: Of the User or ServiceAccount.
+    uid: str = ""
+    #: Only for ROLE_USER, once an apiserver has authenticated it.
+    groups: tuple[str, ...] = ()
+    extra: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    #: The REST request for which a gateway calls.
+    request: RequestInfo | None = field(default=None, compare=False, repr=False)
+    #: The address that a call came from.
+    source: str = field(default="", compare=False, repr=False)
 
     @classmethod
     def of_certificate(cls, certificate_pem: bytes) -> Identity:

@@ -37,7 +37,8 @@ class ObjectKey(_message.Message):
     name: _builtins.str
     feature_level: _builtins.int
     """With an empty kind, which means every kind: leave out those that came after this feature level, because the
-    client cannot read them. Level 4 added roles, their bindings, PodTemplate, PriorityClass and RuntimeClass.
+    client cannot read them. Level 4 added roles, their bindings, PodTemplate, PriorityClass and RuntimeClass;
+    level 5 users, admission webhooks and policies, APIService, and custom kinds with their definitions.
     """
     def __init__(
         self,
@@ -93,12 +94,15 @@ class GetRequest(_message.Message):
     STALE_OK_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     AT_MS_FIELD_NUMBER: _builtins.int
+    METADATA_ONLY_FIELD_NUMBER: _builtins.int
     stale_ok: _builtins.bool
     """Read this replica's state as it is, instead of through a read barrier."""
     revision: _builtins.int
     """Read at this revision; 0 means now."""
     at_ms: _builtins.int
     """Read as it was then, milliseconds since 1970: at the last revision that is not younger. 0 means now."""
+    metadata_only: _builtins.bool
+    """The object has nothing but its metadata; a Secret no annotations and managed fields either."""
     @_builtins.property
     def key(self) -> Global___ObjectKey: ...
     def __init__(
@@ -108,10 +112,11 @@ class GetRequest(_message.Message):
         stale_ok: _builtins.bool = ...,
         revision: _builtins.int = ...,
         at_ms: _builtins.int = ...,
+        metadata_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "key", b"key", "revision", b"revision", "stale_ok", b"stale_ok"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "key", b"key", "metadata_only", b"metadata_only", "revision", b"revision", "stale_ok", b"stale_ok"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -153,6 +158,7 @@ class ListRequest(_message.Message):
     STALE_OK_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     AT_MS_FIELD_NUMBER: _builtins.int
+    METADATA_ONLY_FIELD_NUMBER: _builtins.int
     label_selector: _builtins.str
     field_selector: _builtins.str
     limit: _builtins.int
@@ -163,6 +169,7 @@ class ListRequest(_message.Message):
     revision: _builtins.int
     at_ms: _builtins.int
     """See GetRequest."""
+    metadata_only: _builtins.bool
     @_builtins.property
     def key(self) -> Global___ObjectKey:
         """name must be empty; an empty namespace means all."""
@@ -178,10 +185,11 @@ class ListRequest(_message.Message):
         stale_ok: _builtins.bool = ...,
         revision: _builtins.int = ...,
         at_ms: _builtins.int = ...,
+        metadata_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "continue_token", b"continue_token", "field_selector", b"field_selector", "key", b"key", "label_selector", b"label_selector", "limit", b"limit", "revision", b"revision", "stale_ok", b"stale_ok"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "continue_token", b"continue_token", "field_selector", b"field_selector", "key", b"key", "label_selector", b"label_selector", "limit", b"limit", "metadata_only", b"metadata_only", "revision", b"revision", "stale_ok", b"stale_ok"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -225,6 +233,7 @@ class WatchRequest(_message.Message):
     PREVIOUS_FIELD_NUMBER: _builtins.int
     MIN_BOOKMARK_INTERVAL_MS_FIELD_NUMBER: _builtins.int
     REQUIRE_LEADER_FIELD_NUMBER: _builtins.int
+    METADATA_ONLY_FIELD_NUMBER: _builtins.int
     label_selector: _builtins.str
     field_selector: _builtins.str
     after_revision: _builtins.int
@@ -237,6 +246,8 @@ class WatchRequest(_message.Message):
     """Fail with UNAVAILABLE if the replica has had no leader for some seconds. It may be cut off from
     the others, and would then send no more events.
     """
+    metadata_only: _builtins.bool
+    """See GetRequest."""
     @_builtins.property
     def key(self) -> Global___ObjectKey:
         """Empty kind: every kind. Empty namespace: all. A name: that object only."""
@@ -251,10 +262,11 @@ class WatchRequest(_message.Message):
         previous: _builtins.bool = ...,
         min_bookmark_interval_ms: _builtins.int = ...,
         require_leader: _builtins.bool = ...,
+        metadata_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision", "after_revision", b"after_revision", "key", b"key"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision", "after_revision", b"after_revision", "field_selector", b"field_selector", "key", b"key", "label_selector", b"label_selector", "min_bookmark_interval_ms", b"min_bookmark_interval_ms", "previous", b"previous", "require_leader", b"require_leader"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision", "after_revision", b"after_revision", "field_selector", b"field_selector", "key", b"key", "label_selector", b"label_selector", "metadata_only", b"metadata_only", "min_bookmark_interval_ms", b"min_bookmark_interval_ms", "previous", b"previous", "require_leader", b"require_leader"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__after_revision: _TypeAlias = _typing.Literal["after_revision"]  # noqa: Y015
     _WhichOneofArgType__after_revision: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision"]  # noqa: Y015
@@ -414,6 +426,8 @@ class Operation(_message.Message):
         """Changes nothing; fails the transaction unless the preconditions hold."""
         EVICT: Operation._Verb.ValueType  # 6
         """DELETE of a pod, refused where a PodDisruptionBudget is against it."""
+        UPDATE_OWNERS: Operation._Verb.ValueType  # 7
+        """metadata.ownerReferences and metadata.finalizers only."""
 
     class Verb(_Verb, metaclass=_VerbEnumTypeWrapper): ...
     VERB_UNSPECIFIED: Operation.Verb.ValueType  # 0
@@ -427,6 +441,8 @@ class Operation(_message.Message):
     """Changes nothing; fails the transaction unless the preconditions hold."""
     EVICT: Operation.Verb.ValueType  # 6
     """DELETE of a pod, refused where a PodDisruptionBudget is against it."""
+    UPDATE_OWNERS: Operation.Verb.ValueType  # 7
+    """metadata.ownerReferences and metadata.finalizers only."""
 
     VERB_FIELD_NUMBER: _builtins.int
     OBJECT_FIELD_NUMBER: _builtins.int
@@ -435,6 +451,8 @@ class Operation(_message.Message):
     GRACE_PERIOD_SECONDS_FIELD_NUMBER: _builtins.int
     PROPAGATION_POLICY_FIELD_NUMBER: _builtins.int
     WITH_METADATA_FIELD_NUMBER: _builtins.int
+    PATCH_FIELD_NUMBER: _builtins.int
+    SUBRESOURCE_FIELD_NUMBER: _builtins.int
     verb: Global___Operation.Verb.ValueType
     grace_period_seconds: _builtins.int
     """DELETE or EVICT of a pod; unset: the pod's own, 0: at once and without asking the howbelet."""
@@ -442,9 +460,13 @@ class Operation(_message.Message):
     """DELETE: Background (default), Foreground or Orphan."""
     with_metadata: _builtins.bool
     """UPDATE_STATUS: also write labels, annotations and managed fields. Needs the right to UPDATE too."""
+    patch: _builtins.bool
+    """UPDATE, UPDATE_STATUS: the client has patched the stored object. Needs the permission `patch`, not `update`."""
+    subresource: _builtins.str
+    """UPDATE: it changes only what this subresource covers, such as `scale`, and needs the permission for that."""
     @_builtins.property
     def object(self) -> _any_pb2.Any:
-        """CREATE, UPDATE, UPDATE_STATUS."""
+        """CREATE, UPDATE, UPDATE_STATUS, UPDATE_OWNERS."""
 
     @_builtins.property
     def key(self) -> Global___ObjectKey:
@@ -462,10 +484,12 @@ class Operation(_message.Message):
         grace_period_seconds: _builtins.int | None = ...,
         propagation_policy: _builtins.str = ...,
         with_metadata: _builtins.bool = ...,
+        patch: _builtins.bool = ...,
+        subresource: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds", "grace_period_seconds", b"grace_period_seconds", "key", b"key", "object", b"object", "preconditions", b"preconditions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds", "grace_period_seconds", b"grace_period_seconds", "key", b"key", "object", b"object", "preconditions", b"preconditions", "propagation_policy", b"propagation_policy", "verb", b"verb", "with_metadata", b"with_metadata"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds", "grace_period_seconds", b"grace_period_seconds", "key", b"key", "object", b"object", "patch", b"patch", "preconditions", b"preconditions", "propagation_policy", b"propagation_policy", "subresource", b"subresource", "verb", b"verb", "with_metadata", b"with_metadata"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__grace_period_seconds: _TypeAlias = _typing.Literal["grace_period_seconds"]  # noqa: Y015
     _WhichOneofArgType__grace_period_seconds: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds"]  # noqa: Y015

@@ -1,13 +1,15 @@
 """The registry of kinds: the message, group, version and names of each kind. It is the only list of all
-kinds."""
+built-in kinds. Custom kinds differ from cluster to cluster, and are not in it: see `custom_kinds`."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from functools import cached_property
-from typing import TypeAlias, TypeVar
+from functools import cached_property, lru_cache
+from typing import Protocol, TypeAlias, TypeVar
 
 from h9s._pb import (
+    access_pb2,
+    admission_policies_pb2,
     apps_pb2,
     autoscaling_pb2,
     batch_pb2,
@@ -15,6 +17,7 @@ from h9s._pb import (
     config_pb2,
     coordination_pb2,
     core_pb2,
+    extensions_pb2,
     network_pb2,
     networking_pb2,
     pod_classes_pb2,
@@ -22,6 +25,7 @@ from h9s._pb import (
     rbac_pb2,
     services_pb2,
     volumes_pb2,
+    webhooks_pb2,
 )
 from h9s.api.suggestions import suggestion
 from h9s.errors import H9sError, InvalidError
@@ -64,14 +68,28 @@ ApiObject: TypeAlias = (
     | rbac_pb2.ClusterRoleBinding
     | pod_classes_pb2.PriorityClass
     | pod_classes_pb2.RuntimeClass
+    | extensions_pb2.CustomResourceDefinition
+    | extensions_pb2.CustomObject
+    | extensions_pb2.APIService
+    | webhooks_pb2.MutatingWebhookConfiguration
+    | webhooks_pb2.ValidatingWebhookConfiguration
+    | admission_policies_pb2.MutatingAdmissionPolicy
+    | admission_policies_pb2.MutatingAdmissionPolicyBinding
+    | admission_policies_pb2.ValidatingAdmissionPolicy
+    | admission_policies_pb2.ValidatingAdmissionPolicyBinding
+    | access_pb2.User
     | cluster_pb2.JoinToken
     | network_pb2.ClusterNetwork
     | network_pb2.Allocation
 )
 
 M = TypeVar("M", bound=ApiObject)
+M_co = TypeVar("M_co", bound=ApiObject, covariant=True)
 
 RBAC_GROUP = "rbac.authorization.k8s.io"
+ADMISSION_GROUP = "admissionregistration.k8s.io"
+#: The feature level that brought users, roles that act, dynamic admission and custom kinds.
+EXTENSIONS_LEVEL = 5
 
 
 # There is one of each: comparing and hashing them field by field would take long for nothing.
@@ -135,6 +153,37 @@ class Kind:
         return (self.kind.lower(), self.plural, self.singular, *self.short_names)
 
 
+@dataclass(frozen=True, eq=False)
+class CustomKind(Kind):
+    """A kind that a CustomResourceDefinition defines. Two are equal if they have the same group and name.
+
+    Only one that `CustomKinds` made has its `definition`, its short names, and the storage version. Others
+    know what an object or a key tells.
+    """
+
+    message: type[extensions_pb2.CustomObject] = extensions_pb2.CustomObject
+    feature_level: int = EXTENSIONS_LEVEL
+    definition: extensions_pb2.CustomResourceDefinition | None = None
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, CustomKind) and other.key_prefix == self.key_prefix
+
+    def __hash__(self) -> int:
+        return hash(self.key_prefix)
+
+
+class KindOf(Protocol[M_co]):
+    """A Kind, as the type checker sees it where it stands for the class of its objects."""
+
+    @property
+    def message(self) -> type[M_co]:
+        """The class."""
+        ...
+
+
+#: Names a kind. A custom kind has no class of its own, so it is given itself.
+ClassOrKind: TypeAlias = type[M] | KindOf[M]
+
 #: In the order of registration.
 KINDS: list[Kind] = []
 _BY_CLASS: dict[type, Kind] = {}
@@ -152,17 +201,41 @@ def register(kind: Kind) -> None:
     _BY_MESSAGE_NAME[kind.message.DESCRIPTOR.full_name] = kind
 
 
-def kind_of(message: M | type[M]) -> Kind:
-    """The kind of a message or of its class. Raises InvalidError if it is not one that is stored."""
+def kind_of(message: M | ClassOrKind[M]) -> Kind:
+    """The kind of a message or of its class, or the given kind. Raises InvalidError if it is not one that is
+    stored."""
     cls = message if isinstance(message, type) else type(message)
     try:
         return _BY_CLASS[cls]
     except KeyError:
+        if isinstance(message, Kind):
+            return message
+        if isinstance(message, extensions_pb2.CustomObject):
+            group, _, version = message.api_version.rpartition("/")
+            return custom_kind(group, version, message.kind, message.plural, bool(message.metadata.namespace))
         raise InvalidError(f"{cls.__name__} is not a kind of object") from None
 
 
+def class_of(kind: ClassOrKind[M]) -> type[M]:
+    """The class of a kind's objects."""
+    return kind if isinstance(kind, type) else kind.message
+
+
+def is_custom_group(group: str) -> bool:
+    """Whether custom kinds can be in this group: a domain name that has no built-in kinds."""
+    return "." in group and "/" not in group and group not in _BUILT_IN_GROUPS
+
+
+@lru_cache(maxsize=1024)
+def custom_kind(group: str, version: str, kind: str, plural: str, namespaced: bool) -> CustomKind:
+    """A custom kind without its definition. Raises InvalidError if there can be none with these names."""
+    if not is_custom_group(group) or not kind or "/" in kind:
+        raise InvalidError(unknown_kind(f"{kind}.{group}" if group else kind))
+    return CustomKind(group, version, kind, plural or kind.lower(), kind.lower(), (), namespaced)
+
+
 def kind_by(group: str, kind: str) -> Kind:
-    """The kind named exactly so; the core group is "". Raises InvalidError with a suggestion."""
+    """The built-in kind named exactly so; the core group is "". Raises InvalidError with a suggestion."""
     try:
         return _BY_GROUP_AND_KIND[group, kind]
     except KeyError:
@@ -235,6 +308,19 @@ _FEATURE_LEVELS = dict.fromkeys(
         "RuntimeClass",
     ),
     4,
+) | dict.fromkeys(
+    (
+        "APIService",
+        "CustomResourceDefinition",
+        "MutatingAdmissionPolicy",
+        "MutatingAdmissionPolicyBinding",
+        "MutatingWebhookConfiguration",
+        "User",
+        "ValidatingAdmissionPolicy",
+        "ValidatingAdmissionPolicyBinding",
+        "ValidatingWebhookConfiguration",
+    ),
+    EXTENSIONS_LEVEL,
 )
 #: The feature level from which on all kinds of this version are known.
 ALL_KINDS_LEVEL = max(_FEATURE_LEVELS.values())
@@ -297,6 +383,27 @@ for _group, _kind, _plural, _short_names, _namespaced, _message in (
     (RBAC_GROUP, "ClusterRoleBinding", "clusterrolebindings", (), False, rbac_pb2.ClusterRoleBinding),
     ("scheduling.k8s.io", "PriorityClass", "priorityclasses", ("pc",), False, pod_classes_pb2.PriorityClass),
     ("node.k8s.io", "RuntimeClass", "runtimeclasses", (), False, pod_classes_pb2.RuntimeClass),
+    (
+        "apiextensions.k8s.io",
+        "CustomResourceDefinition",
+        "customresourcedefinitions",
+        ("crd", "crds"),
+        False,
+        extensions_pb2.CustomResourceDefinition,
+    ),
+    ("apiregistration.k8s.io", "APIService", "apiservices", (), False, extensions_pb2.APIService),
+    *(
+        (ADMISSION_GROUP, _class.__name__, _name, (), False, _class)
+        for _name, _class in (
+            ("mutatingwebhookconfigurations", webhooks_pb2.MutatingWebhookConfiguration),
+            ("validatingwebhookconfigurations", webhooks_pb2.ValidatingWebhookConfiguration),
+            ("mutatingadmissionpolicies", admission_policies_pb2.MutatingAdmissionPolicy),
+            ("mutatingadmissionpolicybindings", admission_policies_pb2.MutatingAdmissionPolicyBinding),
+            ("validatingadmissionpolicies", admission_policies_pb2.ValidatingAdmissionPolicy),
+            ("validatingadmissionpolicybindings", admission_policies_pb2.ValidatingAdmissionPolicyBinding),
+        )
+    ),
+    ("h9s.io", "User", "users", (), False, access_pb2.User),
     ("h9s.io", "JoinToken", "jointokens", (), False, cluster_pb2.JoinToken),
     ("h9s.io", "ClusterNetwork", "clusternetworks", (), False, network_pb2.ClusterNetwork),
     ("h9s.io", "Allocation", "allocations", (), False, network_pb2.Allocation),
@@ -316,3 +423,11 @@ for _group, _kind, _plural, _short_names, _namespaced, _message in (
             feature_level=_FEATURE_LEVELS.get(_kind, 0),
         )
     )
+
+#: With those whose kinds gateways serve without storing them.
+_BUILT_IN_GROUPS = frozenset(
+    {
+        *(kind.group for kind in KINDS),
+        *(f"{name}.k8s.io" for name in ("authentication", "authorization", "events", "metrics")),
+    }
+)

@@ -15,9 +15,19 @@ import copy
 from google.protobuf.any_pb2 import Any as PbAny
 from google.protobuf.message import DecodeError
 
-from h9s._pb import api_pb2, meta_pb2
-from h9s.api.kinds import ApiObject, Kind, kind_by, kind_by_message_name, kind_of
+from h9s._pb import api_pb2, extensions_pb2, meta_pb2
+from h9s.api.kinds import (
+    ApiObject,
+    Kind,
+    custom_kind,
+    is_custom_group,
+    kind_by,
+    kind_by_message_name,
+    kind_of,
+)
 from h9s.errors import InvalidError
+
+_CUSTOM_OBJECT = extensions_pb2.CustomObject.DESCRIPTOR.full_name
 
 
 def encode(message: ApiObject) -> bytes:
@@ -31,18 +41,28 @@ def encode(message: ApiObject) -> bytes:
 def decode(kind: Kind, value: bytes, mod_revision: int) -> ApiObject:
     """The message of stored bytes, `metadata.resource_version` filled from `mod_revision` unless 0.
     Raises InvalidError if the bytes are not one."""
+    return _decode(kind.message, value, mod_revision)
+
+
+def _decode(cls: type[ApiObject], value: bytes, mod_revision: int) -> ApiObject:
     try:
-        message = kind.message.FromString(value)
+        message = cls.FromString(value)
     except DecodeError as error:
-        raise InvalidError(f"these bytes are not a {kind.kind}: {error}") from error
+        raise InvalidError(f"these bytes are not a {cls.__name__}: {error}") from error
     if mod_revision:
         message.metadata.resource_version = str(mod_revision)
     return message
 
 
 def kind_of_any(value: PbAny) -> Kind:
-    """The kind of what an Any holds, without decoding it. Raises InvalidError."""
-    return kind_by_message_name(value.type_url.rpartition("/")[2])
+    """The kind of what an Any holds. Decodes only a custom object. Raises InvalidError."""
+    name = value.type_url.rpartition("/")[2]
+    return kind_of(from_any(value)) if name == _CUSTOM_OBJECT else kind_by_message_name(name)
+
+
+def _class_of_any(value: PbAny) -> type[ApiObject]:
+    name = value.type_url.rpartition("/")[2]
+    return extensions_pb2.CustomObject if name == _CUSTOM_OBJECT else kind_by_message_name(name).message
 
 
 def to_any(message: ApiObject) -> PbAny:
@@ -52,12 +72,12 @@ def to_any(message: ApiObject) -> PbAny:
 
 def from_any(value: PbAny) -> ApiObject:
     """The message in an Any. Raises InvalidError on an unknown type or on broken bytes."""
-    return decode(kind_of_any(value), value.value, 0)
+    return _decode(_class_of_any(value), value.value, 0)
 
 
 def from_object(stored: api_pb2.Object) -> ApiObject:
     """The message of an answer, `metadata.resource_version` filled from its mod_revision."""
-    return decode(kind_of_any(stored.value), stored.value.value, stored.mod_revision)
+    return _decode(_class_of_any(stored.value), stored.value.value, stored.mod_revision)
 
 
 def object_reference(message: ApiObject) -> meta_pb2.ObjectReference:
@@ -85,11 +105,14 @@ def collection_prefix(kind: Kind, namespace: str = "") -> str:
 
 
 def parse_key(key: str) -> tuple[Kind, str, str]:
-    """(kind, namespace, name) of a key. Raises InvalidError if it is none or its kind is unknown."""
+    """(kind, namespace, name) of a key. Raises InvalidError if it is none or its kind is unknown. A custom
+    kind comes without its definition."""
     parts = key.split("/")
     if len(parts) != 5 or parts[0] or not parts[4]:
         raise InvalidError(f"{key!r} is not a key: expected /<group>/<kind>/<namespace>/<name>")
     _, group, kind, namespace, name = parts
+    if is_custom_group(group):
+        return custom_kind(group, "", kind, "", bool(namespace)), namespace, name
     return kind_by("" if group == "core" else group, kind), namespace, name
 
 

@@ -222,3 +222,8 @@ class _DecryptingView:
     def siblings(self, prefix: str) -> Iterable[KeyValue]:
         found = self._view.siblings(prefix)
         return map(self._encryption.decrypt, found) if prefix.startswith(_PREFIX) else found
+
+    def group(self, prefix: str) -> Mapping[str, KeyValue]:
+        if prefix.startswith(_PREFIX):
+            return {found.key: found for found in self.siblings(prefix)}
+        return self._view.group(prefix)

@@ -8,8 +8,8 @@ from collections.abc import AsyncGenerator, Iterable, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
-from h9s._pb import api_pb2, cluster_pb2
-from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, M, kind_of
+from h9s._pb import api_pb2, cluster_pb2, extensions_pb2
+from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, ClassOrKind, M, class_of, kind_of
 from h9s.client import operations as ops
 from h9s.client import transport as methods
 from h9s.client.calls import Calls, WriteAttempts, watch
@@ -122,12 +122,13 @@ class Client:
 
     async def get(
         self,
-        cls: type[M],
+        cls: ClassOrKind[M],
         name: str,
         namespace: str = "",
         *,
         stale_ok: bool = False,
         revision: int = 0,
+        metadata_only: bool = False,
     ) -> M:
         """One object; an empty namespace means the configuration's. `revision`: as it was at that revision.
 
@@ -135,11 +136,13 @@ class Client:
         NotFoundError.
         """
         key = ops.key_of(cls, name, namespace or self.config.namespace)
-        request = api_pb2.GetRequest(key=key, stale_ok=stale_ok, revision=revision)
+        request = api_pb2.GetRequest(
+            key=key, stale_ok=stale_ok, revision=revision, metadata_only=metadata_only
+        )
         response = await self._calls.call_any(methods.GET, request)
         return decode_object(cls, response.object)
 
-    async def look_up(self, cls: type[M], name: str, namespace: str = "") -> tuple[M | None, int]:
+    async def look_up(self, cls: ClassOrKind[M], name: str, namespace: str = "") -> tuple[M | None, int]:
         """One object as it is now, None if there is none; and the revision after which a watch for its next
         changes may start (0: unknown, as for an object that does not exist)."""
         key = ops.key_of(cls, name, namespace)
@@ -151,13 +154,14 @@ class Client:
 
     async def list(
         self,
-        cls: type[M],
+        cls: ClassOrKind[M],
         namespace: str = "",
         *,
         label_selector: str = "",
         field_selector: str = "",
         stale_ok: bool = False,
         revision: int = 0,
+        metadata_only: bool = False,
     ) -> Listing[M]:
         """All objects of a kind, at one revision, read page by page. An empty namespace means all."""
         request = api_pb2.ListRequest(
@@ -167,6 +171,7 @@ class Client:
             limit=PAGE_SIZE,
             stale_ok=stale_ok,
             revision=revision,
+            metadata_only=metadata_only,
         )
         items: list[M] = []
         while True:
@@ -178,7 +183,7 @@ class Client:
 
     async def watch(
         self,
-        cls: type[M],
+        cls: ClassOrKind[M],
         namespace: str = "",
         *,
         label_selector: str = "",
@@ -186,6 +191,7 @@ class Client:
         name: str = "",
         after_revision: int | None = None,
         previous: bool = False,
+        metadata_only: bool = False,
     ) -> AsyncGenerator[WatchBatch[M], None]:
         """Changes after a revision (default: after now), for as long as the caller iterates.
 
@@ -196,7 +202,8 @@ class Client:
         key = ops.key_of(cls, name, namespace)
         if after_revision is None:
             now = await self._calls.call_any(
-                methods.LIST, api_pb2.ListRequest(key=ops.key_of(cls, "", namespace), limit=1)
+                methods.LIST,
+                api_pb2.ListRequest(key=ops.key_of(cls, "", namespace), limit=1, metadata_only=metadata_only),
             )
             after_revision = now.revision
         request = api_pb2.WatchRequest(
@@ -205,6 +212,7 @@ class Client:
             field_selector=field_selector,
             after_revision=after_revision,
             previous=previous,
+            metadata_only=metadata_only,
         )
         responses = watch(self._calls, request)
         try:
@@ -214,7 +222,7 @@ class Client:
             await responses.aclose()
 
     async def watch_kinds(
-        self, classes: Iterable[type[ApiObject]], *, after_revision: int
+        self, classes: Iterable[ClassOrKind[ApiObject]], *, after_revision: int
     ) -> AsyncGenerator[WatchBatch[ApiObject], None]:
         """Changes of several kinds, in all namespaces, in one sequence: the changes of one transaction come
         in one batch whatever their kinds. Everything else is as in `watch`."""
@@ -226,6 +234,13 @@ class Client:
                 yield decode_mixed_batch(kinds, response)
         finally:
             await responses.aclose()
+
+    async def convert(
+        self, objects: Iterable[extensions_pb2.CustomObject], api_version: str
+    ) -> Sequence[extensions_pb2.CustomObject]:
+        """Custom objects of one kind in another of its versions. Reads return them as they are stored."""
+        request = extensions_pb2.ConvertRequest(objects=objects, api_version=api_version)
+        return (await self._calls.call_any(methods.CONVERT, request)).objects
 
     # -- writes
 
@@ -244,7 +259,7 @@ class Client:
 
     async def delete(
         self,
-        cls: type[M],
+        cls: ClassOrKind[M],
         name: str,
         namespace: str = "",
         *,
@@ -272,7 +287,7 @@ class Client:
         if stored.HasField("value"):
             return decode_object(cls, stored)
         # A repeated answer for a revision that is compacted: it has only the object's name.
-        gone = cls()
+        gone = class_of(cls)()
         gone.metadata.name, gone.metadata.namespace = name, operation.key.namespace
         return gone
 

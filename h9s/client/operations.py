@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from google.protobuf.message import Message
+
 from h9s._pb import api_pb2, core_pb2
-from h9s.api.kinds import ApiObject, M, kind_of
+from h9s.api.kinds import ApiObject, ClassOrKind, M, kind_of
 from h9s.api.objects import to_any
 
 Operation = api_pb2.Operation
@@ -29,8 +31,15 @@ def update_status(obj: ApiObject, *, mod_revision: int | None = None, uid: str =
     )
 
 
+def update_owners(obj: ApiObject, *, mod_revision: int | None = None, uid: str = "") -> Operation:
+    """Replace only the owner references and finalizers. Preconditions as in `update`."""
+    return Operation(
+        verb=Operation.UPDATE_OWNERS, object=to_any(obj), preconditions=_preconditions(mod_revision, uid)
+    )
+
+
 def delete(
-    target: M | type[M],
+    target: M | ClassOrKind[M],
     name: str = "",
     namespace: str = "",
     *,
@@ -44,7 +53,7 @@ def delete(
     `grace_period_seconds` is for pods: None means the pod's own; 0 deletes it at once, without waiting for
     its howbelet. `propagation_policy`: Background (default), Foreground or Orphan.
     """
-    if not isinstance(target, type):
+    if isinstance(target, Message):
         uid = uid or target.metadata.uid
     operation = Operation(
         verb=Operation.DELETE,
@@ -65,7 +74,7 @@ def evict(pod: core_pb2.Pod, *, grace_period_seconds: int | None = None) -> Oper
 
 
 def check(
-    target: M | type[M],
+    target: M | ClassOrKind[M],
     name: str = "",
     namespace: str = "",
     *,
@@ -81,10 +90,10 @@ def check(
     )
 
 
-def key_of(target: M | type[M], name: str = "", namespace: str = "") -> api_pb2.ObjectKey:
+def key_of(target: M | ClassOrKind[M], name: str = "", namespace: str = "") -> api_pb2.ObjectKey:
     """The key of an object, or of a class with a name; without a name, of its collection."""
     kind = kind_of(target)
-    if not isinstance(target, type):
+    if isinstance(target, Message):
         name, namespace = target.metadata.name, target.metadata.namespace
     return api_pb2.ObjectKey(
         group=kind.group, kind=kind.kind, namespace=namespace if kind.namespaced else "", name=name

@@ -8,7 +8,7 @@ from enum import Enum
 from typing import Generic
 
 from h9s._pb import api_pb2
-from h9s.api.kinds import ApiObject, Kind, M
+from h9s.api.kinds import ApiObject, ClassOrKind, Kind, M, class_of
 from h9s.api.objects import from_object, kind_of_any
 from h9s.errors import InternalError
 
@@ -47,9 +47,9 @@ class WatchBatch(Generic[M]):
     events: tuple[WatchEvent[M], ...]
 
 
-def decode_object(cls: type[M], stored: api_pb2.Object) -> M:
+def decode_object(cls: ClassOrKind[M], stored: api_pb2.Object) -> M:
     """The typed object of an answer. Raises InternalError if the server sent another kind."""
-    message = from_object(stored)
+    message, cls = from_object(stored), class_of(cls)
     if not isinstance(message, cls):
         raise InternalError(f"the apiserver sent a {type(message).__name__} instead of a {cls.__name__}")
     return message
@@ -67,7 +67,7 @@ def decode_mixed_batch(kinds: Collection[Kind], response: api_pb2.WatchResponse)
     )
 
 
-def decode_batch(cls: type[M], response: api_pb2.WatchResponse) -> WatchBatch[M]:
+def decode_batch(cls: ClassOrKind[M], response: api_pb2.WatchResponse) -> WatchBatch[M]:
     """The typed form of one message of a watch stream."""
     return WatchBatch(
         revision=response.revision,

@@ -12,7 +12,7 @@ from typing import Generic, Protocol, TypeVar
 
 from google.protobuf.message import Message
 
-from h9s._pb import api_pb2, cluster_pb2, history_pb2, network_pb2
+from h9s._pb import api_pb2, cluster_pb2, extensions_pb2, history_pb2, network_pb2
 from h9s.errors import UnavailableError
 
 Q = TypeVar("Q", bound=Message)
@@ -41,6 +41,9 @@ WATCH = Method("/h9s.v1.Objects/Watch", api_pb2.WatchRequest, api_pb2.WatchRespo
 COMMIT = Method("/h9s.v1.Objects/Commit", api_pb2.CommitRequest, api_pb2.CommitResponse)
 COMMIT_STREAM = Method(
     "/h9s.v1.Objects/CommitStream", api_pb2.CommitStreamRequest, api_pb2.CommitStreamResponse
+)
+CONVERT = Method(
+    "/h9s.v1.CustomResources/Convert", extensions_pb2.ConvertRequest, extensions_pb2.ConvertResponse
 )
 HEARTBEAT = Method("/h9s.v1.Nodes/Heartbeat", api_pb2.HeartbeatRequest, api_pb2.HeartbeatResponse)
 HEARTBEAT_STREAM = Method(

@@ -98,6 +98,9 @@ class OldRevisionView:
     def siblings(self, prefix: str) -> list[KeyValue]:
         return [found for found in self.scan(prefix) if "/" not in found.key[len(prefix) :]]
 
+    def group(self, prefix: str) -> dict[str, KeyValue]:
+        return {found.key: found for found in self.siblings(prefix)}
+
     def _merged(self, page: list[KeyValue], prefix: str, start: int, last: str) -> list[KeyValue]:
         """Merge a page of current keys with the old keys from position `start`, both up to the key `last`
         ("": all)."""

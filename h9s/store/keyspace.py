@@ -7,13 +7,14 @@ scan reads only what it returns.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 from h9s.immutable_map import Map, MapMutation
 from h9s.store.model import Change, KeyValue
 from h9s.store.sorted_keys import Group, Groups, SortedKeys, group_of
 
 EMPTY: Groups = Map()
+_NO_KEYS: Group = Map()
 
 
 class KeyspaceEditor:
@@ -100,6 +101,9 @@ class KeyspaceView:
     def siblings(self, prefix: str) -> Iterable[KeyValue]:
         group = self._groups.get(prefix)
         return () if group is None else group.values()
+
+    def group(self, prefix: str) -> Mapping[str, KeyValue]:
+        return self._groups.get(prefix, _NO_KEYS)
 
     def __iter__(self) -> Iterator[KeyValue]:
         return iter(self.scan(""))

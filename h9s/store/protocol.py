@@ -6,7 +6,7 @@ It works like etcd's (KV, Txn, Watch). `h9s.raft.replicated_store` implements it
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple, Protocol, TypeVar
 
 from h9s._pb import cluster_pb2, log_pb2
@@ -36,6 +36,11 @@ class View(Protocol):
 
     def siblings(self, prefix: str) -> Iterable[KeyValue]:
         """The keys directly under `prefix`, which ends in `/`, in no order. Cheap if there are none."""
+        ...
+
+    def group(self, prefix: str) -> Mapping[str, KeyValue]:
+        """`siblings` by their keys. Recent views return the same object for as long as none of these keys
+        changes, so `is` tells whether something that was computed from them still holds."""
         ...
 
 

@@ -20,7 +20,7 @@ from google.protobuf.message import Message
 from google.protobuf.struct_pb2 import Struct
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from h9s._pb import meta_pb2
+from h9s._pb import extensions_pb2, meta_pb2
 from h9s.api import quantity
 from h9s.api.manifests import unsupported_fields
 from h9s.api.manifests.json_writer import Writer, map_value, plain
@@ -71,6 +71,7 @@ QUANTITIES = frozenset(
 )
 #: An object inside another one, such as a claim's template, may say what it is.
 _KIND_KEYS = frozenset({"apiVersion", "kind"})
+_OBJECT_KEYS = ("apiVersion", "kind", "metadata")
 
 
 class ReadFault(NamedTuple):
@@ -227,14 +228,33 @@ class Reader:
         except json_format.ParseError as error:
             self.fault(path, line, f"not a JSON object: {error}")
 
-    def fill_fields_v1(self, message: meta_pb2.FieldsV1, value: Any, path: str, line: int) -> None:
+    def fill_raw(
+        self, message: meta_pb2.FieldsV1 | extensions_pb2.JSONObject, value: Any, path: str, line: int
+    ) -> None:
         if not isinstance(value, dict):
             self.fault(path, line, f"expected an object, got {_described(value)}")
             return
         try:
             message.raw = _COMPACT_JSON.encode(value).encode()
-        except (ValueError, TypeError) as error:
+        except (ValueError, TypeError, RecursionError) as error:
             self.fault(path, line, f"not a JSON object: {error}")
+
+    def fill_custom_object(
+        self, message: extensions_pb2.CustomObject, value: Any, path: str, line: int
+    ) -> None:
+        """Only its metadata is checked here: the schema is the apiserver's business."""
+        if not isinstance(value, dict):
+            self.fault(path, line, f"expected an object, got {_described(value)}")
+            return
+        content = extensions_pb2.JSONObject()
+        self.fill_raw(
+            content, {key: item for key, item in value.items() if key not in _OBJECT_KEYS}, path, line
+        )
+        message.content = content.raw
+        fields = _fields(message.DESCRIPTOR)
+        for name in _OBJECT_KEYS:
+            if value.get(name) is not None:
+                self.fill_field(message, fields[name], value[name], *_place(path, line, value, name))
 
     def fill_time(self, message: Timestamp, value: Any, path: str, line: int) -> None:
         expected = "expected a time such as '2024-05-01T10:00:00Z'"
@@ -309,7 +329,9 @@ _SPECIAL_TYPES: dict[type, Callable[[Reader, Any, Any, str, int], None]] = {
     Timestamp: Reader.fill_time,
     Struct: Reader.fill_struct,
     meta_pb2.IntOrString: Reader.fill_int_or_string,
-    meta_pb2.FieldsV1: Reader.fill_fields_v1,
+    meta_pb2.FieldsV1: Reader.fill_raw,
+    extensions_pb2.JSONObject: Reader.fill_raw,
+    extensions_pb2.CustomObject: Reader.fill_custom_object,
 }
 _COMPACT_JSON = json.JSONEncoder(ensure_ascii=False, allow_nan=False, sort_keys=True, separators=(",", ":"))
 

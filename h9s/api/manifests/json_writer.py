@@ -16,7 +16,7 @@ from google.protobuf.message import Message
 from google.protobuf.struct_pb2 import Struct
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from h9s._pb import meta_pb2
+from h9s._pb import extensions_pb2, meta_pb2
 
 Convert = Callable[[Any], Any]
 #: JSON names of fields that are written even if they are unset, and what makes their values then.
@@ -42,6 +42,8 @@ class Writer:
             Struct.DESCRIPTOR: plain,
             meta_pb2.IntOrString.DESCRIPTOR: _int_or_string,
             meta_pb2.FieldsV1.DESCRIPTOR: lambda fields: embedded_object(fields.raw, json.loads),
+            extensions_pb2.JSONObject.DESCRIPTOR: lambda value: embedded_object(value.raw, json.loads),
+            extensions_pb2.CustomObject.DESCRIPTOR: self._custom_object,
         }
 
     def write(self, message: Message) -> dict[str, Any]:
@@ -65,6 +67,9 @@ class Writer:
         if descriptor not in self._converters:
             self._converters[descriptor] = self._object_converter(descriptor)
         return self._converters[descriptor]
+
+    def _custom_object(self, message: extensions_pb2.CustomObject) -> dict[str, Any]:
+        return {"metadata": self.write(message.metadata), **embedded_object(message.content, json.loads)}
 
     def _object_converter(self, descriptor: Descriptor) -> Convert:
         plan = {field: (field.json_name, self._field_converter(field)) for field in descriptor.fields}

@@ -124,7 +124,7 @@ UNIONS: dict[str, frozenset[str]] = {
     ),
 }
 #: Messages whose JSON is not made of their fields.
-_OPAQUE = frozenset({"FieldsV1", "IntOrString", "Struct", "Timestamp"})
+_OPAQUE = frozenset({"FieldsV1", "IntOrString", "JSONObject", "Struct", "Timestamp"})
 
 
 class Shape(Enum):

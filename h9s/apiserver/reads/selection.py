@@ -12,7 +12,7 @@ from h9s._pb import api_pb2, core_pb2
 from h9s.api.fields import FieldSelector
 from h9s.api.kinds import KINDS, ApiObject, Kind, kind_by, kind_of
 from h9s.api.labels import Selector
-from h9s.api.objects import collection_prefix, decode, object_key
+from h9s.api.objects import collection_prefix, decode, object_key, parse_key
 from h9s.apiserver.auth.authorization import authorize_collection, authorize_read, hidden_kinds
 from h9s.apiserver.errors import require_scope
 from h9s.errors import InvalidError
@@ -123,8 +123,7 @@ def _kind_and_url(key: str) -> tuple[Kind, str]:
     prefix = key[: key.index("/", key.index("/", 1) + 1)]
     known = _KINDS.get(prefix)
     if known is None:
-        _, group, name = prefix.split("/")
-        kind = kind_by("" if group == "core" else group, name)
+        kind = parse_key(key)[0]
         known = _KINDS[prefix] = (kind, kind.type_url)
     return known
 

@@ -10,9 +10,9 @@ from typing import Any, NamedTuple
 
 import orjson
 
+from h9s.api.kubernetes.times import EPOCH, format_micro_time, format_time
 from h9s.durations import parse_duration
 from h9s.gateway.encoding.protobuf_schema import INLINE, LIST, MAP, Field, messages
-from h9s.gateway.encoding.times import EPOCH, format_micro_time, format_time
 
 #: Go sends every string that is not a pointer, empty or not. In these fields empty differs from unset.
 _MEANINGFUL_WHEN_EMPTY = frozenset({"appProtocol", "ingressClassName", "storageClassName"})

@@ -15,8 +15,8 @@ import orjson
 from h9s._pb import api_pb2
 from h9s.api import resource_versions
 from h9s.api.kinds import ApiObject
+from h9s.api.kubernetes.documents import to_document
 from h9s.api.objects import decode
-from h9s.gateway.encoding.documents import to_document
 from h9s.gateway.encoding.tables import RowCells
 from h9s.gateway.resources import Resource
 

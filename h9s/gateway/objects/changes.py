@@ -6,9 +6,9 @@ from typing import Any
 
 from h9s.api import managed_fields, resource_versions
 from h9s.api.kinds import ApiObject
+from h9s.api.kubernetes.documents import from_document, keep_unchanged, to_stored_version
 from h9s.api.patch import json_patch, merge_patch, strategic_merge_patch
 from h9s.errors import FieldFault, InvalidError
-from h9s.gateway.encoding.documents import from_document, keep_unchanged, to_stored_version
 from h9s.gateway.objects.cache import SerializedObject
 from h9s.gateway.objects.options import WriteOptions, field_of, parse_version
 from h9s.gateway.objects.subresources import restrict, scale_of, workload_of

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from h9s._pb import api_pb2
 from h9s.api import resource_versions
-from h9s.gateway.encoding.documents import stored_field_selector
+from h9s.api.kubernetes.documents import stored_field_selector
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.status import bad_request, invalid_option
 

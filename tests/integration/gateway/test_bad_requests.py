@@ -9,8 +9,8 @@ import threading
 
 import pytest
 
+from h9s.api.kubernetes.documents import from_document
 from h9s.gateway import bodies
-from h9s.gateway.encoding.documents import from_document
 from h9s.gateway.objects import changes
 from tests.integration.gateway.objects import MAPS, config_map, created
 

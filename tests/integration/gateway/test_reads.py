@@ -8,9 +8,9 @@ import pytest
 import yaml
 
 from h9s._pb import log_pb2
+from h9s.api.kubernetes.documents import to_document
 from h9s.errors import UnavailableError
 from h9s.gateway.encoding import protobuf
-from h9s.gateway.encoding.documents import to_document
 from h9s.gateway.negotiation import PROTOBUF
 from h9s.gateway.objects import cache, reads, watches
 from h9s.gateway.resources import RESOURCES

@@ -5,9 +5,9 @@ import re
 
 import pytest
 
+from h9s.api.kubernetes.documents import to_document
 from h9s.gateway.discovery.groups import VERSIONS
 from h9s.gateway.discovery.openapi import catalog, documents
-from h9s.gateway.encoding.documents import to_document
 from h9s.gateway.request import parse_path
 from h9s.gateway.resources import RESOURCES
 from tests.unit.gateway.encoding.examples import STORED, each_of, filled

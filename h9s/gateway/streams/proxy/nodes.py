@@ -6,8 +6,8 @@ import orjson
 from aiohttp import web
 
 from h9s._pb import core_pb2
+from h9s.api.kubernetes.documents import to_document
 from h9s.errors import RefusedError
-from h9s.gateway.encoding.documents import to_document
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.status import StatusError
 from h9s.gateway.streams.proxy.targets import split_name, unavailable

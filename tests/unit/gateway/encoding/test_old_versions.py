@@ -5,10 +5,10 @@ import json
 import pytest
 
 from h9s.api.kinds import kind_of
+from h9s.api.kubernetes.documents import from_document, to_document
 from h9s.api.manifests.codec import load_manifests
 from h9s.errors import InvalidError
 from h9s.gateway.encoding import protobuf
-from h9s.gateway.encoding.documents import from_document, to_document
 from tests.unit.gateway.encoding.examples import STORED, each_of, filled
 
 AUTOSCALER = """

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from h9s.api.kinds import find_kind
+from h9s.api.kubernetes.documents import from_document, to_document
 from h9s.errors import InvalidError
 from h9s.gateway.encoding import protobuf
-from h9s.gateway.encoding.documents import from_document, to_document
 from h9s.gateway.resources import RESOURCES
 from tests.unit.gateway.encoding.examples import STANDARD, each_of, filled
 

@@ -9,11 +9,11 @@ from google.protobuf.message import Message
 
 from h9s._pb import apps_pb2, autoscaling_pb2, core_pb2
 from h9s.api.kinds import ApiObject, Kind, kind_of
+from h9s.api.kubernetes import events
+from h9s.api.kubernetes.kubernetes_json import KubernetesReader, KubernetesWriter
 from h9s.api.manifests import conversion, json_mapping
 from h9s.api.manifests.json_writer import map_value
 from h9s.errors import FieldFault, InvalidError
-from h9s.gateway.encoding import events
-from h9s.gateway.encoding.kubernetes_json import KubernetesReader, KubernetesWriter
 
 Document = dict[str, Any]
 

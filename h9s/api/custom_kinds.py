@@ -1,0 +1,91 @@
+"""The custom kinds of one cluster, and the JSON in their objects."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+import orjson
+
+from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition, CustomResourceDefinitionVersion
+from h9s.api.kinds import KINDS, CustomKind, Kind, find_kind, kind_of
+from h9s.errors import InvalidError
+
+DEFINITION = kind_of(CustomResourceDefinition)
+#: On a definition that is being deleted, until its objects are gone.
+CLEANUP_FINALIZER = "customresourcecleanup.apiextensions.k8s.io"
+
+
+def kind_of_definition(definition: CustomResourceDefinition) -> CustomKind:
+    """The kind that a valid definition defines, in its storage version."""
+    spec, names = definition.spec, definition.spec.names
+    return CustomKind(
+        group=spec.group,
+        version=next((version.name for version in spec.versions if version.storage), ""),
+        kind=names.kind,
+        plural=names.plural,
+        singular=names.singular or names.kind.lower(),
+        short_names=tuple(names.short_names),
+        namespaced=spec.scope == "Namespaced",
+        definition=definition,
+    )
+
+
+def version_of(
+    definition: CustomResourceDefinition, api_version: str
+) -> CustomResourceDefinitionVersion | None:
+    """The version that `example.com/v1` or `v1` names, served or not."""
+    name = api_version.rpartition("/")[2]
+    return next((version for version in definition.spec.versions if version.name == name), None)
+
+
+class CustomKinds:
+    """The kinds of some definitions. Immutable; iterates in the order of the definitions."""
+
+    def __init__(self, definitions: Iterable[CustomResourceDefinition] = ()) -> None:
+        kinds = list(map(kind_of_definition, definitions))
+        self._by_name = {(kind.group, kind.kind): kind for kind in kinds}
+        self._by_plural = {(kind.group, kind.plural): kind for kind in kinds}
+
+    def __iter__(self) -> Iterator[CustomKind]:
+        return iter(self._by_name.values())
+
+    def by_name(self, group: str, kind: str) -> CustomKind | None:
+        """The kind whose CamelCase name is this."""
+        return self._by_name.get((group, kind))
+
+    def by_plural(self, group: str, plural: str) -> CustomKind | None:
+        """The kind whose resource is this."""
+        return self._by_plural.get((group, plural))
+
+    def find(self, name: str) -> Kind:
+        """`find_kind` among built-in and custom kinds. Without a group, a built-in kind goes first."""
+        wanted, _, group = name.lower().partition(".")
+        found = [kind for kind in self if wanted in kind.names and group in ("", kind.group)]
+        if not found or (not group and any(wanted in kind.names for kind in KINDS)):
+            return find_kind(name)
+        if len(found) > 1:
+            choices = " or ".join(kind.resource for kind in found)
+            raise InvalidError(f"{name!r} may be {choices}: name the group")
+        return found[0]
+
+
+def content_of(obj: CustomObject) -> dict[str, Any]:
+    """All fields but apiVersion, kind and metadata. Raises InvalidError if they are no JSON object."""
+    try:
+        content = orjson.loads(obj.content or b"{}")
+    except orjson.JSONDecodeError as error:
+        raise InvalidError(f"the content of the {obj.kind} is not JSON: {error}") from error
+    if not isinstance(content, dict):
+        raise InvalidError(f"the content of the {obj.kind} is not a JSON object")
+    return content
+
+
+def set_content(obj: CustomObject, document: dict[str, Any]) -> None:
+    """Set the content, in place, to all fields of a document but apiVersion, kind and metadata. Raises
+    InvalidError for what JSON cannot hold."""
+    content = {key: value for key, value in document.items() if key not in ("apiVersion", "kind", "metadata")}
+    try:
+        obj.content = orjson.dumps(content, option=orjson.OPT_SORT_KEYS)
+    except orjson.JSONEncodeError as error:
+        raise InvalidError(f"the {obj.kind} cannot be stored as JSON: {error}") from error

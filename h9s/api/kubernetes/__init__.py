@@ -1,0 +1,1 @@
+"""Objects in the JSON of Kubernetes' REST API, for gateways and for webhooks."""

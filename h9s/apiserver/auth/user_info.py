@@ -1,0 +1,27 @@
+"""Callers in Kubernetes' terms, as role bindings, webhooks and the audit log name them. Pure."""
+
+from __future__ import annotations
+
+from h9s._pb.access_pb2 import UserExtra, UserInfo
+from h9s.pki import ROLE_ADMIN, ROLE_NODE, ROLE_USER, Identity
+
+AUTHENTICATED = "system:authenticated"
+MASTERS = "system:masters"
+
+
+def user_info(caller: Identity) -> UserInfo:
+    """The caller's user name and groups."""
+    if caller.role == ROLE_USER:
+        name, groups = caller.name, caller.groups
+    elif caller.role == ROLE_ADMIN:
+        name, groups = caller.name, (caller.role, MASTERS)
+    elif caller.role == ROLE_NODE:
+        name, groups = f"system:node:{caller.name}", (caller.role, "system:nodes")
+    else:
+        name, groups = f"system:{caller.role.removeprefix('h9s:')}:{caller.name}", (caller.role,)
+    return UserInfo(
+        username=name,
+        uid=caller.uid,
+        groups=dict.fromkeys((*groups, AUTHENTICATED)),
+        extra=(UserExtra(key=key, values=values) for key, values in caller.extra),
+    )

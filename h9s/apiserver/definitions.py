@@ -1,0 +1,31 @@
+"""The CustomResourceDefinitions that this replica has applied."""
+
+from __future__ import annotations
+
+from h9s._pb.extensions_pb2 import CustomResourceDefinition
+from h9s.api.custom_kinds import CustomKinds
+from h9s.api.kinds import Kind, is_custom_group, kind_by
+from h9s.apiserver.stored_objects import DecodedObjects
+from h9s.store.protocol import Store, View
+
+
+class Definitions:
+    """Finds kinds, built-in or custom. Each revision of a definition is decoded once."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._definitions = DecodedObjects(CustomResourceDefinition)
+        self._source: object = None
+        self._kinds = CustomKinds()
+
+    def custom_kinds(self, view: View | None = None) -> CustomKinds:
+        """The custom kinds in a view; by default in the latest. The same object while they are the same."""
+        definitions = self._definitions.at(view or self._store.view())
+        if definitions is not self._source:
+            self._source, self._kinds = definitions, CustomKinds(definitions)
+        return self._kinds
+
+    def kind(self, group: str, kind: str) -> Kind:
+        """The kind named exactly so. Raises InvalidError, for which `is_unknown_kind` is true."""
+        custom = self.custom_kinds().by_name(group, kind) if is_custom_group(group) else None
+        return custom or kind_by(group, kind)

@@ -1,0 +1,39 @@
+"""The objects of one kind, decoded: for rules that every request is checked against."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Generic, cast
+
+from h9s.api.kinds import M, kind_of
+from h9s.api.objects import decode
+from h9s.store.model import KeyValue
+from h9s.store.protocol import View
+
+
+class DecodedObjects(Generic[M]):
+    """The objects of a kind in one namespace; "" for a cluster-scoped kind. Not for Secrets."""
+
+    def __init__(self, cls: type[M], namespace: str = "") -> None:
+        self._kind = kind_of(cls)
+        self._prefix = f"{self._kind.key_prefix}{namespace}/"
+        self._stored: Mapping[str, KeyValue] | None = None
+        self._decoded: dict[tuple[str, int], M] = {}
+        self._objects: tuple[M, ...] = ()
+
+    def at(self, view: View) -> tuple[M, ...]:
+        """The objects in the view, sorted by name. Do not change them.
+
+        While none of them changes, this takes constant time and returns the same tuple. After a change it
+        decodes only what has changed.
+        """
+        stored = view.group(self._prefix)
+        if stored is not self._stored:
+            known = self._decoded
+            self._decoded = {
+                (key, found.mod_revision): known.get((key, found.mod_revision))
+                or cast("M", decode(self._kind, found.value, found.mod_revision))
+                for key, found in sorted(stored.items())
+            }
+            self._stored, self._objects = stored, tuple(self._decoded.values())
+        return self._objects
