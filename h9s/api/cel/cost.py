@@ -1,0 +1,36 @@
+"""The cost of evaluations, counted while they run.
+
+The limits are Kubernetes'. A unit is about three nodes of an expression in one turn of a comprehension, one
+element of a list or map that is compared or made, or ten characters of a string.
+"""
+
+from __future__ import annotations
+
+from h9s.api.cel.errors import CostError
+
+EXPRESSION_LIMIT = 1_000_000
+REQUEST_LIMIT = 10_000_000
+CHARACTERS_PER_UNIT = 10
+
+
+class Budget:
+    """What several evaluations may cost together; each may cost EXPRESSION_LIMIT at most."""
+
+    __slots__ = ("floor", "left")
+
+    def __init__(self, units: int = REQUEST_LIMIT) -> None:
+        self.left = units
+        #: The running evaluation is stopped below it.
+        self.floor = 0
+
+    def charge(self, units: int) -> None:
+        self.left -= units
+        if self.left >= self.floor:
+            return
+        self.left = self.floor
+        if self.floor:
+            raise CostError(f"cost limit exceeded: the expression needs more than {EXPRESSION_LIMIT:,} steps")
+        raise CostError("cost budget exceeded: the expressions together need too many steps")
+
+    def charge_text(self, characters: int) -> None:
+        self.charge(characters // CHARACTERS_PER_UNIT)
