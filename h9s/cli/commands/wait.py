@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from h9s.api.jsonpath import Path, as_text
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests.codec import to_dict
 from h9s.cli.completion import complete_targets
 from h9s.cli.errors import CommandError
 from h9s.cli.options import DURATION, command, pass_session, selector_option
-from h9s.cli.printers.jsonpath import Path, as_text
 from h9s.cli.printers.objects import object_name
 from h9s.cli.resources.delete import wait_until_deleted
 from h9s.cli.resources.read import (

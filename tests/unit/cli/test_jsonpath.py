@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from h9s.api.jsonpath import Template
 from h9s.cli.printers.formats import parse_format
-from h9s.cli.printers.jsonpath import Template
 from h9s.cli.printers.templates import CustomColumns
 from h9s.errors import UsageError
 from tests.unit.cli.conftest import Howbectl

@@ -1,4 +1,4 @@
-"""`-o jsonpath=TEMPLATE`: kubectl's templates. Pure.
+"""JSONPath as kubectl knows it: for `-o jsonpath=TEMPLATE` and the columns of custom kinds. Pure.
 
 A path may have several results; `{range PATH}...{end}` repeats the text between for each of them. A missing
 field gives no text, as in kubectl.
