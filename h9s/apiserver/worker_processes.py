@@ -223,7 +223,7 @@ class _Process:
                 # gRPC's fork handlers.
                 self._child = subprocess.Popen(
                     [sys.executable, "-P", "-m", __name__],
-                    stdin=theirs,
+                    stdin=theirs.fileno(),
                     stdout=subprocess.DEVNULL,
                     env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)},
                     start_new_session=True,

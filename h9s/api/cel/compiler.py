@@ -178,7 +178,7 @@ def _logical(function: str, operands: list[Code]) -> Code:
     decisive = function == "||"
     neutral = not decisive
 
-    def logical(frame: Frame) -> bool:
+    def logical(frame: Frame) -> Any:
         failure = None
         for operand in operands:
             try:
