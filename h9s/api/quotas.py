@@ -6,12 +6,12 @@ Amounts are whole billionths, so that adding and subtracting them is exact.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from fractions import Fraction
 
 from h9s._pb import config_pb2, core_pb2, services_pb2, volumes_pb2
-from h9s.api import pods, quantity, storage
-from h9s.api.kinds import KINDS, ApiObject, Kind, kind_of
+from h9s.api import names, pods, quantity, storage
+from h9s.api.kinds import KINDS, ApiObject, Kind, is_custom_group, kind_of
 from h9s.api.pods import resource_limits, resource_requests
 from h9s.api.quantity import ResourceList, parse_resource_list
 
@@ -104,9 +104,10 @@ def in_scope(quota: config_pb2.ResourceQuota, message: ApiObject) -> bool:
     )
 
 
-def counted_kinds(hard: Iterable[str]) -> list[Kind]:
-    """The kinds whose objects can take of these resources."""
-    return [kind for kind in KINDS if kind.namespaced and any(_concerns(kind, name) for name in hard)]
+def counted_kinds(hard: Collection[str], custom_kinds: Iterable[Kind] = ()) -> list[Kind]:
+    """The kinds, built-in or among `custom_kinds`, whose objects can take of these resources."""
+    built_in = [kind for kind in KINDS if kind.namespaced and any(_concerns(kind, name) for name in hard)]
+    return built_in + [kind for kind in custom_kinds if kind.namespaced and count_resource(kind) in hard]
 
 
 def count_resource(kind: Kind) -> str:
@@ -125,8 +126,11 @@ def is_of_pods(resource: str) -> bool:
 
 
 def is_known(resource: str) -> bool:
-    """Whether a quota can limit the resource."""
+    """Whether a quota can limit the resource. A custom kind need not be defined yet."""
     if resource.startswith("count/"):
+        plural, _, group = resource.removeprefix("count/").partition(".")
+        if is_custom_group(group):
+            return not (names.dns_label_fault(plural) or names.dns_subdomain_fault(group))
         return any(kind.namespaced and count_resource(kind) == resource for kind in KINDS)
     return any(_concerns(kind, resource) for kind in KINDS if kind.namespaced)
 

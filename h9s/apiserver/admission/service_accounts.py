@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import config_pb2, core_pb2, meta_pb2
+from h9s.api import token_volume
 from h9s.api.kinds import ApiObject, kind_of
 
 DEFAULT = "default"
@@ -30,12 +33,38 @@ def set_account(pod: core_pb2.Pod, account: config_pb2.ServiceAccount | None) ->
         spec.image_pull_secrets.extend(account.image_pull_secrets)
 
 
+def mount_token(pod: core_pb2.Pod, account: config_pb2.ServiceAccount | None) -> None:
+    """Add the volume with the account's token, in place, unless the pod, or else the account, refuses it."""
+    for chooser in (pod.spec, account):
+        if chooser is not None and chooser.HasField("automount_service_account_token"):
+            if not chooser.automount_service_account_token:
+                return
+            break
+    token_volume.add(pod.spec)
+
+
+def fit_token_to_node(pod: core_pb2.Pod, node: bytes | None) -> None:
+    """Remove the token's volume from a pod that is being bound, in place, if it could keep the pod from
+    starting there. `node`: as it is stored."""
+    if node is not None and _may_refuse_volumes(node):
+        token_volume.remove(pod.spec)
+
+
+@lru_cache(maxsize=1024)
+def _may_refuse_volumes(node: bytes) -> bool:
+    """Without root, the process runtime of earlier versions refuses every container that mounts a volume."""
+    status = core_pb2.Node.FromString(node).status
+    is_process = status.node_info.container_runtime_version.startswith("process://")
+    return is_process and token_volume.NODE_FEATURE not in status.declared_features
+
+
 def keep_account(new: ApiObject, old: ApiObject) -> None:
-    """Keep the account of `old` if an update of a pod names none, in place."""
+    """Keep the account of `old` and the volume with its token if an update of a pod has none, in place."""
     if isinstance(new, core_pb2.Pod) and isinstance(old, core_pb2.Pod):
         spec = new.spec
         name = spec.service_account_name or spec.service_account or old.spec.service_account_name
         spec.service_account_name = spec.service_account = name
+        token_volume.keep(spec, old.spec)
 
 
 def may_be_missing(name: str) -> bool:

@@ -1,0 +1,90 @@
+"""The volume with which a pod reaches the API: a token of its service account, the CA and the namespace."""
+
+from __future__ import annotations
+
+from typing import Any, TypeAlias
+
+from google.protobuf.internal.containers import RepeatedCompositeFieldContainer
+
+from h9s._pb import core_pb2, volumes_pb2
+
+#: Where client libraries look for the files.
+PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
+NAME_PREFIX = "kube-api-access-"
+#: Kubernetes' names end in five random characters. With a fixed one, replicas keep equal specs, which the
+#: scheduler's caches rely on.
+NAME = f"{NAME_PREFIX}token"
+#: The ConfigMap that every namespace has, and its key.
+ROOT_CA_CONFIG_MAP, ROOT_CA_KEY = "kube-root-ca.crt", "ca.crt"
+#: In a Node's `status.declaredFeatures`: its howbelet knows the volume.
+NODE_FEATURE = "ServiceAccountTokens"
+
+#: Volumes, or mounts.
+_Entries: TypeAlias = "RepeatedCompositeFieldContainer[Any]"
+
+
+def _new_volume() -> volumes_pb2.Volume:
+    volume = volumes_pb2.Volume(name=NAME)
+    volume.projected.default_mode = 0o644
+    token, ca, namespace = (volume.projected.sources.add() for _ in range(3))
+    token.service_account_token.path, token.service_account_token.expiration_seconds = "token", 3607
+    # Optional for howbelets of earlier versions, which would wait for the ConfigMap.
+    ca.config_map.name, ca.config_map.optional = ROOT_CA_CONFIG_MAP, True
+    ca.config_map.items.add(key=ROOT_CA_KEY, path=ROOT_CA_KEY)
+    field = namespace.downward_api.items.add(path="namespace").field_ref
+    field.api_version, field.field_path = "v1", "metadata.namespace"
+    return volume
+
+
+_VOLUME = _new_volume()
+_MOUNT = volumes_pb2.VolumeMount(name=NAME, read_only=True, mount_path=PATH)
+
+
+def add(spec: core_pb2.PodSpec) -> None:
+    """Mount the volume in every container that has nothing at its path, in place. May be repeated.
+
+    A volume of the pod whose name has Kubernetes' prefix is used instead of a new one: the spec may be a copy
+    of a stored pod.
+    """
+    lacking = [
+        container
+        for containers in (spec.init_containers, spec.containers)
+        for container in containers
+        if not any(mount.mount_path.rstrip("/") == PATH for mount in container.volume_mounts)
+    ]
+    if not lacking:
+        return
+    name = next((volume.name for volume in spec.volumes if volume.name.startswith(NAME_PREFIX)), "")
+    if not name:
+        spec.volumes.append(_VOLUME)
+    for container in lacking:
+        container.volume_mounts.append(_MOUNT)
+        if name:
+            container.volume_mounts[-1].name = name
+
+
+def keep(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> None:
+    """Give `new` the volume and its mounts where `old` has them, in place, if nothing else is different about
+    them. A pod's manifest does not have them, and a merge may have moved them."""
+    if new.volumes != old.volumes:
+        _keep(new.volumes, old.volumes)
+    for after, before in ((new.init_containers, old.init_containers), (new.containers, old.containers)):
+        for container, previous in zip(after, before, strict=False):
+            if container.volume_mounts != previous.volume_mounts:
+                _keep(container.volume_mounts, previous.volume_mounts)
+
+
+def _keep(new: _Entries, old: _Entries) -> None:
+    added = [entry for entry in old if entry.name == NAME]
+    if [entry for entry in new if entry not in added] == [entry for entry in old if entry not in added]:
+        del new[:]
+        new.extend(old)
+
+
+def remove(spec: core_pb2.PodSpec) -> None:
+    """Remove the volume and its mounts, in place."""
+    containers: list[Any] = [*spec.init_containers, *spec.containers, *spec.ephemeral_containers]
+    for entries in (spec.volumes, *(container.volume_mounts for container in containers)):
+        for index in reversed(range(len(entries))):
+            if entries[index].name == NAME:
+                del entries[index]
