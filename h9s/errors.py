@@ -105,6 +105,31 @@ class ForbiddenError(H9sError):
     grpc_code = "PERMISSION_DENIED"
 
 
+class AdmissionError(H9sError):
+    """A webhook or an admission policy denied the request, or a webhook that it needs has failed. Nothing
+    was changed.
+
+    `code` and `status_reason`: of the Status with which Kubernetes would answer.
+    """
+
+    reason = "Admission"
+    grpc_code = "FAILED_PRECONDITION"
+
+    def __init__(
+        self,
+        message: str,
+        *,
+        code: int = 400,
+        status_reason: str = "",
+        faults: Sequence[FieldFault] = (),
+        operation: int | None = None,
+    ) -> None:
+        super().__init__(message, operation=operation)
+        self.code = code
+        self.status_reason = status_reason
+        self.faults = tuple(faults)
+
+
 class NotLeaderError(H9sError):
     """This replica does not lead; `leader_address` says who does, if known ("host:port" or "")."""
 
