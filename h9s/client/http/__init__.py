@@ -1,0 +1,1 @@
+"""HTTP and TLS to pods and Services, over sockets or PortForward calls. For gateways and apiservers."""

@@ -1,0 +1,161 @@
+"""TCP connections as streams of bytes: to a pod through its howbelet, or to an address."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any, Generic, Protocol, TypeVar
+
+from google.protobuf.message import Message
+
+from h9s._pb import api_pb2
+from h9s.addresses import format_address, is_ip
+from h9s.client.transport import Duplex
+from h9s.errors import H9sError, UnavailableError
+
+Q = TypeVar("Q", bound=Message)
+
+#: How much is read, buffered or sent at a time.
+CHUNK_BYTES = 64 * 1024
+
+#: A name server that hangs must not hold the threads in which the event loop does its other work.
+_RESOLVERS = ThreadPoolExecutor(max_workers=8, thread_name_prefix="dns")
+#: By host, so that one name takes at most one of these threads.
+_LOOKUPS: dict[str, Future[list[str]]] = {}
+
+
+class ByteStream(Protocol):
+    """One task may read while others write."""
+
+    async def read(self) -> bytes:
+        """The next bytes; empty at the end."""
+        ...
+
+    async def write(self, data: bytes) -> None:
+        """Returns when there is room for more."""
+        ...
+
+
+class Connection(ByteStream, Protocol):
+    """Reading raises H9sError if the connection breaks. Writing leaves that to the reader."""
+
+    def close(self) -> None:
+        """End the connection at once."""
+        ...
+
+
+class CallWriter(Generic[Q]):
+    """Lets several tasks write to a call. A failure is left to the call's reader, which learns the cause."""
+
+    def __init__(self, call: Duplex[Q, Any]) -> None:
+        self._call = call
+        self._lock = asyncio.Lock()
+
+    async def write(self, request: Q) -> None:
+        """Returns when the call takes more."""
+        async with self._lock:
+            with contextlib.suppress(H9sError):
+                await self._call.write(request)
+
+
+class PodConnection:
+    """A Connection to a TCP port of a pod."""
+
+    def __init__(self, call: Duplex[api_pb2.PortForwardRequest, api_pb2.PortForwardResponse]) -> None:
+        self._call = call
+        self._writer = CallWriter(call)
+
+    @classmethod
+    async def accepted(
+        cls, call: Duplex[api_pb2.PortForwardRequest, api_pb2.PortForwardResponse]
+    ) -> PodConnection:
+        """The connection of a call whose start was sent, once the pod has accepted it. Otherwise cancels the
+        call and raises H9sError."""
+        connection = cls(call)
+        try:
+            # The first answer has no data: it says that the pod has accepted.
+            await connection.read()
+        except BaseException:
+            connection.close()
+            raise
+        return connection
+
+    async def read(self) -> bytes:
+        """Raises H9sError if the connection breaks."""
+        response = await self._call.read()
+        if response is None:
+            raise UnavailableError("the connection to the pod broke")
+        return response.data
+
+    async def write(self, data: bytes) -> None:
+        await self._writer.write(api_pb2.PortForwardRequest(data=data))
+
+    async def write_eof(self) -> None:
+        """Tell the pod that no more comes."""
+        await self._writer.write(api_pb2.PortForwardRequest(eof=True))
+
+    async def wait_closed(self) -> None:
+        """After the end of both directions: wait until the pod has been given everything."""
+        await self._call.read()
+
+    def close(self) -> None:
+        """Resets the connection unless it has ended."""
+        self._call.cancel()
+
+
+class SocketConnection:
+    """A Connection from this machine."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._reader = reader
+        self._writer = writer
+
+    @classmethod
+    async def open(cls, host: str, port: int) -> SocketConnection:
+        """Tries all addresses of the host. Has no timeout. Raises UnavailableError."""
+        cause = "it has no address"
+        for address in await _addresses_of(host):
+            try:
+                return cls(*await asyncio.open_connection(address, port, limit=CHUNK_BYTES))
+            except OSError as error:
+                cause = _cause_of(error)
+        raise UnavailableError(f"cannot connect to {format_address(host, port)}: {cause}")
+
+    async def read(self) -> bytes:
+        try:
+            return await self._reader.read(CHUNK_BYTES)
+        except OSError as error:
+            raise UnavailableError(f"the connection broke: {_cause_of(error)}") from error
+
+    async def write(self, data: bytes) -> None:
+        if not self._writer.is_closing():
+            with contextlib.suppress(OSError):
+                self._writer.write(data)
+                await self._writer.drain()
+
+    def close(self) -> None:
+        self._writer.transport.abort()
+
+
+async def _addresses_of(host: str) -> list[str]:
+    if is_ip(host):
+        return [host]
+    lookup = _LOOKUPS.get(host)
+    if lookup is None:
+        lookup = _LOOKUPS[host] = _RESOLVERS.submit(_look_up, host)
+        lookup.add_done_callback(lambda _: _LOOKUPS.pop(host))
+    try:
+        return await asyncio.shield(asyncio.wrap_future(lookup))
+    except (OSError, UnicodeError) as error:
+        raise UnavailableError(f"cannot find the address of {host}: {error}") from error
+
+
+def _look_up(host: str) -> list[str]:
+    return [str(found[4][0]) for found in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)]
+
+
+def _cause_of(error: OSError) -> str:
+    return os.strerror(error.errno).lower() if error.errno else str(error)

@@ -1,0 +1,112 @@
+"""The client's side of TLS over a stream that need not be a socket."""
+
+from __future__ import annotations
+
+import functools
+import os
+import ssl
+
+from h9s.client.http.streams import CHUNK_BYTES, ByteStream
+from h9s.errors import UnavailableError
+
+
+def client_context(
+    ca_bundle: bytes, *, verify: bool = True, credential: tuple[bytes, bytes] | None = None
+) -> ssl.SSLContext:
+    """Trusts the certificates of the bundle (PEM); without any, the machine's authorities. `credential`: the
+    client's certificate and key.
+
+    Can take tens of milliseconds. Raises UnavailableError if the bundle has no certificate.
+    """
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if verify:
+        # As in Go: any certificate of the bundle can end a chain, and a common name is no host name.
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        context.hostname_checks_common_name = False
+        _trust(context, ca_bundle)
+    else:
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+    if credential is not None:
+        # The ssl module reads keys only from files. This one is in memory.
+        with os.fdopen(os.memfd_create("credential"), "wb", buffering=0) as file:
+            file.write(b"\n".join(credential))
+            context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
+    return context
+
+
+def _trust(context: ssl.SSLContext, ca_bundle: bytes) -> None:
+    if not ca_bundle:
+        context.load_default_certs()
+        return
+    try:
+        context.load_verify_locations(cadata=ca_bundle.decode("ascii", errors="ignore"))
+    except (ssl.SSLError, ValueError) as error:
+        raise UnavailableError("the caBundle is not a list of certificates in PEM") from error
+
+
+@functools.cache
+def _unchecked_context() -> ssl.SSLContext:
+    return client_context(b"", verify=False)
+
+
+class TlsStream:
+    """A TLS client's ByteStream inside another. Without a context, the server's certificate is not checked.
+    Raises H9sError."""
+
+    def __init__(
+        self, stream: ByteStream, context: ssl.SSLContext | None = None, server_name: str | None = None
+    ) -> None:
+        self._stream = stream
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        try:
+            self._tls = (context or _unchecked_context()).wrap_bio(
+                self._incoming, self._outgoing, server_hostname=server_name
+            )
+        except (ssl.SSLError, ValueError, TypeError) as error:
+            raise UnavailableError(f"{server_name!r} is not a host name") from error
+
+    async def handshake(self) -> TlsStream:
+        """Comes first. Returns this stream."""
+        while True:
+            try:
+                self._tls.do_handshake()
+            except ssl.SSLWantReadError:
+                await self._receive()
+            except ssl.SSLError as error:
+                raise _failed(error) from error
+            else:
+                return self
+
+    async def read(self) -> bytes:
+        while True:
+            try:
+                return self._tls.read(CHUNK_BYTES)
+            except ssl.SSLWantReadError:
+                await self._receive()
+            except ssl.SSLError as error:
+                # Many servers close without telling TLS. HTTP notices if something is missing.
+                if self._incoming.eof:
+                    return b""
+                raise _failed(error) from error
+
+    async def write(self, data: bytes) -> None:
+        try:
+            self._tls.write(data)
+        except ssl.SSLError as error:
+            raise _failed(error) from error
+        await self._stream.write(self._outgoing.read())
+
+    async def _receive(self) -> None:
+        if self._outgoing.pending:
+            await self._stream.write(self._outgoing.read())
+        if data := await self._stream.read():
+            self._incoming.write(data)
+        else:
+            self._incoming.write_eof()
+
+
+def _failed(error: ssl.SSLError) -> UnavailableError:
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return UnavailableError(f"the server's certificate is not trusted: {error.verify_message}")
+    return UnavailableError(f"TLS with the server failed: {error.reason or error}")
