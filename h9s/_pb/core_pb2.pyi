@@ -1100,6 +1100,7 @@ class NodeStatus(_message.Message):
     DAEMON_ENDPOINTS_FIELD_NUMBER: _builtins.int
     NODE_INFO_FIELD_NUMBER: _builtins.int
     IMAGES_FIELD_NUMBER: _builtins.int
+    DECLARED_FEATURES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def capacity(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Quantities by resource name (cpu, memory, pods)."""
@@ -1118,6 +1119,10 @@ class NodeStatus(_message.Message):
     def node_info(self) -> Global___NodeSystemInfo: ...
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___ContainerImage]: ...
+    @_builtins.property
+    def declared_features(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What the howbelet can do that older ones cannot."""
+
     def __init__(
         self,
         *,
@@ -1128,10 +1133,11 @@ class NodeStatus(_message.Message):
         daemon_endpoints: Global___NodeDaemonEndpoints | None = ...,
         node_info: Global___NodeSystemInfo | None = ...,
         images: _abc.Iterable[Global___ContainerImage] | None = ...,
+        declared_features: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["daemon_endpoints", b"daemon_endpoints", "node_info", b"node_info"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "allocatable", b"allocatable", "capacity", b"capacity", "conditions", b"conditions", "daemon_endpoints", b"daemon_endpoints", "images", b"images", "node_info", b"node_info"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "allocatable", b"allocatable", "capacity", b"capacity", "conditions", b"conditions", "daemon_endpoints", b"daemon_endpoints", "declared_features", b"declared_features", "images", b"images", "node_info", b"node_info"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
