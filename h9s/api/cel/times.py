@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
-from fractions import Fraction
 
 from h9s.api.cel.errors import EvaluationError
 
@@ -46,7 +45,8 @@ class Duration:
             return cls(0)
         total = 0
         while part := _DURATION_PART.match(text, position):
-            total += int(Fraction(part[1]) * _UNITS[part[2]])
+            whole, _, fraction = part[1].partition(".")
+            total += int(whole + fraction) * _UNITS[part[2]] // 10 ** len(fraction)
             position = part.end()
         if position == start or position != len(text):
             raise EvaluationError(f"{text[:80]!r} is not a duration: write it like 90s or 1h30m")

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any
 
-from h9s.api.cel.cost import Budget
+from h9s.api.cel.cost import CHARACTERS_PER_UNIT, Budget
 from h9s.api.cel.library import (
     authorizer,
     conversions,
@@ -20,6 +20,9 @@ from h9s.api.cel.library import (
 )
 from h9s.api.cel.library.overloads import Overload
 from h9s.api.cel.values import no_overload
+
+#: For reading a string: `duration(text)`, `isCIDR(text)`.
+_PARSING_UNITS = 10
 
 FUNCTIONS: dict[str, list[Overload]] = {}
 for _module in (operators, conversions, strings, lists, network, quantities, versions, formats, authorizer):
@@ -52,9 +55,10 @@ def _metered(overload: Overload) -> Callable[..., Any]:
     texts = [position for position, kind in enumerate(overload.parameters) if kind in (str, bytes)]
     if not texts:
         return lambda _, *arguments: call(*arguments)
+    units = _PARSING_UNITS if overload.name.isidentifier() and overload.result is not str else 0
 
     def charged(budget: Budget, *arguments: Any) -> Any:
-        budget.charge_text(sum([len(arguments[position]) for position in texts]))
+        budget.charge(units + sum([len(arguments[position]) for position in texts]) // CHARACTERS_PER_UNIT)
         return call(*arguments)
 
     return charged

@@ -23,7 +23,7 @@ _QUOTED = str.maketrans({old: f"\\{new}" for old, new in zip('\a\b\f\n\r\t\v\\"'
 _SPACE = "\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map(chr, range(0x2000, 0x200B)))
 _CLAUSE = re.compile(r"%(?:\.([0-9]{1,3}))?(.?)", re.DOTALL)
 #: What one call into RE2 costs.
-_MATCH_UNITS = 3
+_MATCH_UNITS = 6
 
 
 def _position(text: str, index: int) -> int:
