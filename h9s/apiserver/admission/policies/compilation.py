@@ -1,0 +1,103 @@
+"""Compiles the expressions of a policy or a webhook configuration when it is written."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from h9s._pb.admission_policies_pb2 import MutatingAdmissionPolicy, ValidatingAdmissionPolicy
+from h9s._pb.webhooks_pb2 import MatchCondition, MutatingWebhookConfiguration, ValidatingWebhookConfiguration
+from h9s.api.kinds import ADMISSION_GROUP, ApiObject, kind_by
+from h9s.errors import FieldFault
+
+WEBHOOK_VARIABLES = ("object", "oldObject", "request", "authorizer")
+POLICY_VARIABLES = (*WEBHOOK_VARIABLES, "namespaceObject", "variables", "params")
+OBJECT_TYPES = ("Object", "JSONPatch")
+_MAX_FAULTS = 20
+
+
+class _Expression(NamedTuple):
+    path: str
+    text: str
+    result: type | None
+    variables: tuple[str, ...]
+    #: The fields of `variables`.
+    fields: tuple[str, ...] = ()
+    object_types: tuple[str, ...] = ()
+
+
+def has_expressions(obj: ApiObject) -> bool:
+    """Whether `expression_faults` has anything to do."""
+    if isinstance(obj, ValidatingWebhookConfiguration | MutatingWebhookConfiguration):
+        return any(webhook.match_conditions for webhook in obj.webhooks)
+    return isinstance(obj, ValidatingAdmissionPolicy | MutatingAdmissionPolicy)
+
+
+def expression_faults(kind_name: str, serialized: bytes) -> list[FieldFault]:
+    """For a worker process: the expressions of an otherwise valid object that do not compile."""
+    from h9s.api import cel
+
+    faults = []
+    for one in _expressions(kind_by(ADMISSION_GROUP, kind_name).message.FromString(serialized)):
+        try:
+            cel.compile_expression(
+                one.text,
+                variables=one.variables,
+                result=one.result,
+                object_types=one.object_types,
+                schemas={"variables": {"type": "object", "properties": {name: {} for name in one.fields}}},
+            )
+        except cel.CompileError as error:
+            faults.append(FieldFault(one.path, f"compilation failed: {error}"))
+    return faults[:_MAX_FAULTS]
+
+
+def _expressions(obj: ApiObject) -> Iterator[_Expression]:
+    if isinstance(obj, ValidatingAdmissionPolicy | MutatingAdmissionPolicy):
+        yield from _of_policy(obj)
+    elif isinstance(obj, ValidatingWebhookConfiguration | MutatingWebhookConfiguration):
+        for index, conditions in enumerate(webhook.match_conditions for webhook in obj.webhooks):
+            yield from _conditions(conditions, f"webhooks[{index}]", WEBHOOK_VARIABLES)
+
+
+def _conditions(
+    conditions: Sequence[MatchCondition], path: str, variables: tuple[str, ...]
+) -> Iterator[_Expression]:
+    for index, condition in enumerate(conditions):
+        yield _Expression(
+            f"{path}.matchConditions[{index}].expression", condition.expression, bool, variables
+        )
+
+
+def _of_policy(policy: ValidatingAdmissionPolicy | MutatingAdmissionPolicy) -> Iterator[_Expression]:
+    has_params = policy.spec.HasField("param_kind")
+    variables = tuple(name for name in POLICY_VARIABLES if has_params or name != "params")
+    object_types = OBJECT_TYPES if isinstance(policy, MutatingAdmissionPolicy) else ()
+    fields = tuple(variable.name for variable in policy.spec.variables)
+
+    def expression(path: str, text: str, result: type | None) -> _Expression:
+        return _Expression(f"spec.{path}", text, result, variables, fields, object_types)
+
+    for condition in _conditions(policy.spec.match_conditions, "spec", variables):
+        yield condition._replace(fields=fields)
+    for index, variable in enumerate(policy.spec.variables):
+        # It sees those before it, so there are no cycles.
+        yield expression(f"variables[{index}].expression", variable.expression, None)._replace(
+            fields=fields[:index]
+        )
+    if isinstance(policy, MutatingAdmissionPolicy):
+        for index, mutation in enumerate(policy.spec.mutations):
+            if mutation.patch_type == "JSONPatch":
+                yield expression(
+                    f"mutations[{index}].jsonPatch.expression", mutation.json_patch.expression, list
+                )
+            else:
+                text = mutation.apply_configuration.expression
+                yield expression(f"mutations[{index}].applyConfiguration.expression", text, dict)
+        return
+    for index, validation in enumerate(policy.spec.validations):
+        yield expression(f"validations[{index}].expression", validation.expression, bool)
+        if validation.message_expression:
+            yield expression(f"validations[{index}].messageExpression", validation.message_expression, str)
+    for index, annotation in enumerate(policy.spec.audit_annotations):
+        yield expression(f"auditAnnotations[{index}].valueExpression", annotation.value_expression, None)
