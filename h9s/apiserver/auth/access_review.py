@@ -1,4 +1,4 @@
-"""What a caller may do, in the terms of Kubernetes' REST API. Pure.
+"""What a fixed role may do, in the terms of Kubernetes' REST API. Pure.
 
 It has no rules of its own: it asks `authorization` about the calls that a request would become.
 """
@@ -6,16 +6,16 @@ It has no rules of its own: it asks `authorization` about the calls that a reque
 from __future__ import annotations
 
 from h9s._pb import api_pb2, core_pb2
-from h9s._pb.cluster_pb2 import ResourceAccess
 from h9s.api.kinds import KINDS, ApiObject, Kind, kind_of
 from h9s.api.objects import decode, object_key
 from h9s.apiserver.auth import authorization
+from h9s.apiserver.auth.attributes import ANY, METRICS_GROUP, OWN_GROUP, Attributes
+from h9s.apiserver.definitions import Definitions
 from h9s.errors import ForbiddenError
-from h9s.pki import ROLE_NODE, Identity
+from h9s.pki import ROLE_ADMIN, ROLE_NODE, Identity
 from h9s.store.protocol import View
 
 _Op = api_pb2.Operation
-_ANY = "*"
 _READS = ("get", "list", "watch")
 _WRITES = {
     "create": _Op.CREATE,
@@ -34,41 +34,45 @@ _POD_ACTIONS = {
     "portforward": "forward ports of",
     "proxy": "forward ports of",
 }
-_METRICS_GROUP = "metrics.k8s.io"
-#: The REST API does not serve these kinds, so the group "*" does not stand for them.
-_OWN_GROUP = "h9s.io"
 _KINDS = {(kind.group, kind.plural): kind for kind in KINDS} | {
     ("events.k8s.io", "events"): kind_of(core_pb2.Event)
 }
 
 
-def denial_of(caller: Identity, access: ResourceAccess, view: View) -> str:
+def denial_of(caller: Identity, access: Attributes, view: View, definitions: Definitions) -> str:
     """Why the caller does not have this access; "" if it has. With "*", all that it stands for is needed."""
-    kinds = [
+    if caller.role == ROLE_ADMIN and access.group != OWN_GROUP:
+        return ""
+    # The group "*" does not stand for h9s' own kinds.
+    kinds: list[Kind] = [
         kind
         for (group, plural), kind in _KINDS.items()
-        if (access.group == group or (access.group == _ANY and group != _OWN_GROUP))
-        and access.resource in (plural, _ANY)
+        if (access.group == group or (access.group == ANY and group != OWN_GROUP))
+        and access.resource in (plural, ANY)
     ]
+    if custom := definitions.custom_kinds(view).by_plural(access.group, access.resource):
+        kinds.append(custom)
     try:
-        if access.group == _METRICS_GROUP:
+        if access.group == METRICS_GROUP:
             authorization.authorize_pod_access(caller, "measure")
-        elif not kinds or access.verb not in (*_VERBS, _ANY):
-            authorization.authorize_unknown(caller, access.verb, access.resource)
+        elif not kinds or access.verb not in (*_VERBS, ANY):
+            authorization.authorize_unknown(caller, access.verb, access.resource or access.path)
         else:
             for kind in kinds:
-                for verb in _VERBS if access.verb == _ANY else (access.verb,):
+                for verb in _VERBS if access.verb == ANY else (access.verb,):
                     _authorize(caller, verb, kind, access, view)
     except ForbiddenError as error:
         return error.message
     return ""
 
 
-def _authorize(caller: Identity, verb: str, kind: Kind, access: ResourceAccess, view: View) -> None:
+def _authorize(caller: Identity, verb: str, kind: Kind, access: Attributes, view: View) -> None:
     if access.subresource in _POD_ACTIONS:
         authorization.authorize_pod_access(caller, _POD_ACTIONS[access.subresource])
     elif verb in _READS:
         authorization.authorize_read(caller, kind)
+        if authorization.sees_only_metadata(caller, kind):
+            raise authorization.forbidden(caller, f"read more than the metadata of {kind.plural}")
         if verb == "list" or not access.name:
             authorization.authorize_collection(caller, kind)
         elif authorization.needs_reference(caller, kind):
@@ -80,10 +84,10 @@ def _authorize(caller: Identity, verb: str, kind: Kind, access: ResourceAccess, 
         authorization.authorize_any_operation(caller, kind)
         # Only for nodes does the object matter. They never get here with a Secret, which is encrypted.
         current = _current(kind, access, view) if caller.role == ROLE_NODE else None
-        authorization.authorize_write(caller, operation, kind, access.name or _ANY, current)
+        authorization.authorize_write(caller, operation, kind, access.name or ANY, current)
 
 
-def _current(kind: Kind, access: ResourceAccess, view: View) -> ApiObject:
+def _current(kind: Kind, access: Attributes, view: View) -> ApiObject:
     """The named object, or else one that belongs to nobody."""
     stored = view.get(object_key(kind, access.namespace if kind.namespaced else "", access.name))
     return kind.message() if stored is None else decode(kind, stored.value, 0)

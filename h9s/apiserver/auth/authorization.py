@@ -1,18 +1,20 @@
-"""Authorization by the caller's role. Pure; each function raises ForbiddenError or returns.
+"""The rights of the fixed roles. Pure; each function raises ForbiddenError or returns. Users have none of them:
+`authorizer` decides about those.
 
 - admin: everything, but only the apiserver writes Allocations.
 - component (scheduler, controllers, other clients of the control plane): everything but join tokens, and
   writing the ClusterNetwork or orders to upgrade machines; a list or watch of all kinds leaves out Secrets.
+  What gives permissions or intercepts requests (roles, users, webhooks, ...) it may only delete or release.
   h9s's own components have only the permissions that they need (`component_permissions`).
 - node (a howbelet, and what serves beside it: howbe-proxy, howbe-ingress): reads everything but join
   tokens, and of ConfigMaps and Secrets only those, by name, that a pod bound to it refers to, Secrets that
   an Ingress takes its certificates from, and orders to upgrade machines; writes its own Node, Events, and
   the status of pods bound to it, which it may also delete; volumes of its own that are being deleted; and
   the status of Ingresses. Of Leases, only those of virtual addresses and upgrades: who holds others runs the
-  scheduler and the controllers.
-- replica: reads, but no join tokens, ConfigMaps or Secrets.
-- gateway: by itself, no object at all (`authorize_method`). What it asks for a user is authorized as that
-  user's call.
+  scheduler and the controllers. It reads no users or custom objects.
+- replica: reads, but no join tokens, ConfigMaps, Secrets, users or custom objects.
+- gateway: by itself, it only reads CustomResourceDefinitions and APIServices. What it asks for a user is
+  authorized as that user's call.
 """
 
 from __future__ import annotations
@@ -20,25 +22,27 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from h9s._pb import (
+    access_pb2,
     api_pb2,
     cluster_pb2,
     config_pb2,
     coordination_pb2,
     core_pb2,
+    extensions_pb2,
     network_pb2,
     networking_pb2,
     volumes_pb2,
 )
 from h9s.api import storage
 from h9s.api.cluster_network import CLUSTER_NETWORK
-from h9s.api.kinds import ApiObject, Kind, kind_of
+from h9s.api.kinds import ADMISSION_GROUP, KINDS, RBAC_GROUP, ApiObject, CustomKind, Kind, kind_of
 from h9s.api.pods import referenced_config_maps, referenced_secrets
 from h9s.api.upgrades import NAMESPACE, UPGRADE, is_upgrade_order
 from h9s.api.virtual_ips import LEASE_PREFIX
 from h9s.apiserver.auth.authentication import SYSTEM
 from h9s.apiserver.auth.component_permissions import permissions_of
 from h9s.errors import ForbiddenError
-from h9s.pki import ROLE_ADMIN, ROLE_COMPONENT, ROLE_GATEWAY, ROLE_NODE, ROLE_REPLICA, Identity
+from h9s.pki import ROLE_ADMIN, ROLE_COMPONENT, ROLE_GATEWAY, ROLE_NODE, ROLE_REPLICA, ROLE_USER, Identity
 from h9s.store.protocol import View
 
 JOIN_TOKEN_GROUP = "h9s.io"
@@ -57,24 +61,35 @@ _LEASE_KIND = kind_of(coordination_pb2.Lease)
 _UNRESTRICTED = frozenset({ROLE_ADMIN, SYSTEM.role})
 _WRITERS = frozenset({*_UNRESTRICTED, ROLE_COMPONENT})
 _GATEWAY_METHODS = frozenset({"Status", "Certificates", "RenewCertificate", "AnnounceGateway"})
+_USER_KIND = kind_of(access_pb2.User)
+_API_KINDS = (kind_of(extensions_pb2.CustomResourceDefinition), kind_of(extensions_pb2.APIService))
+#: Kinds that give permissions, or send the requests of others to a service.
+_PRIVILEGED_KINDS = frozenset(
+    {_USER_KIND, *_API_KINDS, *(kind for kind in KINDS if kind.group in (RBAC_GROUP, ADMISSION_GROUP))}
+)
+
+
+def is_through_gateway(caller: Identity) -> bool:
+    """Whether a gateway makes the call for the caller."""
+    return caller.request is not None
 
 
 def authorize_method(caller: Identity, method: str) -> None:
     """Every call, before any other check. So a new method is closed to gateways until it is listed."""
     if caller.role == ROLE_GATEWAY and method not in _GATEWAY_METHODS:
-        raise _forbidden(caller, f"call {method} except on behalf of a user")
+        raise forbidden(caller, f"call {method} except on behalf of a user")
 
 
 def authorize_announcement(caller: Identity) -> None:
     """AnnounceGateway: the announced address gets requests for the API."""
     if caller.role != ROLE_GATEWAY:
-        raise _forbidden(caller, "announce a gateway")
+        raise forbidden(caller, "announce a gateway")
 
 
 def authorize_renewal(caller: Identity, holder: Identity) -> None:
     """RenewCertificate, with the certificate of `holder`."""
     if caller != holder:
-        raise _forbidden(holder, "renew a certificate on behalf of a user")
+        raise forbidden(holder, "renew a certificate on behalf of a user")
 
 
 def may_read_join_tokens(caller: Identity) -> bool:
@@ -88,36 +103,50 @@ def hidden_kinds(caller: Identity) -> Sequence[Kind]:
     Components that need Secrets request that kind. So a Secret that cannot be decrypted does not stop the
     others.
     """
-    if may_read_join_tokens(caller):
-        return ()
+    if caller.role in _UNRESTRICTED or caller.role == ROLE_USER:
+        return (_TOKEN_KIND,) if is_through_gateway(caller) else ()
     if (permissions := permissions_of(caller)) is not None:
         return (_TOKEN_KIND, *{_SECRET_KIND, *permissions.unreadable})
     if caller.role in _WRITERS:
         return (_TOKEN_KIND, _SECRET_KIND)
-    return (_TOKEN_KIND, *_READ_BY_REFERENCE)
+    return (_TOKEN_KIND, _USER_KIND, *_READ_BY_REFERENCE)
+
+
+def may_read_custom_objects(caller: Identity) -> bool:
+    """Whether a list or watch of all kinds may have custom objects."""
+    return caller.role in _WRITERS or caller.role == ROLE_USER
+
+
+def sees_only_metadata(caller: Identity, kind: Kind | None) -> bool:
+    """Whether the caller gets objects of this kind without their content, whatever it asks for."""
+    return kind is _SECRET_KIND and permissions_of(caller) is not None
 
 
 def authorize_read(caller: Identity, kind: Kind | None) -> None:
     """Get, List and Watch of a kind; None: of all kinds that the caller may read. See also
     `authorize_reference`."""
+    if caller.role == ROLE_USER or (caller.role == ROLE_GATEWAY and kind not in _API_KINDS):
+        raise forbidden(caller, f"read {kind.plural if kind else 'all kinds'} except on behalf of a user")
+    if kind is not None and _is_for_control_plane(caller, kind):
+        raise forbidden(caller, f"read {kind.plural}")
     if kind is not None and _is_join_token(kind) and not may_read_join_tokens(caller):
-        raise _forbidden(caller, f"read {kind.plural}")
+        raise forbidden(caller, f"read {kind.plural}")
     permissions = permissions_of(caller)
     if permissions is not None and kind in permissions.unreadable:
         assert kind is not None
-        raise _forbidden(caller, f"read {kind.plural}")
+        raise forbidden(caller, f"read {kind.plural}")
 
 
 def authorize_collection(caller: Identity, kind: Kind | None) -> None:
     """List, Watch and history of a kind, in contrast to the current version of one object."""
     if needs_reference(caller, kind):
         assert kind is not None
-        raise _forbidden(caller, f"read {kind.plural} except by name, and only those that its pods refer to")
+        raise forbidden(caller, f"read {kind.plural} except by name, and only those that its pods refer to")
 
 
 def needs_reference(caller: Identity, kind: Kind | None) -> bool:
     """Whether the caller may only read objects of this kind that its pods refer to."""
-    return kind in _READ_BY_REFERENCE and caller.role not in _WRITERS
+    return kind in _READ_BY_REFERENCE and caller.role not in _WRITERS and caller.role != ROLE_USER
 
 
 def authorize_history(caller: Identity, kind: Kind | None, *, asked: bool) -> None:
@@ -125,7 +154,7 @@ def authorize_history(caller: Identity, kind: Kind | None, *, asked: bool) -> No
     them."""
     if asked and needs_reference(caller, kind):
         assert kind is not None
-        raise _forbidden(caller, f"read old versions of {kind.plural}")
+        raise forbidden(caller, f"read old versions of {kind.plural}")
 
 
 def authorize_reference(caller: Identity, kind: Kind, namespace: str, name: str, view: View) -> None:
@@ -144,7 +173,7 @@ def authorize_reference(caller: Identity, kind: Kind, namespace: str, name: str,
                     return
         if kind is _SECRET_KIND and _is_certificate(namespace, name, view):
             return
-    raise _forbidden(caller, f"read {kind.singular} {name!r}: no pod that is bound to it refers to that")
+    raise forbidden(caller, f"read {kind.singular} {name!r}: no pod that is bound to it refers to that")
 
 
 def authorize_any_operation(caller: Identity, kind: Kind) -> None:
@@ -153,11 +182,13 @@ def authorize_any_operation(caller: Identity, kind: Kind) -> None:
     permissions = permissions_of(caller)
     is_unreadable = permissions is not None and kind in permissions.unreadable
     if (
-        needs_reference(caller, kind)
+        caller.role in (ROLE_USER, ROLE_GATEWAY)
+        or needs_reference(caller, kind)
+        or _is_for_control_plane(caller, kind)
         or is_unreadable
         or (_is_join_token(kind) and not may_read_join_tokens(caller))
     ):
-        raise _forbidden(caller, f"write {kind.plural}")
+        raise forbidden(caller, f"write {kind.plural}")
 
 
 def authorize_write(
@@ -174,39 +205,39 @@ def authorize_write(
     if caller.role == ROLE_NODE and _node_may_write(caller, verb, kind, name, current):
         return
     action = api_pb2.Operation.Verb.Name(verb).lower().replace("_", " ")
-    raise _forbidden(caller, f"{action} {kind.singular} {name!r}")
+    raise forbidden(caller, f"{action} {kind.singular} {name!r}")
 
 
 def authorize_heartbeat(caller: Identity, node_name: str) -> None:
     """Heartbeats of a node: only the node itself may send them."""
     if caller.role in _WRITERS or (caller.role == ROLE_NODE and caller.name == node_name):
         return
-    raise _forbidden(caller, f"send heartbeats for node {node_name!r}")
+    raise forbidden(caller, f"send heartbeats for node {node_name!r}")
 
 
 def authorize_heartbeat_report(caller: Identity) -> None:
     """ReportHeartbeats: replicas report the nodes that are connected to them."""
     if caller.role != ROLE_REPLICA and caller.role not in _UNRESTRICTED:
-        raise _forbidden(caller, "report heartbeats")
+        raise forbidden(caller, "report heartbeats")
 
 
 def authorize_proxies(caller: Identity) -> None:
     """Reports of proxies, and waiting for them."""
     if caller.role not in _WRITERS and caller.role != ROLE_NODE:
-        raise _forbidden(caller, "use the Proxies service")
+        raise forbidden(caller, "use the Proxies service")
 
 
 def authorize_pod_access(caller: Identity, action: str) -> None:
     """Logs, Exec, PortForward, and the usage of containers."""
     permissions = permissions_of(caller)
     if caller.role not in _WRITERS or (permissions is not None and action not in permissions.pod_access):
-        raise _forbidden(caller, f"{action} pods")
+        raise forbidden(caller, f"{action} pods")
 
 
 def authorize_join_tokens(caller: Identity) -> None:
     """CreateJoinToken."""
     if not may_read_join_tokens(caller):
-        raise _forbidden(caller, "create join tokens")
+        raise forbidden(caller, "create join tokens")
 
 
 def may_see_certificates(caller: Identity) -> bool:
@@ -217,20 +248,19 @@ def may_see_certificates(caller: Identity) -> bool:
 def authorize_backup(caller: Identity) -> None:
     """Backup: it contains everything, also join tokens."""
     if not may_read_join_tokens(caller):
-        raise _forbidden(caller, "back the cluster up")
+        raise forbidden(caller, "back the cluster up")
 
 
 def authorize_members(caller: Identity) -> None:
     """Changes of the cluster's replicas."""
     if caller.role not in _UNRESTRICTED:
-        raise _forbidden(caller, "change the cluster's replicas")
+        raise forbidden(caller, "change the cluster's replicas")
 
 
 def authorize_unknown(caller: Identity, verb: str, resource: str) -> None:
-    """A verb or a resource that the apiservers do not know, in an access review. As in Kubernetes, an admin
-    is not forbidden what does not exist. But no user may act as another."""
-    if caller.role not in _UNRESTRICTED or verb == "impersonate":
-        raise _forbidden(caller, f"{verb} {resource}")
+    """A verb or a resource that is none of a stored kind, such as `impersonate`: admins have them all."""
+    if caller.role not in _UNRESTRICTED:
+        raise forbidden(caller, f"{verb} {resource}")
 
 
 def _may_write(caller: Identity, verb: api_pb2.Operation.Verb.ValueType, kind: Kind, name: str) -> bool:
@@ -238,6 +268,8 @@ def _may_write(caller: Identity, verb: api_pb2.Operation.Verb.ValueType, kind: K
     if kind is _ALLOCATION_KIND:
         return caller.role == SYSTEM.role
     if is_upgrade_order(kind, name) and verb != api_pb2.Operation.DELETE:
+        return caller.role in _UNRESTRICTED
+    if kind in _PRIVILEGED_KINDS and verb in (api_pb2.Operation.CREATE, api_pb2.Operation.UPDATE):
         return caller.role in _UNRESTRICTED
     return kind is not CLUSTER_NETWORK or caller.role in _UNRESTRICTED
 
@@ -280,9 +312,15 @@ def _is_being_deleted_on(volume: volumes_pb2.PersistentVolume, node_name: str) -
     )
 
 
+def _is_for_control_plane(caller: Identity, kind: Kind) -> bool:
+    """Whether the kind is one that the caller, a node or a replica, has no use for."""
+    return caller.role not in _WRITERS and (kind is _USER_KIND or isinstance(kind, CustomKind))
+
+
 def _is_join_token(kind: Kind) -> bool:
     return kind.group == JOIN_TOKEN_GROUP and kind.kind == JOIN_TOKEN_KIND
 
 
-def _forbidden(caller: Identity, action: str) -> ForbiddenError:
+def forbidden(caller: Identity, action: str) -> ForbiddenError:
+    """The refusal of a fixed role."""
     return ForbiddenError(f"{caller.role} {caller.name!r} may not {action}")

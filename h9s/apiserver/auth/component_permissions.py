@@ -19,7 +19,7 @@ _SECRET = kind_of(config_pb2.Secret)
 _CONFIG_MAP = kind_of(config_pb2.ConfigMap)
 _EVENT = kind_of(core_pb2.Event)
 _LEASE = kind_of(coordination_pb2.Lease)
-_EVERY_VERB = frozenset({_Op.CREATE, _Op.UPDATE, _Op.UPDATE_STATUS, _Op.DELETE, _Op.EVICT})
+_EVERY_VERB = frozenset({_Op.CREATE, _Op.UPDATE, _Op.UPDATE_STATUS, _Op.UPDATE_OWNERS, _Op.DELETE, _Op.EVICT})
 
 
 @dataclass(frozen=True)
@@ -51,10 +51,10 @@ _PERMISSIONS = {
             kind_of(volumes_pb2.PersistentVolumeClaim): frozenset({_Op.UPDATE}),
         },
     ),
-    # Writes most kinds, and deletes everything in a deleted namespace, also Secrets. It never creates or
-    # changes Secrets.
+    # Writes most kinds, and deletes everything in a deleted namespace, also Secrets. Of these it sees only
+    # the metadata, and changes only the owners.
     "controller-manager": Permissions(
-        writes={_SECRET: frozenset({_Op.DELETE})}, others=_EVERY_VERB, pod_access=frozenset({"measure"})
+        writes={_SECRET: frozenset({_Op.DELETE, _Op.UPDATE_OWNERS})}, others=_EVERY_VERB, pod_access=frozenset({"measure"})
     ),
     "proxy": Permissions(unreadable=frozenset({_SECRET, _CONFIG_MAP}), writes=_REPORTS),
 }

@@ -21,7 +21,7 @@ from h9s.apiserver import metrics
 from h9s.apiserver.auth.authentication import SYSTEM
 from h9s.clock import Clock
 from h9s.errors import UnavailableError
-from h9s.pki import ROLE_ADMIN, ROLE_NODE, Identity
+from h9s.pki import ROLE_ADMIN, ROLE_NODE, ROLE_USER, Identity
 
 #: How long one iteration of the event loop builds transactions; the last of them may take longer.
 _ITERATION_SECONDS = 0.01
@@ -51,7 +51,7 @@ def priority_of(caller: Identity, operations: Sequence[api_pb2.Operation]) -> Pr
     """The priority of a Commit: by the caller's role, and by what it writes."""
     if len(operations) == 1 and operations[0].object.type_url == _LEASE:
         return Priority.LEASES
-    if caller.role == ROLE_ADMIN:
+    if caller.role == ROLE_ADMIN or (caller.role == ROLE_USER and not caller.name.startswith("system:")):
         return Priority.PEOPLE
     # What the apiserver writes itself is mostly about nodes: whether they are ready, their addresses.
     return Priority.NODES if caller is SYSTEM or caller.role == ROLE_NODE else Priority.CONTROLLERS

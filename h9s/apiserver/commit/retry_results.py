@@ -10,14 +10,15 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from h9s._pb import api_pb2
-from h9s.api.kinds import Kind, kind_by, kind_of
+from h9s.api.kinds import Kind, kind_of
 from h9s.api.objects import from_any, object_key
 from h9s.apiserver.auth.authorization import authorize_any_operation
 from h9s.apiserver.commit.object_metadata import GENERATED_NAME_ATTEMPTS, generated_name
+from h9s.apiserver.commit.targets import target_of
 from h9s.apiserver.commit.transactions import OperationResult
 from h9s.apiserver.secret_encryption import NO_ENCRYPTION, SecretEncryption
 from h9s.errors import CompactedError, H9sError, HistoryNotHeldError
-from h9s.pki import Identity
+from h9s.pki import ROLE_USER, Identity
 from h9s.store.history_view import HistoryView
 from h9s.store.model import Change, KeyRange, KeyValue
 from h9s.store.protocol import Store
@@ -37,7 +38,7 @@ def recent_results(
     """One result for each operation of a Commit that succeeded at `revision`, which must be in memory.
 
     Raises ForbiddenError if the caller may not read such objects: the operations need not be those that
-    succeeded.
+    succeeded. What a user may see is left to `visible_results`.
     """
     _authorize(operations, caller)
     changes = {key: encryption.decrypt_change(change) for key, change in _changes_at(store, revision).items()}
@@ -72,18 +73,14 @@ def archived_results(
 
 
 def _authorize(operations: Sequence[api_pb2.Operation], caller: Identity) -> None:
+    if caller.role == ROLE_USER:
+        return
     for index, operation in enumerate(operations):
         try:
-            authorize_any_operation(caller, _kind_of(operation))
+            authorize_any_operation(caller, target_of(operation).kind)
         except H9sError as error:
             error.operation = index
             raise
-
-
-def _kind_of(operation: api_pb2.Operation) -> Kind:
-    if operation.HasField("object"):
-        return kind_of(from_any(operation.object))
-    return kind_by(operation.key.group, operation.key.kind)
 
 
 def _results(
@@ -136,13 +133,10 @@ def _as_of(store: Store, revision: int, changes: dict[str, Change], key: str) ->
 def _key_of(
     operation: api_pb2.Operation, index: int, seed: bytes, changes: dict[str, Change]
 ) -> tuple[Kind, str]:
-    if not operation.HasField("object"):
-        kind = kind_by(operation.key.group, operation.key.kind)
-        return kind, object_key(kind, operation.key.namespace, operation.key.name)
-    sent = from_any(operation.object)
-    kind, metadata = kind_of(sent), sent.metadata
-    if metadata.name:
-        return kind, object_key(kind, metadata.namespace, metadata.name)
+    kind, namespace, name = target_of(operation)
+    if name or operation.verb != api_pb2.Operation.CREATE:
+        return kind, object_key(kind, namespace, name)
+    metadata = from_any(operation.object).metadata
     names = (
         generated_name(metadata.generate_name, seed=seed, operation=index, attempt=attempt)
         for attempt in range(GENERATED_NAME_ATTEMPTS)

@@ -18,6 +18,8 @@ from h9s.api.backup_file import FORMAT_VERSION
 from h9s.api.kinds import kind_of
 from h9s.api.objects import collection_prefix, object_key, to_any
 from h9s.apiserver.auth.access_review import denial_of
+from h9s.apiserver.auth.attributes import Attributes
+from h9s.apiserver.definitions import Definitions
 from h9s.apiserver.auth.authentication import SYSTEM, author_of, certificate_of
 from h9s.apiserver.auth.authorization import (
     authorize_announcement,
@@ -193,7 +195,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
         response = cluster_pb2.ReviewSelfResponse(name=caller.name, role=caller.role)
         for batch in range(0, len(request.accesses), _ACCESSES_AT_ONCE):
             view, accesses = self._store.view(), request.accesses[batch : batch + _ACCESSES_AT_ONCE]
-            response.denials.extend(denial_of(caller, access, view) for access in accesses)
+            response.denials.extend(denial_of(caller, _attributes(access), view, Definitions(self._store)) for access in accesses)
             await asyncio.sleep(0)
         return response
 
@@ -216,6 +218,12 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
 
     async def _commit(self, operation: api_pb2.Operation, timeout: float) -> None:
         await self._committer.commit(api_pb2.CommitRequest(operations=[operation]), SYSTEM, timeout=timeout)
+
+
+def _attributes(access: cluster_pb2.ResourceAccess) -> Attributes:
+    return Attributes(
+        access.verb, access.group, access.resource, access.subresource, access.namespace, access.name
+    )
 
 
 def _certificate_status(

@@ -1,0 +1,80 @@
+"""What a caller wants to do, in Kubernetes' terms, and the words of a refusal. Pure."""
+
+from __future__ import annotations
+
+import json
+from typing import NamedTuple
+
+from h9s._pb.access_pb2 import RequestInfo
+from h9s.api.kinds import Kind
+
+#: The group of what only h9s has: some kinds, and resources that stand for methods.
+OWN_GROUP = "h9s.io"
+METRICS_GROUP = "metrics.k8s.io"
+ANY = "*"
+
+_ON_ONE_OBJECT = frozenset({"get", "update", "patch", "delete"})
+
+
+class Attributes(NamedTuple):
+    """A verb and a resource, or a verb and a `path`. Without a namespace: all of them, or none."""
+
+    verb: str
+    group: str = ""
+    resource: str = ""
+    subresource: str = ""
+    namespace: str = ""
+    name: str = ""
+    #: Only if there is no resource.
+    path: str = ""
+
+    @classmethod
+    def of_kind(
+        cls, verb: str, kind: Kind, namespace: str = "", name: str = "", subresource: str = ""
+    ) -> Attributes:
+        """A verb on the objects of a kind."""
+        if not kind.namespaced:
+            namespace = _own_namespace(verb, kind.group, kind.plural, name)
+        return cls(verb, kind.group, kind.plural, subresource, namespace, name)
+
+    @classmethod
+    def of_request(cls, request: RequestInfo) -> Attributes:
+        """A REST request."""
+        verb, group, resource, name = request.verb, request.api_group, request.resource, request.name
+        if not resource:
+            return cls(verb, path=request.path)
+        namespace = request.namespace or _own_namespace(verb, group, resource, name)
+        return cls(verb, group, resource, request.subresource, namespace, name)
+
+    @property
+    def full_resource(self) -> str:
+        """`pods`, `pods/log`: as rules name it."""
+        return f"{self.resource}/{self.subresource}" if self.subresource else self.resource
+
+
+def _own_namespace(verb: str, group: str, resource: str, name: str) -> str:
+    """A Namespace counts as being in itself, so that a RoleBinding can grant access to it."""
+    return name if resource == "namespaces" and not group and verb in _ON_ONE_OBJECT else ""
+
+
+def refusal(user: str, attributes: Attributes) -> str:
+    """The message that names the missing permission."""
+    cannot = f"User {quoted(user)} cannot {attributes.verb}"
+    if attributes.path:
+        return f"forbidden: {cannot} path {quoted(attributes.path)}"
+    namespace = attributes.namespace
+    where = f"in the namespace {quoted(namespace)}" if namespace else "at the cluster scope"
+    what = f"resource {quoted(attributes.full_resource)} in API group {quoted(attributes.group)}"
+    return forbidden(attributes, f"{cannot} {what} {where}")
+
+
+def forbidden(attributes: Attributes, reason: str) -> str:
+    """`deployments.apps "web" is forbidden: <reason>`."""
+    resource = f"{attributes.resource}.{attributes.group}" if attributes.group else attributes.resource
+    name = f" {quoted(attributes.name)}" if attributes.name else ""
+    return f"{resource}{name} is forbidden: {reason}"
+
+
+def quoted(text: str) -> str:
+    """The text in double quotes, with control characters escaped."""
+    return json.dumps(text, ensure_ascii=False)

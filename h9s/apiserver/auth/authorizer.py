@@ -1,0 +1,260 @@
+"""Decides what a caller may do: a user by its roles and bindings, everybody else by `authorization`.
+
+Methods named `authorize…` raise ForbiddenError or return. They decide on what this replica has applied; see
+`confirmed`. For a user, all may raise UnavailableError for a moment (`RoleIndex.grants`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from h9s._pb import api_pb2, cluster_pb2, network_pb2
+from h9s.api.kinds import RBAC_GROUP, ApiObject, CustomKind, Kind, is_unknown_kind, kind_of
+from h9s.api.objects import decode, object_key
+from h9s.api.upgrades import NAMESPACE, is_upgrade_order
+from h9s.apiserver.admission.node_restriction import restrict_node
+from h9s.apiserver.auth import access_review, authorization, gateway_requests
+from h9s.apiserver.auth.attributes import ANY, OWN_GROUP, Attributes, forbidden, refusal
+from h9s.apiserver.auth.authorization import is_through_gateway
+from h9s.apiserver.auth.escalation import GRANTING, ReadObject, has_same_effect, refuse_escalation
+from h9s.apiserver.auth.methods import METHODS
+from h9s.apiserver.auth.role_index import RoleIndex
+from h9s.apiserver.auth.rules import Grants
+from h9s.apiserver.auth.subresources import require_within
+from h9s.apiserver.auth.user_info import MASTERS
+from h9s.apiserver.definitions import Definitions
+from h9s.apiserver.errors import not_leader
+from h9s.errors import ForbiddenError, InvalidError
+from h9s.pki import ROLE_COMPONENT, ROLE_GATEWAY, ROLE_NODE, ROLE_USER, Identity
+from h9s.store.protocol import Store
+
+T = TypeVar("T")
+
+_Op = api_pb2.Operation
+_JOIN_TOKEN = kind_of(cluster_pb2.JoinToken)
+_ALLOCATION = kind_of(network_pb2.Allocation)
+#: Whoever writes the order to upgrade decides what all machines run.
+_UPGRADES = Attributes("create", OWN_GROUP, "upgrades")
+_CONVERTING_VERBS = ("get", "list", "watch", "create", "update", "patch", "delete")
+_MAX_MISSING_ROLES = 3
+
+
+class Authorizer:
+    """The decisions of one replica."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._roles = RoleIndex(store)
+        self.definitions = Definitions(store)
+
+    # Questions
+
+    def allows(self, caller: Identity, attributes: Attributes) -> bool:
+        """Whether the caller, of any role, has the permission. The gateway's request does not count."""
+        if caller.role != ROLE_USER:
+            return not self.denial(caller, attributes)
+        return MASTERS in caller.groups or self.grants(caller, attributes.namespace).allows(attributes)
+
+    def denial(self, caller: Identity, attributes: Attributes) -> str:
+        """Why the caller does not have the permission; "" if it has."""
+        if caller.role != ROLE_USER:
+            return access_review.denial_of(caller, attributes, self._store.view(), self.definitions)
+        if self.allows(caller, attributes):
+            return ""
+        missing = self.grants(caller, attributes.namespace).missing_roles[:_MAX_MISSING_ROLES]
+        return refusal(caller.name, attributes) + (f": RBAC: {', '.join(missing)}" if missing else "")
+
+    def grants(self, user: Identity, namespace: str) -> Grants:
+        """The rules of a user in a namespace; "": those for the whole cluster."""
+        return self._roles.grants(user, namespace)
+
+    async def confirmed(self, caller: Identity, decide: Callable[[], T], *, timeout: float) -> T:
+        """The result of `decide`. If it refuses a user, or does not know a kind, this replica may only be
+        behind: then it is asked again behind a read barrier. Raises UnavailableError without a leader."""
+        try:
+            return decide()
+        except ForbiddenError:
+            if caller.role != ROLE_USER:
+                raise
+        except InvalidError as error:
+            if not is_unknown_kind(error):
+                raise
+        await self._store.read_barrier(timeout=timeout)
+        return decide()
+
+    # Calls
+
+    def authorize(self, caller: Identity, attributes: Attributes) -> None:
+        """A call that amounts to these attributes. For a user behind a gateway, the permission for the REST
+        request covers the calls that it needs."""
+        if caller.role == ROLE_USER and caller.request is not None:
+            request = Attributes.of_request(caller.request)
+            if gateway_requests.needs(request, attributes):
+                attributes = request
+        if not self.allows(caller, attributes):
+            raise ForbiddenError(self.denial(caller, attributes))
+
+    def authorize_method(self, caller: Identity, name: str) -> None:
+        """Every call, before any other check; with the REST request for which it is made."""
+        role = caller.role
+        if role != ROLE_USER and role != ROLE_GATEWAY and not is_through_gateway(caller):
+            return
+        method = METHODS.get(name)
+        if role == ROLE_GATEWAY:
+            if method is None or not method.for_gateways:
+                raise authorization.forbidden(caller, f"call {name} except on behalf of a user")
+            return
+        if is_through_gateway(caller) and (method is None or not method.through_gateways):
+            raise authorization.forbidden(caller, f"call {name} through a gateway")
+        if method is None:
+            raise authorization.forbidden(caller, f"call {name}: no role can allow that")
+        if role == ROLE_USER:
+            if caller.request is not None:
+                self._require(caller, Attributes.of_request(caller.request))
+            if method.permission is not None:
+                self._require(caller, method.permission)
+
+    def authorize_read(
+        self, caller: Identity, verb: str, kind: Kind | None, key: api_pb2.ObjectKey, *, selected: str = ""
+    ) -> None:
+        """`get`, `list` or `watch`; None: of all kinds. `selected`: the name in a field selector.
+
+        Nodes also need `authorize_reference`.
+        """
+        if kind is _JOIN_TOKEN:
+            _refuse_gateways(caller, "read jointokens")
+        if caller.role != ROLE_USER:
+            authorization.authorize_read(caller, kind)
+            if not key.name:
+                authorization.authorize_collection(caller, kind)
+        elif kind is None:
+            self.authorize(caller, Attributes(verb, ANY, ANY))
+        else:
+            self.authorize(caller, Attributes.of_kind(verb, kind, key.namespace, key.name or selected))
+
+    def authorize_conversion(self, caller: Identity, kind: Kind, namespace: str, name: str = "") -> None:
+        """Converting a custom object: for whoever may read or write it."""
+        if caller.role != ROLE_USER:
+            authorization.authorize_read(caller, kind)
+            return
+        if caller.request is not None and (caller.request.api_group, caller.request.resource) == (
+            kind.group,
+            kind.plural,
+        ):
+            self._require(caller, Attributes.of_request(caller.request))
+            return
+        get = Attributes.of_kind("get", kind, namespace, name)
+        if not any(self.allows(caller, get._replace(verb=verb)) for verb in _CONVERTING_VERBS):
+            self._require(caller, get)
+
+    # Writes
+
+    def authorize_operation(
+        self, caller: Identity, operation: api_pb2.Operation, kind: Kind, namespace: str, name: str
+    ) -> None:
+        """One operation of a Commit, before anything is read. Then see `authorize_change`."""
+        if kind is _JOIN_TOKEN:
+            _refuse_gateways(caller, "write jointokens")
+        if caller.role != ROLE_USER:
+            authorization.authorize_any_operation(caller, kind)
+            return
+        if isinstance(kind, CustomKind) and kind.definition is None:
+            # The client has chosen its plural.
+            kind = self.definitions.kind(kind.group, kind.kind)
+        try:
+            self._authorize_user_operation(caller, operation, kind, namespace, name)
+        except ForbiddenError:
+            # A new leader may not have applied the binding yet.
+            if not (leadership := self._store.leadership()).ready:
+                raise not_leader(leadership) from None
+            raise
+
+    def _authorize_user_operation(
+        self, user: Identity, operation: api_pb2.Operation, kind: Kind, namespace: str, name: str
+    ) -> None:
+        wanted = operation_attributes(operation, kind, namespace, name)
+        if wanted.verb == "create" and not wanted.subresource and not (user.request and user.request.name):
+            # As in a POST, whose path has no name: resourceNames do not allow to create.
+            wanted = wanted._replace(name="")
+        self.authorize(user, wanted)
+        if operation.with_metadata and user.request is None:
+            self._require(user, wanted._replace(subresource=""))
+        if operation.verb == _Op.CHECK:
+            return
+        if kind is _ALLOCATION:
+            raise ForbiddenError(forbidden(wanted, "only the apiservers write allocations"))
+        if namespace == NAMESPACE and is_upgrade_order(kind, name) and operation.verb != _Op.DELETE:
+            self._require(user, _UPGRADES)
+
+    def authorize_change(
+        self,
+        caller: Identity,
+        operation: api_pb2.Operation,
+        kind: Kind,
+        new: ApiObject | None,
+        old: ApiObject | None,
+        *,
+        read: ReadObject | None = None,
+    ) -> None:
+        """What an operation does to an object. `new`: None if the operation has only a key; `old`: None if
+        there is no such object. `read` finds the role of a binding; by default among the stored ones.
+
+        Raises InvalidError if the update of a subresource changes more than that.
+        """
+        name = operation.key.name if new is None else new.metadata.name
+        if caller.role != ROLE_USER:
+            verb = operation.verb
+            # Garbage collectors before feature level 5 change owners with a plain update.
+            is_release = verb == _Op.UPDATE and caller.role == ROLE_COMPONENT and kind.group == RBAC_GROUP
+            if is_release and (new is None or old is None or has_same_effect(new, old)):
+                verb = _Op.UPDATE_OWNERS
+            authorization.authorize_write(caller, verb, kind, name, old)
+            if operation.with_metadata:
+                authorization.authorize_write(caller, _Op.UPDATE, kind, name, old)
+            if caller.role == ROLE_NODE and new is not None and _writes_metadata(operation, old):
+                restrict_node(caller, new, old)
+        elif isinstance(new, GRANTING) and MASTERS not in caller.groups:
+            held = self.grants(caller, new.metadata.namespace if kind.namespaced else "")
+            refuse_escalation(caller, held, new, old, read=read or self._read)
+        # A gateway makes the object from the subresource itself.
+        is_limited = operation.subresource and operation.verb == _Op.UPDATE and caller.request is None
+        if is_limited and new is not None and old is not None:
+            require_within(operation.subresource, kind, new, old)
+
+    def _require(self, user: Identity, attributes: Attributes) -> None:
+        if not self.allows(user, attributes):
+            raise ForbiddenError(self.denial(user, attributes))
+
+    def _read(self, kind: Kind, namespace: str, name: str) -> ApiObject | None:
+        found = self._store.view().get(object_key(kind, namespace, name))
+        return None if found is None else decode(kind, found.value, found.mod_revision)
+
+
+def operation_attributes(operation: api_pb2.Operation, kind: Kind, namespace: str, name: str) -> Attributes:
+    """An operation in Kubernetes' terms."""
+    verb = operation.verb
+    update = "patch" if operation.patch else "update"
+    if verb == _Op.UPDATE:
+        subresource = operation.subresource
+        update = "create" if subresource == "binding" else update
+        return Attributes.of_kind(update, kind, namespace, name, subresource)
+    if verb == _Op.UPDATE_STATUS:
+        return Attributes.of_kind(update, kind, namespace, name, "status")
+    if verb == _Op.EVICT:
+        return Attributes.of_kind("create", kind, namespace, name, "eviction")
+    return Attributes.of_kind(_VERBS.get(verb, update), kind, namespace, name)
+
+
+_VERBS = {_Op.CREATE: "create", _Op.DELETE: "delete", _Op.CHECK: "get", _Op.UPDATE_OWNERS: "patch"}
+
+
+def _writes_metadata(operation: api_pb2.Operation, old: ApiObject | None) -> bool:
+    if operation.verb == _Op.CREATE:
+        return True
+    return old is not None and (operation.verb != _Op.UPDATE_STATUS or operation.with_metadata)
+
+
+def _refuse_gateways(caller: Identity, action: str) -> None:
+    if is_through_gateway(caller):
+        raise authorization.forbidden(caller, f"{action} through a gateway")

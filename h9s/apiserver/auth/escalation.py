@@ -1,0 +1,138 @@
+"""Nobody grants what they do not have: the checks of written roles, bindings and users. Pure."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import TypeAlias
+
+from h9s._pb import access_pb2, rbac_pb2
+from h9s.api.kinds import ApiObject, Kind, kind_of
+from h9s.apiserver.auth.attributes import ANY, Attributes, forbidden, quoted, refusal
+from h9s.apiserver.auth.role_index import CLUSTER_ROLE, ROLE, missing_role
+from h9s.apiserver.auth.rules import Grants, Rule
+from h9s.apiserver.auth.user_info import user_info
+from h9s.errors import ForbiddenError
+from h9s.pki import Identity
+
+#: Finds an object by kind, namespace and name.
+ReadObject: TypeAlias = Callable[[Kind, str, str], ApiObject | None]
+
+#: A rule stands for the product of its lists. Comparing this many takes some 10 ms.
+_MAX_COMBINATIONS = 2000
+_MAX_LISTED = 10
+_EVERYTHING = (
+    rbac_pb2.PolicyRule(verbs=[ANY], api_groups=[ANY], resources=[ANY]),
+    rbac_pb2.PolicyRule(verbs=[ANY], non_resource_urls=[ANY]),
+)
+_ROLES = (rbac_pb2.Role, rbac_pb2.ClusterRole)
+_BINDINGS = (rbac_pb2.RoleBinding, rbac_pb2.ClusterRoleBinding)
+#: The objects that can give permissions.
+GRANTING = (*_ROLES, *_BINDINGS, access_pb2.User)
+
+
+def refuse_escalation(
+    user: Identity, held: Grants, new: ApiObject, old: ApiObject | None, *, read: ReadObject
+) -> None:
+    """Raise ForbiddenError if the object gives permissions that the user may not give. `held`: the user's
+    own, in the object's namespace."""
+    if old is not None and has_same_effect(new, old):
+        return
+    target = Attributes.of_kind("escalate", kind_of(new), new.metadata.namespace, new.metadata.name)
+    if isinstance(new, _ROLES):
+        if not held.allows(target):
+            # An aggregation rule can collect any rule.
+            aggregates = any(
+                isinstance(each, rbac_pb2.ClusterRole) and each.HasField("aggregation_rule")
+                for each in (new, old)
+            )
+            _require_held(user, held, _EVERYTHING if aggregates else new.rules, target)
+    elif isinstance(new, _BINDINGS):
+        kind, name = ROLE if new.role_ref.kind == "Role" else CLUSTER_ROLE, new.role_ref.name
+        if not held.allows(Attributes("bind", kind.group, kind.plural, "", target.namespace, name)):
+            role = read(kind, target.namespace if kind.namespaced else "", name)
+            if not isinstance(role, _ROLES):
+                reason = f"{missing_role(kind.kind, name)}: create it first, or get the permission to bind it"
+                raise ForbiddenError(forbidden(target, reason))
+            _require_held(user, held, role.rules, target)
+    elif isinstance(new, access_pb2.User):
+        # A group has permissions, and the user's certificates get them.
+        for group in sorted({*new.spec.groups} - {*(old.spec.groups if isinstance(old, type(new)) else ())}):
+            needed = Attributes("impersonate", resource="groups", name=group)
+            if not held.allows(needed):
+                raise ForbiddenError(forbidden(target, refusal(user.name, needed)))
+
+
+def has_same_effect(new: ApiObject, old: ApiObject) -> bool:
+    """Whether only metadata differ, and not the labels: they decide where a ClusterRole is aggregated."""
+    return _effective_parts(new) == _effective_parts(old)
+
+
+def _effective_parts(obj: ApiObject) -> list[object]:
+    return [dict(obj.metadata.labels), *(pair for pair in obj.ListFields() if pair[0].name != "metadata")]
+
+
+def _require_held(
+    user: Identity, held: Grants, rules: Iterable[rbac_pb2.PolicyRule], target: Attributes
+) -> None:
+    missing: list[str] = []
+    for count, wanted in enumerate(_to_compare(held, rules)):
+        if count == _MAX_COMBINATIONS:
+            reason = (
+                f"the role has more than {_MAX_COMBINATIONS} combinations of verbs, resources and names to "
+                f"compare with the permissions of user {quoted(user.name)}: divide it, or get the permission "
+                "to escalate or bind it"
+            )
+            raise ForbiddenError(forbidden(target, reason))
+        if wanted is not None and not _is_held(held, wanted):
+            missing.append(_describe(wanted))
+            if len(missing) > _MAX_LISTED:
+                missing[-1] = "and more"
+                break
+    if missing:
+        reason = (
+            f"user {quoted(user.name)} (groups={_list(user_info(user).groups)}) is attempting to grant RBAC "
+            "permissions not currently held:"
+        )
+        raise ForbiddenError(forbidden(target, "\n".join((reason, *missing))))
+
+
+def _to_compare(held: Grants, rules: Iterable[rbac_pb2.PolicyRule]) -> Iterator[Rule | None]:
+    """The single permissions in the rules; one None for a rule that is plainly held."""
+    for rule in map(Rule.of, rules):
+        if any(own.includes(rule) for own in held.rules):
+            yield None
+            continue
+        none: frozenset[str] = frozenset()
+        verbs, groups, resources, _, paths = ([frozenset({text}) for text in sorted(each)] for each in rule)
+        for group, resource, verb in itertools.product(groups, resources, verbs):
+            yield Rule(verb, group, resource, rule.names, none)
+        for path, verb in itertools.product(paths, verbs):
+            yield Rule(verb, none, none, none, path)
+
+
+def _is_held(held: Grants, wanted: Rule) -> bool:
+    (verb,) = wanted.verbs
+    if wanted.paths:
+        (path,) = wanted.paths
+        return any(rule.matches_path(verb, path) for rule in held.rules)
+    (group,), (full_resource,) = wanted.groups, wanted.resources
+    resource, _, subresource = full_resource.partition("/")
+    names = held.allowed_names(Attributes(verb, group, resource, subresource))
+    return names is None or bool(wanted.names and wanted.names <= names)
+
+
+def _describe(rule: Rule) -> str:
+    parts = {
+        "APIGroups": rule.groups,
+        "Resources": rule.resources,
+        "ResourceNames": rule.names,
+        "NonResourceURLs": rule.paths,
+        "Verbs": rule.verbs,
+    }
+    listed = (f"{name}:{_list(sorted(values)[:_MAX_LISTED])}" for name, values in parts.items() if values)
+    return "{" + ", ".join(listed) + "}"
+
+
+def _list(texts: Sequence[str]) -> str:
+    return f"[{' '.join(map(quoted, texts))}]"

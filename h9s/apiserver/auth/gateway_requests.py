@@ -1,0 +1,79 @@
+"""Which calls a gateway needs for a REST request. Pure.
+
+A patch is a read and a write, a watch begins with a list, and a proxy finds its pod before it connects. The
+user needs only the permission for the request, and the gateway shows no more than its answer.
+"""
+
+from __future__ import annotations
+
+from h9s.api.kinds import KINDS
+from h9s.api.manifests.conversion import CONVERTED
+from h9s.apiserver.auth.attributes import METRICS_GROUP, Attributes
+
+_WRITES = frozenset({"update", "patch"})
+_READS = frozenset({"get", "list", "watch"})
+#: By the verb of a request without a subresource.
+_CALLS = {
+    "get": frozenset({"get"}),
+    "list": frozenset({"get", "list"}),
+    "watch": _READS,
+    "create": frozenset({"create"}),
+    "update": frozenset({"get", *_WRITES}),
+    "patch": frozenset({"get", *_WRITES}),
+    "delete": frozenset({"get", "delete"}),
+    "deletecollection": frozenset({"get", "list", "delete"}),
+}
+#: Subresources that change their object.
+_CHANGING = frozenset({"scale", "binding", "ephemeralcontainers", "finalize"})
+_BY_NAME = {kind.kind: kind for kind in KINDS}
+#: Resources that are served in another group than their own.
+_STORED_GROUPS = {
+    ("events.k8s.io", "events"): "",
+    (METRICS_GROUP, "pods"): "",
+    (METRICS_GROUP, "nodes"): "",
+    **{
+        (version.rpartition("/")[0], _BY_NAME[name].plural): _BY_NAME[name].group
+        for version, name, _ in CONVERTED
+    },
+}
+
+
+def needs(request: Attributes, call: Attributes) -> bool:
+    """Whether the request needs the call."""
+    if request.path or call.path:
+        return False
+    if request.group == METRICS_GROUP and call.group == METRICS_GROUP:
+        return request.resource == call.resource and request.namespace == call.namespace
+    if request.namespace != call.namespace and call.resource != "namespaces":
+        return False
+    if (request.group, request.resource) == ("", "bindings"):
+        request = request._replace(resource="pods", subresource="binding")
+    group = _STORED_GROUPS.get((request.group, request.resource), request.group)
+    if (group, request.resource) != (call.group, call.resource):
+        return request.full_resource == "services/proxy" and not group and _reaches_pod(request, call)
+    if request.name and request.name != call.name:
+        return False
+    if not request.subresource:
+        return not call.subresource and call.verb in _CALLS.get(request.verb, ())
+    return _is_for_subresource(request, call)
+
+
+def _is_for_subresource(request: Attributes, call: Attributes) -> bool:
+    subresource = request.subresource
+    if not call.subresource and call.verb == "get":
+        return True
+    if subresource == "status" or subresource in _CHANGING:
+        return (
+            request.verb not in _READS
+            and (call.subresource == subresource or (not call.subresource and subresource in _CHANGING))
+            and (call.verb in _WRITES or call.subresource == "binding")
+        )
+    return call.subresource == subresource or (subresource, call.subresource) == ("proxy", "portforward")
+
+
+def _reaches_pod(request: Attributes, call: Attributes) -> bool:
+    if call.group:
+        return False
+    if call.full_resource == "endpoints":
+        return call.verb == "get" and call.name == request.name
+    return call.full_resource == "pods/portforward" or (call.full_resource, call.verb) == ("pods", "get")

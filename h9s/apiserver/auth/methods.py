@@ -1,0 +1,45 @@
+"""Who may call each gRPC method. A method that is not listed is closed to users and gateways."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
+
+
+class Method(NamedTuple):
+    """What is checked before the handler of a method runs. Fixed roles are checked by the handler."""
+
+    #: The permission that a user needs. None: none, or the handler checks one that depends on the request.
+    permission: Attributes | None = None
+    #: Whether a gateway may call it for itself.
+    for_gateways: bool = False
+    #: Whether a gateway may call it for somebody else. Not if it makes replicas or nodes, or has their keys.
+    through_gateways: bool = True
+
+
+def _own(verb: str, resource: str) -> Attributes:
+    return Attributes(verb, OWN_GROUP, resource)
+
+
+#: By name. Left out: those of nodes and replicas (heartbeats, proxies).
+METHODS = {
+    **dict.fromkeys(("Get", "List", "Watch"), Method(for_gateways=True)),
+    **dict.fromkeys(("Commit", "CommitStream", "Evict", "Convert"), Method()),
+    **dict.fromkeys(("Logs", "Exec", "Attach", "PortForward", "InspectNode", "Usage"), Method()),
+    **dict.fromkeys(("Resolve", "Revisions", "Diff", "ReviewSelf"), Method()),
+    **dict.fromkeys(("Certificates", "RenewCertificate", "AnnounceGateway"), Method(for_gateways=True)),
+    # The service Access: its handlers check permissions themselves.
+    **dict.fromkeys(
+        ("Identify", "IssueCertificate", "CreateToken", "ReviewToken", "ReviewAccess", "ReviewRules", "Discover"),
+        Method(),
+    ),
+    "IssueFrontProxyCertificate": Method(for_gateways=True, through_gateways=False),
+    "Status": Method(_own("get", "clusterstatus"), for_gateways=True),
+    "Backup": Method(_own("create", "backups"), through_gateways=False),
+    "CreateJoinToken": Method(_own("create", "jointokens"), through_gateways=False),
+    "AddReplica": Method(_own("create", "replicas"), through_gateways=False),
+    "PromoteReplica": Method(_own("update", "replicas"), through_gateways=False),
+    "TransferLeadership": Method(_own("update", "replicas"), through_gateways=False),
+    "RemoveReplica": Method(_own("delete", "replicas"), through_gateways=False),
+}

@@ -1,0 +1,198 @@
+"""Finds the rules of a user among the stored roles and bindings.
+
+The index follows the store when it is asked, one namespace at a time, and decodes only what has changed. So
+it is never behind this replica, and costs nothing in a cluster without users.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Iterator, Mapping
+from typing import TypeAlias
+
+from h9s._pb import rbac_pb2
+from h9s.api.kinds import RBAC_GROUP, Kind, kind_of
+from h9s.apiserver.auth.attributes import quoted
+from h9s.apiserver.auth.rules import Grants, Rule
+from h9s.apiserver.auth.user_info import AUTHENTICATED
+from h9s.errors import UnavailableError
+from h9s.pki import Identity
+from h9s.store.model import KeyValue
+from h9s.store.protocol import Store, View
+
+ROLE = kind_of(rbac_pb2.Role)
+CLUSTER_ROLE = kind_of(rbac_pb2.ClusterRole)
+ROLE_BINDING = kind_of(rbac_pb2.RoleBinding)
+CLUSTER_ROLE_BINDING = kind_of(rbac_pb2.ClusterRoleBinding)
+
+#: How much is decoded in one turn of the event loop: a few milliseconds. An object counts at least 200.
+_SLICE_BYTES = 100_000
+_OBJECT_BYTES = 200
+_MAX_CACHED = 4096
+
+#: "User" or "Group", and the name.
+_Subject: TypeAlias = tuple[str, str]
+#: "Role" or "ClusterRole", and the name.
+_RoleRef: TypeAlias = tuple[str, str]
+
+_versions = itertools.count()
+
+
+class _Collection:
+    """Follows the objects of one kind in one namespace."""
+
+    def __init__(self, kind: Kind, namespace: str) -> None:
+        self.namespace = namespace
+        #: Changes whenever the objects do.
+        self.version = next(_versions)
+        self._prefix = f"{kind.key_prefix}{namespace}/"
+        self._stored: Mapping[str, KeyValue] | None = None
+        self._revisions: dict[str, int] = {}
+        self._changed: list[KeyValue] = []
+        self._is_continued = False
+
+    def follow(self, view: View) -> None:
+        """Catch up with the view. If that is too much for one turn of the event loop, raises
+        UnavailableError and goes on in the next turns."""
+        stored = view.group(self._prefix)
+        if stored is not self._stored:
+            self._find_changes(stored)
+        if self._changed:
+            self._decode_slice()
+            if self._changed:
+                raise UnavailableError("this replica is still reading roles and bindings", retry_after=0.05)
+
+    def _find_changes(self, stored: Mapping[str, KeyValue]) -> None:
+        self._stored, self.version = stored, next(_versions)
+        known = self._revisions
+        self._changed = [found for found in stored.values() if known.get(found.key) != found.mod_revision]
+        if len(known) + sum(found.key not in known for found in self._changed) > len(stored):
+            for key in [key for key in known if key not in stored]:
+                del known[key]
+                self._remove(key[len(self._prefix) :])
+
+    def _decode_slice(self) -> None:
+        remaining = _SLICE_BYTES
+        while self._changed and remaining > 0:
+            found = self._changed.pop()
+            name = found.key[len(self._prefix) :]
+            if found.key in self._revisions:
+                self._remove(name)
+            self._revisions[found.key] = found.mod_revision
+            self._add(name, found.value)
+            remaining -= max(len(found.value), _OBJECT_BYTES)
+        if self._changed and not self._is_continued:
+            self._is_continued = True
+            asyncio.get_running_loop().call_soon(self._continue)
+
+    def _continue(self) -> None:
+        self._is_continued = False
+        self._decode_slice()
+
+    def _add(self, name: str, value: bytes) -> None:
+        raise NotImplementedError
+
+    def _remove(self, name: str) -> None:
+        raise NotImplementedError
+
+
+class _Roles(_Collection):
+    def __init__(self, namespace: str) -> None:
+        super().__init__(ROLE if namespace else CLUSTER_ROLE, namespace)
+        self.rules: dict[str, tuple[Rule, ...]] = {}
+
+    def _add(self, name: str, value: bytes) -> None:
+        role = (rbac_pb2.Role if self.namespace else rbac_pb2.ClusterRole).FromString(value)
+        self.rules[name] = tuple(map(Rule.of, role.rules))
+
+    def _remove(self, name: str) -> None:
+        del self.rules[name]
+
+
+class _Bindings(_Collection):
+    def __init__(self, namespace: str) -> None:
+        super().__init__(ROLE_BINDING if namespace else CLUSTER_ROLE_BINDING, namespace)
+        #: The roles of each subject, by the name of the binding.
+        self._roles: dict[_Subject, dict[str, _RoleRef]] = {}
+        self._subjects: dict[str, set[_Subject]] = {}
+
+    def roles_of(self, user: Identity) -> Iterator[_RoleRef]:
+        """The roles that are bound to the user or its groups, each once."""
+        subjects = [("User", user.name), *(("Group", group) for group in (*user.groups, AUTHENTICATED))]
+        roles = itertools.chain.from_iterable(self._roles.get(each, {}).values() for each in subjects)
+        return iter(dict.fromkeys(roles))
+
+    def _add(self, name: str, value: bytes) -> None:
+        binding = (rbac_pb2.RoleBinding if self.namespace else rbac_pb2.ClusterRoleBinding).FromString(value)
+        role = (binding.role_ref.kind, binding.role_ref.name)
+        subjects = self._subjects[name] = {self._subject(each) for each in binding.subjects}
+        for subject in subjects:
+            self._roles.setdefault(subject, {})[name] = role
+
+    def _subject(self, subject: rbac_pb2.Subject) -> _Subject:
+        if subject.kind == "ServiceAccount":
+            return "User", f"system:serviceaccount:{subject.namespace or self.namespace}:{subject.name}"
+        return subject.kind, subject.name
+
+    def _remove(self, name: str) -> None:
+        for subject in self._subjects.pop(name):
+            roles = self._roles[subject]
+            del roles[name]
+            if not roles:
+                del self._roles[subject]
+
+
+class RoleIndex:
+    """The roles and bindings that this replica has applied."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._cluster = (_Roles(""), _Bindings(""))
+        self._namespaces: dict[str, tuple[_Roles, _Bindings]] = {}
+        self._grants: dict[tuple[str, tuple[str, ...], str], tuple[list[int], Grants]] = {}
+
+    def grants(self, user: Identity, namespace: str) -> Grants:
+        """What the user may do in the namespace; "": in the whole cluster.
+
+        Raises UnavailableError for a moment when thousands of roles or bindings are new to this replica.
+        """
+        view = self._store.view()
+        local = self._of_namespace(namespace) if namespace else None
+        versions = []
+        for collection in self._cluster + local if local else self._cluster:
+            collection.follow(view)
+            versions.append(collection.version)
+        key = (user.name, user.groups, namespace)
+        cached = self._grants.get(key)
+        if cached is None or cached[0] != versions:
+            if cached is None and len(self._grants) >= _MAX_CACHED:
+                del self._grants[next(iter(self._grants))]
+            cached = self._grants[key] = (versions, self._collect(user, local))
+        return cached[1]
+
+    def _of_namespace(self, namespace: str) -> tuple[_Roles, _Bindings]:
+        found = self._namespaces.get(namespace)
+        if found is None:
+            if len(self._namespaces) >= _MAX_CACHED:
+                del self._namespaces[next(iter(self._namespaces))]
+            found = self._namespaces[namespace] = (_Roles(namespace), _Bindings(namespace))
+        return found
+
+    def _collect(self, user: Identity, local: tuple[_Roles, _Bindings] | None) -> Grants:
+        cluster_roles = self._cluster[0]
+        rules: list[Rule] = []
+        missing: list[str] = []
+        for roles, bindings in (self._cluster, local) if local else (self._cluster,):
+            for kind, name in bindings.roles_of(user):
+                found = (roles if kind == "Role" else cluster_roles).rules.get(name)
+                if found is None:
+                    missing.append(missing_role(kind, name))
+                else:
+                    rules += found
+        return Grants(rules, missing)
+
+
+def missing_role(kind: str, name: str) -> str:
+    """What a refusal says of a role that does not exist."""
+    return f"{kind.lower()}.{RBAC_GROUP} {quoted(name)} not found"

@@ -1,0 +1,92 @@
+"""What the rules of roles allow. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from h9s._pb.rbac_pb2 import PolicyRule
+from h9s.apiserver.auth.attributes import ANY, Attributes
+
+_MAX_DECISIONS = 256
+
+
+class Rule(NamedTuple):
+    """A PolicyRule as sets."""
+
+    verbs: frozenset[str]
+    groups: frozenset[str]
+    resources: frozenset[str]
+    #: Empty: all.
+    names: frozenset[str]
+    paths: frozenset[str]
+
+    @classmethod
+    def of(cls, rule: PolicyRule) -> Rule:
+        """The sets of a message."""
+        lists = (rule.verbs, rule.api_groups, rule.resources, rule.resource_names, rule.non_resource_urls)
+        return cls(*map(frozenset, lists))
+
+    def message(self) -> PolicyRule:
+        """The message, with sorted lists."""
+        verbs, groups, resources, names, paths = map(sorted, self)
+        return PolicyRule(
+            verbs=verbs, api_groups=groups, resources=resources, resource_names=names, non_resource_urls=paths
+        )
+
+    def matches(self, verb: str, group: str, resource: str, subresource: str) -> bool:
+        """Whether the rule allows this for its names."""
+        if not (verb in self.verbs or ANY in self.verbs) or not (group in self.groups or ANY in self.groups):
+            return False
+        resources = self.resources
+        if ANY in resources:
+            return True
+        if not subresource:
+            return resource in resources
+        return f"{resource}/{subresource}" in resources or f"{ANY}/{subresource}" in resources
+
+    def matches_path(self, verb: str, path: str) -> bool:
+        """Whether the rule allows the verb on a path that names no resource."""
+        return (verb in self.verbs or ANY in self.verbs) and any(
+            path == each or (each.endswith(ANY) and path.startswith(each.rstrip(ANY))) for each in self.paths
+        )
+
+    def includes(self, other: Rule) -> bool:
+        """Whether this rule alone plainly allows all that the other does."""
+        pairs = zip(self[:3], other[:3], strict=True)
+        return (
+            all(ANY in own or wanted <= own for own, wanted in pairs)
+            and (not self.names or bool(other.names and other.names <= self.names))
+            and (ANY in self.paths or other.paths <= self.paths)
+        )
+
+
+class Grants:
+    """The rules that apply to one user in one namespace. Repeated decisions take constant time."""
+
+    __slots__ = ("_names", "missing_roles", "rules")
+
+    def __init__(self, rules: Iterable[Rule], missing_roles: Sequence[str] = ()) -> None:
+        self.rules = tuple(dict.fromkeys(rules))
+        #: Roles that bindings of the user refer to, and that do not exist.
+        self.missing_roles = missing_roles
+        self._names: dict[tuple[object, ...], frozenset[str] | None] = {}
+
+    def allows(self, attributes: Attributes) -> bool:
+        """Whether a rule allows it."""
+        if attributes.path:
+            return any(rule.matches_path(attributes.verb, attributes.path) for rule in self.rules)
+        names = self.allowed_names(attributes)
+        return names is None or attributes.name in names
+
+    def allowed_names(self, attributes: Attributes) -> frozenset[str] | None:
+        """The names of the objects on which the verb is allowed; None: all."""
+        key = attributes[:4]
+        try:
+            return self._names[key]
+        except KeyError:
+            matching = [rule.names for rule in self.rules if rule.matches(*key)]
+        if len(self._names) >= _MAX_DECISIONS:
+            self._names.clear()
+        names = self._names[key] = frozenset().union(*matching) if all(matching) else None
+        return names

@@ -1,0 +1,32 @@
+"""The object that an operation is about, without looking at the store. Pure."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from h9s._pb import api_pb2
+from h9s.api.kinds import Kind, custom_kind, is_custom_group, kind_by, kind_of
+from h9s.api.objects import from_any
+
+
+class Target(NamedTuple):
+    """A custom kind comes without its definition. The name is "" if it is to be generated."""
+
+    kind: Kind
+    namespace: str
+    name: str
+
+
+def target_of(operation: api_pb2.Operation) -> Target:
+    """Raises InvalidError if there can be no such kind."""
+    if operation.verb in _WITH_OBJECT:
+        sent = from_any(operation.object)
+        return Target(kind_of(sent), sent.metadata.namespace, sent.metadata.name)
+    key = operation.key
+    if is_custom_group(key.group):
+        return Target(custom_kind(key.group, "", key.kind, "", bool(key.namespace)), key.namespace, key.name)
+    return Target(kind_by(key.group, key.kind), key.namespace, key.name)
+
+
+_Op = api_pb2.Operation
+_WITH_OBJECT = frozenset({_Op.CREATE, _Op.UPDATE, _Op.UPDATE_STATUS, _Op.UPDATE_OWNERS})

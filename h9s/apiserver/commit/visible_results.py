@@ -1,0 +1,94 @@
+"""What the answer to a Commit may show its caller."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from google.protobuf.any_pb2 import Any as PbAny
+
+from h9s._pb import api_pb2, config_pb2
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.objects import encode, from_any
+from h9s.apiserver.auth.attributes import Attributes
+from h9s.apiserver.auth.authorization import sees_only_metadata
+from h9s.apiserver.auth.authorizer import Authorizer
+from h9s.apiserver.commit.targets import target_of
+from h9s.apiserver.commit.transactions import OperationResult
+from h9s.apiserver.reads.metadata_only import metadata_only
+from h9s.errors import H9sError
+from h9s.pki import ROLE_COMPONENT, ROLE_USER, Identity
+
+_Op = api_pb2.Operation
+_SECRET = kind_of(config_pb2.Secret)
+
+
+def visible_results(
+    authorizer: Authorizer,
+    caller: Identity,
+    operations: Sequence[api_pb2.Operation],
+    results: Sequence[OperationResult],
+    *,
+    replayed: bool = False,
+) -> Sequence[OperationResult]:
+    """The results without what the caller may not see.
+
+    As in Kubernetes, whoever creates or updates an object sees it. Other results need the permission `get`,
+    and so do all that are `replayed`: their operations need not be those that succeeded. For these it raises
+    ForbiddenError if the operations are not allowed.
+    """
+    if caller.role == ROLE_USER:
+        if not replayed and (caller.request is not None or all(map(_shows_object, operations))):
+            return results
+        visible = []
+        for index, (operation, result) in enumerate(zip(operations, results, strict=True)):
+            try:
+                visible.append(_for_user(authorizer, caller, operation, result, replayed=replayed))
+            except H9sError as error:
+                error.operation = index
+                raise
+        return visible
+    if caller.role == ROLE_COMPONENT and sees_only_metadata(caller, _SECRET):
+        return [
+            result._replace(value=encode(metadata_only(_decoded(result))))
+            if result.type_url == _SECRET.type_url and result.value
+            else result
+            for result in results
+        ]
+    return results
+
+
+def _shows_object(operation: api_pb2.Operation) -> bool:
+    return operation.verb in (_Op.CREATE, _Op.UPDATE, _Op.UPDATE_STATUS) and not operation.subresource
+
+
+def _for_user(
+    authorizer: Authorizer,
+    user: Identity,
+    operation: api_pb2.Operation,
+    result: OperationResult,
+    *,
+    replayed: bool,
+) -> OperationResult:
+    if not replayed and _shows_object(operation):
+        return result
+    kind, namespace, name = target_of(operation)
+    if replayed:
+        authorizer.authorize_operation(user, operation, kind, namespace, name)
+    # A gateway chooses the request ids itself, and shows only the answer to its request.
+    if not result.value or user.request is not None:
+        return result
+    stored = _decoded(result)
+    if authorizer.allows(user, Attributes.of_kind("get", kind_of(stored), namespace, stored.metadata.name)):
+        return result
+    shown = from_any(operation.object) if _shows_object(operation) else metadata_only(stored)
+    if not _shows_object(operation):
+        shown.ClearField("metadata")
+    metadata = shown.metadata
+    metadata.namespace, metadata.name, metadata.uid = namespace, stored.metadata.name, stored.metadata.uid
+    if stored.metadata.HasField("deletion_timestamp"):
+        metadata.deletion_timestamp.CopyFrom(stored.metadata.deletion_timestamp)
+    return result._replace(value=encode(shown))
+
+
+def _decoded(result: OperationResult) -> ApiObject:
+    return from_any(PbAny(type_url=result.type_url, value=result.value))
