@@ -1,0 +1,1 @@
+"""The audit log: who wrote, was refused, or read a Secret."""

@@ -1,0 +1,109 @@
+"""Writes lines to a file that is rotated by size, in a thread of its own.
+
+The event loop only appends to a queue. If the disk is full or too slow, lines are lost and counted.
+"""
+
+from __future__ import annotations
+
+import itertools
+import logging
+import os
+import threading
+from collections import deque
+from collections.abc import Callable
+
+from h9s.apiserver import metrics
+from h9s.apiserver.settings import AuditSettings
+
+logger = logging.getLogger(__name__)
+
+#: Lines that arrive within this time share one write.
+_BATCH_SECONDS = 0.2
+_MAX_QUEUED_BYTES = 8 << 20
+_STOP_SECONDS = 1.0
+
+
+class RotatingWriter:
+    """`append` is for one thread, between `start` and `stop`."""
+
+    def __init__(self, settings: AuditSettings, *, describe_loss: Callable[[int], bytes]) -> None:
+        """`describe_loss`: the line that tells readers of the file how many lines are missing."""
+        self._settings = settings
+        self._describe_loss = describe_loss
+        self._queue: deque[bytes] = deque()
+        self._stopping = threading.Event()
+        # A daemon, so that a disk that hangs does not keep the process from ending.
+        self._thread = threading.Thread(target=self._run, name="audit-log", daemon=True)
+        # Each counter only grows, and only one of the two threads changes it.
+        self._appended_bytes = self._dropped = 0
+        self._taken_bytes = self._failed = self._reported = 0
+        self._last_error = ""
+
+    def start(self) -> None:
+        """Start the thread."""
+        self._thread.start()
+
+    def stop(self) -> None:
+        """Write what is queued. Waits for a second at most."""
+        self._stopping.set()
+        self._thread.join(_STOP_SECONDS)
+
+    def append(self, line: bytes) -> None:
+        """Queue a line, with its line feed. Never waits or fails."""
+        if self._appended_bytes - self._taken_bytes > _MAX_QUEUED_BYTES:
+            self._dropped += 1
+            metrics.AUDIT_LOST.inc()
+        else:
+            self._appended_bytes += len(line)
+            self._queue.append(line)
+
+    def _run(self) -> None:
+        while not self._stopping.wait(_BATCH_SECONDS):
+            self._write_queued()
+        self._write_queued()
+
+    def _write_queued(self) -> None:
+        lines = [self._queue.popleft() for _ in range(len(self._queue))]
+        if not lines:
+            return
+        batch = b"".join(lines)
+        lost = self._dropped + self._failed - self._reported
+        try:
+            self._write(batch + self._describe_loss(lost) if lost else batch)
+        except OSError as error:
+            self._failed += len(lines)
+            metrics.AUDIT_LOST.inc(len(lines))
+            if str(error) != self._last_error:
+                self._last_error = str(error)
+                logger.error("cannot write the audit log %s, lines are lost: %s", self._settings.path, error)
+        else:
+            self._reported += lost
+            self._last_error = ""
+            if lost:
+                logger.warning("the audit log %s has lost %d lines", self._settings.path, lost)
+        self._taken_bytes += len(batch)
+
+    def _write(self, batch: bytes) -> None:
+        """The file is opened for each batch, so others may move or delete it."""
+        path = self._settings.path
+        path.parent.mkdir(mode=0o700, exist_ok=True)
+        if path.is_file() and 0 < path.stat().st_size > self._settings.max_bytes - len(batch):
+            self._rotate()
+        descriptor = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
+        try:
+            written = os.write(descriptor, batch)
+            if written < len(batch):
+                # Half a line would spoil the next one too.
+                os.ftruncate(descriptor, os.fstat(descriptor).st_size - written)
+                raise OSError("the disk is full")
+        finally:
+            os.close(descriptor)
+
+    def _rotate(self) -> None:
+        """`audit.log` becomes `audit.log.1`, and so on; the oldest file goes."""
+        path = self._settings.path
+        files = [path, *(path.with_name(f"{path.name}.{n}") for n in range(1, self._settings.max_files))]
+        files[-1].unlink(missing_ok=True)
+        for newer, older in reversed(list(itertools.pairwise(files))):
+            if newer.exists():
+                newer.rename(older)
