@@ -43,6 +43,7 @@ class ApiserverConfiguration(_message.Message):
     TIMINGS_FIELD_NUMBER: _builtins.int
     JOIN_TOKENS_FIELD_NUMBER: _builtins.int
     BIND_ADDRESS_FIELD_NUMBER: _builtins.int
+    AUDIT_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     replica_id: _builtins.str
     data_dir: _builtins.str
@@ -71,6 +72,8 @@ class ApiserverConfiguration(_message.Message):
 
     @_builtins.property
     def timings(self) -> Global___TimingsConfiguration: ...
+    @_builtins.property
+    def audit(self) -> Global___AuditConfiguration: ...
     def __init__(
         self,
         *,
@@ -92,10 +95,11 @@ class ApiserverConfiguration(_message.Message):
         timings: Global___TimingsConfiguration | None = ...,
         join_tokens: _builtins.str | None = ...,
         bind_address: _builtins.str | None = ...,
+        audit: Global___AuditConfiguration | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_bind_address", b"_bind_address", "_disk_reserve_bytes", b"_disk_reserve_bytes", "_history_in_memory_bytes", b"_history_in_memory_bytes", "_history_max_age_seconds", b"_history_max_age_seconds", "_history_max_bytes", b"_history_max_bytes", "_join_address", b"_join_address", "_join_tokens", b"_join_tokens", "_metrics_address", b"_metrics_address", "_secret_keys", b"_secret_keys", "bind_address", b"bind_address", "disk_reserve_bytes", b"disk_reserve_bytes", "history_in_memory_bytes", b"history_in_memory_bytes", "history_max_age_seconds", b"history_max_age_seconds", "history_max_bytes", b"history_max_bytes", "join_address", b"join_address", "join_tokens", b"join_tokens", "metrics_address", b"metrics_address", "network", b"network", "pki", b"pki", "secret_keys", b"secret_keys", "timings", b"timings"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_bind_address", b"_bind_address", "_disk_reserve_bytes", b"_disk_reserve_bytes", "_history_in_memory_bytes", b"_history_in_memory_bytes", "_history_max_age_seconds", b"_history_max_age_seconds", "_history_max_bytes", b"_history_max_bytes", "_join_address", b"_join_address", "_join_tokens", b"_join_tokens", "_metrics_address", b"_metrics_address", "_secret_keys", b"_secret_keys", "audit", b"audit", "bind_address", b"bind_address", "disk_reserve_bytes", b"disk_reserve_bytes", "history_in_memory_bytes", b"history_in_memory_bytes", "history_max_age_seconds", b"history_max_age_seconds", "history_max_bytes", b"history_max_bytes", "join_address", b"join_address", "join_tokens", b"join_tokens", "metrics_address", b"metrics_address", "network", b"network", "pki", b"pki", "secret_keys", b"secret_keys", "timings", b"timings"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bind_address", b"_bind_address", "_disk_reserve_bytes", b"_disk_reserve_bytes", "_history_in_memory_bytes", b"_history_in_memory_bytes", "_history_max_age_seconds", b"_history_max_age_seconds", "_history_max_bytes", b"_history_max_bytes", "_join_address", b"_join_address", "_join_tokens", b"_join_tokens", "_metrics_address", b"_metrics_address", "_secret_keys", b"_secret_keys", "api_address", b"api_address", "bind_address", b"bind_address", "cluster_id", b"cluster_id", "data_dir", b"data_dir", "disk_reserve_bytes", b"disk_reserve_bytes", "history_in_memory_bytes", b"history_in_memory_bytes", "history_max_age_seconds", b"history_max_age_seconds", "history_max_bytes", b"history_max_bytes", "join_address", b"join_address", "join_tokens", b"join_tokens", "metrics_address", b"metrics_address", "network", b"network", "peer_address", b"peer_address", "pki", b"pki", "replica_id", b"replica_id", "replicas", b"replicas", "secret_keys", b"secret_keys", "timings", b"timings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bind_address", b"_bind_address", "_disk_reserve_bytes", b"_disk_reserve_bytes", "_history_in_memory_bytes", b"_history_in_memory_bytes", "_history_max_age_seconds", b"_history_max_age_seconds", "_history_max_bytes", b"_history_max_bytes", "_join_address", b"_join_address", "_join_tokens", b"_join_tokens", "_metrics_address", b"_metrics_address", "_secret_keys", b"_secret_keys", "api_address", b"api_address", "audit", b"audit", "bind_address", b"bind_address", "cluster_id", b"cluster_id", "data_dir", b"data_dir", "disk_reserve_bytes", b"disk_reserve_bytes", "history_in_memory_bytes", b"history_in_memory_bytes", "history_max_age_seconds", b"history_max_age_seconds", "history_max_bytes", b"history_max_bytes", "join_address", b"join_address", "join_tokens", b"join_tokens", "metrics_address", b"metrics_address", "network", b"network", "peer_address", b"peer_address", "pki", b"pki", "replica_id", b"replica_id", "replicas", b"replicas", "secret_keys", b"secret_keys", "timings", b"timings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__bind_address: _TypeAlias = _typing.Literal["bind_address"]  # noqa: Y015
     _WhichOneofArgType__bind_address: _TypeAlias = _typing.Literal["_bind_address", b"_bind_address"]  # noqa: Y015
@@ -135,6 +139,53 @@ class ApiserverConfiguration(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__secret_keys) -> _WhichOneofReturnType__secret_keys | None: ...
 
 Global___ApiserverConfiguration: _TypeAlias = ApiserverConfiguration  # noqa: Y015
+
+@_typing.final
+class AuditConfiguration(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ENABLED_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    MAX_BYTES_FIELD_NUMBER: _builtins.int
+    MAX_FILES_FIELD_NUMBER: _builtins.int
+    enabled: _builtins.bool
+    """Default: true."""
+    path: _builtins.str
+    """Default: audit/audit.log in the data folder."""
+    max_bytes: _builtins.int
+    """Of one file."""
+    max_files: _builtins.int
+    """With the current one."""
+    def __init__(
+        self,
+        *,
+        enabled: _builtins.bool | None = ...,
+        path: _builtins.str | None = ...,
+        max_bytes: _builtins.int | None = ...,
+        max_files: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "_max_bytes", b"_max_bytes", "_max_files", b"_max_files", "_path", b"_path", "enabled", b"enabled", "max_bytes", b"max_bytes", "max_files", b"max_files", "path", b"path"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "_max_bytes", b"_max_bytes", "_max_files", b"_max_files", "_path", b"_path", "enabled", b"enabled", "max_bytes", b"max_bytes", "max_files", b"max_files", "path", b"path"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__enabled: _TypeAlias = _typing.Literal["enabled"]  # noqa: Y015
+    _WhichOneofArgType__enabled: _TypeAlias = _typing.Literal["_enabled", b"_enabled"]  # noqa: Y015
+    _WhichOneofReturnType__max_bytes: _TypeAlias = _typing.Literal["max_bytes"]  # noqa: Y015
+    _WhichOneofArgType__max_bytes: _TypeAlias = _typing.Literal["_max_bytes", b"_max_bytes"]  # noqa: Y015
+    _WhichOneofReturnType__max_files: _TypeAlias = _typing.Literal["max_files"]  # noqa: Y015
+    _WhichOneofArgType__max_files: _TypeAlias = _typing.Literal["_max_files", b"_max_files"]  # noqa: Y015
+    _WhichOneofReturnType__path: _TypeAlias = _typing.Literal["path"]  # noqa: Y015
+    _WhichOneofArgType__path: _TypeAlias = _typing.Literal["_path", b"_path"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__enabled) -> _WhichOneofReturnType__enabled | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__max_bytes) -> _WhichOneofReturnType__max_bytes | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__max_files) -> _WhichOneofReturnType__max_files | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__path) -> _WhichOneofReturnType__path | None: ...
+
+Global___AuditConfiguration: _TypeAlias = AuditConfiguration  # noqa: Y015
 
 @_typing.final
 class ReplicaConfiguration(_message.Message):

@@ -22,6 +22,9 @@ from h9s.errors import UsageError
 from h9s.raft.settings import HistorySettings
 from h9s.yaml_files import read_yaml
 
+#: The audit log's folder in the data folder.
+AUDIT = "audit"
+
 
 @dataclass(frozen=True)
 class ReplicaSettings:
@@ -63,6 +66,17 @@ class Timings:
 
 
 @dataclass(frozen=True)
+class AuditSettings:
+    """Where the audit log is, and how much of it is kept."""
+
+    path: Path
+    #: Of one file.
+    max_bytes: int = 32 << 20
+    #: With the current one.
+    max_files: int = 4
+
+
+@dataclass(frozen=True)
 class Settings:
     """The configuration of one apiserver. `metrics_address` and `join_address` may be empty: not served."""
 
@@ -88,6 +102,8 @@ class Settings:
     history: HistorySettings = field(default_factory=HistorySettings)
     #: Of a new cluster. Once the cluster has a ClusterNetwork, that counts.
     network: network_pb2.ClusterNetwork = field(default_factory=lambda: default_network())
+    #: None: there is no audit log.
+    audit: AuditSettings | None = None
     #: The configuration file.
     source: Path = Path("apiserver.yaml")
 
@@ -143,6 +159,7 @@ def parse(document: object, *, source: Path) -> Settings:
             batch_min_bytes=min(history.batch_min_bytes, recent_max_bytes // 4),
         ),
         network=new_network(config.network, source=source),
+        audit=_audit(config, folder),
         source=source,
     )
 
@@ -186,6 +203,7 @@ def _faults(config: apiserver_pb2.ApiserverConfiguration) -> Iterator[str]:
         yield f"bindAddress: {config.bind_address!r} is not an IP address"
     yield from _bad_values(config, "")
     yield from _bad_values(config.timings, "timings.")
+    yield from _bad_values(config.audit, "audit.")
     election = config.timings.election_timeout_ms
     if election and (len(election) != 2 or not 0 < election[0] <= election[1]):
         yield f"timings.electionTimeoutMs: expected [shortest, longest], found {list(election)}"
@@ -210,7 +228,7 @@ def _bad_values(message: Message, path: str) -> Iterator[str]:
     for field_, value in message.ListFields():
         if value == "":
             yield f"{path}{field_.json_name}: is empty"
-        elif isinstance(value, int) and value < (0 if field_.name.endswith("_bytes") else 1):
+        elif type(value) is int and value < (0 if field_.name.endswith("_bytes") else 1):
             expected = "0 or more" if field_.name.endswith("_bytes") else "a positive number"
             yield f"{path}{field_.json_name}: expected {expected}, found {value}"
 
@@ -229,6 +247,19 @@ def _timings(config: apiserver_pb2.TimingsConfiguration) -> Timings:
         node_heartbeat_ms=_value(config, "node_heartbeat_ms", default.node_heartbeat_ms),
         request_timeout_ms=_value(config, "request_timeout_ms", default.request_timeout_ms),
         bookmark_ms=_value(config, "bookmark_ms", default.bookmark_ms),
+    )
+
+
+def _audit(config: apiserver_pb2.ApiserverConfiguration, folder: Path) -> AuditSettings | None:
+    audit = config.audit
+    if audit.HasField("enabled") and not audit.enabled:
+        return None
+    return AuditSettings(
+        path=_path(folder, audit.path)
+        if audit.path
+        else _path(folder, config.data_dir) / AUDIT / "audit.log",
+        max_bytes=_value(audit, "max_bytes", AuditSettings.max_bytes),
+        max_files=_value(audit, "max_files", AuditSettings.max_files),
     )
 
 

@@ -20,7 +20,6 @@ from google.protobuf.message import Message
 from h9s.api.kinds import ApiObject
 
 _CLUSTERS = "the status is the cluster's to say"
-_GRANTS_NOTHING = "is stored, but grants nothing"
 _CLOUD = "volumes are hostPath, local, or made by the local-path provisioner"
 
 
@@ -63,7 +62,6 @@ DROPPED: dict[str, str] = {
         "NodeStatus",
         (
             "config",
-            "declaredFeatures",
             "features",
             "phase",
             "runtimeHandlers",
@@ -136,8 +134,6 @@ WHOLE_KIND = "kind"
 #: `Message.field`, as manifests write the field, `Message.field[key]` for one entry of a map, or `Kind` for
 #: all of one -> what becomes of it.
 IGNORED: dict[str, str] = {
-    "ClusterRole": _GRANTS_NOTHING,
-    "ClusterRoleBinding": _GRANTS_NOTHING,
     "Container.resizePolicy": "a container is never resized in place",
     "Container.volumeDevices": "there are no block devices",
     "Endpoint.deprecatedTopology": "nodeName and zone say where an endpoint is",
@@ -159,21 +155,16 @@ IGNORED: dict[str, str] = {
     "PodOS.name": "all nodes run Linux",
     "PodSecurityContext.seLinuxChangePolicy": "volumes are not relabelled",
     "PodSecurityContext.supplementalGroupsPolicy": "the groups of the user in the image are added",
-    "PodSpec.automountServiceAccountToken": "there are no tokens",
     "PodSpec.hostUsers": "pods share the users of their host",
     "PodSpec.preemptionPolicy": "there is no preemption",
     "PodSpec.priority": "there is no preemption",
     "PodSpec.priorityClassName": "there is no preemption",
     "PodSpec.runtimeClassName": "a node has one runtime",
-    "PodSpec.serviceAccountName": "only its pull secrets are used: pods get no tokens",
     "PriorityClass": "is stored, but gives pods no priority",
     "ResourceRequirements.limits[ephemeral-storage]": "disk space is not measured",
     "ResourceRequirements.requests[ephemeral-storage]": "disk space is not measured",
-    "Role": _GRANTS_NOTHING,
-    "RoleBinding": _GRANTS_NOTHING,
     "RuntimeClass": "is stored, but selects no runtime: a node has only one",
-    "ServiceAccount.automountServiceAccountToken": "there are no tokens",
-    "ServiceAccount.secrets": "there are no tokens",
+    "ServiceAccount.secrets": "tokens are not stored in Secrets",
     "ServiceSpec.ipFamilies": "services have IPv4 addresses",
     "ServiceSpec.ipFamilyPolicy": "services have one address",
     "ServiceSpec.trafficDistribution": "traffic goes to all endpoints, in all zones",
@@ -182,7 +173,6 @@ IGNORED: dict[str, str] = {
     "StorageClass.parameters": "the built-in provisioner has none",
     "VolumeMount.bindMountOptions": "mounts have the options of their volume",
     "VolumeMount.recursiveReadOnly": "mounts below the volume keep their own mode",
-    "VolumeProjection.serviceAccountToken": "there are no tokens: the file is not there",
     "VolumeResourceRequirements.limits": "sizes are compared, not enforced",
 }
 
@@ -191,12 +181,9 @@ HARMLESS: dict[str, tuple[str | bool | int, ...]] = {
     "GRPCAction.mode": ("Plaintext",),
     "PodOS.name": ("linux",),
     "PodSecurityContext.supplementalGroupsPolicy": ("Merge",),
-    "PodSpec.automountServiceAccountToken": (False,),
     "PodSpec.hostUsers": (True,),
     "PodSpec.preemptionPolicy": ("PreemptLowerPriority", "Never"),
     "PodSpec.priority": (0,),
-    "PodSpec.serviceAccountName": ("default",),
-    "ServiceAccount.automountServiceAccountToken": (False,),
     "ServiceSpec.ipFamilies": ("IPv4",),
     "ServiceSpec.ipFamilyPolicy": ("SingleStack", "PreferDualStack"),
     "StorageClass.allowVolumeExpansion": (False,),

@@ -12,8 +12,10 @@ import threading
 from collections import deque
 from collections.abc import Callable
 
-from h9s.apiserver import metrics
+from prometheus_client import Counter
+
 from h9s.apiserver.settings import AuditSettings
+from h9s.metrics import REGISTRY
 
 logger = logging.getLogger(__name__)
 
@@ -21,6 +23,12 @@ logger = logging.getLogger(__name__)
 _BATCH_SECONDS = 0.2
 _MAX_QUEUED_BYTES = 8 << 20
 _STOP_SECONDS = 1.0
+
+LOST_LINES = Counter(
+    "h9s_apiserver_audit_lost_lines",
+    "Lines that the audit log has lost, because its disk was full or too slow.",
+    registry=REGISTRY,
+)
 
 
 class RotatingWriter:
@@ -52,7 +60,7 @@ class RotatingWriter:
         """Queue a line, with its line feed. Never waits or fails."""
         if self._appended_bytes - self._taken_bytes > _MAX_QUEUED_BYTES:
             self._dropped += 1
-            metrics.AUDIT_LOST.inc()
+            LOST_LINES.inc()
         else:
             self._appended_bytes += len(line)
             self._queue.append(line)
@@ -72,7 +80,7 @@ class RotatingWriter:
             self._write(batch + self._describe_loss(lost) if lost else batch)
         except OSError as error:
             self._failed += len(lines)
-            metrics.AUDIT_LOST.inc(len(lines))
+            LOST_LINES.inc(len(lines))
             if str(error) != self._last_error:
                 self._last_error = str(error)
                 logger.error("cannot write the audit log %s, lines are lost: %s", self._settings.path, error)

@@ -1,5 +1,5 @@
-"""The rights of the fixed roles. Pure; each function raises ForbiddenError or returns. Users have none of them:
-`authorizer` decides about those.
+"""The rights of the fixed roles. Pure; each function raises ForbiddenError or returns. Users have none of
+them: `authorizer` decides about those.
 
 - admin: everything, but only the apiserver writes Allocations.
 - component (scheduler, controllers, other clients of the control plane): everything but join tokens, and

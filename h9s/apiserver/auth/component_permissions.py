@@ -54,7 +54,9 @@ _PERMISSIONS = {
     # Writes most kinds, and deletes everything in a deleted namespace, also Secrets. Of these it sees only
     # the metadata, and changes only the owners.
     "controller-manager": Permissions(
-        writes={_SECRET: frozenset({_Op.DELETE, _Op.UPDATE_OWNERS})}, others=_EVERY_VERB, pod_access=frozenset({"measure"})
+        writes={_SECRET: frozenset({_Op.DELETE, _Op.UPDATE_OWNERS})},
+        others=_EVERY_VERB,
+        pod_access=frozenset({"measure"}),
     ),
     "proxy": Permissions(unreadable=frozenset({_SECRET, _CONFIG_MAP}), writes=_REPORTS),
 }

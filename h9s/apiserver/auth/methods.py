@@ -31,7 +31,15 @@ METHODS = {
     **dict.fromkeys(("Certificates", "RenewCertificate", "AnnounceGateway"), Method(for_gateways=True)),
     # The service Access: its handlers check permissions themselves.
     **dict.fromkeys(
-        ("Identify", "IssueCertificate", "CreateToken", "ReviewToken", "ReviewAccess", "ReviewRules", "Discover"),
+        (
+            "Identify",
+            "IssueCertificate",
+            "CreateToken",
+            "ReviewToken",
+            "ReviewAccess",
+            "ReviewRules",
+            "Discover",
+        ),
         Method(),
     ),
     "IssueFrontProxyCertificate": Method(for_gateways=True, through_gateways=False),

@@ -7,7 +7,6 @@ from typing import Any
 
 from h9s._pb import extensions_pb2
 from h9s.api.custom_kinds import version_of
-from h9s.api.custom_resources.scale import only_replicas_differ
 from h9s.api.kinds import ApiObject, CustomKind, Kind
 from h9s.errors import InvalidError
 
@@ -42,7 +41,7 @@ def _only_scales(
     version = definition and version_of(definition, new.api_version)
     if subresource != "scale" or version is None or not version.subresources.HasField("scale"):
         raise _unknown(kind, subresource)
-    return only_replicas_differ(version, new, old)
+    return new.content == old.content
 
 
 def _spec_without(obj: Any, field: str) -> object:

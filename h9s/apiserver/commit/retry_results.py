@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from h9s._pb import api_pb2
-from h9s.api.kinds import Kind, kind_of
+from h9s.api.kinds import Kind
 from h9s.api.objects import from_any, object_key
 from h9s.apiserver.auth.authorization import authorize_any_operation
 from h9s.apiserver.commit.object_metadata import GENERATED_NAME_ATTEMPTS, generated_name

@@ -19,7 +19,6 @@ from h9s.api.kinds import kind_of
 from h9s.api.objects import collection_prefix, object_key, to_any
 from h9s.apiserver.auth.access_review import denial_of
 from h9s.apiserver.auth.attributes import Attributes
-from h9s.apiserver.definitions import Definitions
 from h9s.apiserver.auth.authentication import SYSTEM, author_of, certificate_of
 from h9s.apiserver.auth.authorization import (
     authorize_announcement,
@@ -31,6 +30,7 @@ from h9s.apiserver.auth.authorization import (
 from h9s.apiserver.auth.server_certificate import ServerIdentity
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import NODE
+from h9s.apiserver.definitions import Definitions
 from h9s.apiserver.reads.watch_hub import WatchHub
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
 from h9s.apiserver.rpc.join import MAX_TTL_SECONDS, is_expired
@@ -195,7 +195,9 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
         response = cluster_pb2.ReviewSelfResponse(name=caller.name, role=caller.role)
         for batch in range(0, len(request.accesses), _ACCESSES_AT_ONCE):
             view, accesses = self._store.view(), request.accesses[batch : batch + _ACCESSES_AT_ONCE]
-            response.denials.extend(denial_of(caller, _attributes(access), view, Definitions(self._store)) for access in accesses)
+            response.denials.extend(
+                denial_of(caller, _attributes(access), view, Definitions(self._store)) for access in accesses
+            )
             await asyncio.sleep(0)
         return response
 
