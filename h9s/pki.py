@@ -88,6 +88,16 @@ class Credential:
 
 
 @dataclass(frozen=True)
+class Validity:
+    """How long a user's certificate or token holds."""
+
+    #: In seconds since 1970.
+    expires_at: float
+    #: The objects that must exist: (kind, namespace, name, uid). The first is the User or ServiceAccount.
+    objects: tuple[tuple[str, str, str, str], ...]
+
+
+@dataclass(frozen=True)
 class Identity:
     """The name and role in a certificate's subject. The name is a replica's id or the name of a node or
     user."""
@@ -103,6 +113,12 @@ class Identity:
     request: RequestInfo | None = field(default=None, compare=False, repr=False)
     #: The address that a call came from.
     source: str = field(default="", compare=False, repr=False)
+    #: The name of the gateway through which the call came.
+    gateway: str = field(default="", compare=False, repr=False)
+    #: Who really calls, if this user is impersonated.
+    impersonator: Identity | None = field(default=None, compare=False, repr=False)
+    #: What ends a user's credential. None for the fixed roles.
+    validity: Validity | None = field(default=None, compare=False, repr=False)
 
     @classmethod
     def of_certificate(cls, certificate_pem: bytes) -> Identity:
@@ -114,7 +130,9 @@ class Identity:
             subject = x509.load_pem_x509_certificate(certificate_pem).subject
         except ValueError as error:
             raise InvalidError(f"not a certificate in PEM: {error}") from error
+        uids = subject.get_attributes_for_oid(NameOID.USER_ID)
         return cls(
+            uid=str(uids[0].value) if uids else "",
             name=_attribute(subject, NameOID.COMMON_NAME, "CN"),
             role=_attribute(subject, NameOID.ORGANIZATION_NAME, "O"),
         )

@@ -9,6 +9,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from h9s._pb import access_pb2 as _access_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -597,18 +598,24 @@ class CommitStreamRequest(_message.Message):
 
         TAG_FIELD_NUMBER: _builtins.int
         COMMIT_FIELD_NUMBER: _builtins.int
+        REQUEST_FIELD_NUMBER: _builtins.int
         tag: _builtins.int
         @_builtins.property
         def commit(self) -> Global___CommitRequest: ...
+        @_builtins.property
+        def request(self) -> _access_pb2.RequestInfo:
+            """From gateways: what `Delegation.request` is for a call of its own."""
+
         def __init__(
             self,
             *,
             tag: _builtins.int = ...,
             commit: Global___CommitRequest | None = ...,
+            request: _access_pb2.RequestInfo | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "request", b"request"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "tag", b"tag"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "request", b"request", "tag", b"tag"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -688,6 +695,8 @@ class ErrorDetail(_message.Message):
     FIELD_ERRORS_FIELD_NUMBER: _builtins.int
     SERVER_TIME_MS_FIELD_NUMBER: _builtins.int
     RETRY_AFTER_MS_FIELD_NUMBER: _builtins.int
+    STATUS_CODE_FIELD_NUMBER: _builtins.int
+    STATUS_REASON_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     """The name in h9s/errors.py's table: NotFound, Conflict, NotLeader..."""
     message: _builtins.str
@@ -699,6 +708,9 @@ class ErrorDetail(_message.Message):
     """RequestExpired: the server's clock, milliseconds since 1970."""
     retry_after_ms: _builtins.int
     """Unavailable: where there is more to do than the server can, after how long to try again."""
+    status_code: _builtins.int
+    """Admission: the HTTP code and Kubernetes' reason that the webhook or policy gave."""
+    status_reason: _builtins.str
     @_builtins.property
     def field_errors(self) -> _containers.RepeatedCompositeFieldContainer[Global___FieldError]:
         """Invalid: each fault with the path of its field."""
@@ -713,10 +725,12 @@ class ErrorDetail(_message.Message):
         field_errors: _abc.Iterable[Global___FieldError] | None = ...,
         server_time_ms: _builtins.int = ...,
         retry_after_ms: _builtins.int = ...,
+        status_code: _builtins.int = ...,
+        status_reason: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_operation", b"_operation", "operation", b"operation"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_operation", b"_operation", "field_errors", b"field_errors", "leader_address", b"leader_address", "message", b"message", "operation", b"operation", "reason", b"reason", "retry_after_ms", b"retry_after_ms", "server_time_ms", b"server_time_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_operation", b"_operation", "field_errors", b"field_errors", "leader_address", b"leader_address", "message", b"message", "operation", b"operation", "reason", b"reason", "retry_after_ms", b"retry_after_ms", "server_time_ms", b"server_time_ms", "status_code", b"status_code", "status_reason", b"status_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__operation: _TypeAlias = _typing.Literal["operation"]  # noqa: Y015
     _WhichOneofArgType__operation: _TypeAlias = _typing.Literal["_operation", b"_operation"]  # noqa: Y015

@@ -8,13 +8,15 @@ from collections.abc import AsyncGenerator, Iterable, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
-from h9s._pb import api_pb2, cluster_pb2, extensions_pb2
+from h9s._pb import access_pb2, api_pb2, cluster_pb2, extensions_pb2
 from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, ClassOrKind, M, class_of, kind_of
 from h9s.client import operations as ops
 from h9s.client import transport as methods
+from h9s.client.access import Access
 from h9s.client.calls import Calls, WriteAttempts, watch
 from h9s.client.control_plane import Certificates, MemberDiscovery, Members
-from h9s.client.grpc_transport import GrpcTransport, ImpersonatingTransport
+from h9s.client.delegation import DelegatingTransport
+from h9s.client.grpc_transport import GrpcTransport
 from h9s.client.heartbeats import HeartbeatStreams
 from h9s.client.history import History
 from h9s.client.proxies import Proxies
@@ -80,6 +82,8 @@ class Client:
         self.proxies = Proxies(self._calls)
         #: The certificates that replicas know of, and new ones.
         self.certificates = Certificates(self._calls)
+        #: Credentials of users, tokens, and questions about permissions.
+        self.access = Access(self._calls)
 
     async def __aenter__(self) -> Self:
         return self
@@ -101,17 +105,20 @@ class Client:
             self._transport.use(config)
 
     def on_behalf_of(self, user: Identity) -> Client:
-        """A client whose calls are authorized and recorded as the user's. Its calls raise ForbiddenError
-        unless this client is a gateway, and the user a person or a program.
+        """`delegated`, for the owner of a certificate."""
+        return self.delegated(access_pb2.Delegation(name=user.name, role=user.role, uid=user.uid))
+
+    def delegated(self, delegation: access_pb2.Delegation) -> Client:
+        """A client whose calls are authorized and recorded as those of another user. Every client may ask
+        for an impersonation; with anything else, calls raise ForbiddenError unless this client is a gateway,
+        and the user a person or a program.
 
         It uses this client's connections and present certificate. It is cheap enough to make one for each
         request, and need not be closed.
         """
         if not isinstance(self._transport, GrpcTransport):
             raise TypeError("only a client with gRPC channels of its own can act on behalf of a user")
-        return _ImpersonatingClient(
-            self, ImpersonatingTransport(self._transport, name=user.name, role=user.role)
-        )
+        return _DelegatingClient(self, DelegatingTransport(self._transport, delegation))
 
     @property
     def servers(self) -> tuple[str, ...]:
@@ -441,7 +448,7 @@ class Client:
         return await self._calls.live_server(methods.STATUS, cluster_pb2.ClusterStatusRequest())
 
 
-class _ImpersonatingClient(Client):
+class _DelegatingClient(Client):
     """Shares everything with another client but the transport."""
 
     def __init__(self, shared: Client, transport: Transport) -> None:

@@ -50,6 +50,11 @@ _BROKEN_CALL = "Internal error from Core"
 _HANDSHAKE_FAILED = ("Socket closed", "Connection reset by peer", "Failed to create security handshaker")
 #: What an apiserver of an earlier version says to a gateway. During an upgrade, another one may serve it.
 _GATEWAYS_UNKNOWN = "organization is 'h9s:gateway'"
+#: What one says that knows no users, to a gateway and to others.
+_USERS_UNKNOWN = (
+    "gateways ask only for people and their programs (h9s:admin)",
+    "ask for others: only gateways may",
+)
 
 _BY_CODE: dict[grpc.StatusCode, type[H9sError]] = {
     grpc.StatusCode.UNAVAILABLE: UnavailableError,
@@ -86,6 +91,8 @@ def error_of_call(error: grpc.aio.AioRpcError, server: str) -> H9sError:
             raised = to_error(api_pb2.ErrorDetail.FromString(value))
             if isinstance(raised, UnauthenticatedError) and _GATEWAYS_UNKNOWN in raised.message:
                 return NotConnectedError(f"{server} is too old for gateways: upgrade it")
+            if isinstance(raised, ForbiddenError) and raised.message.endswith(_USERS_UNKNOWN):
+                return NotConnectedError(f"{server} is too old for users and tokens: upgrade it")
             return raised
     details = error.details() or error.code().name
     if details == _BROKEN_CALL:

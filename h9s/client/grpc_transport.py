@@ -19,8 +19,6 @@ from h9s.client.grpc_errors import translate
 from h9s.client.shared_commit_stream import SharedCommitStream
 from h9s.client.transport import (
     COMMIT_STREAM,
-    USER_NAME_KEY,
-    USER_ROLE_KEY,
     ClientClosedError,
     Duplex,
     Method,
@@ -166,9 +164,15 @@ class GrpcTransport:
     ) -> R:
         """Commits in quick succession share a stream."""
         if isinstance(request, api_pb2.CommitRequest):
-            commits = self._commit_stream(server, metadata)
+            commits = self.commit_stream(server, metadata)
             if commits.accepts(request):
                 return cast(R, await commits.send(request, timeout=timeout))
+        return await self.call(server, method, request, timeout=timeout, metadata=metadata)
+
+    async def call(
+        self, server: str, method: Method[Q, R], request: Q, *, timeout: float, metadata: Metadata
+    ) -> R:
+        """Like `unary`, but always a call of its own."""
         try:
             call = self._callable(server, method, "unary_unary")
             return cast(R, await call(request, timeout=timeout, metadata=metadata))
@@ -215,7 +219,8 @@ class GrpcTransport:
     def _translated(self, error: BaseException, server: str) -> BaseException:
         return translate(error, server, self._config, clock=self._clock)
 
-    def _commit_stream(self, server: str, metadata: Metadata) -> SharedCommitStream:
+    def commit_stream(self, server: str, metadata: Metadata) -> SharedCommitStream:
+        """The stream for Commits to the server that have this metadata."""
         streams = self._commit_streams
         commits = streams.pop((server, metadata), None)
         if commits is None:
@@ -245,26 +250,6 @@ class GrpcTransport:
             )
             self._callables[server, method.path] = found
         return found
-
-
-class ImpersonatingTransport:
-    """Names a user in every call, on the channels of another transport."""
-
-    def __init__(self, shared: GrpcTransport, *, name: str, role: str) -> None:
-        self._shared = shared
-        self._metadata = ((USER_NAME_KEY, name.encode()), (USER_ROLE_KEY, role.encode()))
-
-    async def unary(self, server: str, method: Method[Q, R], request: Q, *, timeout: float) -> R:
-        return await self._shared.unary(server, method, request, timeout=timeout, metadata=self._metadata)
-
-    def stream(self, server: str, method: Method[Q, R], request: Q) -> AsyncGenerator[R, None]:
-        return self._shared.stream(server, method, request, metadata=self._metadata)
-
-    def duplex(self, server: str, method: Method[Q, R]) -> Duplex[Q, R]:
-        return self._shared.duplex(server, method, metadata=self._metadata)
-
-    async def close(self) -> None:
-        """Does nothing: the channels belong to the other transport."""
 
 
 class _GrpcDuplex(Generic[Q, R]):

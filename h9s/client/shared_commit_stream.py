@@ -13,7 +13,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TypeAlias
 
-from h9s._pb import api_pb2
+from h9s._pb import access_pb2, api_pb2
 from h9s.client.grpc_errors import to_error
 from h9s.client.transport import Duplex
 from h9s.clock import Clock
@@ -49,16 +49,18 @@ class SharedCommitStream:
         is_next = self._is_open() or self._last - before < _NEXT_SECONDS
         return is_next and request.ByteSize() <= _COMMIT_BYTES
 
-    async def send(self, request: api_pb2.CommitRequest, *, timeout: float) -> api_pb2.CommitResponse:
-        """The answer to one Commit. Raises the server's error, TimeoutExpiredError, or the error that ended
-        the stream."""
+    async def send(
+        self, request: api_pb2.CommitRequest, *, timeout: float, info: access_pb2.RequestInfo | None = None
+    ) -> api_pb2.CommitResponse:
+        """The answer to one Commit; `info`: the REST request that it is for. Raises the server's error,
+        TimeoutExpiredError, or the error that ended the stream."""
         session = self._session
         if session is None or session.has_ended:
             session = self._session = _StreamSession(self._open_stream(), self._server)
             self._close_when_idle(session)
         try:
             async with time_limit(timeout):
-                return await session.commit(request)
+                return await session.commit(request, info)
         except TimeoutError:
             raise TimeoutExpiredError(f"{self._server}: no answer to the commit in {timeout:.1f} s") from None
 
@@ -102,13 +104,15 @@ class _StreamSession:
         self._is_draining = False
         self.has_ended = False
 
-    async def commit(self, request: api_pb2.CommitRequest) -> api_pb2.CommitResponse:
+    async def commit(
+        self, request: api_pb2.CommitRequest, info: access_pb2.RequestInfo | None
+    ) -> api_pb2.CommitResponse:
         """Send a Commit and return its answer. Raises the server's error, or the one that ended the
         stream."""
         self._tag = tag = self._tag + 1
         answer: _Answer = asyncio.get_running_loop().create_future()
         self._answers[tag] = answer
-        self._unsent.append(api_pb2.CommitStreamRequest.Item(tag=tag, commit=request))
+        self._unsent.append(api_pb2.CommitStreamRequest.Item(tag=tag, commit=request, request=info))
         self._has_unsent.set()
         try:
             return await answer

@@ -12,7 +12,7 @@ from typing import Generic, Protocol, TypeVar
 
 from google.protobuf.message import Message
 
-from h9s._pb import api_pb2, cluster_pb2, extensions_pb2, history_pb2, network_pb2
+from h9s._pb import access_pb2, api_pb2, cluster_pb2, extensions_pb2, history_pb2, network_pb2
 from h9s.errors import UnavailableError
 
 Q = TypeVar("Q", bound=Message)
@@ -105,8 +105,34 @@ BACKUP = Method("/h9s.v1.Cluster/Backup", cluster_pb2.BackupRequest, cluster_pb2
 INTRODUCE = Method("/h9s.v1.Join/Introduce", cluster_pb2.IntroduceRequest, cluster_pb2.IntroduceResponse)
 JOIN = Method("/h9s.v1.Join/Join", cluster_pb2.JoinRequest, cluster_pb2.JoinResponse)
 JOIN_SERVER = Method("/h9s.v1.Join/JoinServer", cluster_pb2.JoinServerRequest, cluster_pb2.JoinServerResponse)
+IDENTIFY = Method("/h9s.v1.Access/Identify", access_pb2.IdentifyRequest, access_pb2.UserInfo)
+ISSUE_CERTIFICATE = Method(
+    "/h9s.v1.Access/IssueCertificate", access_pb2.IssueCertificateRequest, access_pb2.IssueCertificateResponse
+)
+ISSUE_FRONT_PROXY_CERTIFICATE = Method(
+    "/h9s.v1.Access/IssueFrontProxyCertificate",
+    access_pb2.IssueFrontProxyCertificateRequest,
+    access_pb2.IssueCertificateResponse,
+)
+CREATE_TOKEN = Method(
+    "/h9s.v1.Access/CreateToken", access_pb2.CreateTokenRequest, access_pb2.CreateTokenResponse
+)
+REVIEW_TOKEN = Method(
+    "/h9s.v1.Access/ReviewToken", access_pb2.ReviewTokenRequest, access_pb2.ReviewTokenResponse
+)
+TOKEN_KEYS = Method("/h9s.v1.Access/TokenKeys", access_pb2.TokenKeysRequest, access_pb2.TokenKeysResponse)
+REVIEW_ACCESS = Method(
+    "/h9s.v1.Access/ReviewAccess", access_pb2.ReviewAccessRequest, access_pb2.ReviewAccessResponse
+)
+REVIEW_RULES = Method(
+    "/h9s.v1.Access/ReviewRules", access_pb2.ReviewRulesRequest, access_pb2.ReviewRulesResponse
+)
+DISCOVER = Method("/h9s.v1.Access/Discover", access_pb2.DiscoverRequest, access_pb2.DiscoverResponse)
 
+#: The key of a serialized Delegation in a call's metadata. Apiservers before feature level 5 ignore it.
+DELEGATION_KEY = "h9s-delegation-bin"
 #: The keys in a call's metadata with which a gateway names the user that it asks for. Values are UTF-8.
+#: They count only without a Delegation.
 USER_NAME_KEY = "h9s-user-name-bin"
 USER_ROLE_KEY = "h9s-user-role-bin"
 

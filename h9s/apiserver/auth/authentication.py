@@ -46,11 +46,11 @@ class Authenticator:
         if user is None:
             return caller
         if caller.role != ROLE_GATEWAY:
-            raise ForbiddenError(f"{caller.role} {caller.name!r} may not ask for others: only gateways may")
+            raise ForbiddenError(f"{caller.role} {caller.name!r} may not ask for others: it is no gateway")
         if user.role not in USER_ROLES:
             raise ForbiddenError(
                 f"{user.role} {user.name!r} may not use a gateway: gateways ask only for people and their "
-                f"programs ({', '.join(USER_ROLES)})"
+                "programs"
             )
         return user
 
