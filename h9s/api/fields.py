@@ -1,6 +1,7 @@
 """Field selectors: queries by an object's own fields, `spec.nodeName=n1,status.phase!=Running`.
 
-Any scalar field outside lists and maps can be used, with its path in manifests.
+Any scalar field outside lists and maps can be used, with its path in manifests. Custom objects
+are selected by name, namespace and the `selectableFields` of their definition.
 """
 
 from __future__ import annotations
@@ -11,14 +12,17 @@ from functools import lru_cache
 
 from google.protobuf.descriptor import Descriptor
 
-from h9s._pb import core_pb2, meta_pb2
-from h9s.api.kinds import ApiObject, Kind
+from h9s._pb import core_pb2, extensions_pb2, meta_pb2
+from h9s.api.custom_kinds import content_of
+from h9s.api.custom_resources.json_values import field_names, value_at
+from h9s.api.kinds import ApiObject, CustomKind, Kind
 from h9s.api.suggestions import suggestion
 from h9s.errors import InvalidError
 
 #: Possessive quantifiers (`*+`) never backtrack, so that no text takes an apiserver long.
-_TERM = re.compile(r"\s*+([A-Za-z0-9.]++)\s*+(==|=|!=)\s*+((?:[^\\,=]|\\[\\,=])*+)(,|\Z)")
+_TERM = re.compile(r"\s*+([A-Za-z0-9._-]++)\s*+(==|=|!=)\s*+((?:[^\\,=]|\\[\\,=])*+)(,|\Z)")
 _ESCAPED = re.compile(r"\\(.)")
+_NOT_CONTENT = ("apiVersion", "kind", "metadata")
 #: By kind: Kubernetes' selectors that are not paths of the stored version, and the paths that they mean.
 _ALIASES = {
     "Event": {
@@ -71,7 +75,13 @@ class FieldSelector:
     def check(self, kind: Kind) -> None:
         """Raises InvalidError if objects of this kind do not have one of the fields."""
         for requirement in self.requirements:
-            if _attributes(kind.message.DESCRIPTOR, requirement.path) is None:
+            if isinstance(kind, CustomKind):
+                if requirement.path not in (known := _selectable_paths(kind)):
+                    raise InvalidError(
+                        f"field label not supported: {requirement.path}; {kind.resource} can be selected by"
+                        f" {', '.join(known)}"
+                    )
+            elif _attributes(kind.message.DESCRIPTOR, requirement.path) is None:
                 known = scalar_paths(kind.message.DESCRIPTOR)
                 raise InvalidError(
                     f"field selector: {kind.kind} has no field {requirement.path!r} to select by"
@@ -96,13 +106,35 @@ def field_text(message: ApiObject, path: str) -> str:
     """The scalar at a path, as text: `true` and `false` for booleans, "" where there is none."""
     if path == "source" and isinstance(message, core_pb2.Event):
         return message.source.component or message.reporting_component
+    if isinstance(message, extensions_pb2.CustomObject) and path.partition(".")[0] not in _NOT_CONTENT:
+        return _content_text(message, path)
     attributes = _attributes(message.DESCRIPTOR, path)
     if attributes is None:
         return ""
     value: object = message
     for attribute in attributes:
         value = getattr(value, attribute)
+    return _text(value)
+
+
+def _text(value: object) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+def _content_text(message: extensions_pb2.CustomObject, path: str) -> str:
+    value = value_at(content_of(message), field_names(path))
+    return _text(value) if isinstance(value, str | int) else ""
+
+
+def _selectable_paths(kind: CustomKind) -> tuple[str, ...]:
+    versions = kind.definition.spec.versions if kind.definition else ()
+    declared = {
+        field.json_path.removeprefix(".")
+        for version in versions
+        if version.served
+        for field in version.selectable_fields
+    }
+    return ("metadata.name", "metadata.namespace", *sorted(declared))
 
 
 @lru_cache(maxsize=1024)

@@ -19,7 +19,8 @@ UNSET = "<unset>"
 #: A text that changes with time: called with the seconds since 1970. It holds numbers, never the object,
 #: and returns nothing that JSON would escape.
 TimedText = Callable[[float], str]
-Cell = str | int | TimedText
+#: None: a custom object has no such value.
+Cell = str | int | float | TimedText | None
 Program = Literal["howbectl", "kubectl"]
 
 
@@ -33,10 +34,15 @@ class Column:
     type: str = "string"
     #: The one program that shows it, where they differ.
     only: Program | None = None
+    #: Only the columns of custom kinds have these.
+    description: str = ""
+    format: str = ""
 
 
 def cell_text(cell: Cell, now: float) -> str:
     """Return a cell as it is printed at a time."""
+    if cell is None:
+        return ""
     if isinstance(cell, bool):
         return str(cell).lower()
     return cell(now) if callable(cell) else str(cell)

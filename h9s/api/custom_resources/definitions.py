@@ -1,0 +1,84 @@
+"""What the apiserver adds to a CustomResourceDefinition, and how it relates to the others."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb.extensions_pb2 import CustomResourceDefinition, CustomResourceDefinitionNames
+from h9s._pb.meta_pb2 import Condition
+from h9s.api.conditions import set_condition
+from h9s.errors import FieldFault
+
+_HTTPS_PORT = 443
+
+
+def set_defaults(definition: CustomResourceDefinition) -> None:
+    """Set the defaults of missing fields, in place."""
+    names, conversion = definition.spec.names, definition.spec.conversion
+    if names.kind:
+        names.singular = names.singular or names.kind.lower()
+        names.list_kind = names.list_kind or f"{names.kind}List"
+    conversion.strategy = conversion.strategy or "None"
+    client = conversion.webhook.client_config
+    if client.HasField("service") and not client.service.HasField("port"):
+        client.service.port = _HTTPS_PORT
+    for version in definition.spec.versions:
+        # Kubernetes' clients expect both, even if they are false.
+        version.served, version.storage = version.served, version.storage
+
+
+def set_status(definition: CustomResourceDefinition, now: Timestamp) -> None:
+    """Bring the status up to date, in place. A definition is established as soon as it is stored, since one
+    whose names are taken is refused."""
+    status = definition.status
+    status.accepted_names.CopyFrom(definition.spec.names)
+    for version in definition.spec.versions:
+        if version.storage and version.name not in status.stored_versions:
+            status.stored_versions.append(version.name)
+    conditions = [
+        ("NamesAccepted", "NoConflicts", "no conflicts found"),
+        ("Established", "InitialNamesAccepted", "the initial names have been accepted"),
+    ]
+    if definition.metadata.HasField("deletion_timestamp"):
+        conditions.append(("Terminating", "InstanceDeletionInProgress", "its objects are being deleted"))
+    for name, reason, message in conditions:
+        set_condition(
+            status.conditions, Condition(type=name, status="True", reason=reason, message=message), now
+        )
+
+
+def name_conflicts(
+    definition: CustomResourceDefinition, others: Iterable[CustomResourceDefinition]
+) -> list[FieldFault]:
+    """The names that another definition of the same group has already."""
+    resources, kinds = _resource_names(definition.spec.names), _kind_names(definition.spec.names)
+    return [
+        FieldFault(f"spec.names.{own[name]}", f"{name!r} is already in use by {other.metadata.name}")
+        for other in others
+        if other.spec.group == definition.spec.group and other.metadata.name != definition.metadata.name
+        for own, taken in (
+            (resources, _resource_names(other.spec.names)),
+            (kinds, _kind_names(other.spec.names)),
+        )
+        for name in own
+        if name in taken
+    ]
+
+
+def schemas_changed(new: CustomResourceDefinition, old: CustomResourceDefinition | None) -> bool:
+    """Whether something has changed that `schema_faults` looks at."""
+    return old is None or new.spec.versions != old.spec.versions
+
+
+def _resource_names(names: CustomResourceDefinitionNames) -> dict[str, str]:
+    """Each with the field that has it."""
+    return dict.fromkeys(names.short_names, "shortNames") | {
+        names.singular: "singular",
+        names.plural: "plural",
+    }
+
+
+def _kind_names(names: CustomResourceDefinitionNames) -> dict[str, str]:
+    return {names.list_kind: "listKind", names.kind: "kind"}

@@ -1,0 +1,129 @@
+"""The keywords of a schema, and the types of their values. Only what passes here can become a `Schema`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from h9s.api.custom_resources.json_values import printable, shown, type_name
+from h9s.api.suggestions import suggestion
+from h9s.errors import FieldFault
+
+JUNCTORS = ("allOf", "anyOf", "oneOf")
+
+_COUNTS = ("maxItems", "minItems", "maxLength", "minLength", "maxProperties", "minProperties")
+_NUMBER = ("number", "integer")
+#: The types that a keyword's value may have; none: any.
+_TYPES: dict[str, tuple[str, ...]] = {
+    **dict.fromkeys(("default", "example"), ()),
+    **dict.fromkeys(
+        (
+            "type",
+            "format",
+            "pattern",
+            "title",
+            "description",
+            "x-kubernetes-list-type",
+            "x-kubernetes-map-type",
+        ),
+        ("string",),
+    ),
+    **dict.fromkeys(
+        (
+            "nullable",
+            "uniqueItems",
+            "exclusiveMaximum",
+            "exclusiveMinimum",
+            "x-kubernetes-embedded-resource",
+            "x-kubernetes-int-or-string",
+            "x-kubernetes-preserve-unknown-fields",
+        ),
+        ("boolean",),
+    ),
+    **dict.fromkeys(_COUNTS, ("integer",)),
+    **dict.fromkeys(("maximum", "minimum", "multipleOf"), _NUMBER),
+    **dict.fromkeys(
+        (*JUNCTORS, "enum", "required", "x-kubernetes-list-map-keys", "x-kubernetes-validations"), ("array",)
+    ),
+    **dict.fromkeys(("properties", "items", "not", "externalDocs"), ("object",)),
+    "additionalProperties": ("object", "boolean"),
+}
+_RULE_TYPES = {
+    **dict.fromkeys(("rule", "message", "messageExpression", "reason", "fieldPath"), ("string",)),
+    "optionalOldSelf": ("boolean",),
+}
+_CHOICES = {
+    "type": ("array", "boolean", "integer", "number", "object", "string"),
+    "x-kubernetes-list-type": ("atomic", "map", "set"),
+    "x-kubernetes-map-type": ("atomic", "granular"),
+}
+_UNSUPPORTED = ("$ref", "additionalItems", "definitions", "dependencies", "id", "patternProperties")
+#: Generators write these and vendors' extensions. They say nothing about valid values.
+_ANNOTATIONS = ("$comment", "$schema", "deprecated", "examples", "readOnly", "writeOnly")
+
+
+def keyword_faults(node: Any, path: str) -> Iterator[FieldFault]:
+    """Faults of the keywords of a schema and of those below it. A keyword that is null counts as absent."""
+    if not isinstance(node, dict):
+        yield _wrong_type(path, node, ("object",))
+        return
+    for name, value in node.items():
+        where = f"{path}.{printable(name)}"
+        if value is None or name in _ANNOTATIONS:
+            continue
+        if name in _UNSUPPORTED:
+            yield FieldFault(where, f"Forbidden: {name} is not supported")
+        elif name not in _TYPES:
+            hint = suggestion(name, _TYPES)
+            if not name.startswith("x-") or (hint and name.startswith("x-k")):
+                yield FieldFault(where, f"unknown keyword{hint}")
+        elif _TYPES[name] and type_name(value) not in _TYPES[name]:
+            yield _wrong_type(where, value, _TYPES[name])
+        else:
+            yield from _value_faults(name, value, where)
+
+
+def _value_faults(name: str, value: Any, path: str) -> Iterator[FieldFault]:
+    if name == "properties":
+        for field, below in value.items():
+            yield from keyword_faults({} if below is None else below, f"{path}[{printable(field)}]")
+    elif name in ("items", "not", "additionalProperties") and isinstance(value, dict):
+        yield from keyword_faults(value, path)
+    elif name in JUNCTORS:
+        for index, below in enumerate(value):
+            yield from keyword_faults(below, f"{path}[{index}]")
+    elif name in ("required", "x-kubernetes-list-map-keys"):
+        for index, field in enumerate(value):
+            if not isinstance(field, str):
+                yield _wrong_type(f"{path}[{index}]", field, ("string",))
+    elif name == "x-kubernetes-validations":
+        for index, rule in enumerate(value):
+            yield from _rule_faults(rule, f"{path}[{index}]")
+    elif name in _CHOICES and value and value not in _CHOICES[name]:
+        supported = ", ".join(map(shown, _CHOICES[name]))
+        yield FieldFault(path, f"Unsupported value: {shown(value)}: supported values: {supported}")
+    elif name in _COUNTS and value < 0:
+        yield FieldFault(path, f"Invalid value: {value}: must not be negative")
+    elif name == "multipleOf" and value <= 0:
+        yield FieldFault(path, f"Invalid value: {value}: must be greater than 0")
+    elif name == "uniqueItems" and value:
+        yield FieldFault(
+            path, "Forbidden: uniqueItems cannot be set to true: use x-kubernetes-list-type: set"
+        )
+    elif name == "x-kubernetes-preserve-unknown-fields" and not value:
+        yield FieldFault(path, "Invalid value: false: must be true or undefined")
+
+
+def _rule_faults(rule: Any, path: str) -> Iterator[FieldFault]:
+    if not isinstance(rule, dict):
+        yield _wrong_type(path, rule, ("object",))
+        return
+    for name, value in rule.items():
+        if name not in _RULE_TYPES:
+            yield FieldFault(f"{path}.{printable(name)}", f"unknown field{suggestion(name, _RULE_TYPES)}")
+        elif value is not None and type_name(value) not in _RULE_TYPES[name]:
+            yield _wrong_type(f"{path}.{name}", value, _RULE_TYPES[name])
+
+
+def _wrong_type(path: str, value: Any, types: tuple[str, ...]) -> FieldFault:
+    return FieldFault(path, f"Invalid value: {shown(value)}: must be of type {' or '.join(types)}")

@@ -1,0 +1,139 @@
+"""What a write does to a custom object: pruning, defaulting and validation by its version.
+
+`normalize` and `object_faults` take serialized messages, so that worker processes can run them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinitionVersion
+from h9s.api.custom_kinds import content_of, set_content
+from h9s.api.custom_resources.json_values import canonical, is_deeper, same
+from h9s.api.custom_resources.pruning import prune, with_defaults
+from h9s.api.custom_resources.scale import scale_faults
+from h9s.api.custom_resources.schema import RESOURCE_FIELDS, Schema, schema_of
+from h9s.api.custom_resources.value_validation import REQUIRED, value_faults
+from h9s.api.custom_resources.versions import content_as_read, has_status
+from h9s.errors import FieldFault, InvalidError
+
+#: Of objects and lists in each other.
+MAX_DEPTH = 64
+_CHEAP_SCHEMA_BYTES = 32 * 1024
+_CHEAP_CONTENT_BYTES = 4 * 1024
+#: Rules rely on types, required fields and limits of size.
+_BLOCK_RULES = (REQUIRED, "Too long", "Too many", "Unsupported value")
+_RULES_NOT_CHECKED = FieldFault(
+    "",
+    "some validation rules were not checked because the object was invalid; correct the existing errors to"
+    " complete validation",
+)
+
+
+class Normalized(NamedTuple):
+    """The content to store, and the paths of the fields that it has lost."""
+
+    content: bytes
+    pruned: list[str]
+
+
+def is_cheap(
+    version: CustomResourceDefinitionVersion, obj: CustomObject, old: CustomObject | None = None
+) -> bool:
+    """Whether `normalize` and `object_faults` take a few milliseconds at most, whatever the content is."""
+    size = max(len(obj.content), len(old.content) if old else 0)
+    if size > _CHEAP_CONTENT_BYTES or version.ByteSize() > _CHEAP_SCHEMA_BYTES:
+        return False
+    return size <= _cheap_size(schema_of(version))
+
+
+@lru_cache(maxsize=256)
+def _cheap_size(schema: Schema) -> int:
+    """Less, if the schema makes much work for each item of a list, which can be as short as `{}`."""
+    nodes = list(schema.nodes())
+    if any(node.rules or node.pattern or node.embedded for node in nodes):
+        return -1
+    repeated = {
+        below for node in nodes for part in (node.items, node.values) if part for below in part.nodes()
+    }
+    work = sum(len(node.junctors) + bool(node.default) + len(node.default) // 8 for node in repeated)
+    # A missing field is a fault, and there are few of those, unless it only rules out an alternative.
+    work += sum(len(part.required) for node in repeated for part in node.junctors) // 8
+    return _CHEAP_CONTENT_BYTES // (1 + work)
+
+
+def normalize(version: bytes, content: bytes) -> Normalized:
+    """Prune and default the content of an object. Raises InvalidError if it is no JSON object, or nested
+    too deeply."""
+    schema = schema_of(CustomResourceDefinitionVersion.FromString(version))
+    fields = content_of(CustomObject(kind="object", content=content))
+    if is_deeper(fields, MAX_DEPTH):
+        raise InvalidError(f"the object is nested more than {MAX_DEPTH} levels deep")
+    for name in RESOURCE_FIELDS:
+        fields.pop(name, None)
+    pruned = prune(fields, schema)
+    with_defaults(fields, schema)
+    return Normalized(canonical(fields), pruned)
+
+
+def unknown_field_warnings(pruned: Iterable[str]) -> list[str]:
+    """In Kubernetes' words."""
+    return [f'unknown field "{path}"' for path in pruned]
+
+
+def object_faults(
+    version: bytes, new: bytes, old: bytes | None = None, status_only: bool = False
+) -> list[FieldFault]:
+    """The faults of a normalized object, except those that metadata of any kind can have. `old` is in the
+    same version. `status_only`: it is written through the status subresource."""
+    declared = CustomResourceDefinitionVersion.FromString(version)
+    schema = schema_of(declared)
+    document, before = _document(new), None if old is None else _document(old, schema)
+    if not status_only:
+        faults = value_faults(document, schema, before)
+    elif "status" in document and (status := schema.field("status")):
+        faults = value_faults(document["status"], status, (before or {}).get("status"), (None, "status"))
+    else:
+        faults = []
+    faults += scale_faults(declared, document, before or {})
+    if not schema.has_rules:
+        return faults
+    if any(each.message.startswith(_BLOCK_RULES) or "must be of type" in each.message for each in faults):
+        return [*faults, _RULES_NOT_CHECKED]
+    from h9s.api.custom_resources.rule_validation import rule_faults
+
+    return faults + rule_faults(document, schema, before)
+
+
+def _document(serialized: bytes, schema: Schema | None = None) -> dict[str, Any]:
+    """With the part of the metadata that schemas and rules can see. With a schema, as it is read today."""
+    obj = CustomObject.FromString(serialized)
+    metadata = {"name": obj.metadata.name, "generateName": obj.metadata.generate_name}
+    return {
+        **(content_of(obj) if schema is None else content_as_read(obj, schema)),
+        "apiVersion": obj.api_version,
+        "kind": obj.kind,
+        "metadata": {name: text for name, text in metadata.items() if text},
+    }
+
+
+def copy_status(obj: CustomObject, source: CustomObject | None) -> None:
+    """Give an object the status of another, or none, in place."""
+    content, other = content_of(obj), {} if source is None else content_of(source)
+    content.pop("status", None)
+    if "status" in other:
+        content["status"] = other["status"]
+    set_content(obj, content)
+
+
+def differs_beyond_status(
+    version: CustomResourceDefinitionVersion, new: CustomObject, old: CustomObject
+) -> bool:
+    """Whether a change of the content counts for `metadata.generation`. Without the subresource, the status
+    is a field like any other."""
+    if new.content == old.content:
+        return False
+    ignored = {"status": None} if has_status(version) else {}
+    return not same(content_of(new) | ignored, content_of(old) | ignored)

@@ -1,0 +1,91 @@
+"""Gives a value the shape of its schema: removes unknown fields and nulls, and sets defaults."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import orjson
+
+from h9s._pb.meta_pb2 import ObjectMeta
+from h9s.api.custom_resources.json_values import MAX_REPORTED, Location, path_text
+from h9s.api.custom_resources.schema import RESOURCE_FIELDS, Schema
+from h9s.errors import InvalidError
+
+#: A large default in each item of a long list could fill the memory.
+MAX_DEFAULTS_BYTES = 1024 * 1024
+_METADATA_FIELDS = frozenset({"selfLink", *(field.json_name for field in ObjectMeta.DESCRIPTOR.fields)})
+_NO_FIELDS = Schema({})
+
+
+def prune(value: Any, schema: Schema) -> list[str]:
+    """Remove the fields that the schema does not know, in place. Returns the paths of the first ones."""
+    pruned: list[Location] = []
+    _prune(value, schema, None, pruned, keep=False)
+    return sorted(map(path_text, pruned[:MAX_REPORTED]))
+
+
+def _prune(value: Any, schema: Schema, location: Location, pruned: list[Location], *, keep: bool) -> None:
+    """`keep`: it is an item of a list that preserves unknown fields."""
+    keep = keep or schema.preserves_unknown
+    if isinstance(value, list):
+        if schema.items or not keep:
+            for index, item in enumerate(value):
+                if isinstance(item, (dict, list)):
+                    _prune(item, schema.items or _NO_FIELDS, (location, index), pruned, keep=keep)
+    elif isinstance(value, dict):
+        for name, field in list(value.items()):
+            if schema.embedded and name in RESOURCE_FIELDS:
+                if name == "metadata" and isinstance(field, dict):
+                    _prune_metadata(field, (location, name), pruned)
+            elif below := schema.field(name):
+                if isinstance(field, (dict, list)):
+                    _prune(field, below, (location, name), pruned, keep=False)
+            elif not keep:
+                del value[name]
+                pruned.append((location, name))
+
+
+def _prune_metadata(metadata: dict[str, Any], location: Location, pruned: list[Location]) -> None:
+    for name, field in list(metadata.items()):
+        if name not in _METADATA_FIELDS:
+            pruned.append((location, name))
+        if name not in _METADATA_FIELDS or field is None:
+            del metadata[name]
+
+
+def with_defaults(value: Any, schema: Schema) -> Any:
+    """The value, changed in place, with the defaults of missing fields. A null that the schema does not allow
+    counts as missing. Raises InvalidError if the defaults add too much."""
+    return _Defaulter().complete(value, schema)
+
+
+class _Defaulter:
+    def __init__(self) -> None:
+        self._added = 0
+
+    def complete(self, value: Any, schema: Schema) -> Any:
+        if value is None and schema.default and not schema.nullable:
+            value = self._default("", schema)
+        if isinstance(value, dict):
+            for name, defaulted in schema.defaulted:
+                if name not in value:
+                    value[name] = self._default(name, defaulted)
+            for name, field in list(value.items()):
+                if below := schema.field(name):
+                    value[name] = self.complete(field, below)
+                    if value[name] is None and not below.nullable:
+                        del value[name]
+        elif isinstance(value, list) and schema.items:
+            value[:] = [self.complete(item, schema.items) for item in value]
+        elif isinstance(value, float) and value.is_integer() and abs(value) <= 2**53:
+            # JSON has one type for both, and Go's clients cannot read 2.0 into an integer.
+            return int(value)
+        return value
+
+    def _default(self, name: str, schema: Schema) -> Any:
+        self._added += len(name) + len(schema.default) + len('"":,')
+        if self._added > MAX_DEFAULTS_BYTES:
+            raise InvalidError(
+                f"the schema's defaults add more than {MAX_DEFAULTS_BYTES} bytes to the object"
+            )
+        return orjson.loads(schema.default)

@@ -1,0 +1,158 @@
+"""Validates a value by the CEL rules of its schema (`x-kubernetes-validations`)."""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import Any
+
+from h9s.api import cel
+from h9s.api.custom_resources.json_values import (
+    MAX_REPORTED,
+    Location,
+    path_text,
+    printable,
+    same,
+    shown,
+    type_name,
+)
+from h9s.api.custom_resources.schema import Schema, ValidationRule
+from h9s.api.custom_resources.value_validation import old_items
+from h9s.errors import FieldFault
+
+VARIABLES = ("self", "oldSelf")
+#: How a message begins, by the rule's `reason`.
+REASONS = {
+    "FieldValueInvalid": "Invalid value",
+    "FieldValueForbidden": "Forbidden",
+    "FieldValueRequired": "Required value",
+    "FieldValueDuplicate": "Duplicate value",
+}
+_MAX_MESSAGE = 5 * 1024
+_FIELD_STEP = re.compile(r"\.([^.\[\]]++)|\['((?:[^'\\]|\\.)*+)'\]")
+_PARSERS: dict[str, Callable[[str], Any]] = {
+    "byte": base64.b64decode,
+    "date": cel.Timestamp.parse,
+    "date-time": lambda text: cel.Timestamp.parse(text.upper()),
+    "duration": cel.Duration.parse,
+}
+
+
+def rule_faults(value: Any, schema: Schema, old: Any = None, location: Location = None) -> list[FieldFault]:
+    """The first rules that a value of the right types breaks. `old` is None if it is new.
+
+    Of a part that is unchanged, only the rules with `oldSelf` count. All rules share one budget.
+    """
+    evaluation = _Evaluation()
+    faults = evaluation.faults(value, old, schema, location, unchanged=False)
+    return list(islice(faults, MAX_REPORTED))
+
+
+def field_path_names(path: str) -> list[str] | None:
+    """The steps of a rule's fieldPath, `.a['b.c']`; None if it is no such path."""
+    found, position = [], 0
+    while position < len(path):
+        step = _FIELD_STEP.match(path, position)
+        if step is None:
+            return None
+        found.append(step[1] or re.sub(r"\\(.)", r"\1", step[2]))
+        position = step.end()
+    return found
+
+
+class _Evaluation:
+    """The rules of one object."""
+
+    def __init__(self) -> None:
+        self._budget = cel.Budget()
+        self._is_over = False
+        #: By the id of an object or list, so that rules at several levels convert it once.
+        self._converted: dict[int, Any] = {}
+
+    def faults(
+        self, value: Any, old: Any, schema: Schema, at: Location, *, unchanged: bool
+    ) -> Iterator[FieldFault]:
+        if value is None or not schema.has_rules or self._is_over:
+            return
+        unchanged = unchanged or (old is not None and same(value, old))
+        for rule in schema.rules:
+            if not self._is_over and (fault := self._check(rule, value, old, schema, at, unchanged)):
+                yield fault
+        if isinstance(value, dict):
+            before = old if isinstance(old, dict) else {}
+            for name, field in value.items():
+                if below := schema.field(name):
+                    yield from self.faults(field, before.get(name), below, (at, name), unchanged=unchanged)
+        elif isinstance(value, list) and schema.items:
+            for index, (item, was) in enumerate(zip(value, old_items(value, schema, old), strict=True)):
+                yield from self.faults(item, was, schema.items, (at, index), unchanged=unchanged)
+
+    def _check(
+        self, rule: ValidationRule, value: Any, old: Any, schema: Schema, at: Location, unchanged: bool
+    ) -> FieldFault | None:
+        program = cel.compile_expression(rule.rule, variables=VARIABLES, result=bool)
+        is_transition = "oldSelf" in program.variables
+        if (old is None and not rule.optional_old_self) if is_transition else unchanged:
+            return None
+        bindings = {"self": self._typed(value, schema), "oldSelf": self._typed(old, schema)}
+        if rule.optional_old_self:
+            bindings["oldSelf"] = cel.NONE if old is None else cel.Optional(bindings["oldSelf"])
+        try:
+            if program.evaluate(bindings, budget=self._budget):
+                return None
+        except cel.EvaluationError as error:
+            self._is_over = isinstance(error, cel.CostError)
+            cause = f"{printable(str(error))} evaluating rule: {printable(rule.message or rule.rule.strip())}"
+            return FieldFault(path_text(at), f'Invalid value: "{type_name(value)}": {cause}')
+        for name in field_path_names(rule.field_path) or ():
+            at = (at, name)
+        start = REASONS[rule.reason or "FieldValueInvalid"]
+        if start in ("Invalid value", "Duplicate value") and not isinstance(value, dict | list):
+            start += f": {shown(value)}"
+        return FieldFault(path_text(at), f"{start}: {printable(self._message(rule, bindings), _MAX_MESSAGE)}")
+
+    def _message(self, rule: ValidationRule, bindings: dict[str, Any]) -> str:
+        fixed = rule.message.strip() or f"failed rule: {rule.rule.strip()}"
+        if not rule.message_expression:
+            return fixed
+        program = cel.compile_expression(rule.message_expression, variables=VARIABLES, result=str)
+        try:
+            text: str = program.evaluate(bindings, budget=self._budget).strip()
+        except cel.EvaluationError as error:
+            return f"{fixed} (its messageExpression failed: {error})"
+        return text if text and "\n" not in text and len(text) <= _MAX_MESSAGE else fixed
+
+    def _typed(self, value: Any, schema: Schema | None) -> Any:
+        """The value with the types that CEL gives it by its schema. Null fields count as absent."""
+        if schema is None or value is None:
+            return value
+        if not isinstance(value, dict | list):
+            return _typed_scalar(value, schema)
+        if id(value) not in self._converted:
+            typed: Any
+            if isinstance(value, dict):
+                typed = {
+                    name: self._typed(field, schema.field(name))
+                    for name, field in value.items()
+                    if field is not None or name not in schema.properties
+                }
+            else:
+                typed = [self._typed(item, schema.items) for item in value]
+                if schema.list_type != "atomic":
+                    typed = cel.UnorderedList(typed, keys=schema.list_keys)
+            self._converted[id(value)] = typed
+        return self._converted[id(value)]
+
+
+def _typed_scalar(value: Any, schema: Schema) -> Any:
+    if schema.type == "number" and type(value) is int:
+        return float(value)
+    if isinstance(value, str) and schema.format in _PARSERS:
+        try:
+            return _PARSERS[schema.format](value)
+        except (ValueError, cel.EvaluationError):
+            # It is older than its format. Only the rules that use it fail, for its type.
+            return value
+    return value

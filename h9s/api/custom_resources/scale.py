@@ -1,0 +1,86 @@
+"""The scale subresource of custom objects."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinitionVersion
+from h9s.api.custom_kinds import content_of, set_content
+from h9s.api.custom_resources.json_values import field_names, same, shown, value_at
+from h9s.errors import FieldFault, InvalidError
+
+_MAX_REPLICAS = 2**31 - 1
+
+
+class Scale(NamedTuple):
+    """What is missing in the object is 0 or ""."""
+
+    replicas: int
+    status_replicas: int
+    selector: str
+
+
+def scale_of(version: CustomResourceDefinitionVersion, obj: CustomObject) -> Scale:
+    """Raises InvalidError if one of the fields has a value that it cannot have."""
+    content, paths = content_of(obj), version.subresources.scale
+    if faults := scale_faults(version, content, {}):
+        raise InvalidError(", ".join(map(str, faults)), faults=faults)
+    return Scale(
+        _at(content, paths.spec_replicas_path) or 0,
+        _at(content, paths.status_replicas_path) or 0,
+        _at(content, paths.label_selector_path) or "",
+    )
+
+
+def set_replicas(version: CustomResourceDefinitionVersion, obj: CustomObject, replicas: int) -> None:
+    """Set the wanted replicas, in place. Raises InvalidError if a field on the way is no object."""
+    set_content(obj, _with_replicas(version, obj, replicas))
+
+
+def only_replicas_differ(
+    version: CustomResourceDefinitionVersion, new: CustomObject, old: CustomObject
+) -> bool:
+    """Whether the subresource could have made the content of `new` from that of `old`."""
+    if not version.subresources.HasField("scale"):
+        return False
+    return same(_with_replicas(version, new, 0), _with_replicas(version, old, 0))
+
+
+def scale_faults(
+    version: CustomResourceDefinitionVersion, content: dict[str, Any], old: dict[str, Any]
+) -> list[FieldFault]:
+    """Faults of the fields that the subresource shows, as far as they differ from `old`."""
+    paths, faults = version.subresources.scale, []
+    for path in (paths.spec_replicas_path, paths.status_replicas_path, paths.label_selector_path):
+        value = _at(content, path)
+        if value is None or same(value, _at(old, path)):
+            continue
+        if path == paths.label_selector_path:
+            demand = "" if isinstance(value, str) else "should be a string"
+        elif type(value) is not int or value < 0:
+            demand = "should be a non-negative integer"
+        else:
+            demand = f"should be less than or equal to {_MAX_REPLICAS}" if value > _MAX_REPLICAS else ""
+        if demand:
+            faults.append(FieldFault(path.removeprefix("."), f"Invalid value: {shown(value)}: {demand}"))
+    return faults
+
+
+def _at(content: dict[str, Any], path: str) -> Any:
+    return value_at(content, field_names(path)) if path else None
+
+
+def _with_replicas(
+    version: CustomResourceDefinitionVersion, obj: CustomObject, replicas: int
+) -> dict[str, Any]:
+    path = version.subresources.scale.spec_replicas_path
+    *parents, last = field_names(path)
+    content = parent = content_of(obj)
+    for name in parents:
+        if parent.get(name) is None:
+            parent[name] = {}
+        parent = parent[name]
+        if not isinstance(parent, dict):
+            raise InvalidError(f"{path} cannot be set: {name} is not an object")
+    parent[last] = replicas
+    return content

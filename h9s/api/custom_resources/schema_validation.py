@@ -1,0 +1,187 @@
+"""Checks the schemas of a CustomResourceDefinition. This can take seconds, so it is for a worker process."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import Any, NamedTuple
+
+import orjson
+
+from h9s._pb.extensions_pb2 import CustomResourceDefinition, CustomResourceDefinitionVersion
+from h9s.api import cel
+from h9s.api.custom_resources.json_values import MAX_REPORTED, field_names, is_deeper, printable, shown
+from h9s.api.custom_resources.keywords import keyword_faults
+from h9s.api.custom_resources.pruning import prune, with_defaults
+from h9s.api.custom_resources.rule_validation import REASONS, VARIABLES, field_path_names, rule_faults
+from h9s.api.custom_resources.schema import Schema, ValidationRule
+from h9s.api.custom_resources.structure import Node, node_faults, root_faults
+from h9s.api.custom_resources.value_validation import value_faults
+from h9s.errors import FieldFault, InvalidError
+
+#: Of the schema's JSON, in which each level of fields takes two.
+MAX_SCHEMA_DEPTH = 100
+#: Of one version. Gateways and howbectl read a schema in one step.
+MAX_SCHEMA_NODES = 20_000
+
+_STRING = {"type": "string"}
+#: What rules see of any resource.
+_RESOURCE_PROPERTIES = {
+    "apiVersion": _STRING,
+    "kind": _STRING,
+    "metadata": {"type": "object", "properties": {"name": _STRING, "generateName": _STRING}},
+}
+
+_Faults = Iterator[FieldFault]
+
+
+class _Place(NamedTuple):
+    """A node that describes the object, a field, an entry or an item."""
+
+    node: Node
+    schema: Schema
+    path: str
+    #: Whether the old value can be found: it is in no list, or only in lists of type map.
+    has_old: bool
+
+
+def schema_faults(definition: bytes) -> list[FieldFault]:
+    """The first faults of the schemas and selectable fields of a serialized definition."""
+    versions = CustomResourceDefinition.FromString(definition).spec.versions
+    faults = (
+        fault
+        for index, version in enumerate(versions)
+        for fault in _version_faults(version, f"spec.versions[{index}]")
+    )
+    return _first(faults)
+
+
+def _first(faults: _Faults) -> list[FieldFault]:
+    return list(islice(faults, MAX_REPORTED))
+
+
+def _version_faults(version: CustomResourceDefinitionVersion, version_path: str) -> list[FieldFault]:
+    """Each step relies on those before it."""
+    path = f"{version_path}.schema.openAPIV3Schema"
+    try:
+        node = orjson.loads(version.schema.open_api_v3_schema.raw or b"{}")
+    except orjson.JSONDecodeError as error:
+        return [FieldFault(path, f"is not JSON: {error}")]
+    if is_deeper(node, MAX_SCHEMA_DEPTH):
+        return [FieldFault(path, f"is nested more than {MAX_SCHEMA_DEPTH} levels deep")]
+    if faults := _first(keyword_faults(node, path)):
+        return faults
+    schema = Schema(node)
+    if (count := sum(1 for _ in schema.nodes())) > MAX_SCHEMA_NODES:
+        return [FieldFault(path, f"describes {count} values; at most {MAX_SCHEMA_NODES}")]
+    as_seen = {**node, "properties": (node.get("properties") or {}) | _RESOURCE_PROPERTIES}
+    root = _Place(node, schema, path, has_old=True)
+    below = list(_places_below(root))
+    return (
+        _first(root_faults(node, schema, path))
+        or _first(
+            fault for each in (root, *below) for fault in node_faults(each.node, each.schema, each.path)
+        )
+        or _first(fault for each in (root._replace(node=as_seen), *below) for fault in _rules_faults(each))
+        or _first(fault for each in below for fault in _default_faults(each))
+        or _first(_selectable_faults(version, schema, version_path))
+    )
+
+
+def _places_below(place: _Place) -> Iterator[_Place]:
+    node, schema, path, has_old = place
+    children = [
+        _Place(node["properties"][name] or {}, field, f"{path}.properties[{printable(name)}]", has_old)
+        for name, field in schema.properties.items()
+    ]
+    if schema.items:
+        children.append(
+            _Place(node["items"], schema.items, f"{path}.items", has_old and bool(schema.list_keys))
+        )
+    if schema.values and isinstance(node["additionalProperties"], dict):
+        children.append(
+            _Place(node["additionalProperties"], schema.values, f"{path}.additionalProperties", has_old)
+        )
+    for child in children:
+        yield child
+        yield from _places_below(child)
+
+
+def _rules_faults(place: _Place) -> _Faults:
+    for index, rule in enumerate(place.schema.rules):
+        for field, message in _rule_faults(rule, place):
+            yield FieldFault(f"{place.path}.x-kubernetes-validations[{index}].{field}", message)
+
+
+def _rule_faults(rule: ValidationRule, place: _Place) -> Iterator[tuple[str, str]]:
+    """Each with the field of the rule that has it."""
+    if not rule.rule.strip():
+        yield "rule", "Required value: rule is not specified"
+        return
+    if "\n" in rule.message.strip():
+        yield "message", "Invalid value: message must not contain line breaks"
+    if rule.reason and rule.reason not in REASONS:
+        yield "reason", f"Unsupported value: {shown(rule.reason)}: supported values: {', '.join(REASONS)}"
+    steps = field_path_names(rule.field_path)
+    if steps is None or _schema_at(place.schema, steps) is None:
+        yield "fieldPath", f"Invalid value: {shown(rule.field_path)}: must be a valid path to a field"
+    schemas = dict.fromkeys(("self",) if rule.optional_old_self else VARIABLES, place.node)
+    try:
+        program = cel.compile_expression(rule.rule, variables=VARIABLES, result=bool, schemas=schemas)
+    except cel.CompileError as error:
+        yield "rule", f"Invalid value: {shown(rule.rule)}: compilation failed: {error}"
+        return
+    if "oldSelf" not in program.variables:
+        if rule.optional_old_self:
+            yield "optionalOldSelf", "Invalid value: true: may not be set if oldSelf is not used in rule"
+    elif not place.has_old:
+        demand = (
+            "oldSelf cannot be used on the uncorrelatable portion of the schema: in a list not of type map"
+        )
+        yield "rule", f"Invalid value: {shown(rule.rule)}: {demand}"
+    if expression := rule.message_expression:
+        try:
+            cel.compile_expression(expression, variables=VARIABLES, result=str, schemas=schemas)
+        except cel.CompileError as error:
+            yield "messageExpression", f"Invalid value: {shown(expression)}: compilation failed: {error}"
+
+
+def _default_faults(place: _Place) -> _Faults:
+    schema, path = place.schema, f"{place.path}.default"
+    if not schema.default:
+        return
+    value: Any = orjson.loads(schema.default)
+    if unknown := prune(value, schema):
+        yield FieldFault(path, f"Invalid value: must not have unknown fields: {', '.join(unknown[:5])}")
+        return
+    try:
+        value = with_defaults(value, schema)
+    except InvalidError as error:
+        yield FieldFault(path, error.message)
+        return
+    at = (None, "default")
+    for fault in value_faults(value, schema, None, at) or rule_faults(value, schema, None, at):
+        yield FieldFault(f"{place.path}.{fault.path}", fault.message)
+
+
+def _selectable_faults(version: CustomResourceDefinitionVersion, schema: Schema, path: str) -> _Faults:
+    for index, selectable in enumerate(version.selectable_fields):
+        steps = field_names(selectable.json_path)
+        found = _schema_at(schema, steps)
+        if steps[0] == "metadata":
+            demand = "must not point to fields in metadata"
+        elif found is None:
+            demand = "does not refer to a field of the schema"
+        elif found.type not in ("string", "boolean", "integer"):
+            demand = "must point to a field of type string, boolean or integer"
+        else:
+            continue
+        message = f"Invalid value: {shown(selectable.json_path)}: {demand}"
+        yield FieldFault(f"{path}.selectableFields[{index}].jsonPath", message)
+
+
+def _schema_at(schema: Schema, steps: list[str]) -> Schema | None:
+    found: Schema | None = schema
+    for name in steps:
+        found = found.field(name) if found else None
+    return found

@@ -1,0 +1,173 @@
+"""What makes a schema structural: each field has one type, which is declared outside of allOf, anyOf, oneOf
+and not. Only then can objects be pruned, defaulted and merged by it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from h9s.api.cel.patterns import PatternError, compile_pattern
+from h9s.api.custom_resources.json_values import printable, shown
+from h9s.api.custom_resources.keywords import JUNCTORS
+from h9s.api.custom_resources.schema import RESOURCE_FIELDS, Schema
+from h9s.errors import FieldFault
+
+Node = dict[str, Any]
+_Faults = Iterator[FieldFault]
+
+_INT_OR_STRING = [{"type": "integer"}, {"type": "string"}]
+_NOT_IN_JUNCTORS = (
+    "additionalProperties",
+    "default",
+    "description",
+    "nullable",
+    "title",
+    "type",
+    "x-kubernetes-embedded-resource",
+    "x-kubernetes-int-or-string",
+    "x-kubernetes-list-map-keys",
+    "x-kubernetes-list-type",
+    "x-kubernetes-map-type",
+    "x-kubernetes-preserve-unknown-fields",
+    "x-kubernetes-validations",
+)
+_RESOURCE_TYPES = dict(zip(RESOURCE_FIELDS, ("string", "string", "object"), strict=True))
+
+
+def root_faults(node: Node, schema: Schema, path: str) -> _Faults:
+    """What holds only for the schema of the whole object."""
+    if schema.type not in ("", "object"):
+        yield FieldFault(f"{path}.type", f"Invalid value: {shown(schema.type)}: must be object at the root")
+    for name in ("additionalProperties", "nullable", "default"):
+        if node.get(name) not in (None, False) or (name == "additionalProperties" and schema.values):
+            yield FieldFault(f"{path}.{name}", "Forbidden: must not be used at the root")
+    yield from _resource_faults(schema, path)
+    metadata = (node.get("properties") or {}).get("metadata") or {}
+    keywords = {name for name, value in metadata.items() if value} - {"type", "description", "properties"}
+    if keywords or set(metadata.get("properties") or ()) - {"name", "generateName"}:
+        yield FieldFault(
+            f"{path}.properties[metadata]",
+            "Forbidden: must not specify anything other than name and generateName, but metadata is"
+            " implicitly specified",
+        )
+    for name in RESOURCE_FIELDS:
+        if name in schema.properties and any(each.default for each in schema.properties[name].nodes()):
+            yield FieldFault(f"{path}.properties[{name}]", "Forbidden: must not have a default at the root")
+    # Like Kubernetes, only here. Below the root, published definitions break this rule.
+    for part, where in _junctors(node, path):
+        yield from _undeclared_faults(Schema(part), schema, path, where)
+
+
+def node_faults(node: Node, schema: Schema, path: str) -> _Faults:
+    """Faults of one node and of its allOf, anyOf, oneOf and not, but not of its fields or items."""
+    if schema.embedded and schema.type != "object":
+        message = "Required value: must be object if x-kubernetes-embedded-resource is true"
+        yield FieldFault(f"{path}.type", message)
+    elif not (schema.type or schema.int_or_string or schema.preserves_unknown):
+        yield FieldFault(f"{path}.type", "Required value: must not be empty for specified fields and items")
+    if schema.int_or_string and schema.type:
+        yield FieldFault(f"{path}.type", "Forbidden: must be empty if x-kubernetes-int-or-string is true")
+    if schema.type == "array" and schema.items is None:
+        yield FieldFault(f"{path}.items", "Required value: must be specified")
+    if schema.properties and schema.values and node["additionalProperties"] is not True:
+        message = "Forbidden: additionalProperties and properties are mutual exclusive"
+        yield FieldFault(f"{path}.additionalProperties", message)
+    if schema.embedded:
+        yield from _resource_faults(schema, path)
+        if not (schema.properties or schema.preserves_unknown):
+            message = (
+                "Required value: an embedded resource needs them, or x-kubernetes-preserve-unknown-fields"
+            )
+            yield FieldFault(f"{path}.properties", message)
+    if node.get("x-kubernetes-map-type") and schema.type != "object":
+        yield FieldFault(
+            f"{path}.type", "Invalid value: must be object if x-kubernetes-map-type is specified"
+        )
+    if node.get("x-kubernetes-list-type") and schema.type != "array":
+        yield FieldFault(
+            f"{path}.type", "Invalid value: must be array if x-kubernetes-list-type is specified"
+        )
+    yield from _list_faults(schema, path)
+    yield from _pattern_faults(node, path)
+    for part, where in _junctors(node, path):
+        yield from _junctor_faults(part, where)
+
+
+def _resource_faults(schema: Schema, path: str) -> _Faults:
+    for name, wanted in _RESOURCE_TYPES.items():
+        if name in schema.properties and (found := schema.properties[name].type) != wanted:
+            yield FieldFault(f"{path}.properties[{name}].type", f'Invalid value: "{found}": must be {wanted}')
+
+
+def _list_faults(schema: Schema, path: str) -> _Faults:
+    items, keys = schema.items, f"{path}.x-kubernetes-list-map-keys"
+    if schema.list_keys and schema.list_type != "map":
+        yield FieldFault(keys, "Forbidden: must be empty if x-kubernetes-list-type is not map")
+    if items is None or schema.list_type == "atomic":
+        return
+    demand = f"if x-kubernetes-list-type is {schema.list_type}"
+    if items.nullable:
+        yield FieldFault(f"{path}.items.nullable", f"Forbidden: cannot be nullable {demand}")
+    if schema.list_type == "set":
+        if items.list_type != "atomic" or (items.type == "object" and items.map_type != "atomic"):
+            yield FieldFault(f"{path}.items", f"Invalid value: must be scalar or atomic {demand}")
+    elif not schema.list_keys:
+        yield FieldFault(keys, f"Required value: must not be empty {demand}")
+    elif items.type != "object":
+        yield FieldFault(f"{path}.items.type", f"Invalid value: must be object {demand}")
+    elif len(set(schema.list_keys) & items.properties.keys()) < len(schema.list_keys):
+        yield FieldFault(keys, "Invalid value: entries must all be names of item properties, each once")
+    else:
+        for name in schema.list_keys:
+            key = items.properties[name]
+            if key.type in ("array", "object") or key.nullable or not (key.default or name in items.required):
+                yield FieldFault(
+                    f"{path}.items.properties[{printable(name)}]",
+                    "Invalid value: this property is in x-kubernetes-list-map-keys, so it must be a scalar"
+                    " that is not nullable, and must have a default or be a required property",
+                )
+
+
+def _pattern_faults(node: Node, path: str) -> _Faults:
+    if pattern := node.get("pattern"):
+        try:
+            compile_pattern(pattern)
+        except PatternError as error:
+            demand = f"must be a valid regular expression, but isn't: {printable(str(error))}"
+            yield FieldFault(f"{path}.pattern", f"Invalid value: {shown(pattern)}: {demand}")
+
+
+def _junctors(node: Node, path: str) -> Iterator[tuple[Node, str]]:
+    """Without the anyOf that spells out x-kubernetes-int-or-string."""
+    for name in JUNCTORS:
+        if name != "anyOf" or node.get(name) != _INT_OR_STRING:
+            for index, part in enumerate(node.get(name) or ()):
+                yield part, f"{path}.{name}[{index}]"
+    if node.get("not") is not None:
+        yield node["not"], f"{path}.not"
+
+
+def _junctor_faults(node: Node, path: str) -> _Faults:
+    for name in _NOT_IN_JUNCTORS:
+        if node.get(name):
+            yield FieldFault(f"{path}.{name}", "Forbidden: must be empty to be structural")
+    yield from _pattern_faults(node, path)
+    for name, field in (node.get("properties") or {}).items():
+        yield from _junctor_faults(field or {}, f"{path}.properties[{printable(name)}]")
+    if node.get("items"):
+        yield from _junctor_faults(node["items"], f"{path}.items")
+    for part, where in _junctors(node, path):
+        yield from _junctor_faults(part, where)
+
+
+def _undeclared_faults(part: Schema, declared: Schema | None, path: str, where: str) -> _Faults:
+    if declared is None:
+        yield FieldFault(path, f"Required value: because it is defined in {where}")
+        return
+    for name, field in part.properties.items():
+        step = f".properties[{printable(name)}]"
+        yield from _undeclared_faults(field, declared.field(name), path + step, where + step)
+    if part.items:
+        yield from _undeclared_faults(part.items, declared.items, f"{path}.items", f"{where}.items")
+    for nested in part.junctors:
+        yield from _undeclared_faults(nested, declared, path, where)

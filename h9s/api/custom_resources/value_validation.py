@@ -1,0 +1,221 @@
+"""Validates a value by its schema, except for CEL rules. The messages are those of Kubernetes.
+
+A part that an update leaves unchanged is not validated again (ratcheting), so that objects stay writable when
+their schema becomes stricter.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from itertools import islice
+from typing import Any
+
+from h9s._pb.meta_pb2 import ObjectMeta
+from h9s.api import names
+from h9s.api.custom_resources import formats
+from h9s.api.custom_resources.json_values import (
+    MAX_REPORTED,
+    Location,
+    canonical,
+    path_text,
+    printable,
+    same,
+    shown,
+    type_name,
+)
+from h9s.api.custom_resources.schema import Schema
+from h9s.errors import FieldFault
+
+REQUIRED = "Required value"
+#: How many of an enum's values a message names.
+_MAX_LISTED = 32
+_INTEGER_BITS = {"int32": 32, "int64": 64}
+
+_Faults = Iterator[FieldFault]
+
+
+def value_faults(value: Any, schema: Schema, old: Any = None, location: Location = None) -> list[FieldFault]:
+    """The first faults of a pruned and defaulted value. `old` is None if it is new."""
+    return list(islice(_faults(value, schema, old, location), MAX_REPORTED))
+
+
+def old_items(items: list[Any], schema: Schema, old: Any) -> list[Any]:
+    """For each item, what it was before, or None. Only the items of a list of type map can be recognized."""
+    if not schema.list_keys or not isinstance(old, list):
+        return [None] * len(items)
+    by_key = {schema.item_key(item): item for item in old}
+    return [by_key.get(schema.item_key(item)) for item in items]
+
+
+def _faults(value: Any, schema: Schema, old: Any, at: Location) -> _Faults:
+    if (value is None and schema.nullable) or (old is not None and same(value, old)):
+        return
+    found = type_name(value)
+    expected = "integer,string" if schema.int_or_string else schema.type
+    if expected and found not in expected and (found, expected) != ("integer", "number"):
+        yield _invalid(at, found, f'must be of type {expected}: "{found}"')
+        return
+    if found == "object":
+        yield from _object_faults(value, schema, old if isinstance(old, dict) else {}, at)
+    elif found == "array":
+        yield from _list_faults(value, schema, old, at)
+    elif found == "string":
+        yield from _string_faults(value, schema, at)
+    elif found in ("integer", "number"):
+        yield from _number_faults(value, schema, at)
+    if schema.enum and canonical(value) not in schema.enum and not _is_listed_number(value, schema):
+        listed = [shown(each) for each in islice(schema.enum.values(), _MAX_LISTED)]
+        supported = ", ".join(listed + ["..."] * (len(schema.enum) > _MAX_LISTED))
+        yield FieldFault(path_text(at), f"Unsupported value: {shown(value)}: supported values: {supported}")
+    if schema.junctors:
+        yield from _junctor_faults(value, schema, at)
+
+
+def _is_listed_number(value: Any, schema: Schema) -> bool:
+    """The enum may have written 2 as 2.0."""
+    return type(value) is int and canonical(float(value)) in schema.enum
+
+
+def _object_faults(value: dict[str, Any], schema: Schema, old: dict[str, Any], at: Location) -> _Faults:
+    for name in schema.required:
+        if name not in value:
+            yield FieldFault(path_text((at, name)), REQUIRED)
+    if schema.bounds:
+        yield from _count_faults(len(value), schema, "Properties", at)
+    # The root is checked as any object's metadata is.
+    if schema.embedded and at is not None:
+        yield from _resource_faults(value, at)
+    for name, field in value.items():
+        if schema.forbids_additional:
+            yield _invalid((at, name), name, "is a forbidden property")
+        elif below := schema.field(name):
+            yield from _faults(field, below, old.get(name), (at, name))
+
+
+def _list_faults(value: list[Any], schema: Schema, old: Any, at: Location) -> _Faults:
+    if schema.bounds:
+        yield from _count_faults(len(value), schema, "Items", at)
+    if schema.items:
+        for index, (item, before) in enumerate(zip(value, old_items(value, schema, old), strict=True)):
+            yield from _faults(item, schema.items, before, (at, index))
+    if schema.list_type != "atomic":
+        seen = set()
+        for index, key in enumerate(map(schema.item_key, value)):
+            if key in seen:
+                yield FieldFault(path_text((at, index)), f"Duplicate value: {printable(key.decode())}")
+            seen.add(key)
+
+
+def _count_faults(count: int, schema: Schema, what: str, at: Location) -> _Faults:
+    if count > (most := schema.bounds.get(f"max{what}", math.inf)):
+        yield FieldFault(
+            path_text(at), f"Too many: {count}: must have at most {most} item{'s' * (most != 1)}"
+        )
+    if count < (least := schema.bounds.get(f"min{what}", 0)):
+        yield _invalid(at, count, f"should have at least {least} {what.lower()}")
+
+
+def _string_faults(value: str, schema: Schema, at: Location) -> _Faults:
+    if len(value) > (most := schema.bounds.get("maxLength", math.inf)):
+        yield FieldFault(path_text(at), f"Too long: may not be more than {most} byte{'s' * (most != 1)}")
+    elif len(value) < (least := schema.bounds.get("minLength", 0)):
+        yield _invalid(at, value, f"should be at least {least} chars long")
+    elif schema.pattern:
+        from h9s.api.cel.patterns import compile_pattern
+
+        if compile_pattern(schema.pattern).search(value) is None:
+            yield _invalid(at, value, f"should match '{printable(schema.pattern)}'")
+    if schema.format and not formats.is_valid(schema.format, value):
+        yield _invalid(at, value, f"must be of type {schema.format}: {shown(value)}")
+
+
+def _number_faults(value: float, schema: Schema, at: Location) -> _Faults:
+    if schema.type == "integer":
+        bits = _INTEGER_BITS.get(schema.format, 64)
+        if not -(2 ** (bits - 1)) <= value < 2 ** (bits - 1):
+            yield _invalid(at, value, f"must be of type integer with format int{bits}")
+    if not (bounds := schema.bounds):
+        return
+    most, least = bounds.get("maximum", math.inf), bounds.get("minimum", -math.inf)
+    if value > most or (value == most and schema.exclusive_maximum):
+        yield _invalid(at, value, f"should be less than {_limit(most, schema.exclusive_maximum)}")
+    if value < least or (value == least and schema.exclusive_minimum):
+        yield _invalid(at, value, f"should be greater than {_limit(least, schema.exclusive_minimum)}")
+    if "multipleOf" in bounds and not _is_multiple(value, bounds["multipleOf"]):
+        yield _invalid(at, value, f"should be a multiple of {bounds['multipleOf']}")
+
+
+def _limit(bound: float, exclusive: bool) -> str:
+    return f"{'' if exclusive else 'or equal to '}{str(bound).removesuffix('.0')}"
+
+
+def _is_multiple(value: float, factor: float) -> bool:
+    if isinstance(value, int) and isinstance(factor, int):
+        return value % factor == 0
+    # 0.3 is a multiple of 0.1, though not in binary.
+    quotient = value / factor
+    return math.isfinite(quotient) and math.isclose(quotient, round(quotient), rel_tol=1e-12)
+
+
+def _junctor_faults(value: Any, schema: Schema, at: Location) -> _Faults:
+    def first_fault(option: Schema) -> FieldFault | None:
+        return next(_faults(value, option, None, at), None)
+
+    def failed(demand: str) -> FieldFault:
+        return FieldFault(path_text(at), f'Invalid value: "{path_text(at)}" must {demand}')
+
+    for part in schema.all_of:
+        yield from _faults(value, part, None, at)
+    if schema.any_of and all(map(first_fault, schema.any_of)):
+        yield failed("validate at least one schema (anyOf)")
+        yield from _faults(value, schema.any_of[0], None, at)
+    if schema.one_of and (valid := sum(first_fault(option) is None for option in schema.one_of)) != 1:
+        found = f"{valid} valid alternatives" if valid else "none valid"
+        yield failed(f"validate one and only one schema (oneOf). Found {found}")
+        if not valid:
+            yield from _faults(value, schema.one_of[0], None, at)
+    if schema.negated and first_fault(schema.negated) is None:
+        yield failed("not validate the schema (not)")
+
+
+def _resource_faults(resource: dict[str, Any], at: Location) -> _Faults:
+    """Faults of the apiVersion, kind and metadata of an embedded resource."""
+    for name in ("apiVersion", "kind"):
+        text, path = resource.get(name), (at, name)
+        if text is None or text == "":
+            yield FieldFault(path_text(path), f"{REQUIRED}: must not be empty")
+        elif not isinstance(text, str):
+            yield _invalid(path, text, "must be a string")
+        elif text.count("/") > 1 if name == "apiVersion" else names.dns_label_fault(text.lower()):
+            yield _invalid(path, text, f"is not a valid {name}")
+    if resource.get("metadata") is not None:
+        yield from _metadata_faults(resource["metadata"], (at, "metadata"))
+
+
+def _metadata_faults(written: Any, at: Location) -> _Faults:
+    # Few schemas have embedded resources, and worker processes start faster without these.
+    from h9s.api.manifests import json_mapping
+    from h9s.api.validation.metadata import label_and_annotation_faults
+
+    if not isinstance(written, dict):
+        yield _invalid(at, written, "must be an object")
+        return
+    metadata = ObjectMeta()
+    faults = [
+        FieldFault(fault.path, fault.message)
+        for fault in json_mapping.read(metadata, written, ignore=frozenset({"selfLink"}))
+    ]
+    faults += label_and_annotation_faults(metadata, "")
+    if metadata.name and (message := names.path_segment_fault(metadata.name)):
+        faults.append(FieldFault("name", message))
+    if metadata.namespace and (message := names.dns_label_fault(metadata.namespace)):
+        faults.append(FieldFault("namespace", message))
+    for fault in faults:
+        path = path_text((at, fault.path.removeprefix(".")))
+        yield FieldFault(path, f"Invalid value: {printable(fault.message, 512)}")
+
+
+def _invalid(at: Location, value: Any, demand: str) -> FieldFault:
+    path = path_text(at)
+    return FieldFault(path, f"Invalid value: {shown(value)}: {path} in body {demand}")
