@@ -1,0 +1,297 @@
+"""Runs the policies that match a request, once for each binding and parameter object."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterable
+from typing import Any, Generic, NamedTuple, TypeVar
+
+import orjson
+
+from h9s._pb import admission_policies_pb2 as pb
+from h9s.api.kinds import CustomKind, Kind
+from h9s.apiserver.admission.dynamic.matching import matching_version, may_match, selectors_match
+from h9s.apiserver.admission.dynamic.reinvocation import Invocations
+from h9s.apiserver.admission.dynamic.request import AdmissionRequest
+from h9s.apiserver.admission.dynamic.reviews import Reviews
+from h9s.apiserver.admission.policies import jobs
+from h9s.apiserver.admission.policies.evaluation import Evaluator, Review
+from h9s.apiserver.admission.policies.jobs import Failure
+from h9s.apiserver.admission.policies.params import find_params, kind_of_params
+from h9s.apiserver.auth.attributes import Attributes, forbidden
+from h9s.apiserver.auth.authorizer import Authorizer
+from h9s.apiserver.secret_encryption import SecretEncryption
+from h9s.apiserver.stored_objects import DecodedObjects
+from h9s.apiserver.worker_processes import Workers
+from h9s.errors import AdmissionError, FieldFault, InvalidError, TooLargeError
+from h9s.store.protocol import Store, View
+
+P = TypeVar("P", pb.ValidatingAdmissionPolicy, pb.MutatingAdmissionPolicy)
+B = TypeVar("B", pb.ValidatingAdmissionPolicyBinding, pb.MutatingAdmissionPolicyBinding)
+_Policy = pb.ValidatingAdmissionPolicy | pb.MutatingAdmissionPolicy
+_Binding = pb.ValidatingAdmissionPolicyBinding | pb.MutatingAdmissionPolicyBinding
+
+FAILURES_ANNOTATION = "validation.policy.admission.k8s.io/validation_failure"
+_MAX_AUDITED_FAILURES = 50
+_CODES = {"Unauthorized": 401, "Forbidden": 403, "RequestEntityTooLarge": 413, "Invalid": 422}
+
+
+class _BoundPolicies(Generic[P, B]):
+    """The stored policies of one kind, with their bindings."""
+
+    def __init__(self, policy: type[P], binding: type[B]) -> None:
+        self._policies: DecodedObjects[P] = DecodedObjects(policy)
+        self._bindings: DecodedObjects[B] = DecodedObjects(binding)
+        self._sources: tuple[object, object] = (None, None)
+        self._pairs: list[tuple[P, B]] = []
+
+    def at(self, view: View) -> list[tuple[P, B]]:
+        """In the order of their names."""
+        policies, bindings = self._policies.at(view), self._bindings.at(view)
+        if policies is not self._sources[0] or bindings is not self._sources[1]:
+            by_name = {policy.metadata.name: policy for policy in policies}
+            self._sources = (policies, bindings)
+            self._pairs = [
+                (by_name[binding.spec.policy_name], binding)
+                for binding in sorted(bindings, key=lambda binding: binding.spec.policy_name)
+                if binding.spec.policy_name in by_name
+            ]
+        return self._pairs
+
+
+class _Params(NamedTuple):
+    name: str = ""
+    json: bytes = b"null"
+
+
+class Policies:
+    """Admission by the policies that this replica has applied."""
+
+    def __init__(
+        self,
+        *,
+        store: Store,
+        workers: Workers,
+        authorizer: Authorizer,
+        reviews: Reviews,
+        encryption: SecretEncryption,
+    ) -> None:
+        self._store = store
+        self._reviews = reviews
+        self._encryption = encryption
+        self._evaluator = Evaluator(workers=workers, authorizer=authorizer)
+        self._definitions = authorizer.definitions
+        self._mutating = _BoundPolicies(pb.MutatingAdmissionPolicy, pb.MutatingAdmissionPolicyBinding)
+        self._validating = _BoundPolicies(pb.ValidatingAdmissionPolicy, pb.ValidatingAdmissionPolicyBinding)
+
+    def is_configured(self) -> bool:
+        """Whether any policy has a binding."""
+        view = self._store.view()
+        return bool(self._mutating.at(view) or self._validating.at(view))
+
+    def matches(self, kind: Kind, operation: str, subresource: str) -> tuple[bool, bool]:
+        """Whether a mutating policy, and whether a validating one, may match such a request."""
+
+        def any_may_match(pairs: Iterable[tuple[_Policy, _Binding]]) -> bool:
+            rules = (policy.spec.match_constraints.resource_rules for policy, _ in pairs)
+            return any(may_match(one, kind, operation, subresource) for one in rules)
+
+        view = self._store.view()
+        return any_may_match(self._mutating.at(view)), any_may_match(self._validating.at(view))
+
+    async def mutate(self, request: AdmissionRequest, invocations: Invocations) -> AdmissionRequest:
+        """The request with the mutated object. Raises AdmissionError."""
+        if request.object is None:
+            return request
+        for policy, binding in self._mutating.at(self._store.view()):
+            if version := _matching_version(policy, binding, request):
+                async for params in self._params(policy, binding, request):
+                    key = f"policy/{policy.metadata.name}/{binding.metadata.name}/{params.name}"
+                    if invocations.is_due(key, request):
+                        request = await self._mutated(request, policy, binding, version, params)
+                        invocations.record(
+                            key, request, reinvoke=policy.spec.reinvocation_policy == "IfNeeded"
+                        )
+        return request
+
+    async def validate(self, request: AdmissionRequest) -> list[str]:
+        """The warnings. Adds to the request's audit annotations. Raises AdmissionError."""
+        findings = _Findings(request)
+        try:
+            for policy, binding in self._validating.at(self._store.view()):
+                if not findings.may_grow(policy, binding):
+                    continue
+                if version := _matching_version(policy, binding, request):
+                    async for params in self._params(policy, binding, request):
+                        review = await self._review(request, version, params)
+                        spec = policy.spec.SerializeToString()
+                        outcome = await self._evaluator.run(jobs.validate, review, spec, queue=_queue(policy))
+                        findings.add(policy, binding, outcome)
+                        if not findings.may_grow(policy, binding):
+                            break
+        finally:
+            findings.annotate()
+        if findings.refusal:
+            raise findings.refusal
+        return findings.warnings
+
+    async def _mutated(
+        self,
+        request: AdmissionRequest,
+        policy: pb.MutatingAdmissionPolicy,
+        binding: _Binding,
+        version: str,
+        params: _Params,
+    ) -> AdmissionRequest:
+        spec, kind = policy.spec.SerializeToString(), request.kind
+        merges = any(mutation.patch_type == "ApplyConfiguration" for mutation in policy.spec.mutations)
+        definition = kind.definition if merges and isinstance(kind, CustomKind) else None
+        schemas = definition.SerializeToString() if definition else b""
+        for position in range(len(policy.spec.mutations)):
+            review = await self._review(request, version, params)
+            outcome = await self._evaluator.run(
+                jobs.mutate, review, spec, position, schemas, queue=_queue(policy)
+            )
+            for failure in outcome.failures:
+                _fail(policy, binding, request, failure.message)
+            if not outcome.matches:
+                break
+            if outcome.document:
+                try:
+                    request = await self._reviews.with_document(request, version, outcome.document)
+                except (InvalidError, TooLargeError) as error:
+                    _fail(
+                        policy, binding, request, f"mutation {position} gives a bad object: {error.message}"
+                    )
+        return request
+
+    async def _params(
+        self, policy: _Policy, binding: _Binding, request: AdmissionRequest
+    ) -> AsyncIterator[_Params]:
+        if not policy.spec.HasField("param_kind") or not binding.spec.HasField("param_ref"):
+            yield _Params()
+            return
+        view, wanted = self._encryption.view(self._store.view()), policy.spec.param_kind
+        try:
+            kind = kind_of_params(wanted, self._definitions.custom_kinds())
+            if kind is None:
+                raise InvalidError(f"the cluster has no paramKind {wanted.kind} in {wanted.api_version}")
+            for obj in await find_params(view, kind, binding.spec.param_ref, request.namespace):
+                yield _Params(
+                    obj.metadata.name, await self._reviews.object_json(kind, obj, wanted.api_version)
+                )
+        except (InvalidError, AdmissionError) as error:
+            _fail(policy, binding, request, f"failed to configure binding: {error.message}")
+
+    async def _review(self, request: AdmissionRequest, version: str, params: _Params) -> Review:
+        return Review(
+            request=await self._reviews.request_json(request, version),
+            caller=request.caller,
+            namespace=self._reviews.namespace_json(request),
+            params=params.json,
+        )
+
+
+class _Findings:
+    """What the validating policies have said about a request so far."""
+
+    def __init__(self, request: AdmissionRequest) -> None:
+        self.refusal: AdmissionError | None = None
+        self.warnings: list[str] = []
+        self._request = request
+        self._audited: list[dict[str, Any]] = []
+        self._annotations: dict[str, dict[str, None]] = {}
+
+    def may_grow(
+        self, policy: pb.ValidatingAdmissionPolicy, binding: pb.ValidatingAdmissionPolicyBinding
+    ) -> bool:
+        """After a refusal, only the audit log still learns more."""
+        return (
+            not self.refusal
+            or "Audit" in binding.spec.validation_actions
+            or bool(policy.spec.audit_annotations)
+        )
+
+    def add(
+        self,
+        policy: pb.ValidatingAdmissionPolicy,
+        binding: pb.ValidatingAdmissionPolicyBinding,
+        outcome: jobs.Outcome,
+    ) -> None:
+        actions = binding.spec.validation_actions
+        for key, value in outcome.audit_annotations:
+            self._annotations.setdefault(f"{policy.metadata.name}/{key}", {})[value] = None
+        for failure in outcome.failures:
+            if failure.is_error and policy.spec.failure_policy == "Ignore":
+                continue
+            if "Deny" in actions and not self.refusal:
+                self.refusal = _refusal(policy, binding, self._request, failure)
+            if "Warn" in actions:
+                self.warnings.append(f"Validation failed for {_names(policy, binding)}: {failure.message}")
+            if "Audit" in actions and len(self._audited) < _MAX_AUDITED_FAILURES:
+                self._audited.append(
+                    {
+                        "message": failure.message,
+                        "policy": policy.metadata.name,
+                        "binding": binding.metadata.name,
+                        "expressionIndex": failure.position,
+                        "validationActions": list(actions),
+                    }
+                )
+
+    def annotate(self) -> None:
+        self._request.annotations.update(
+            {key: ", ".join(values) for key, values in self._annotations.items()}
+        )
+        if self._audited:
+            self._request.annotations[FAILURES_ANNOTATION] = orjson.dumps(self._audited).decode()
+
+
+def _matching_version(policy: _Policy, binding: _Binding, request: AdmissionRequest) -> str | None:
+    """The version in which the policy sees the request; None unless both policy and binding match it."""
+    constraints, resources = policy.spec.match_constraints, binding.spec.match_resources
+    version = _by_rules(constraints.resource_rules, constraints, request)
+    if version is None or (
+        resources.resource_rules and not _by_rules(resources.resource_rules, resources, request)
+    ):
+        return None
+    for match in (constraints, resources):
+        if _by_rules(match.exclude_resource_rules, match, request):
+            return None
+        if not selectors_match(match.namespace_selector, match.object_selector, request):
+            return None
+    return version
+
+
+def _by_rules(
+    rules: Iterable[pb.NamedRuleWithOperations], match: pb.MatchResources, request: AdmissionRequest
+) -> str | None:
+    return matching_version(rules, request, equivalent=match.match_policy != "Exact")
+
+
+def _queue(policy: _Policy) -> str:
+    return f"{policy.DESCRIPTOR.name}/{policy.metadata.name}"
+
+
+def _names(policy: _Policy, binding: _Binding) -> str:
+    return f"{policy.DESCRIPTOR.name} '{policy.metadata.name}' with binding '{binding.metadata.name}'"
+
+
+def _fail(policy: _Policy, binding: _Binding, request: AdmissionRequest, message: str) -> None:
+    """An error refuses the request, unless the policy says to ignore it."""
+    if policy.spec.failure_policy != "Ignore":
+        raise _refusal(policy, binding, request, Failure(message))
+
+
+def _refusal(
+    policy: _Policy, binding: _Binding, request: AdmissionRequest, failure: Failure
+) -> AdmissionError:
+    cause, reason = (
+        f"{_names(policy, binding)} denied request: {failure.message}",
+        failure.reason or "Invalid",
+    )
+    return AdmissionError(
+        forbidden(Attributes.of_kind("", request.kind, name=request.name), cause),
+        code=_CODES[reason],
+        status_reason=reason,
+        faults=[FieldFault("", cause)],
+    )

@@ -1,0 +1,82 @@
+"""Has the expressions of a policy or webhook evaluated in a worker, and answers their access checks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import NamedTuple, TypeVarTuple
+
+from h9s._pb.webhooks_pb2 import MatchCondition
+from h9s.apiserver.admission.policies import jobs
+from h9s.apiserver.admission.policies.jobs import AccessCheck, Failure, Inputs, Outcome
+from h9s.apiserver.auth.attributes import Attributes
+from h9s.apiserver.auth.authorizer import Authorizer
+from h9s.apiserver.worker_processes import WorkerLimitError, Workers
+from h9s.pki import ROLE_USER, Identity
+
+Arguments = TypeVarTuple("Arguments")
+
+#: Of processor time, for one job.
+SECONDS = 5.0
+
+
+class Review(NamedTuple):
+    """What expressions see. The bytes are JSON."""
+
+    #: The request of an AdmissionReview.
+    request: bytes
+    caller: Identity
+    namespace: bytes = b"null"
+    params: bytes = b"null"
+
+
+class ConditionError(Exception):
+    """No match condition is false, and one has no value."""
+
+
+class Evaluator:
+    """Raises OverloadedError and UnavailableError if there is no worker for a job."""
+
+    def __init__(self, *, workers: Workers, authorizer: Authorizer) -> None:
+        self._workers = workers
+        self._authorizer = authorizer
+
+    async def conditions_match(
+        self, conditions: Iterable[MatchCondition], review: Review, *, queue: str
+    ) -> bool:
+        """Whether all conditions of a webhook are true. Raises ConditionError."""
+        expressions = tuple(condition.expression for condition in conditions)
+        if not expressions:
+            return True
+        outcome = await self.run(jobs.match, review, expressions, queue=queue)
+        if outcome.failures:
+            raise ConditionError(outcome.failures[0].message)
+        return outcome.matches
+
+    async def run(
+        self, job: Callable[[Inputs, *Arguments], Outcome], review: Review, *arguments: *Arguments, queue: str
+    ) -> Outcome:
+        """A worker knows no roles. So a job that meets new access checks runs again with their answers; the
+        cost of a check limits how often."""
+        answers: dict[AccessCheck, bool] = {}
+        while True:
+            inputs = Inputs(review.request, review.namespace, review.params, answers)
+            try:
+                outcome = await self._workers.run(job, inputs, *arguments, seconds=SECONDS, queue=queue)
+            except WorkerLimitError as error:
+                return Outcome(matches=False, failures=(Failure(f"the evaluation was {error.message}"),))
+            if not outcome.unanswered:
+                return outcome
+            for check in outcome.unanswered:
+                answers[check] = self._authorizer.allows(_subject(check, review.caller), _attributes(check))
+
+
+def _subject(check: AccessCheck, caller: Identity) -> Identity:
+    if check.service_account is None:
+        return caller
+    namespace, name = check.service_account
+    groups = ("system:serviceaccounts", f"system:serviceaccounts:{namespace}")
+    return Identity(f"system:serviceaccount:{namespace}:{name}", ROLE_USER, groups=groups)
+
+
+def _attributes(check: AccessCheck) -> Attributes:
+    return Attributes(**{field: getattr(check, field) for field in Attributes._fields})
