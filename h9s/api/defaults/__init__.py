@@ -11,20 +11,24 @@ from functools import lru_cache
 from typing import Any
 
 from h9s._pb import (
+    admission_policies_pb2,
     apps_pb2,
     autoscaling_pb2,
     batch_pb2,
     config_pb2,
     core_pb2,
+    extensions_pb2,
     network_pb2,
     networking_pb2,
     pod_classes_pb2,
     rbac_pb2,
     services_pb2,
     volumes_pb2,
+    webhooks_pb2,
 )
 from h9s.api import cluster_network
-from h9s.api.defaults import networking, storage, workloads
+from h9s.api.custom_resources import definitions
+from h9s.api.defaults import admission_policies, networking, storage, webhooks, workloads
 from h9s.api.defaults.pods import (
     DEFAULT_GRACE_PERIOD_SECONDS,
     default_pull_policy,
@@ -205,5 +209,12 @@ _SETTERS: dict[type[ApiObject], Callable[[Any], None]] = {
     rbac_pb2.ClusterRoleBinding: _binding,
     pod_classes_pb2.PriorityClass: _priority_class,
     pod_classes_pb2.RuntimeClass: _runtime_class,
+    extensions_pb2.CustomResourceDefinition: definitions.set_defaults,
+    webhooks_pb2.MutatingWebhookConfiguration: webhooks.configuration,
+    webhooks_pb2.ValidatingWebhookConfiguration: webhooks.configuration,
+    admission_policies_pb2.MutatingAdmissionPolicy: admission_policies.policy,
+    admission_policies_pb2.MutatingAdmissionPolicyBinding: admission_policies.binding,
+    admission_policies_pb2.ValidatingAdmissionPolicy: admission_policies.policy,
+    admission_policies_pb2.ValidatingAdmissionPolicyBinding: admission_policies.binding,
     network_pb2.ClusterNetwork: cluster_network.set_defaults,
 }

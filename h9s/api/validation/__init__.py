@@ -12,6 +12,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from h9s._pb import (
+    admission_policies_pb2,
     apps_pb2,
     autoscaling_pb2,
     batch_pb2,
@@ -19,6 +20,7 @@ from h9s._pb import (
     config_pb2,
     coordination_pb2,
     core_pb2,
+    extensions_pb2,
     network_pb2,
     networking_pb2,
     pod_classes_pb2,
@@ -26,12 +28,15 @@ from h9s._pb import (
     rbac_pb2,
     services_pb2,
     volumes_pb2,
+    webhooks_pb2,
 )
 from h9s.api import names
 from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.validation import (
+    admission_policies,
     cluster_network,
     config,
+    definitions,
     ephemeral_containers,
     jobs,
     networking,
@@ -40,6 +45,7 @@ from h9s.api.validation import (
     scaling,
     services,
     storage,
+    webhooks,
     workloads,
 )
 from h9s.api.validation.fields import subdomain
@@ -313,6 +319,19 @@ _RULES: dict[type[ApiObject], Rules] = {
     ),
     pod_classes_pb2.RuntimeClass: Rules(
         spec=pod_classes.runtime_class_faults, update=pod_classes.runtime_class_update_faults
+    ),
+    extensions_pb2.CustomResourceDefinition: Rules(
+        spec=definitions.spec_faults, status=definitions.status_faults, update=definitions.update_faults
+    ),
+    webhooks_pb2.MutatingWebhookConfiguration: Rules(spec=webhooks.configuration_faults),
+    webhooks_pb2.ValidatingWebhookConfiguration: Rules(spec=webhooks.configuration_faults),
+    admission_policies_pb2.MutatingAdmissionPolicy: Rules(spec=admission_policies.mutating_policy_faults),
+    admission_policies_pb2.MutatingAdmissionPolicyBinding: Rules(
+        spec=admission_policies.mutating_binding_faults
+    ),
+    admission_policies_pb2.ValidatingAdmissionPolicy: Rules(spec=admission_policies.validating_policy_faults),
+    admission_policies_pb2.ValidatingAdmissionPolicyBinding: Rules(
+        spec=admission_policies.validating_binding_faults
     ),
     cluster_pb2.JoinToken: Rules(spec=_join_token_faults),
     network_pb2.ClusterNetwork: Rules(

@@ -74,11 +74,15 @@ class ReadWriteSet:
         """`read` for the key of an object."""
         return self.read(object_key(kind, namespace, name), index)
 
+    def peek(self, kind: Kind, namespace: str, name: str) -> bytes | None:
+        """The object's value after the operations so far. Adds no guard."""
+        key = object_key(kind, namespace, name)
+        tracked = self._keys.get(key) or self._view.get(key)
+        return None if tracked is None else tracked.value
+
     def exists(self, kind: Kind, namespace: str, name: str) -> bool:
         """Whether there is such an object after the operations so far. Adds no guard."""
-        key = object_key(kind, namespace, name)
-        tracked = self._keys.get(key)
-        return (self._view.get(key) if tracked is None else tracked.value) is not None
+        return self.peek(kind, namespace, name) is not None
 
     def scan_unguarded(self, kind: Kind, namespace: str) -> Iterator[tuple[str, bytes]]:
         """The keys and values of a kind in a namespace after the operations so far.
