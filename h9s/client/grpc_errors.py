@@ -17,6 +17,7 @@ from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import (
     BY_REASON,
+    AdmissionError,
     FieldFault,
     ForbiddenError,
     H9sError,
@@ -72,9 +73,12 @@ def to_error(detail: api_pb2.ErrorDetail) -> H9sError:
     """The same exception class with the same fields; InternalError for an unknown reason."""
     operation = detail.operation if detail.HasField("operation") else None
     cls = BY_REASON.get(detail.reason, InternalError)
+    faults = [FieldFault(fault.path, fault.message) for fault in detail.field_errors]
     if issubclass(cls, InvalidError):
-        faults = [FieldFault(fault.path, fault.message) for fault in detail.field_errors]
         return cls(detail.message, faults=faults, operation=operation)
+    if issubclass(cls, AdmissionError):
+        code, reason = detail.status_code, detail.status_reason
+        return cls(detail.message, code=code, status_reason=reason, faults=faults, operation=operation)
     if issubclass(cls, NotLeaderError):
         return cls(detail.message, leader_address=detail.leader_address, operation=operation)
     if issubclass(cls, RequestExpiredError):

@@ -14,6 +14,7 @@ import grpc.aio
 from h9s._pb import api_pb2
 from h9s.client.grpc_errors import TRAILER
 from h9s.errors import (
+    AdmissionError,
     H9sError,
     InvalidError,
     NotLeaderError,
@@ -32,10 +33,12 @@ _MAX_STATUS_LENGTH = 800
 def detail_of(error: H9sError) -> api_pb2.ErrorDetail:
     """What travels beside the status."""
     detail = api_pb2.ErrorDetail(reason=error.reason, message=error.message, operation=error.operation)
-    if isinstance(error, InvalidError):
+    if isinstance(error, InvalidError | AdmissionError):
         detail.field_errors.extend(
             api_pb2.FieldError(path=fault.path, message=fault.message) for fault in error.faults
         )
+    if isinstance(error, AdmissionError):
+        detail.status_code, detail.status_reason = error.code, error.status_reason
     elif isinstance(error, NotLeaderError):
         detail.leader_address = error.leader_address
     elif isinstance(error, RequestExpiredError):

@@ -1,0 +1,141 @@
+"""Runs admission policies and webhooks in Kubernetes' order, for the requests that they may see."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from h9s._pb import coordination_pb2, core_pb2, services_pb2
+from h9s.api.kinds import ADMISSION_GROUP, ApiObject, Kind, kind_of
+from h9s.api.objects import object_key
+from h9s.apiserver.admission.dynamic.reinvocation import Invocations
+from h9s.apiserver.admission.dynamic.request import CONNECT, AdmissionRequest
+from h9s.apiserver.admission.dynamic.reviews import Reviews
+from h9s.apiserver.admission.dynamic.webhooks import Webhooks
+from h9s.apiserver.admission.policies.dispatcher import Policies
+from h9s.apiserver.admission.policies.evaluation import Evaluator
+from h9s.apiserver.auth.authorizer import Authorizer
+from h9s.apiserver.secret_encryption import SecretEncryption
+from h9s.apiserver.webhooks.client import WebhookClient
+from h9s.apiserver.webhooks.conversion import Converter
+from h9s.apiserver.worker_processes import Workers
+from h9s.pki import ROLE_ADMIN, ROLE_COMPONENT, ROLE_NODE, ROLE_USER, Identity
+from h9s.store.protocol import Store
+
+_NAMESPACE = kind_of(core_pb2.Namespace)
+_POD = kind_of(core_pb2.Pod)
+_SERVICE = kind_of(services_pb2.Service)
+
+
+class DynamicAdmission:
+    """A denial, and a failure that counts, raise AdmissionError."""
+
+    def __init__(
+        self,
+        store: Store,
+        *,
+        client: WebhookClient,
+        converter: Converter,
+        workers: Workers,
+        authorizer: Authorizer,
+        encryption: SecretEncryption,
+        rng: random.Random,
+    ) -> None:
+        self._store = store
+        reviews = Reviews(converter=converter, workers=workers)
+        self._policies = Policies(
+            store=store, workers=workers, authorizer=authorizer, reviews=reviews, encryption=encryption
+        )
+        evaluator = Evaluator(workers=workers, authorizer=authorizer)
+        self._webhooks = Webhooks(
+            store, client=client, reviews=reviews, evaluator=evaluator, workers=workers, rng=rng
+        )
+
+    def is_configured(self) -> bool:
+        """Whether there is any webhook or bound policy. Takes constant time."""
+        return self._webhooks.is_configured() or self._policies.is_configured()
+
+    def matches(self, kind: Kind, operation: str, subresource: str, caller: Identity) -> tuple[bool, bool]:
+        """Whether such a request needs `mutate`, and whether it needs `validate`."""
+        if _is_exempt(kind, caller):
+            return False, False
+        by_webhooks = self._webhooks.matches(kind, operation, subresource)
+        by_policies = self._policies.matches(kind, operation, subresource)
+        return by_webhooks[0] or by_policies[0], by_webhooks[1] or by_policies[1]
+
+    async def mutate(self, request: AdmissionRequest) -> tuple[ApiObject | None, list[str]]:
+        """The object, and warnings. It is the request's own if nothing has changed it; else it is new, and
+        not validated."""
+        if _is_exempt(request.kind, request.caller):
+            return request.object, []
+        invocations = Invocations()
+        request, warnings = await self._mutate_once(self._with_namespace(request), invocations)
+        if invocations.start_second_pass(request):
+            request, more = await self._mutate_once(request, invocations)
+            warnings += more
+        return request.object, list(dict.fromkeys(warnings))
+
+    async def validate(self, request: AdmissionRequest) -> list[str]:
+        """Returns warnings."""
+        if _is_exempt(request.kind, request.caller):
+            return []
+        request = self._with_namespace(request)
+        warnings = await self._policies.validate(request)
+        return list(dict.fromkeys(warnings + await self._webhooks.validate(request)))
+
+    async def connect(
+        self,
+        caller: Identity,
+        namespace: str,
+        pod: str,
+        subresource: str,
+        options: Mapping[str, Any],
+        *,
+        dry_run: bool = False,
+    ) -> None:
+        """Admit an `exec`, `attach` or `portforward`. `options`: the fields of Kubernetes' PodExecOptions
+        and so on."""
+        kind, name, rest = _POD, pod, caller.request
+        if rest is not None and rest.subresource == "proxy" and subresource == "portforward":
+            kind = _SERVICE if rest.resource == _SERVICE.plural else _POD
+            subresource, options = "proxy", {}
+            # The path has `[scheme:]name[:port]`.
+            parts = rest.name.split(":")
+            name = parts[len(parts) > 2]
+        if not any(self.matches(kind, CONNECT, subresource, caller)):
+            return
+        request = AdmissionRequest(
+            kind=kind,
+            operation=CONNECT,
+            subresource=subresource,
+            namespace=namespace,
+            name=name,
+            caller=caller,
+            dry_run=dry_run,
+            options={field: value for field, value in options.items() if value},
+        )
+        await self.mutate(request)
+        await self.validate(request)
+
+    async def _mutate_once(
+        self, request: AdmissionRequest, invocations: Invocations
+    ) -> tuple[AdmissionRequest, list[str]]:
+        return await self._webhooks.mutate(await self._policies.mutate(request, invocations), invocations)
+
+    def _with_namespace(self, request: AdmissionRequest) -> AdmissionRequest:
+        if request.namespace_object is not None or not request.kind.namespaced:
+            return request
+        found = self._store.view().get(object_key(_NAMESPACE, "", request.namespace))
+        return replace(request, namespace_object=found and core_pb2.Namespace.FromString(found.value))
+
+
+def _is_exempt(kind: Kind, caller: Identity) -> bool:
+    """What must work however webhooks and policies fail: removing them, managing the cluster and its users,
+    the apiservers' own writes, and the Leases that keep components and virtual addresses active."""
+    if kind.group == ADMISSION_GROUP or kind.is_own:
+        return True
+    if caller.role in (ROLE_COMPONENT, ROLE_NODE):
+        return kind.message is coordination_pb2.Lease
+    return caller.role not in (ROLE_USER, ROLE_ADMIN)

@@ -1,0 +1,168 @@
+"""Stored objects as the JSON that webhooks and policies see, and back. Pure.
+
+Messages are serialized, so that worker processes can take large ones.
+"""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple, cast
+
+import orjson
+from google.protobuf.any_pb2 import Any as PbAny
+
+from h9s._pb import core_pb2, meta_pb2
+from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinitionVersion
+from h9s.api import defaults, resource_versions
+from h9s.api.custom_resources import scale
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.kubernetes.documents import Document, from_document, keep_unchanged, to_document
+from h9s.api.labels import Selector
+from h9s.api.objects import from_any
+from h9s.api.patch.standard import json_patch
+from h9s.errors import InvalidError
+
+_SCALE_METADATA = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
+_IDENTITY = ("apiVersion", "kind", "metadata.name", "metadata.namespace")
+#: The apiserver sets them. What a mutation does to them is ignored.
+_SERVER_METADATA = (
+    "uid",
+    "resourceVersion",
+    "generation",
+    "creationTimestamp",
+    "deletionTimestamp",
+    "deletionGracePeriodSeconds",
+)
+_MAX_REPLICAS = 2**31 - 1
+
+
+class Shown(NamedTuple):
+    """An object, and the version and subresource in which it is shown. A custom one has that version."""
+
+    type_url: str
+    value: bytes
+    api_version: str
+    subresource: str = ""
+    #: For the scale of a custom object: its CustomResourceDefinitionVersion, without the schema.
+    declared: bytes = b""
+
+    def message(self) -> ApiObject:
+        """A new copy of the object."""
+        return from_any(PbAny(type_url=self.type_url, value=self.value))
+
+
+def render(shown: Shown) -> bytes:
+    """The JSON."""
+    return orjson.dumps(_document(shown))
+
+
+def patched(shown: Shown, patch: bytes) -> bytes | None:
+    """The object after a JSON patch; None if that changes nothing. Raises InvalidError, TooLargeError."""
+    before = _document(shown)
+    return _changed(shown, before, json_patch(before, _parse(patch)))
+
+
+def replaced(shown: Shown, document: bytes) -> bytes | None:
+    """The object that a changed document stands for; None if it is the same. Raises InvalidError."""
+    return _changed(shown, _document(shown), _parse(document))
+
+
+def _parse(text: bytes) -> Any:
+    try:
+        return orjson.loads(text)
+    except orjson.JSONDecodeError as error:
+        raise InvalidError(f"it is not JSON: {error}") from error
+
+
+def _document(shown: Shown) -> Document:
+    obj = shown.message()
+    metadata = obj.metadata
+    if metadata.resource_version.isdecimal():
+        revision = resource_versions.object_revision(
+            int(metadata.resource_version), metadata.namespace, metadata.name
+        )
+        metadata.resource_version = str(
+            resource_versions.of_object(revision, metadata.namespace, metadata.name)
+        )
+    if shown.subresource == "binding":
+        return {
+            "kind": "Binding",
+            "apiVersion": "v1",
+            "metadata": {"name": metadata.name, "namespace": metadata.namespace, "uid": metadata.uid},
+            "target": {"kind": "Node", "name": cast("core_pb2.Pod", obj).spec.node_name},
+        }
+    document = to_document(obj, shown.api_version)
+    return _scale(shown, obj, document["metadata"]) if shown.subresource == "scale" else document
+
+
+def _scale(shown: Shown, workload: Any, metadata: Document) -> Document:
+    if isinstance(workload, CustomObject):
+        declared = CustomResourceDefinitionVersion.FromString(shown.declared)
+        wanted, current, selector = scale.scale_of(declared, workload)
+    else:
+        labels = workload.spec.selector
+        if not isinstance(labels, meta_pb2.LabelSelector):
+            labels = meta_pb2.LabelSelector(match_labels=labels)
+        wanted, current = workload.spec.replicas, workload.status.replicas
+        selector = str(Selector.from_label_selector(labels))
+    return {
+        "kind": "Scale",
+        "apiVersion": "autoscaling/v1",
+        "metadata": {name: metadata[name] for name in _SCALE_METADATA if name in metadata},
+        "spec": {"replicas": wanted} if wanted else {},
+        "status": {"replicas": current, **({"selector": selector} if selector else {})},
+    }
+
+
+def _changed(shown: Shown, before: Document, after: Any) -> bytes | None:
+    for path in _IDENTITY:
+        if (_at(after, path) or "") != (_at(before, path) or ""):
+            raise InvalidError(f"{path} cannot be changed")
+    live = shown.message()
+    if shown.subresource == "scale":
+        new = _scaled(shown, _at(after, "spec.replicas"))
+    elif shown.subresource == "binding":
+        new = _bound(shown, _at(after, "target.name"))
+    else:
+        new = _read(shown, live, before, after)
+    return None if new == live else new.SerializeToString()
+
+
+def _read(shown: Shown, live: ApiObject, before: Document, after: Document) -> ApiObject:
+    metadata = after["metadata"] if isinstance(after.get("metadata"), dict) else {}
+    after["metadata"] = {name: value for name, value in metadata.items() if name not in _SERVER_METADATA} | {
+        name: value for name, value in before["metadata"].items() if name in _SERVER_METADATA
+    }
+    new = from_document(after, kind_of(live)).message
+    new.metadata.resource_version = live.metadata.resource_version
+    keep_unchanged(new, live, shown.api_version)
+    if isinstance(new, CustomObject) and isinstance(live, CustomObject):
+        new.plural = live.plural
+    elif new != live:
+        defaults.set_defaults(new)
+    return new
+
+
+def _scaled(shown: Shown, replicas: Any) -> ApiObject:
+    replicas = 0 if replicas is None else replicas
+    if type(replicas) is not int or not 0 <= replicas <= _MAX_REPLICAS:
+        raise InvalidError(f"spec.replicas must be an integer from 0 to {_MAX_REPLICAS}")
+    workload = shown.message()
+    if isinstance(workload, CustomObject):
+        scale.set_replicas(CustomResourceDefinitionVersion.FromString(shown.declared), workload, replicas)
+    else:
+        cast("Any", workload).spec.replicas = replicas
+    return workload
+
+
+def _bound(shown: Shown, node: Any) -> ApiObject:
+    if not node or not isinstance(node, str):
+        raise InvalidError("target.name must be the name of a node")
+    pod = cast("core_pb2.Pod", shown.message())
+    pod.spec.node_name = node
+    return pod
+
+
+def _at(document: Any, path: str) -> Any:
+    for name in path.split("."):
+        document = document.get(name) if isinstance(document, dict) else None
+    return document

@@ -1,0 +1,205 @@
+"""Shows a request to webhooks and policies as in an AdmissionReview, and takes over what they change."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+import orjson
+
+from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinitionVersion
+from h9s.api.custom_kinds import version_of
+from h9s.api.kinds import ApiObject, CustomKind, Kind
+from h9s.apiserver.admission.dynamic import documents
+from h9s.apiserver.admission.dynamic.documents import Shown
+from h9s.apiserver.admission.dynamic.matching import requested_version
+from h9s.apiserver.admission.dynamic.request import CONNECT, AdmissionRequest
+from h9s.apiserver.auth.user_info import user_info
+from h9s.apiserver.webhooks.conversion import Converter
+from h9s.apiserver.webhooks.envelope import INLINE_BYTES, compute
+from h9s.apiserver.worker_processes import Workers
+from h9s.errors import InvalidError
+from h9s.pki import Identity
+
+#: The API version and kind of what these subresources take.
+_SUBRESOURCE_KINDS = {
+    "scale": ("autoscaling/v1", "Scale"),
+    "binding": ("v1", "Binding"),
+    "eviction": ("policy/v1", "Eviction"),
+    "exec": ("v1", "PodExecOptions"),
+    "attach": ("v1", "PodAttachOptions"),
+    "portforward": ("v1", "PodPortForwardOptions"),
+}
+
+
+class Reviews:
+    """Large objects are handled in worker processes. All methods raise AdmissionError if a conversion webhook
+    fails."""
+
+    def __init__(self, *, converter: Converter, workers: Workers) -> None:
+        self._converter = converter
+        self._workers = workers
+
+    async def request_json(self, request: AdmissionRequest, api_version: str) -> bytes:
+        """The request of an AdmissionReview, without uid, with the objects in this version."""
+        if api_version not in request.rendered:
+            document = _attributes(request, api_version)
+            if (given := _options_object(request)) is not None:
+                document["object"] = given
+            elif request.object is not None:
+                document["object"] = await self._fragment(request, request.object, api_version)
+            # Bindings and evictions are created: the pod is not their old object.
+            if request.old_object is not None and request.operation in ("UPDATE", "DELETE"):
+                document["oldObject"] = await self._fragment(request, request.old_object, api_version)
+            request.rendered[api_version] = orjson.dumps(document)
+        return request.rendered[api_version]
+
+    async def object_json(self, kind: Kind, obj: ApiObject, api_version: str) -> bytes:
+        """Any stored object in this version."""
+        return await self._render(kind, await self._shown(kind, obj, api_version, ""))
+
+    def namespace_json(self, request: AdmissionRequest) -> bytes:
+        """The request's Namespace, or null."""
+        namespace = request.namespace_object
+        if namespace is None:
+            return b"null"
+        type_url = f"/{namespace.DESCRIPTOR.full_name}"
+        return documents.render(Shown(type_url, namespace.SerializeToString(), "v1"))
+
+    async def with_patch(self, request: AdmissionRequest, api_version: str, patch: bytes) -> AdmissionRequest:
+        """The request after a JSON patch of the object that `request_json` shows; the same request if that
+        changes nothing. Raises InvalidError, TooLargeError."""
+        # A few `copy` operations can make megabytes; an escape could hide one.
+        may_grow = b"copy" in patch or b"\\u006" in patch or b"\\u007" in patch
+        size = len(patch) + (INLINE_BYTES if may_grow else 0)
+        return await self._change(request, api_version, documents.patched, patch, size)
+
+    async def with_document(
+        self, request: AdmissionRequest, api_version: str, document: bytes
+    ) -> AdmissionRequest:
+        """The same for the whole changed object."""
+        return await self._change(request, api_version, documents.replaced, document, len(document))
+
+    async def _change(
+        self,
+        request: AdmissionRequest,
+        api_version: str,
+        change: Callable[[Shown, bytes], bytes | None],
+        argument: bytes,
+        size: int,
+    ) -> AdmissionRequest:
+        kind, given = request.kind, request.object
+        if given is None:
+            action = "an eviction" if request.subresource == "eviction" else request.operation
+            raise InvalidError(f"the object of {action} cannot be changed")
+        shown = await self._shown(kind, given, api_version, request.subresource)
+        value = await compute(self._workers, _queue(kind), len(shown.value) + size, change, shown, argument)
+        if value is None:
+            return request
+        changed = type(given).FromString(value)
+        if isinstance(given, CustomObject):
+            changed = await self._in_version(kind, changed, given.api_version)
+        return replace(request, object=changed)
+
+    async def _fragment(self, request: AdmissionRequest, obj: ApiObject, api_version: str) -> orjson.Fragment:
+        shown = await self._shown(request.kind, obj, api_version, request.subresource)
+        return orjson.Fragment(await self._render(request.kind, shown))
+
+    async def _render(self, kind: Kind, shown: Shown) -> bytes:
+        return await compute(self._workers, _queue(kind), len(shown.value), documents.render, shown)
+
+    async def _shown(self, kind: Kind, obj: ApiObject, api_version: str, subresource: str) -> Shown:
+        obj, declared = await self._in_version(kind, obj, api_version), b""
+        if subresource == "scale" and isinstance(kind, CustomKind) and kind.definition is not None:
+            version = version_of(kind.definition, api_version)
+            declared = CustomResourceDefinitionVersion(
+                subresources=version and version.subresources
+            ).SerializeToString()
+        return Shown(kind.type_url, obj.SerializeToString(), api_version, subresource, declared)
+
+    async def _in_version(self, kind: Kind, obj: ApiObject, api_version: str) -> ApiObject:
+        if not isinstance(obj, CustomObject) or obj.api_version == api_version:
+            return obj
+        definition = kind.definition if isinstance(kind, CustomKind) else None
+        if definition is not None and definition.spec.conversion.strategy == "Webhook":
+            return (await self._converter.convert(definition, [obj], api_version))[0]
+        # Not pruned: the way there and back must lose nothing.
+        renamed = copy.deepcopy(obj)
+        renamed.api_version = api_version
+        return renamed
+
+
+def _queue(kind: Kind) -> str:
+    return f"admission/{kind.resource}"
+
+
+def _attributes(request: AdmissionRequest, api_version: str) -> dict[str, Any]:
+    requested = requested_version(request)
+    given = {
+        "kind": _kind(request, api_version),
+        "resource": _qualified(api_version, resource=request.kind.plural),
+        "subResource": request.subresource,
+        "requestKind": _kind(request, requested),
+        "requestResource": _qualified(requested, resource=request.kind.plural),
+        "requestSubResource": request.subresource,
+        "name": request.name,
+        # So Kubernetes has it.
+        "namespace": request.name if request.kind.resource == "namespaces" else request.namespace,
+        "operation": request.operation,
+        "userInfo": _user(request.caller),
+    }
+    return {
+        **{name: value for name, value in given.items() if value},
+        "object": None,
+        "oldObject": None,
+        "dryRun": request.dry_run,
+        "options": _options(request),
+    }
+
+
+def _type_of(request: AdmissionRequest, api_version: str) -> tuple[str, str]:
+    if request.subresource == "proxy":
+        return "v1", f"{request.kind.kind}ProxyOptions"
+    return _SUBRESOURCE_KINDS.get(request.subresource, (api_version, request.kind.kind))
+
+
+def _kind(request: AdmissionRequest, api_version: str) -> dict[str, str]:
+    api_version, kind = _type_of(request, api_version)
+    return _qualified(api_version, kind=kind)
+
+
+def _qualified(api_version: str, **name: str) -> dict[str, str]:
+    group, _, version = api_version.rpartition("/")
+    return {"group": group, "version": version, **name}
+
+
+def _user(caller: Identity) -> dict[str, Any]:
+    user = user_info(caller)
+    extra = {each.key: list(each.values) for each in user.extra}
+    given = {"username": user.username, "uid": user.uid, "groups": list(user.groups), "extra": extra}
+    return {name: value for name, value in given.items() if value}
+
+
+def _options(request: AdmissionRequest) -> dict[str, Any] | None:
+    if request.operation == CONNECT:
+        return None
+    return {
+        "kind": f"{request.operation.capitalize()}Options",
+        "apiVersion": "meta.k8s.io/v1",
+        **(request.options if request.subresource != "eviction" else {}),
+        **({"dryRun": ["All"]} if request.dry_run else {}),
+    }
+
+
+def _options_object(request: AdmissionRequest) -> dict[str, Any] | None:
+    """The object of an eviction or a connection, which consists of the request's options."""
+    api_version, kind = _type_of(request, "")
+    if request.operation == CONNECT:
+        return {"kind": kind, "apiVersion": api_version, **request.options}
+    if request.subresource != "eviction":
+        return None
+    metadata = {"name": request.name, "namespace": request.namespace}
+    options = {"deleteOptions": dict(request.options)} if request.options else {}
+    return {"kind": kind, "apiVersion": api_version, "metadata": metadata, **options}

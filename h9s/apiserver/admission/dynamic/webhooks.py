@@ -1,0 +1,223 @@
+"""Calls the admission webhooks that match a request."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+from typing import NamedTuple, TypeAlias
+
+from h9s._pb import webhooks_pb2
+from h9s.api.kinds import CustomKind, Kind
+from h9s.apiserver.admission.dynamic.matching import matching_version, may_match, selectors_match
+from h9s.apiserver.admission.dynamic.reinvocation import Invocations
+from h9s.apiserver.admission.dynamic.request import AdmissionRequest
+from h9s.apiserver.admission.dynamic.responses import Response, read_response
+from h9s.apiserver.admission.dynamic.reviews import Reviews
+from h9s.apiserver.admission.policies.evaluation import ConditionError, Evaluator, Review
+from h9s.apiserver.stored_objects import DecodedObjects
+from h9s.apiserver.webhooks.client import WebhookClient
+from h9s.apiserver.webhooks.envelope import CallError, Envelope, compute, internal_error
+from h9s.apiserver.webhooks.metrics import observed
+from h9s.apiserver.worker_processes import WorkerLimitError, Workers
+from h9s.errors import AdmissionError, InvalidError, TooLargeError
+from h9s.store.protocol import Store, View
+
+logger = logging.getLogger(__name__)
+
+_Settings: TypeAlias = webhooks_pb2.MutatingWebhook | webhooks_pb2.ValidatingWebhook
+_Configuration: TypeAlias = (
+    webhooks_pb2.MutatingWebhookConfiguration | webhooks_pb2.ValidatingWebhookConfiguration
+)
+
+
+class _Webhook(NamedTuple):
+    #: `mutating/CONFIGURATION/NAME`.
+    key: str
+    settings: _Settings
+
+    @property
+    def type(self) -> str:
+        return self.key.partition("/")[0]
+
+
+class _Configured:
+    """The stored webhooks of one type, in the order of their configurations' names."""
+
+    def __init__(self, cls: type[_Configuration], webhook_type: str) -> None:
+        self._configurations = DecodedObjects[_Configuration](cls)
+        self._type = webhook_type
+        self._source: object = None
+        self._webhooks: list[_Webhook] = []
+        self._candidates: dict[tuple[Kind, str, str], list[_Webhook]] = {}
+
+    def all(self, view: View) -> list[_Webhook]:
+        configurations = self._configurations.at(view)
+        if configurations is not self._source:
+            self._source, self._candidates = configurations, {}
+            self._webhooks = [
+                _Webhook(f"{self._type}/{configuration.metadata.name}/{settings.name}", settings)
+                for configuration in configurations
+                for settings in configuration.webhooks
+            ]
+        return self._webhooks
+
+    def candidates(self, view: View, kind: Kind, operation: str, subresource: str) -> list[_Webhook]:
+        """Those with a rule for such requests."""
+        webhooks, key = self.all(view), (kind, operation, subresource)
+        found = self._candidates.get(key)
+        if found is None:
+            found = [each for each in webhooks if may_match(each.settings.rules, *key)]
+            # The versions of a custom kind change with its definition.
+            if not isinstance(kind, CustomKind):
+                self._candidates[key] = found
+        return found
+
+
+class Webhooks:
+    """Admission by the webhooks that this replica has applied. Raises AdmissionError."""
+
+    def __init__(
+        self,
+        store: Store,
+        *,
+        client: WebhookClient,
+        reviews: Reviews,
+        evaluator: Evaluator,
+        workers: Workers,
+        rng: random.Random,
+    ) -> None:
+        self._store = store
+        self._client = client
+        self._reviews = reviews
+        self._evaluator = evaluator
+        self._workers = workers
+        self._rng = rng
+        self._mutating = _Configured(webhooks_pb2.MutatingWebhookConfiguration, "mutating")
+        self._validating = _Configured(webhooks_pb2.ValidatingWebhookConfiguration, "validating")
+        #: The keys of those whose last call has failed, so that only the first failure is logged.
+        self._failing: set[str] = set()
+
+    def is_configured(self) -> bool:
+        """Whether there is any webhook."""
+        view = self._store.view()
+        return bool(self._mutating.all(view) or self._validating.all(view))
+
+    def matches(self, kind: Kind, operation: str, subresource: str) -> tuple[bool, bool]:
+        """Whether a mutating webhook, and whether a validating one, may match such a request."""
+        asked = self._store.view(), kind, operation, subresource
+        return bool(self._mutating.candidates(*asked)), bool(self._validating.candidates(*asked))
+
+    async def mutate(
+        self, request: AdmissionRequest, invocations: Invocations
+    ) -> tuple[AdmissionRequest, list[str]]:
+        """One pass over the mutating webhooks: the request with their changes, and their warnings."""
+        warnings: list[str] = []
+        for webhook in self._candidates(self._mutating, request):
+            if not invocations.is_due(webhook.key, request):
+                continue
+            version = _matching_version(webhook.settings, request)
+            if version is None or (response := await self._ask(webhook, request, version)) is None:
+                continue
+            warnings += response.warnings
+            if response.patch:
+                request = await self._patched(webhook, request, version, response.patch)
+            assert isinstance(webhook.settings, webhooks_pb2.MutatingWebhook)
+            invocations.record(
+                webhook.key, request, reinvoke=webhook.settings.reinvocation_policy == "IfNeeded"
+            )
+        return request, warnings
+
+    async def validate(self, request: AdmissionRequest) -> list[str]:
+        """Ask all validating webhooks at the same time. Returns their warnings; of several refusals, raises
+        that of the first webhook."""
+        matching = [
+            (webhook, version)
+            for webhook in self._candidates(self._validating, request)
+            if (version := _matching_version(webhook.settings, request))
+        ]
+        # Once for each version, and not by each of the calls.
+        for version in {version for _, version in matching}:
+            await self._reviews.request_json(request, version)
+        calls = (self._ask(webhook, request, version) for webhook, version in matching)
+        warnings: list[str] = []
+        for outcome in await asyncio.gather(*calls, return_exceptions=True):
+            if isinstance(outcome, BaseException):
+                raise outcome
+            warnings += outcome.warnings if outcome else ()
+        return warnings
+
+    def _candidates(self, configured: _Configured, request: AdmissionRequest) -> list[_Webhook]:
+        return configured.candidates(self._store.view(), request.kind, request.operation, request.subresource)
+
+    async def _ask(self, webhook: _Webhook, request: AdmissionRequest, version: str) -> Response | None:
+        """The response that allows the request; None if the matchConditions do not select it."""
+        settings = webhook.settings
+        shown = await self._reviews.request_json(request, version)
+        try:
+            if settings.match_conditions and not await self._conditions_match(webhook, request, shown):
+                return None
+            response = await self._call(webhook, shown)
+        except (CallError, ConditionError) as error:
+            self._fail(webhook, request, error)
+            return Response()
+        self._failing.discard(webhook.key)
+        request.annotations.update(response.audit_annotations)
+        if response.denial is not None:
+            raise response.denial
+        return response
+
+    async def _conditions_match(self, webhook: _Webhook, request: AdmissionRequest, shown: bytes) -> bool:
+        review = Review(request=shown, caller=request.caller)
+        return await self._evaluator.conditions_match(
+            webhook.settings.match_conditions, review, queue=webhook.key
+        )
+
+    async def _call(self, webhook: _Webhook, shown: bytes) -> Response:
+        settings, name = webhook.settings, webhook.settings.name
+        envelope = Envelope.new(
+            "admission.k8s.io", "AdmissionReview", settings.admission_review_versions, self._rng
+        )
+        with observed(name, webhook.type):
+            answer = await self._client.post(
+                webhook.key, settings.client_config, envelope.wrap(shown), seconds=settings.timeout_seconds
+            )
+            given = name, webhook.type == "mutating", envelope, answer
+            try:
+                return await compute(self._workers, webhook.key, len(answer), read_response, *given)
+            except WorkerLimitError as error:
+                raise CallError(f"reading its answer was {error.message}") from error
+
+    def _fail(self, webhook: _Webhook, request: AdmissionRequest, error: CallError | ConditionError) -> None:
+        """Apply the failurePolicy."""
+        name, is_ignored = webhook.settings.name, webhook.settings.failure_policy == "Ignore"
+        is_call = isinstance(error, CallError)
+        action = "calling" if is_call else "to evaluate the matchConditions of"
+        cause = f'failed {action} webhook "{name}": {error}'
+        if webhook.key not in self._failing:
+            self._failing.add(webhook.key)
+            logger.warning("%s a request: %r", "admitting" if is_ignored else "refusing", cause)
+        if is_ignored:
+            request.annotations[f"failed-open.{webhook.type}.webhook.admission.k8s.io/{name}"] = str(error)
+        elif is_call:
+            raise internal_error(cause) from error
+        else:
+            message = f'{request.kind.resource} "{request.name}" is forbidden: {cause}'
+            raise AdmissionError(message, code=403, status_reason="Forbidden") from error
+
+    async def _patched(
+        self, webhook: _Webhook, request: AdmissionRequest, version: str, patch: bytes
+    ) -> AdmissionRequest:
+        """As in Kubernetes, a patch that does not fit fails the request whatever the failurePolicy says."""
+        try:
+            return await self._reviews.with_patch(request, version, patch)
+        except (InvalidError, TooLargeError) as error:
+            raise internal_error(
+                f'the patch of admission webhook "{webhook.settings.name}" cannot be applied: {error.message}'
+            ) from error
+
+
+def _matching_version(settings: _Settings, request: AdmissionRequest) -> str | None:
+    if not selectors_match(settings.namespace_selector, settings.object_selector, request):
+        return None
+    return matching_version(settings.rules, request, equivalent=settings.match_policy != "Exact")

@@ -1,0 +1,52 @@
+"""The CustomResources service."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Unpack
+
+from h9s._pb import extensions_pb2, extensions_pb2_grpc
+from h9s.api.kinds import CustomKind, kind_of
+from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
+from h9s.apiserver.webhooks.conversion import Converter
+from h9s.errors import InvalidError, TooLargeError
+from h9s.pki import Identity
+from h9s.store.protocol import Store
+
+MAX_OBJECTS = 5000
+
+
+class CustomResourcesService(Service, extensions_pb2_grpc.CustomResourcesServicer):
+    """Converts objects for clients, which cannot reach conversion webhooks themselves."""
+
+    def __init__(self, store: Store, *, converter: Converter, **common: Unpack[CommonArguments]) -> None:
+        super().__init__(**common)
+        self._store = store
+        self._converter = converter
+
+    @grpc_method
+    async def Convert(
+        self, request: extensions_pb2.ConvertRequest, caller: Identity, context: ServicerContext
+    ) -> extensions_pb2.ConvertResponse:
+        """For callers who may read or write the objects. Raises AdmissionError if the webhook fails."""
+        objects = request.objects
+        if not objects:
+            return extensions_pb2.ConvertResponse()
+        if len(objects) > MAX_OBJECTS:
+            raise TooLargeError(
+                f"{len(objects)} objects are too many for one call; the limit is {MAX_OBJECTS}"
+            )
+        # The caller may have seen a newer definition on another replica.
+        await self._store.read_barrier(timeout=min(self.request_timeout, self.timeout(context)))
+        named = kind_of(objects[0])
+        kind = self.authorizer.definitions.kind(named.group, named.kind)
+        assert isinstance(kind, CustomKind)
+        assert kind.definition is not None
+        if any((obj.api_version.partition("/")[0], obj.kind) != (kind.group, kind.kind) for obj in objects):
+            raise InvalidError(f"all objects must be of the kind of the first, {kind.kind}.{kind.group}")
+        for namespace in {obj.metadata.namespace for obj in objects}:
+            name = objects[0].metadata.name if len(objects) == 1 else ""
+            self.authorizer.authorize_conversion(caller, kind, namespace, name)
+            await asyncio.sleep(0)
+        converted = await self._converter.convert(kind.definition, objects, request.api_version)
+        return extensions_pb2.ConvertResponse(objects=converted)

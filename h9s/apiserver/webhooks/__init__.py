@@ -1,0 +1,1 @@
+"""Calls to admission and conversion webhooks."""

@@ -1,0 +1,209 @@
+"""Posts JSON to webhooks over HTTPS, within limits of time, size and concurrency."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import ssl
+from typing import NamedTuple
+
+import h11
+
+from h9s._pb import webhooks_pb2
+from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels
+from h9s.apiserver.webhooks.envelope import CallError, excerpt
+from h9s.apiserver.webhooks.routes import Location, Routes, location_of
+from h9s.client.http.endpoints import Endpoint
+from h9s.client.http.exchange import Exchange
+from h9s.client.http.streams import CHUNK_BYTES, Connection
+from h9s.client.http.tls import TlsStream, client_context
+from h9s.clock import Clock
+from h9s.errors import H9sError, TooLargeError, UnavailableError
+from h9s.store.protocol import Store
+from h9s.time_limit import time_limit
+
+#: To one webhook at the same time. Others wait, within their timeouts.
+MAX_CALLS = 64
+MAX_ANSWER_BYTES = 8 * 1024 * 1024
+_IDLE_SECONDS = 30.0
+#: The part of a call's time after which an endpoint that has not accepted gives way to the next one.
+_CONNECT_SHARE = 0.25
+
+
+class _Link(NamedTuple):
+    """A connection after its TLS handshake."""
+
+    endpoint: Endpoint
+    connection: Connection
+    exchange: Exchange
+
+
+class _Pool:
+    """What the calls to one webhook share."""
+
+    def __init__(self) -> None:
+        self.slots = asyncio.Semaphore(MAX_CALLS)
+        self.calls = 0
+        self.context: ssl.SSLContext | None = None
+        self.context_lock = asyncio.Lock()
+        #: With the timers that close them; the latest last.
+        self.idle: dict[_Link, asyncio.TimerHandle] = {}
+        #: Drops the pool when it has no calls.
+        self.expiry: asyncio.TimerHandle | None = None
+
+    def take(self, endpoints: list[Endpoint]) -> _Link | None:
+        """An idle connection to one of the endpoints."""
+        for link in reversed(list(self.idle)):
+            if link.endpoint in endpoints:
+                self.idle.pop(link).cancel()
+                return link
+            self._drop(link)
+        return None
+
+    def keep(self, link: _Link) -> None:
+        self.idle[link] = asyncio.get_running_loop().call_later(_IDLE_SECONDS, self._drop, link)
+
+    def close(self) -> None:
+        if self.expiry is not None:
+            self.expiry.cancel()
+        for link in list(self.idle):
+            self._drop(link)
+
+    def _drop(self, link: _Link) -> None:
+        self.idle.pop(link).cancel()
+        link.connection.close()
+
+
+class WebhookClient:
+    """Keeps connections open between calls. A webhook that hangs holds up only the calls to itself."""
+
+    def __init__(self, store: Store, *, channels: HowbeletChannels, clock: Clock, rng: random.Random) -> None:
+        self._routes = Routes(store, channels=channels, clock=clock)
+        self._rng = rng
+        self._pools: dict[tuple[str, bytes], _Pool] = {}
+
+    async def post(
+        self, name: str, config: webhooks_pb2.WebhookClientConfig, body: bytes, *, seconds: int
+    ) -> bytes:
+        """The body of a successful answer of the webhook with this name. Raises CallError."""
+        location = location_of(config)
+        location = location._replace(path=f"{location.path}?timeout={seconds}s")
+        key = name, config.SerializeToString()
+        pool = self._pools.get(key) or self._pools.setdefault(key, _Pool())
+        if pool.expiry is not None:
+            pool.expiry.cancel()
+        pool.calls += 1
+        try:
+            async with time_limit(seconds), pool.slots:
+                return await self._post(pool, config, location, body, seconds)
+        except TimeoutError:
+            # Clients search for Go's words.
+            cause = f"no complete answer within the timeout of {seconds} s (context deadline exceeded)"
+        except H9sError as error:
+            cause = error.message
+        finally:
+            pool.calls -= 1
+            if not pool.calls:
+                pool.expiry = asyncio.get_running_loop().call_later(_IDLE_SECONDS, self._expire, key)
+        raise CallError(f'Post "https://{location.authority}{location.path}": {cause}')
+
+    async def close(self) -> None:
+        """Close the idle connections."""
+        for key in list(self._pools):
+            self._expire(key)
+
+    def _expire(self, key: tuple[str, bytes]) -> None:
+        if pool := self._pools.pop(key, None):
+            pool.close()
+
+    async def _post(
+        self,
+        pool: _Pool,
+        config: webhooks_pb2.WebhookClientConfig,
+        location: Location,
+        body: bytes,
+        seconds: int,
+    ) -> bytes:
+        endpoints = self._routes.endpoints(config)
+        if link := pool.take(endpoints):
+            try:
+                return await _exchange(pool, link, location, body)
+            except H9sError:
+                # Without any answer, the server has probably closed the connection while it was idle.
+                if link.exchange.is_answered:
+                    raise
+        async with pool.context_lock:
+            context = pool.context = pool.context or await asyncio.to_thread(client_context, config.ca_bundle)
+        self._rng.shuffle(endpoints)
+        link = await self._connect_to_any(endpoints, context, location.host, seconds * _CONNECT_SHARE)
+        return await _exchange(pool, link, location, body)
+
+    async def _connect_to_any(
+        self, endpoints: list[Endpoint], context: ssl.SSLContext, host: str, seconds_each: float
+    ) -> _Link:
+        """Raises the error of the last one."""
+        for endpoint in endpoints[:-1]:
+            try:
+                async with time_limit(seconds_each):
+                    return await self._connect(endpoint, context, host)
+            except (H9sError, TimeoutError):
+                # A failure need not have waited for anything.
+                await asyncio.sleep(0)
+        return await self._connect(endpoints[-1], context, host)
+
+    async def _connect(self, endpoint: Endpoint, context: ssl.SSLContext, host: str) -> _Link:
+        connection = await self._routes.connect(endpoint)
+        try:
+            return _Link(
+                endpoint, connection, Exchange(await TlsStream(connection, context, host).handshake())
+            )
+        except BaseException:
+            connection.close()
+            raise
+
+
+async def _exchange(pool: _Pool, link: _Link, location: Location, body: bytes) -> bytes:
+    """One request. Afterwards the connection is idle or closed."""
+    try:
+        await _send(link.exchange, location, body)
+        answer = await _receive(link.exchange)
+    except BaseException:
+        link.connection.close()
+        raise
+    if link.exchange.prepare_next():
+        pool.keep(link)
+    else:
+        link.connection.close()
+    return answer
+
+
+async def _send(exchange: Exchange, location: Location, body: bytes) -> None:
+    headers = {
+        "Host": location.authority,
+        "User-Agent": "howbe-apiserver",
+        "Content-Type": "application/json",
+        "Accept": "application/json",
+        "Content-Length": str(len(body)),
+    }
+    head = h11.Request(method="POST", target=location.path, headers=list(headers.items()))
+    await exchange.send(head, h11.Data(body[:CHUNK_BYTES]))
+    for start in range(CHUNK_BYTES, len(body), CHUNK_BYTES):
+        await asyncio.sleep(0)
+        await exchange.send(h11.Data(body[start : start + CHUNK_BYTES]))
+    await exchange.send(h11.EndOfMessage())
+
+
+async def _receive(exchange: Exchange) -> bytes:
+    status = (await exchange.read_head()).status_code
+    if 300 <= status < 400:
+        raise UnavailableError(f"it answered with the HTTP status {status}, and redirects are not followed")
+    if not 200 <= status < 300:
+        raise UnavailableError(
+            f"it answered with the HTTP status {status}: {excerpt(await exchange.read_body())}"
+        )
+    answer = bytearray()
+    while data := await exchange.read_body():
+        answer += data
+        if len(answer) > MAX_ANSWER_BYTES:
+            raise TooLargeError(f"its answer is larger than {MAX_ANSWER_BYTES >> 20} MiB")
+    return bytes(answer)
