@@ -25,8 +25,14 @@ JSON_NAMES = {
     ("ingressRuleValue", "IngressRuleValue"): INLINE,
     ("localObjectReference", "LocalObjectReference"): INLINE,
     ("persistentVolumeSource", "PersistentVolumeSource"): INLINE,
+    ("rule", "Rule"): INLINE,
+    ("ruleWithOperations", "RuleWithOperations"): INLINE,
     ("volumeSource", "VolumeSource"): INLINE,
+    ("Expression", "string"): "expression",
+    ("Name", "string"): "name",
     ("Raw", "bytes"): "raw",
+    ("Webhooks", "MutatingWebhook"): "webhooks",
+    ("Webhooks", "ValidatingWebhook"): "webhooks",
     ("aPIGroup", "string"): "apiGroup",
 }
 GROUPS = {resource.group.partition(".")[0] or "core": resource.group for resource in RESOURCES.values()}
@@ -62,6 +68,7 @@ def served() -> Iterator[str]:
     """The messages that can be the body of a request or a response."""
     yield from (f"meta.{kind}" for kind in (*META_KINDS, "Duration", "Unknown", "WatchEvent"))
     yield from ("autoscaling/v1.Scale", "policy/v1.Eviction", "policy/v1beta1.Eviction")
+    yield "authentication.k8s.io/v1.TokenRequest"
     for resource in RESOURCES.values():
         yield f"{resource.api_version}.{resource.kind}"
         yield f"{resource.api_version}.{resource.kind}List"

@@ -12,7 +12,7 @@ from urllib.parse import unquote
 from aiohttp import web
 from multidict import MultiMapping
 
-from h9s.api.kinds import Kind
+from h9s.api.kinds import Kind, is_custom_group
 from h9s.client import Client
 from h9s.errors import InvalidError
 from h9s.gateway.bodies import Parsed, parse_json, parse_yaml, read_body
@@ -27,6 +27,7 @@ T = TypeVar("T")
 #: Work on more input than this leaves the event loop, so that other clients do not wait for it.
 INLINE_BYTES = 16 * 1024
 _INTEGER = re.compile(r"[-+]?[0-9]{1,19}")
+_DEFINITION_NAME = re.compile(r"[a-z][-.a-z0-9]{0,252}")
 _NAMESPACES = RESOURCES["v1", "namespaces"]
 
 
@@ -41,11 +42,24 @@ class ResourcePath(NamedTuple):
     watch: bool
 
 
-def parse_path(raw_path: str) -> ResourcePath | None:
-    """What a percent-encoded path names; None if it does not lead below an API version.
+class _Segments(NamedTuple):
+    api_version: str
+    watch: bool
+    namespace: str
+    #: The plural and what follows it.
+    below: list[str]
 
-    Raises StatusError if there is no such resource.
-    """
+
+def custom_resource_in(raw_path: str) -> tuple[str, str] | None:
+    """The API version and the plural in a path, if only a custom resource can have them."""
+    found = _split(raw_path)
+    if found is None or not is_custom_group(group := found.api_version.rpartition("/")[0]):
+        return None
+    plural = "".join(found.below[:1])
+    return (found.api_version, plural) if _DEFINITION_NAME.fullmatch(f"{plural}.{group}") else None
+
+
+def _split(raw_path: str) -> _Segments | None:
     parts = raw_path.split("/")[1:]
     start = {"api": 2, "apis": 3}.get(parts[0]) if parts else None
     if start is None or not any(parts[start:]):
@@ -54,10 +68,23 @@ def parse_path(raw_path: str) -> ResourcePath | None:
     watch = parts[0] == "watch"
     parts = parts[watch:]
     namespace = ""
-    if len(parts) > 2 and parts[0] == "namespaces" and parts[2] not in ("", *_NAMESPACES.subresources):
+    below_namespaces = _NAMESPACES.subresources if api_version == "v1" else ()
+    if len(parts) > 2 and parts[0] == "namespaces" and parts[2] not in ("", *below_namespaces):
         namespace, parts = _segment(parts[1]), parts[2:]
+    return _Segments(api_version, watch, namespace, parts)
+
+
+def parse_path(raw_path: str, custom: Resource | None = None) -> ResourcePath | None:
+    """What a percent-encoded path names; None if it does not lead below an API version. `custom`: the
+    resource that `custom_resource_in` names.
+
+    Raises StatusError if there is no such resource.
+    """
+    if (found := _split(raw_path)) is None:
+        return None
+    api_version, watch, namespace, parts = found
     plural, name, subresource = [*parts, "", "", ""][:3]
-    resource = RESOURCES.get((api_version, plural))
+    resource = custom or RESOURCES.get((api_version, plural))
     if resource is None or (namespace and not resource.namespaced):
         raise unknown_path()
     if name and resource.namespaced and not namespace:

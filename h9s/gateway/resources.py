@@ -1,6 +1,5 @@
-"""The resources of the REST API: every stored kind in each of its versions, and those that are not stored.
-
-Routing, discovery and OpenAPI all read this one table.
+"""The built-in resources of the REST API: every stored kind in each of its versions, and those that are not
+stored. Routing, discovery and OpenAPI all read this one table.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from functools import cached_property
 from h9s.api.kinds import KINDS, Kind
 from h9s.api.manifests.conversion import CONVERTED
 
-_ALL_VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
+ALL_VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
 _READ_WRITE = ("get", "patch", "update")
 
 
@@ -56,12 +55,34 @@ class Resource:
         """`pods`, `deployments.apps`: as messages name it."""
         return f"{self.plural}.{self.group}" if self.group else self.plural
 
+    @property
+    def built_in_kind(self) -> str:
+        """`kind`; "" for a custom kind, which may be called Service or Job too."""
+        return self.kind
 
-_STATUS = Subresource("status", _READ_WRITE)
-_SCALE = Subresource("scale", _READ_WRITE, "Scale", "autoscaling/v1")
+    @property
+    def singular(self) -> str:
+        """`pod`."""
+        return self.kind.lower()
+
+    @property
+    def list_kind(self) -> str:
+        """`PodList`."""
+        return f"{self.kind}List"
+
+    @cached_property
+    def deprecation_warning(self) -> str:
+        """What each answer warns of; "" if the version is not deprecated."""
+        if self.stored is None or "beta" not in self.version:
+            return ""
+        return f"{self.api_version} {self.kind} is deprecated; use {self.stored.api_version} {self.kind}"
+
+
+STATUS = Subresource("status", _READ_WRITE)
+SCALE = Subresource("scale", _READ_WRITE, "Scale", "autoscaling/v1")
 _PROXY_VERBS = ("create", "delete", "get", "patch", "update")
 _SUBRESOURCES = {
-    "Deployment": (_SCALE,),
+    "Deployment": (SCALE,),
     "Namespace": (Subresource("finalize", ("update",)),),
     "Node": (Subresource("proxy", _PROXY_VERBS, "NodeProxyOptions"),),
     "Pod": (
@@ -74,10 +95,10 @@ _SUBRESOURCES = {
         Subresource("portforward", ("create", "get"), "PodPortForwardOptions"),
         Subresource("proxy", _PROXY_VERBS, "PodProxyOptions"),
     ),
-    "ReplicaSet": (_SCALE,),
-    "ReplicationController": (_SCALE,),
+    "ReplicaSet": (SCALE,),
+    "ReplicationController": (SCALE,),
     "Service": (Subresource("proxy", _PROXY_VERBS, "ServiceProxyOptions"),),
-    "StatefulSet": (_SCALE,),
+    "StatefulSet": (SCALE,),
 }
 #: What `kubectl get all` shows.
 _CATEGORY_ALL = frozenset(
@@ -109,10 +130,10 @@ _NOT_STORED = (
 
 
 def _resource(kind: Kind, api_version: str) -> Resource:
-    subresources = (*_SUBRESOURCES.get(kind.kind, ()), *([_STATUS] if kind.has_status else []))
+    subresources = (*_SUBRESOURCES.get(kind.kind, ()), *([STATUS] if kind.has_status else []))
     # A kind that is also served in a second group must not appear twice in `kubectl get all`.
     in_own_group = api_version.rpartition("/")[0] == kind.group
-    verbs: tuple[str, ...] = _ALL_VERBS
+    verbs: tuple[str, ...] = ALL_VERBS
     if kind.kind == "Namespace":
         verbs = tuple(verb for verb in verbs if verb != "deletecollection")
     return Resource(

@@ -12,13 +12,15 @@ from aiohttp import web
 from h9s.client import Client
 from h9s.clock import Clock
 from h9s.errors import H9sError
-from h9s.gateway import discovery, health, resource_metrics, reviews, streams
+from h9s.gateway import health, resource_metrics, reviews, streams
+from h9s.gateway.custom.definitions import Definitions
+from h9s.gateway.discovery import Discovery
 from h9s.gateway.objects.cache import SerializationCache
 from h9s.gateway.objects.deletions import Deletions
 from h9s.gateway.objects.reads import Reads
 from h9s.gateway.objects.watches import watch
 from h9s.gateway.objects.writes import Writes
-from h9s.gateway.request import ApiRequest, ResourcePath, parse_path
+from h9s.gateway.request import ApiRequest, ResourcePath, custom_resource_in, parse_path
 from h9s.gateway.responses import add_warnings
 from h9s.gateway.status import StatusError, bad_request, status_of, status_response, unknown_path
 from h9s.pki import Identity
@@ -43,6 +45,8 @@ class Router:
     def __init__(self, client: Client, *, clock: Clock) -> None:
         self._client = client
         cache = SerializationCache()
+        self._definitions = Definitions(client, on_outdated=cache.forget)
+        self._discovery = Discovery(self._definitions)
         reads, writes, deletions = (
             Reads(cache, clock=clock),
             Writes(cache, clock=clock),
@@ -51,7 +55,7 @@ class Router:
         self._by_verb: dict[str, Handler] = {
             "get": reads.get,
             "list": reads.list,
-            "watch": partial(watch, cache=cache, clock=clock),
+            "watch": partial(watch, cache=cache, definitions=self._definitions, clock=clock),
             "create": writes.create,
             "update": writes.update,
             "patch": writes.patch,
@@ -74,7 +78,7 @@ class Router:
         request = None
         try:
             _require_identity(http, user)
-            path = parse_path(http.rel_url.raw_path)
+            path = await self._parse_path(http.rel_url.raw_path)
             if path is None or user is None:
                 return await self._serve_other(http)
             request = self._request(http, user, path)
@@ -101,6 +105,10 @@ class Router:
             response.force_close()
         return response
 
+    async def _parse_path(self, raw_path: str) -> ResourcePath | None:
+        named = custom_resource_in(raw_path)
+        return parse_path(raw_path, await self._definitions.resource(*named) if named else None)
+
     def _request(self, http: web.BaseRequest, user: Identity, path: ResourcePath) -> ApiRequest:
         return ApiRequest(
             http=http,
@@ -116,7 +124,7 @@ class Router:
     async def _serve_other(self, http: web.BaseRequest) -> web.StreamResponse:
         if _first_segment(http) in health.CHECKS:
             return await health.serve(http, self._client)
-        response = await discovery.serve(http)
+        response = await self._discovery.serve(http)
         if response is None:
             raise unknown_path()
         return response
@@ -131,12 +139,9 @@ class Router:
             raise StatusError(405, "MethodNotAllowed", message, {})
         if stream := streams.HANDLERS.get((resource.plural, request.subresource)):
             return await stream(request)
-        if resource.stored is not None and "beta" in resource.version:
-            current = resource.stored.api_version
-            request.warnings.append(
-                f"{resource.api_version} {resource.kind} is deprecated; use {current} {resource.kind}"
-            )
-        handler = self._by_kind.get(target.kind) or self._by_verb[verb]
+        if resource.deprecation_warning:
+            request.warnings.append(resource.deprecation_warning)
+        handler = self._by_kind.get(target.kind if resource.built_in_kind else "") or self._by_verb[verb]
         if verb == "watch":
             return await handler(request)
         seconds = _timeout(request.query.get("timeout", ""))

@@ -38,7 +38,10 @@ _BY_SINGULAR = {kind.singular: RESOURCES.get((kind.api_version, kind.plural)) fo
 _MAX_CAUSES = 100
 #: By the beginning of a fault's message.
 _CAUSE_TYPES = {
+    "forbidden": "FieldValueForbidden",
     "required": "FieldValueRequired",
+    "too long": "FieldValueTooLong",
+    "too many": "FieldValueTooMany",
     "unsupported value": "FieldValueNotSupported",
     "duplicate value": "FieldValueDuplicate",
 }
@@ -175,5 +178,5 @@ def _cause(reason: str, message: str, **more: str) -> dict[str, Any]:
 
 
 def _cause_type(fault: FieldFault) -> str:
-    found = (name for start, name in _CAUSE_TYPES.items() if fault.message.startswith(start))
+    found = (name for start, name in _CAUSE_TYPES.items() if fault.message.lower().startswith(start))
     return next(found, "FieldValueInvalid")

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 import orjson
 from google.protobuf.message import Message
 
-from h9s._pb import apps_pb2, autoscaling_pb2, core_pb2
+from h9s._pb import apps_pb2, autoscaling_pb2, core_pb2, extensions_pb2, meta_pb2
 from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.kubernetes import events
 from h9s.api.kubernetes.kubernetes_json import KubernetesReader, KubernetesWriter
@@ -43,6 +43,11 @@ def to_document(message: ApiObject, api_version: str) -> Document:
     if api_version != kind.api_version:
         conversion.write_as(document, api_version)
     return document
+
+
+def metadata_document(metadata: meta_pb2.ObjectMeta) -> Document:
+    """The `metadata` of a document."""
+    return _WRITER.write(metadata)
 
 
 def from_document(document: Document, kind: Kind) -> Decoded:
@@ -89,6 +94,8 @@ def _read(document: Document, kind: Kind) -> tuple[ApiObject, KubernetesReader]:
         reader.fill(message, to_stored_version({**document, "kind": kind.kind}), "", 0, _TYPE_FIELDS)
     except RecursionError:
         raise InvalidError(_TOO_DEEP) from None
+    if isinstance(message, extensions_pb2.CustomObject):
+        message.api_version, message.plural = message.api_version or kind.api_version, kind.plural
     return message, reader
 
 

@@ -13,7 +13,9 @@ def _table(**fields: str) -> dict[str, tuple[str, ...]]:
 
 #: Written even if unset: as zero, as an empty list or object, or as null for a time.
 ALWAYS_WRITTEN = _table(
+    APIServiceSpec="groupPriorityMinimum versionPriority",
     AppArmorProfile="type",
+    AuditAnnotation="key valueExpression",
     ClusterRole="rules",
     ClusterRoleBinding="roleRef",
     ConfigMapKeySelector="key",
@@ -30,6 +32,12 @@ ALWAYS_WRITTEN = _table(
     ControllerRevision="revision data",
     CronJobSpec="jobTemplate schedule",
     CrossVersionObjectReference="name kind",
+    CustomResourceColumnDefinition="jsonPath name type",
+    CustomResourceConversion="strategy",
+    CustomResourceDefinitionNames="kind plural",
+    CustomResourceDefinitionSpec="group names scope versions",
+    CustomResourceDefinitionVersion="name served storage",
+    CustomResourceSubresourceScale="specReplicasPath statusReplicasPath",
     DaemonEndpoint="Port",
     DaemonSetSpec="selector template",
     DaemonSetStatus="currentNumberScheduled desiredNumberScheduled numberMisscheduled numberReady",
@@ -44,6 +52,7 @@ ALWAYS_WRITTEN = _table(
     EphemeralContainer="name",
     Event="firstTimestamp lastTimestamp eventTime reportingComponent reportingInstance",
     EventSeries="count lastObservedTime",
+    ExpressionWarning="fieldRef warning",
     ExternalMetricSource="metric target",
     ExternalMetricStatus="current metric",
     ForZone="name",
@@ -69,10 +78,12 @@ ALWAYS_WRITTEN = _table(
     LimitRangeItem="type",
     LimitRangeSpec="limits",
     LocalVolumeSource="path",
+    MatchCondition="expression name",
     MetricIdentifier="name",
     MetricSpec="type",
     MetricStatus="type",
     MetricTarget="type",
+    MutatingWebhook="admissionReviewVersions clientConfig name sideEffects",
     NetworkPolicySpec="podSelector",
     NodeAddress="type address",
     NodeSelector="nodeSelectorTerms",
@@ -97,6 +108,7 @@ ALWAYS_WRITTEN = _table(
     PodSpec="containers",
     PodsMetricSource="metric target",
     PodsMetricStatus="current metric",
+    PolicyMutation="patchType",
     PolicyRule="verbs",
     PortStatus="port protocol",
     PreferredSchedulingTerm="preference weight",
@@ -115,8 +127,10 @@ ALWAYS_WRITTEN = _table(
     ScopedResourceSelectorRequirement="operator scopeName",
     SeccompProfile="type",
     SecretKeySelector="key",
+    SelectableField="jsonPath",
     ServiceAccountTokenProjection="path",
     ServicePort="port",
+    ServiceReference="name namespace",
     SleepAction="seconds",
     StatefulSetSpec="serviceName selector template",
     StatefulSetStatus="replicas availableReplicas",
@@ -130,9 +144,14 @@ ALWAYS_WRITTEN = _table(
     TopologySpreadConstraint="maxSkew topologyKey whenUnsatisfiable",
     TypedLocalObjectReference="name kind",
     TypedObjectReference="name kind",
+    ValidatingAdmissionPolicyBindingSpec="policyName validationActions",
+    ValidatingWebhook="admissionReviewVersions clientConfig name sideEffects",
+    Validation="expression",
+    Variable="expression name",
     Volume="name",
     VolumeDevice="name devicePath",
     VolumeMount="name mountPath",
+    WebhookConversion="conversionReviewVersions",
     WeightedPodAffinityTerm="podAffinityTerm weight",
 )
 
@@ -176,6 +195,7 @@ MICRO_TIMES = _table(Event="eventTime", EventSeries="lastObservedTime", LeaseSpe
 OPTIONAL_CONDITION_FIELDS = ("observedGeneration", "lastUpdateTime", "lastHeartbeatTime", "lastProbeTime")
 #: Which of them the conditions in a message have.
 CONDITION_FIELDS = _table(
+    CustomResourceDefinitionStatus="observedGeneration",
     DeploymentStatus="lastUpdateTime",
     HorizontalPodAutoscalerStatus="observedGeneration",
     JobStatus="lastProbeTime",
@@ -184,6 +204,9 @@ CONDITION_FIELDS = _table(
     PodDisruptionBudgetStatus="observedGeneration",
     PodStatus="observedGeneration lastProbeTime",
     ServiceStatus="observedGeneration",
+    ValidatingAdmissionPolicyStatus="observedGeneration",
 )
 #: Messages whose conditions must have a reason and a message.
-STANDARD_CONDITIONS = frozenset({"PodDisruptionBudgetStatus", "ServiceStatus"})
+STANDARD_CONDITIONS = frozenset(
+    {"PodDisruptionBudgetStatus", "ServiceStatus", "ValidatingAdmissionPolicyStatus"}
+)

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import platform
-import re
-from typing import Any
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, NamedTuple
 
 import h9s
+from h9s.api.custom_resources.versions import priority as priority_of
 from h9s.gateway.resources import RESOURCES, Resource
 
 Document = dict[str, Any]
@@ -14,25 +17,27 @@ Document = dict[str, Any]
 #: The release of Kubernetes whose API is served.
 _MAJOR, _MINOR = "1", "37"
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+_OTHER_PATHS = ("/healthz", "/livez", "/readyz", "/openapi/v2", "/openapi/v3")
+#: Of custom groups and their versions, and of built-in versions, as in Kubernetes.
+_CUSTOM_GROUP_PRIORITY, _CUSTOM_VERSION_PRIORITY, _BUILT_IN_VERSION_PRIORITY = 1000, 100, 15
 
 
-def _priority(version: str) -> tuple[int, ...]:
-    """Stable versions rank above betas, these above alphas; then the higher numbers."""
-    stability = 0 if "alpha" in version else 1 if "beta" in version else 2
-    return stability, *map(int, re.findall(r"\d+", version))
+@dataclass(frozen=True)
+class RemoteVersion:
+    """A version of a group that an APIService sends elsewhere. It replaces one that h9s has itself."""
+
+    group: str
+    version: str
+    group_priority: int
+    version_priority: int
+    #: The `resources` of its APIResourceList; None if its server does not answer.
+    resources: Sequence[Document] | None = None
 
 
-def _groups() -> dict[str, dict[str, list[Resource]]]:
-    groups: dict[str, dict[str, list[Resource]]] = {}
-    for resource in RESOURCES.values():
-        groups.setdefault(resource.group, {}).setdefault(resource.version, []).append(resource)
-    return {
-        group: {
-            version: sorted(versions[version], key=lambda resource: resource.plural)
-            for version in sorted(versions, key=_priority, reverse=True)
-        }
-        for group, versions in groups.items()
-    }
+class _Version(NamedTuple):
+    priority: int
+    #: As in an APIResourceList; None if they are not known.
+    entries: Sequence[Document] | None
 
 
 def version_path(resource: Resource) -> str:
@@ -40,10 +45,94 @@ def version_path(resource: Resource) -> str:
     return f"/apis/{resource.api_version}" if resource.group else f"/api/{resource.version}"
 
 
-#: Group -> version -> resources; preferred groups and versions first.
-_GROUPS = _groups()
-#: `/apis/apps/v1` -> its resources.
-VERSIONS = {version_path(found[0]): found for versions in _GROUPS.values() for found in versions.values()}
+def _by_version(resources: Iterable[Resource]) -> dict[str, list[Resource]]:
+    found: dict[str, list[Resource]] = {}
+    for resource in resources:
+        found.setdefault(version_path(resource), []).append(resource)
+    return {path: sorted(each, key=lambda resource: resource.plural) for path, each in found.items()}
+
+
+#: `/apis/apps/v1` -> its built-in resources.
+VERSIONS = _by_version(RESOURCES.values())
+
+
+class Groups:
+    """All groups of a cluster at one time. Immutable."""
+
+    def __init__(self, custom: tuple[Resource, ...] = (), remote: tuple[RemoteVersion, ...] = ()) -> None:
+        self.custom, self.remote = custom, remote
+        #: `/apis/apps/v1` -> its resources, if h9s serves them itself.
+        self.resources = VERSIONS | _by_version(custom)
+
+    @cached_property
+    def paths(self) -> frozenset[str]:
+        """Those that have a document."""
+        groups = (f"/apis/{name}" for name in self._groups if name)
+        return frozenset({"", "/version", "/api", "/apis", *groups, *self.resources})
+
+    def plain(self, path: str) -> Document:
+        """The document at one of `paths`, but for `/api`."""
+        if not path:
+            remote = (f"/apis/{each.group}/{each.version}" for each in self.remote)
+            return {"paths": sorted({*self.paths, *remote, *_OTHER_PATHS} - {""})}
+        if path == "/version":
+            return version_info()
+        if path == "/apis":
+            groups = [self._group(name) for name in self._groups if name]
+            return {"kind": "APIGroupList", "apiVersion": "v1", "groups": groups}
+        if resources := self.resources.get(path):
+            return {
+                "kind": "APIResourceList",
+                "apiVersion": "v1",
+                "groupVersion": resources[0].api_version,
+                "resources": _entries(resources),
+            }
+        return {"kind": "APIGroup", "apiVersion": "v1", **self._group(path.removeprefix("/apis/"))}
+
+    def aggregated(self, discovery_version: str, *, core: bool) -> Document:
+        """All resources of the core group (`/api`) or of the other groups (`/apis`) in one document."""
+        items = [
+            {
+                "metadata": {"name": group} if group else {},
+                "versions": [_aggregated(group, name, each.entries) for name, each in versions.items()],
+            }
+            for group, versions in self._groups.items()
+            if (group == "") == core
+        ]
+        return {
+            "kind": "APIGroupDiscoveryList",
+            "apiVersion": f"apidiscovery.k8s.io/{discovery_version}",
+            "metadata": {},
+            "items": items,
+        }
+
+    @cached_property
+    def _groups(self) -> dict[str, dict[str, _Version]]:
+        """Preferred groups and versions first: clients take the first match."""
+        groups: dict[str, dict[str, _Version]] = {}
+        priorities: dict[str, int] = {}
+        for path, resources in self.resources.items():
+            group, priority = resources[0].group, _BUILT_IN_VERSION_PRIORITY
+            if path not in VERSIONS:
+                priorities[group], priority = _CUSTOM_GROUP_PRIORITY, _CUSTOM_VERSION_PRIORITY
+            groups.setdefault(group, {})[resources[0].version] = _Version(priority, _entries(resources))
+        built_in = [name for name in groups if name not in priorities]
+        for each in self.remote:
+            groups.setdefault(each.group, {})[each.version] = _Version(each.version_priority, each.resources)
+            priorities[each.group] = max(each.group_priority, priorities.get(each.group, 0))
+        others = sorted(groups.keys() - built_in, key=lambda name: (-priorities[name], name))
+        return {
+            name: dict(
+                sorted(groups[name].items(), key=lambda item: (-item[1].priority, priority_of(item[0])))
+            )
+            for name in (*built_in, *others)
+        }
+
+    def _group(self, name: str) -> Document:
+        versions = [
+            {"groupVersion": f"{name}/{version}", "version": version} for version in self._groups[name]
+        ]
+        return {"name": name, "versions": versions, "preferredVersion": versions[0]}
 
 
 def git_version() -> str:
@@ -71,33 +160,18 @@ def core_versions(address: str) -> Document:
     """`/api`, for a client that reaches the server at `address`."""
     return {
         "kind": "APIVersions",
-        "versions": list(_GROUPS[""]),
+        "versions": ["v1"],
         "serverAddressByClientCIDRs": [{"clientCIDR": "0.0.0.0/0", "serverAddress": address}],
     }
 
 
-def plain_documents() -> dict[str, Document]:
-    """`/apis`, each group and each version, by path."""
-    groups = [_group(name) for name in _GROUPS if name]
-    return {
-        "/apis": {"kind": "APIGroupList", "apiVersion": "v1", "groups": groups},
-        **{f"/apis/{group['name']}": {"kind": "APIGroup", "apiVersion": "v1", **group} for group in groups},
-        **{path: _resource_list(resources) for path, resources in VERSIONS.items()},
-    }
-
-
-def _group(name: str) -> Document:
-    versions = [{"groupVersion": f"{name}/{version}", "version": version} for version in _GROUPS[name]]
-    return {"name": name, "versions": versions, "preferredVersion": versions[0]}
-
-
-def _resource_list(resources: list[Resource]) -> Document:
+def _entries(resources: list[Resource]) -> list[Document]:
     entries: list[Document] = []
     for resource in resources:
         entries.append(
             {
                 "name": resource.plural,
-                "singularName": resource.kind.lower(),
+                "singularName": resource.singular,
                 "namespaced": resource.namespaced,
                 "kind": resource.kind,
                 **_verbs_and_aliases(resource),
@@ -114,54 +188,29 @@ def _resource_list(resources: list[Resource]) -> Document:
             }
             for name, below in sorted(resource.subresources.items())
         )
-    return {
-        "kind": "APIResourceList",
-        "apiVersion": "v1",
-        "groupVersion": resources[0].api_version,
-        "resources": entries,
-    }
+    return entries
 
 
-def aggregated(discovery_version: str, *, core: bool) -> Document:
-    """All resources of the core group (`/api`) or of the other groups (`/apis`) in one document."""
-    items = [
-        {
-            "metadata": {"name": group} if group else {},
-            "versions": [
-                {"version": version, "resources": list(map(_aggregated, resources)), "freshness": "Current"}
-                for version, resources in versions.items()
-            ],
+def _aggregated(group: str, version: str, entries: Sequence[Document] | None) -> Document:
+    """A version in aggregated discovery, from the entries of its APIResourceList."""
+    resources: dict[str, Document] = {}
+    for entry in entries or ():
+        plural, _, below = entry["name"].partition("/")
+        own = {key: entry.get(key) for key in ("group", "version")} if entry.get("version") else {}
+        kind = {"group": own.get("group", group) or "", "version": own.get("version", version)}
+        described = {
+            "responseKind": kind | {"kind": entry.get("kind", "")},
+            "verbs": entry.get("verbs") or (),
         }
-        for group, versions in _GROUPS.items()
-        if (group == "") == core
-    ]
-    return {
-        "kind": "APIGroupDiscoveryList",
-        "apiVersion": f"apidiscovery.k8s.io/{discovery_version}",
-        "metadata": {},
-        "items": items,
-    }
-
-
-def _aggregated(resource: Resource) -> Document:
-    subresources = [
-        {
-            "subresource": name,
-            "responseKind": group_version_kind(
-                below.api_version or resource.api_version, below.kind or resource.kind
-            ),
-            "verbs": below.verbs,
-        }
-        for name, below in sorted(resource.subresources.items())
-    ]
-    return {
-        "resource": resource.plural,
-        "responseKind": group_version_kind(resource.api_version, resource.kind),
-        "scope": "Namespaced" if resource.namespaced else "Cluster",
-        "singularResource": resource.kind.lower(),
-        **_verbs_and_aliases(resource),
-        **({"subresources": subresources} if subresources else {}),
-    }
+        scope = "Namespaced" if entry.get("namespaced") else "Cluster"
+        resource = resources.setdefault(plural, {"resource": plural, "scope": scope, "verbs": ()})
+        if below:
+            resource.setdefault("subresources", []).append({"subresource": below, **described})
+        else:
+            resource |= described | {"singularResource": entry.get("singularName", "")}
+            resource |= {key: entry[key] for key in ("shortNames", "categories") if entry.get(key)}
+    freshness = "Stale" if entries is None else "Current"
+    return {"version": version, "resources": list(resources.values()), "freshness": freshness}
 
 
 def _verbs_and_aliases(resource: Resource) -> Document:

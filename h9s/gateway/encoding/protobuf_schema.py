@@ -13,16 +13,19 @@ from importlib import resources
 from typing import NamedTuple
 
 from google.protobuf import descriptor_pool, message_factory
-from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorProto
+from google.protobuf.descriptor import FileDescriptor
+from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto, FileDescriptorProto
 from google.protobuf.message import Message
 
 #: The name of a field whose own fields JSON writes in its place.
 INLINE = "_inline"
 LIST = "[]"
 MAP = "{}"
+JSON_SCHEMA = "apiextensions.k8s.io/v1.JSONSchemaProps"
 SCALARS = {
     "bool": FieldDescriptorProto.TYPE_BOOL,
     "bytes": FieldDescriptorProto.TYPE_BYTES,
+    "double": FieldDescriptorProto.TYPE_DOUBLE,
     "int32": FieldDescriptorProto.TYPE_INT32,
     "int64": FieldDescriptorProto.TYPE_INT64,
     "string": FieldDescriptorProto.TYPE_STRING,
@@ -63,28 +66,44 @@ def messages() -> dict[str, list[Field]]:
 
 @cache
 def message_class(name: str) -> type[Message]:
-    """The class of a message. Its maps are lists of entries with `key` and `value`, as on the wire."""
-    identifier = _identifier(name)
-    file = FileDescriptorProto(name=identifier, syntax="proto2")
-    message = file.message_type.add(name=identifier)
-    for field in messages()[name]:
+    """The class of a message. Its maps are lists of entries with `key` and `value`, as on the wire; its
+    fields have the names that `identifier` gives."""
+    return message_factory.GetMessageClass(_file(_file_name(name)).message_types_by_name[identifier(name)])
+
+
+def identifier(name: str) -> str:
+    """The name as protobuf allows it."""
+    return re.sub(r"\W", "_", name)
+
+
+def _file_name(message_name: str) -> str:
+    """Messages that contain each other must be in one file. Every other one has its own."""
+    return JSON_SCHEMA if message_name.startswith(JSON_SCHEMA) else message_name
+
+
+@cache
+def _file(name: str) -> FileDescriptor:
+    file = FileDescriptorProto(name=name, syntax="proto2")
+    members = [each for each in messages() if _file_name(each) == name] if name == JSON_SCHEMA else [name]
+    for member in members:
+        _describe(file.message_type.add(name=identifier(member)), messages()[member])
+    used = {field.type for member in members for field in messages()[member] if field.type not in SCALARS}
+    file.dependency.extend(_file(each).name for each in sorted(set(map(_file_name, used)) - {name}))
+    _POOL.AddSerializedFile(file.SerializeToString())
+    described: FileDescriptor = _POOL.FindFileByName(name)
+    return described
+
+
+def _describe(message: DescriptorProto, fields: list[Field]) -> None:
+    for field in fields:
         label = FieldDescriptorProto.LABEL_REPEATED if field.shape else FieldDescriptorProto.LABEL_OPTIONAL
-        value = message.field.add(name=field.name, number=field.number, label=label)
+        value = message.field.add(name=identifier(field.name), number=field.number, label=label)
         if field.shape == MAP:
             entry = message.nested_type.add(name=f"Entry{field.number}")
-            value.type, value.type_name = FieldDescriptorProto.TYPE_MESSAGE, f".{identifier}.{entry.name}"
+            value.type, value.type_name = FieldDescriptorProto.TYPE_MESSAGE, f".{message.name}.{entry.name}"
             entry.field.add(name="key", number=1, type=SCALARS["string"])
             value = entry.field.add(name="value", number=2)
         if field.type in SCALARS:
             value.type = SCALARS[field.type]
         else:
-            needed = message_class(field.type).DESCRIPTOR.name
-            value.type, value.type_name = FieldDescriptorProto.TYPE_MESSAGE, f".{needed}"
-            if needed not in file.dependency:
-                file.dependency.append(needed)
-    _POOL.AddSerializedFile(file.SerializeToString())
-    return message_factory.GetMessageClass(_POOL.FindMessageTypeByName(identifier))
-
-
-def _identifier(name: str) -> str:
-    return re.sub(r"\W", "_", name)
+            value.type, value.type_name = FieldDescriptorProto.TYPE_MESSAGE, f".{identifier(field.type)}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import math
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from functools import cache
@@ -12,10 +13,22 @@ import orjson
 
 from h9s.api.kubernetes.times import EPOCH, format_micro_time, format_time
 from h9s.durations import parse_duration
-from h9s.gateway.encoding.protobuf_schema import INLINE, LIST, MAP, Field, messages
+from h9s.gateway.encoding.protobuf_schema import INLINE, JSON_SCHEMA, LIST, MAP, Field, identifier, messages
 
 #: Go sends every string that is not a pointer, empty or not. In these fields empty differs from unset.
-_MEANINGFUL_WHEN_EMPTY = frozenset({"appProtocol", "ingressClassName", "storageClassName"})
+_MEANINGFUL_WHEN_EMPTY = frozenset(
+    {"appProtocol", "default", "deprecationWarning", "example", "ingressClassName", "storageClassName"}
+)
+_SCHEMA_FLAGS = frozenset(
+    {
+        "exclusiveMaximum",
+        "exclusiveMinimum",
+        "nullable",
+        "uniqueItems",
+        "x-kubernetes-embedded-resource",
+        "x-kubernetes-int-or-string",
+    }
+)
 
 
 class Codec(NamedTuple):
@@ -29,8 +42,13 @@ class Codec(NamedTuple):
 @cache
 def codec(type_name: str) -> Codec:
     """The codec of a scalar type or a message. Fields that the message does not have are left out."""
-    if type_name in _SPECIAL:
-        return _SPECIAL[type_name]
+    return _SPECIAL.get(type_name) or _message_codec(type_name)
+
+
+@cache
+def _message_codec(type_name: str) -> Codec:
+    names = {identifier(field.name): field.name for field in messages()[type_name]}
+    identifiers = {name: each for each, name in names.items()}
     codecs = {field.name: _field_codec(field) for field in messages()[type_name]}
     encoders = {name: each.encode for name, each in codecs.items()}
     encode_inline = encoders.pop(INLINE, None)
@@ -38,7 +56,7 @@ def codec(type_name: str) -> Codec:
     def decode(message: Any) -> dict[str, Any]:
         document: dict[str, Any] = {}
         for field, parsed in message.ListFields():
-            name = field.name
+            name = names[field.name]
             value = codecs[name].decode(parsed)
             if name == INLINE:
                 document |= value
@@ -48,7 +66,7 @@ def codec(type_name: str) -> Codec:
 
     def encode(document: dict[str, Any]) -> dict[str, Any]:
         values = {
-            name: encoders[name](value)
+            identifiers[name]: encoders[name](value)
             for name, value in document.items()
             if value is not None and name in encoders
         }
@@ -62,7 +80,7 @@ def codec(type_name: str) -> Codec:
 def _field_codec(field: Field) -> Codec:
     decode, encode = codec(field.type)
     if field.shape == LIST:
-        return Codec(lambda items: list(map(decode, items)), lambda items: list(map(encode, items)))
+        return _list_of(codec(field.type))
     if field.shape == MAP:
         return Codec(
             lambda entries: {_text(entry.key): decode(entry.value) for entry in entries},
@@ -91,11 +109,47 @@ def _encode_json(value: Any) -> dict[str, bytes]:
     return {"raw": raw.replace(b"&", rb"\u0026").replace(b"<", rb"\u003c").replace(b">", rb"\u003e")}
 
 
+def _decode_double(value: float) -> float:
+    if not math.isfinite(value):
+        raise ValueError(f"{value} is no number of JSON")
+    return int(value) if value.is_integer() and abs(value) <= 2**53 else value
+
+
+def _decode_schema(message: Any) -> dict[str, Any]:
+    """Go sends each flag that is not set as false."""
+    schema = _message_codec(JSON_SCHEMA).decode(message)
+    return {key: value for key, value in schema.items() if value is not False or key not in _SCHEMA_FLAGS}
+
+
+def _encode_schema(schema: dict[str, Any]) -> Any:
+    return _message_codec(JSON_SCHEMA).encode(schema)
+
+
+def _schema_or(name: str, other: Codec) -> Codec:
+    """Of a message that has either a schema or the field of this name."""
+    return Codec(
+        lambda value: (
+            _decode_schema(value.schema) if value.HasField("schema") else other.decode(getattr(value, name))
+        ),
+        lambda value: (
+            {"schema": _encode_schema(value), **({"allows": True} if name == "allows" else {})}
+            if isinstance(value, dict)
+            else {name: other.encode(value)}
+        ),
+    )
+
+
+def _list_of(item: Codec) -> Codec:
+    return Codec(lambda items: list(map(item.decode, items)), lambda items: list(map(item.encode, items)))
+
+
+_SCHEMA = Codec(_decode_schema, _encode_schema)
 _JSON = Codec(lambda value: orjson.loads(value.raw) if value.raw else None, _encode_json)
 _STRINGS = Codec(lambda value: list(map(_text, value.items)), lambda items: {"items": items})
 #: The types whose JSON is not an object of their fields.
 _SPECIAL = {
     "bool": Codec(bool, bool),
+    "double": Codec(_decode_double, float),
     "int32": Codec(int, int),
     "int64": Codec(int, int),
     "string": Codec(_text, str),
@@ -114,6 +168,11 @@ _SPECIAL = {
     ),
     "meta.FieldsV1": _JSON,
     "meta.RawExtension": _JSON,
+    "apiextensions.k8s.io/v1.JSON": _JSON,
+    JSON_SCHEMA: _SCHEMA,
+    f"{JSON_SCHEMA}OrArray": _schema_or("items", _list_of(_SCHEMA)),
+    f"{JSON_SCHEMA}OrBool": _schema_or("allows", Codec(bool, bool)),
+    f"{JSON_SCHEMA}OrStringArray": _schema_or("items", _list_of(Codec(_text, str))),
     "authentication.k8s.io/v1.ExtraValue": _STRINGS,
     "authorization.k8s.io/v1.ExtraValue": _STRINGS,
 }

@@ -16,8 +16,8 @@ def column_definitions(kind: Kind) -> list[dict[str, Any]]:
         {
             "name": column.name,
             "type": column.type,
-            "format": "name" if column.name == "Name" else "",
-            "description": f"{column.name} of the {kind.kind}.",
+            "format": "name" if column.name == "Name" and not column.description else column.format,
+            "description": column.description or f"{column.name} of the {kind.kind}.",
             "priority": int(column.wide),
         }
         for column in columns_of(kind, "kubectl")
@@ -30,8 +30,9 @@ class RowCells:
 
     __slots__ = ("_template", "_timed")
 
-    def __init__(self, message: ApiObject) -> None:
-        cells = [column.cell(message) for column in columns_of(kind_of(message), "kubectl")]
+    def __init__(self, message: ApiObject, kind: Kind | None = None) -> None:
+        """A custom object needs its `kind`, which has the definition."""
+        cells = [column.cell(message) for column in columns_of(kind or kind_of(message), "kubectl")]
         self._timed = tuple(filter(callable, cells))
         escaped = [
             cell.replace("%", "%%") if isinstance(cell, str) else "%s" if callable(cell) else cell

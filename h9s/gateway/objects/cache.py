@@ -7,16 +7,20 @@ shows nobody an object that the apiservers did not show them.
 from __future__ import annotations
 
 from collections import OrderedDict, deque
+from collections.abc import Collection
 from functools import cached_property
 from typing import Any, TypeAlias
 
 import orjson
 
 from h9s._pb import api_pb2
+from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api import resource_versions
+from h9s.api.custom_resources import versions
 from h9s.api.kinds import ApiObject
-from h9s.api.kubernetes.documents import to_document
+from h9s.api.kubernetes.documents import metadata_document, to_document
 from h9s.api.objects import decode
+from h9s.gateway.custom.resources import CustomResource
 from h9s.gateway.encoding.tables import RowCells
 from h9s.gateway.resources import Resource
 
@@ -34,18 +38,22 @@ class SerializedObject:
     def __init__(self, resource: Resource, revision: int, value: bytes) -> None:
         """`revision` 0: it is not stored."""
         self.resource, self.revision, self.value = resource, revision, value
-        metadata = self.message().metadata
+        metadata = self._stored().metadata
+        self.name = metadata.name
         self.uid = metadata.uid
         self.version = revision and resource_versions.of_object(revision, metadata.namespace, metadata.name)
 
     def message(self) -> ApiObject:
-        """A new message, with the resourceVersion of the gRPC API."""
-        assert self.resource.stored is not None
-        return decode(self.resource.stored, self.value, self.revision)
+        """A new message, with the resourceVersion of the gRPC API. A custom object has the version of the
+        resource, and the defaults of today's schema."""
+        message, resource = self._stored(), self.resource
+        if isinstance(resource, CustomResource) and isinstance(message, CustomObject):
+            return versions.in_version(resource.definition, message, resource.api_version)
+        return message
 
     def document(self) -> dict[str, Any]:
         """A new document, as clients see it."""
-        return self._document(self.message())
+        return to_document(self._versioned(self.message()), self.resource.api_version)
 
     @cached_property
     def item(self) -> bytes:
@@ -57,17 +65,20 @@ class SerializedObject:
     @cached_property
     def metadata(self) -> bytes:
         """The value of `metadata`."""
-        message = self.message()
-        return _dump(self._document(type(message)(metadata=message.metadata))["metadata"])
+        return _dump(metadata_document(self._versioned(self._stored()).metadata))
 
     @cached_property
     def cells(self) -> RowCells:
         """The cells of its row in a Table."""
-        return RowCells(self.message())
+        return RowCells(self.message(), self.resource.stored)
 
-    def _document(self, message: ApiObject) -> dict[str, Any]:
+    def _stored(self) -> ApiObject:
+        assert self.resource.stored is not None
+        return decode(self.resource.stored, self.value, self.revision)
+
+    def _versioned(self, message: ApiObject) -> ApiObject:
         message.metadata.resource_version = str(self.version or "")
-        return to_document(message, self.resource.api_version)
+        return message
 
 
 class SerializationCache:
@@ -94,14 +105,20 @@ class SerializationCache:
             self._evict()
         return entry
 
+    def forget(self, resources: Collection[Resource]) -> None:
+        """Free the memory of resources that are no longer served."""
+        gone = frozenset(resources)
+        for key in [key for key in self._entries if key[0] in gone]:
+            self._remove(self._entries[key])
+
     def _track(self, entry: SerializedObject, *, deleted: bool) -> None:
         identity = (entry.resource, entry.uid)
         known = self._latest.pop(identity, None)
-        versions = sorted(filter(None, (known, entry)), key=lambda each: each.revision)
+        outdated = sorted(filter(None, (known, entry)), key=lambda each: each.revision)
         if not deleted:
-            self._latest[identity] = versions.pop()
-        self._outdated += versions
-        self._outdated_bytes += sum(map(_size, versions))
+            self._latest[identity] = outdated.pop()
+        self._outdated += outdated
+        self._outdated_bytes += sum(map(_size, outdated))
 
     def _evict(self) -> None:
         while self._outdated_bytes > self._max_outdated_bytes:

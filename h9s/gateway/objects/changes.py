@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
+from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api import managed_fields, resource_versions
+from h9s.api.custom_resources import objects as custom_objects
 from h9s.api.kinds import ApiObject
 from h9s.api.kubernetes.documents import from_document, keep_unchanged, to_stored_version
 from h9s.api.patch import json_patch, merge_patch, strategic_merge_patch
 from h9s.errors import FieldFault, InvalidError
+from h9s.gateway.custom.resources import CustomResource
 from h9s.gateway.objects.cache import SerializedObject
 from h9s.gateway.objects.options import WriteOptions, field_of, parse_version
 from h9s.gateway.objects.subresources import restrict, scale_of, workload_of
@@ -35,7 +38,15 @@ class Change:
 
     def replace(self, live: SerializedObject | None) -> ApiObject:
         """The body is the whole object."""
-        return self._updated(self._decode(self._body, live)[0], live)
+        request, resource = self._request, self._request.resource
+        new, document = self._decode(self._body, live)
+        needs_version = live is not None and not resource.built_in_kind and not self._is_scale
+        if needs_version and not parse_version(document["metadata"].get("resourceVersion") or ""):
+            fault = FieldFault(
+                "metadata.resourceVersion", "Invalid value: 0: must be specified for an update"
+            )
+            raise invalid(resource.group, resource.kind, request.name, [fault])
+        return self._updated(new, live)
 
     def patch(self, live: SerializedObject | None) -> ApiObject:
         """The body is a JSON patch, a merge patch or a strategic merge patch."""
@@ -91,15 +102,20 @@ class Change:
                 for fault in error.faults
             ]
             raise StatusError(409, "Conflict", error.message, {"causes": causes}) from error
-        return restrict(new, current, request.subresource)
+        return restrict(new, current, request.resource, request.subresource)
 
     def _updated(self, new: ApiObject, live: SerializedObject | None) -> ApiObject:
         current, subresource = live.message() if live else None, self._request.subresource
         if current is not None:
             keep_unchanged(new, current, self._request.resource.api_version)
-        new = restrict(new, current, subresource)
-        manager = self._options.field_manager
-        managed_fields.record_update(new, current, manager=manager, now=self._now, subresource=subresource)
+        new = restrict(new, current, self._request.resource, subresource)
+        managed_fields.record_update(
+            new,
+            current,
+            manager=self._options.field_manager,
+            now=self._now,
+            subresource=subresource,
+        )
         return new
 
     def _decode(
@@ -110,7 +126,7 @@ class Change:
         unknown: list[str] = []
         if self._is_scale:
             require_type(document, "Scale")
-            document, unknown = workload_of(document, partial=request.content_type == APPLY_PATCH)
+            document, unknown = workload_of(document, resource, partial=request.content_type == APPLY_PATCH)
             api_version = request.kind.api_version
         else:
             api_version = resource.api_version
@@ -119,12 +135,27 @@ class Change:
         document = {**document, "kind": resource.kind, "apiVersion": api_version, "metadata": metadata}
         try:
             decoded = from_document(document, request.kind)
+            unknown += self._prune(decoded.message)
         except InvalidError as error:
             raise self._unreadable(error.message) from error
         self._validate_fields([*unknown, *decoded.unknown])
         if request.name:
             require_preconditions(request, document, live)
         return decoded.message, document
+
+    def _prune(self, message: ApiObject) -> list[str]:
+        """Give a custom object its defaults, and take the fields that its schema lacks, so that no manager
+        owns them. Returns their paths. What is applied is not a whole object, and stays as it is."""
+        resource = self._request.resource
+        if (
+            not isinstance(resource, CustomResource)
+            or self._is_scale
+            or self._request.content_type == APPLY_PATCH
+        ):
+            return []
+        assert isinstance(message, CustomObject)
+        message.content, pruned = custom_objects.normalize(resource.serialized_version, message.content)
+        return pruned
 
     def _metadata(self, document: dict[str, Any]) -> dict[str, Any]:
         request = self._request

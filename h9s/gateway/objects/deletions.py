@@ -9,9 +9,11 @@ from aiohttp import web
 
 from h9s._pb import api_pb2
 from h9s.api import resource_versions
+from h9s.api.objects import decode
 from h9s.client import operations
 from h9s.clock import Clock
 from h9s.errors import NotFoundError
+from h9s.gateway.custom.conversion import convert
 from h9s.gateway.objects.cache import SerializationCache, SerializedObject
 from h9s.gateway.objects.changes import require_name, require_type
 from h9s.gateway.objects.options import DeleteOptions, ListOptions, field_of
@@ -49,12 +51,16 @@ class Deletions:
     async def delete(self, request: ApiRequest) -> web.StreamResponse:
         """DELETE of an object."""
         renderer = Renderer(request, self._clock)
-        entry = await self._delete(request, request.name, await _options(request))
-        if request.kind.kind in _RETURNED or entry.message().metadata.HasField("deletion_timestamp"):
-            return await renderer.send(entry)
-        return respond(
-            request, success(details=details_of(request.resource, request.name) | {"uid": entry.uid})
-        )
+        resource, options = request.resource, await _options(request)
+        stored = await self._delete(request, request.name, options)
+        metadata = decode(request.kind, stored.value.value, 0).metadata
+        if resource.built_in_kind not in _RETURNED and not metadata.HasField("deletion_timestamp"):
+            return respond(
+                request, success(details=details_of(resource, request.name) | {"uid": metadata.uid})
+            )
+        await convert(request, [stored])
+        revision = 0 if options.dry_run else stored.mod_revision
+        return await renderer.send(SerializedObject(resource, revision, stored.value.value))
 
     async def delete_collection(self, request: ApiRequest) -> web.StreamResponse:
         """DELETE of all selected objects, each by itself. Answers with them as they were listed."""
@@ -65,7 +71,7 @@ class Deletions:
             entry = self._cache.get(request.resource, stored)
             # Somebody else may have been faster.
             with suppress(NotFoundError):
-                await self._delete(request, entry.message().metadata.name, options)
+                await self._delete(request, entry.name, options)
             return renderer.item(entry)
 
         items = []
@@ -87,15 +93,15 @@ class Deletions:
         await self._delete(request, request.name, options)
         return response
 
-    async def _delete(self, request: ApiRequest, name: str, options: DeleteOptions) -> SerializedObject:
+    async def _delete(self, request: ApiRequest, name: str, options: DeleteOptions) -> api_pb2.Object:
         policy = options.propagation_policy
-        if not policy and request.kind.kind in _ORPHANING:
+        if not policy and request.resource.built_in_kind in _ORPHANING:
             policy = "Orphan"
             request.warnings.append(
                 f"the pods of a deleted {request.kind.kind} stay; propagationPolicy=Background deletes them"
             )
         operation = operations.delete(
-            request.kind.message,
+            request.kind,
             name,
             request.namespace,
             uid=options.uid,
@@ -107,9 +113,10 @@ class Deletions:
         if request.subresource == "eviction":
             operation.verb = api_pb2.Operation.EVICT
         (stored,) = (await request.client.commit([operation], dry_run=options.dry_run)).objects
-        if options.dry_run:
-            return SerializedObject(request.resource, 0, stored.value.value)
-        return self._cache.get(request.resource, stored, deleted=True)
+        if not options.dry_run:
+            # So that the cache does not keep the object.
+            self._cache.get(request.resource, stored, deleted=True)
+        return stored
 
 
 async def _options(request: ApiRequest) -> DeleteOptions:

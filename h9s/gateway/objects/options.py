@@ -77,7 +77,7 @@ class ListOptions:
         fields = query.get("fieldSelector", "")
         return cls(
             label_selector=query.get("labelSelector", ""),
-            field_selector=stored_field_selector(resource.api_version, resource.kind, fields),
+            field_selector=stored_field_selector(resource.api_version, resource.built_in_kind, fields),
             limit=0 if watch else limit,
             continue_token="" if watch else token,
             version=version,

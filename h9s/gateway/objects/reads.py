@@ -12,6 +12,7 @@ from h9s._pb import api_pb2
 from h9s.api import resource_versions
 from h9s.clock import Clock
 from h9s.errors import FutureRevisionError
+from h9s.gateway.custom.conversion import convert
 from h9s.gateway.objects.cache import SerializationCache
 from h9s.gateway.objects.options import ListOptions, key_of, requested_version
 from h9s.gateway.objects.rendering import Renderer, time_sliced
@@ -33,6 +34,7 @@ class Reads:
         renderer, version = Renderer(request, self._clock), requested_version(request)
         answer = await request.client.stored.get(api_pb2.GetRequest(key=key_of(request, request.name)))
         _require_reached(version, answer.revision)
+        await convert(request, [answer.object])
         entry = self._cache.get(request.resource, answer.object)
         if request.subresource == "scale":
             return respond(request, scale_of(entry))
@@ -94,6 +96,7 @@ async def list_pages(request: ApiRequest, options: ListOptions) -> AsyncGenerato
             if more:
                 # The apiserver builds the next page while the caller works on this one.
                 fetching = fetch(page.continue_token, count)
+            await convert(request, page.objects)
             yield page
     finally:
         fetching.cancel()

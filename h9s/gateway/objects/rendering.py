@@ -47,18 +47,22 @@ class Renderer:
             raise bad_request(f"includeObject is None, Metadata or Object, not {self._include!r}")
         resource = request.resource
         self._kind, self._api_version = self._form or resource.kind, form_version or resource.api_version
-        if self.media_type == PROTOBUF and not protobuf.supports(self._api_version, self._kind):
+        self._list_kind = f"{self._form}List" if self._form else resource.list_kind
+        is_known = protobuf.supports(self._api_version, self._form or resource.built_in_kind)
+        if self.media_type == PROTOBUF and not is_known:
             raise StatusError(406, "NotAcceptable", f"{self._kind} has no protobuf encoding: accept JSON")
         self._object_start = _start(resource.kind, resource.api_version)
         self._metadata_start = _start(METADATA, form_version)
         self._has_sent_columns = False
 
     def item(self, entry: SerializedObject) -> bytes:
-        """The object as an item of a list, or a row of a Table."""
+        """The object as an item of a list, or a row of a Table. Only custom objects name their kind there."""
         if self._form == TABLE:
             cells = entry.cells.at(self._clock.wall())
             return b'{"cells":%b,"object":%b}' % (cells, self._row_object(entry))
-        return self._metadata(entry) if self._form else entry.item
+        if self._form:
+            return self._metadata(entry)
+        return entry.item if self._request.resource.built_in_kind else self._object(entry)
 
     def single(self, entry: SerializedObject) -> bytes:
         """The object by itself. Of the Tables of a watch, only the first one defines the columns."""
@@ -111,7 +115,7 @@ class Renderer:
             columns = None if self._has_sent_columns else column_definitions(self._request.kind)
             kind, key = TABLE, b'"columnDefinitions":%b,"rows"' % orjson.dumps(columns)
         else:
-            kind, key = f"{self._kind}List", b'"items"'
+            kind, key = self._list_kind, b'"items"'
         return b'%b"metadata":%b,%b:[' % (_start(kind, self._api_version), orjson.dumps(metadata), key)
 
     def _row_object(self, entry: SerializedObject) -> bytes:

@@ -5,12 +5,19 @@ from __future__ import annotations
 import copy
 from typing import Any, cast
 
+import orjson
+
 from h9s._pb import core_pb2, meta_pb2
+from h9s._pb.extensions_pb2 import CustomObject
+from h9s.api.custom_resources import objects as custom_objects
+from h9s.api.custom_resources import scale as custom_scale
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.labels import Selector
 from h9s.errors import FieldFault
+from h9s.gateway.custom.resources import CustomResource
 from h9s.gateway.objects.cache import SerializedObject
 from h9s.gateway.objects.options import field_of
+from h9s.gateway.resources import Resource
 from h9s.gateway.status import invalid
 
 #: What a write to each subresource takes from the client's object.
@@ -27,11 +34,15 @@ _RESERVED_POD_FIELDS = (
 _SCALE_METADATA = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 
-def restrict(new: ApiObject, live: ApiObject | None, subresource: str) -> ApiObject:
+def restrict(new: ApiObject, live: ApiObject | None, resource: Resource, subresource: str) -> ApiObject:
     """`new` without the changes that a write to this subresource ignores; `new` itself may be changed.
 
     Raises StatusError for a change that is refused.
     """
+    if isinstance(resource, CustomResource):
+        return _restrict_custom(
+            cast(CustomObject, new), cast(CustomObject | None, live), resource, subresource
+        )
     if live is None:
         return new
     if subresource:
@@ -46,25 +57,47 @@ def restrict(new: ApiObject, live: ApiObject | None, subresource: str) -> ApiObj
     return _take(new, live, "status") if kind_of(new).has_status else new
 
 
+def _restrict_custom(
+    new: CustomObject, live: CustomObject | None, resource: CustomResource, subresource: str
+) -> ApiObject:
+    if live is None or not subresource:
+        if "status" in resource.subresources:
+            custom_objects.copy_status(new, live)
+        return new
+    kept = copy.deepcopy(live)
+    if subresource == "status":
+        custom_objects.copy_status(kept, new)
+    else:
+        custom_scale.set_replicas(resource.served, kept, custom_scale.scale_of(resource.served, new).replicas)
+    return _take(kept, new, "metadata.managed_fields")
+
+
 def scale_of(entry: SerializedObject) -> dict[str, Any]:
     """The Scale of a workload."""
-    workload, metadata = cast(Any, entry.message()), entry.document()["metadata"]
-    selector, replicas = workload.spec.selector, workload.spec.replicas
-    if not isinstance(selector, meta_pb2.LabelSelector):
-        selector = meta_pb2.LabelSelector(match_labels=selector)
+    workload, metadata = cast(Any, entry.message()), orjson.loads(entry.metadata)
+    if isinstance(entry.resource, CustomResource):
+        replicas, observed, selected = custom_scale.scale_of(entry.resource.served, workload)
+    else:
+        replicas, observed, selector = (
+            workload.spec.replicas,
+            workload.status.replicas,
+            workload.spec.selector,
+        )
+        if not isinstance(selector, meta_pb2.LabelSelector):
+            selector = meta_pb2.LabelSelector(match_labels=selector)
+        selected = str(Selector.from_label_selector(selector))
     return {
         "kind": "Scale",
         "apiVersion": "autoscaling/v1",
-        "metadata": {key: metadata[key] for key in _SCALE_METADATA},
+        "metadata": {key: metadata[key] for key in _SCALE_METADATA if key in metadata},
         "spec": {"replicas": replicas} if replicas else {},
-        "status": {
-            "replicas": workload.status.replicas,
-            "selector": str(Selector.from_label_selector(selector)),
-        },
+        "status": {"replicas": observed, **({"selector": selected} if selected else {})},
     }
 
 
-def workload_of(scale: dict[str, Any], *, partial: bool) -> tuple[dict[str, Any], list[str]]:
+def workload_of(
+    scale: dict[str, Any], resource: Resource, *, partial: bool
+) -> tuple[dict[str, Any], list[str]]:
     """The fields of a workload that a Scale sets, and the paths of the Scale's unknown fields.
 
     `partial`: a Scale without replicas says nothing about them; otherwise it means 0.
@@ -73,7 +106,15 @@ def workload_of(scale: dict[str, Any], *, partial: bool) -> tuple[dict[str, Any]
     metadata = field_of(scale, "metadata", dict) or {}
     unknown = [key for key in scale if key not in ("kind", "apiVersion", "metadata", "spec", "status")]
     unknown += [f"spec.{key}" for key in scale.get("spec") or () if key != "replicas"]
-    spec = {} if replicas is None and partial else {"spec": {"replicas": replicas or 0}}
+    path = (
+        resource.served.subresources.scale.spec_replicas_path
+        if isinstance(resource, CustomResource)
+        else ".spec.replicas"
+    )
+    fields: Any = replicas or 0
+    for name in reversed(path.split(".")[1:]):
+        fields = {name: fields}
+    spec = {} if replicas is None and partial else fields
     return {"metadata": {key: metadata[key] for key in _SCALE_METADATA if key in metadata}, **spec}, unknown
 
 

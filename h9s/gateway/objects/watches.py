@@ -7,8 +7,8 @@ event, on any gateway (see `h9s.api.resource_versions`).
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
-from contextlib import aclosing, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -20,6 +20,9 @@ from h9s.api import resource_versions
 from h9s.api.fields import FieldRequirement
 from h9s.clock import Clock
 from h9s.errors import CompactedError, H9sError
+from h9s.gateway.custom.conversion import convert
+from h9s.gateway.custom.definitions import Definitions
+from h9s.gateway.custom.resources import CustomResource
 from h9s.gateway.encoding import protobuf
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
 from h9s.gateway.objects.cache import SerializationCache, SerializedObject
@@ -27,6 +30,7 @@ from h9s.gateway.objects.options import ListOptions, key_of
 from h9s.gateway.objects.reads import list_pages
 from h9s.gateway.objects.rendering import Renderer, time_sliced
 from h9s.gateway.request import ApiRequest
+from h9s.gateway.resources import Resource
 from h9s.gateway.responses import add_warnings, chunks, drain
 from h9s.gateway.status import StatusError, status_of
 from h9s.time_limit import time_limit
@@ -35,6 +39,8 @@ BOOKMARK_SECONDS = 20.0
 #: A watch without timeoutSeconds ends after a time in this range, as in Kubernetes.
 _DEFAULT_SECONDS = (1800, 3600)
 _MAX_SECONDS = 365 * 86400
+#: The objects of a deleted definition go just before it, and clients must still get these events.
+_LAST_EVENTS_SECONDS = 1.0
 _BATCH_EVENTS = 100
 _EVENT_TYPES = {number: name for name, number in api_pb2.WatchEvent.Type.items()}
 
@@ -51,12 +57,19 @@ class _Event(NamedTuple):
         return protobuf.encode_watch_event(self.type, orjson.loads(self.object))
 
 
-async def watch(request: ApiRequest, *, cache: SerializationCache, clock: Clock) -> web.StreamResponse:
-    """Stream the changes of a collection, in a chunked response or over a WebSocket."""
+async def watch(
+    request: ApiRequest, *, cache: SerializationCache, definitions: Definitions, clock: Clock
+) -> web.StreamResponse:
+    """Stream the changes of a collection, in a chunked response or over a WebSocket. A watch of custom
+    objects ends when their definition changes or goes."""
     renderer = Renderer(request, clock)
     if renderer.media_type == YAML:
         raise StatusError(406, "NotAcceptable", f"a watch is sent as {JSON} or {PROTOBUF}")
-    async with aclosing(_Watch(request, renderer, cache, clock).batches()) as batches:
+    events = _Watch(request, renderer, cache, clock)
+    async with (
+        _ending_with_definition(events, request.resource, definitions),
+        aclosing(events.batches()) as batches,
+    ):
         # An error before the first batch is the status of the response.
         first = await anext(batches)
 
@@ -67,6 +80,24 @@ async def watch(request: ApiRequest, *, cache: SerializationCache, clock: Clock)
 
         is_websocket = request.http.headers.get("Upgrade", "").lower() == "websocket"
         return await (_over_websocket if is_websocket else _over_http)(request, renderer.media_type, forward)
+
+
+@asynccontextmanager
+async def _ending_with_definition(
+    events: _Watch, resource: Resource, definitions: Definitions
+) -> AsyncIterator[None]:
+    if not isinstance(resource, CustomResource):
+        yield
+        return
+    following = asyncio.create_task(definitions.until_outdated(resource))
+    following.add_done_callback(lambda _: events.end_within(_LAST_EVENTS_SECONDS))
+    try:
+        yield
+    finally:
+        if following.cancel():
+            await asyncio.wait([following])
+        else:
+            following.result()
 
 
 _Forward = Callable[[Callable[[Sequence[_Event]], Awaitable[None]]], Awaitable[None]]
@@ -133,6 +164,14 @@ class _Watch:
         self._wants_bookmarks = request.flag("allowWatchBookmarks")
         #: The client has every change up to this resourceVersion.
         self._version = options.version
+        self._waiting: asyncio.Timeout | None = None
+
+    def end_within(self, seconds: float) -> None:
+        """End regularly after this time at the latest."""
+        now = self._clock.monotonic()
+        self._deadline = min(self._deadline, now + seconds)
+        if self._waiting is not None and not self._waiting.expired():
+            self._waiting.reschedule(asyncio.get_running_loop().time() + self._deadline - now)
 
     async def batches(self) -> AsyncGenerator[list[_Event], None]:
         """The first batch comes as soon as the apiservers have accepted the watch, and may be empty. Later
@@ -182,12 +221,16 @@ class _Watch:
             yield await self._advance(await anext(responses))
             with suppress(TimeoutError):
                 while (remaining := self._deadline - self._clock.monotonic()) > 0:
-                    async with time_limit(remaining):
-                        response = await anext(responses)
+                    try:
+                        async with time_limit(remaining) as self._waiting:
+                            response = await anext(responses)
+                    finally:
+                        self._waiting = None
                     yield await self._advance(response) or self._bookmark()
 
     async def _advance(self, response: api_pb2.WatchResponse) -> list[_Event]:
         changes = []
+        await convert(self._request, [event.object for event in response.events])
         async for event in time_sliced(response.events, self._clock):
             deleted = event.type == api_pb2.WatchEvent.DELETED
             entry = self._cache.get(self._request.resource, event.object, deleted=deleted)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from functools import partial
+from typing import Any
 from weakref import WeakValueDictionary
 
 from aiohttp import web
@@ -20,6 +21,8 @@ from h9s.client import operations
 from h9s.clock import Clock
 from h9s.errors import AlreadyExistsError, ConflictError, FieldFault, NotFoundError
 from h9s.gateway.bodies import parse_json, parse_yaml
+from h9s.gateway.custom.conversion import convert
+from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
 from h9s.gateway.objects import changes
 from h9s.gateway.objects.cache import SerializationCache, SerializedObject
 from h9s.gateway.objects.changes import APPLY_PATCH, JSON_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH, Change
@@ -32,6 +35,7 @@ from h9s.gateway.responses import respond
 from h9s.gateway.status import bad_request, conflict, invalid, success
 
 _PATCH_TYPES = (JSON_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH, APPLY_PATCH)
+_CUSTOM_PATCH_TYPES = (JSON_PATCH, MERGE_PATCH, APPLY_PATCH)
 #: Kubernetes creates objects of these kinds if an update does not find them.
 _CREATED_ON_UPDATE = frozenset(
     {
@@ -62,7 +66,7 @@ class Writes:
     async def create(self, request: ApiRequest) -> web.StreamResponse:
         """POST to a collection."""
         renderer, options = Renderer(request, self._clock), WriteOptions.of(request)
-        change = Change(request, await request.document(), options, now=self._clock.wall())
+        change = Change(request, await _sent_object(request), options, now=self._clock.wall())
         new = await request.compute(lambda: change.replace(None))
         request.name = new.metadata.name or new.metadata.generate_name
         if new.metadata.resource_version not in ("", "0"):
@@ -72,15 +76,15 @@ class Writes:
     async def update(self, request: ApiRequest) -> web.StreamResponse:
         """PUT of an object or a subresource."""
         options = WriteOptions.of(request)
-        change = Change(request, await request.document(), options, now=self._clock.wall())
-        return await self._answer(
-            request, change.replace, options, may_create=request.kind.kind in _CREATED_ON_UPDATE
-        )
+        change = Change(request, await _sent_object(request), options, now=self._clock.wall())
+        may_create = request.resource.built_in_kind in _CREATED_ON_UPDATE
+        return await self._answer(request, change.replace, options, may_create=may_create)
 
     async def patch(self, request: ApiRequest) -> web.StreamResponse:
         """PATCH of an object or a subresource."""
-        if request.content_type not in _PATCH_TYPES:
-            raise request.unsupported_media_type(*_PATCH_TYPES)
+        supported = _PATCH_TYPES if _has_built_in_body(request) else _CUSTOM_PATCH_TYPES
+        if request.content_type not in supported:
+            raise request.unsupported_media_type(*supported)
         is_apply = request.content_type == APPLY_PATCH
         options = WriteOptions.of(request, apply=is_apply)
         body = await request.parse(parse_yaml if is_apply else parse_json)
@@ -161,6 +165,7 @@ class Writes:
             if optional:
                 return None
             raise
+        await convert(request, [answer.object])
         return self._cache.get(request.resource, answer.object)
 
     async def _commit(
@@ -174,12 +179,15 @@ class Writes:
             operation.with_metadata = True
         else:
             operation = operations.update(new)
+            operation.subresource = request.subresource
+        operation.patch = live is not None and request.http.method == "PATCH"
         answer = await request.client.commit([operation], dry_run=options.dry_run)
-        request.warnings += (
-            f"{request.kind.kind} {each.message}" if each.path == "kind" else f"{each.path}: {each.message}"
-            for each in answer.warnings
-        )
+        request.warnings += (_warning_text(each, request.kind) for each in answer.warnings)
         (stored,) = answer.objects
+        if not stored.HasField("value"):
+            # A repeated answer for a revision that is compacted: it has only that revision.
+            return SerializedObject(request.resource, stored.mod_revision, operation.object.value)
+        await convert(request, [stored])
         if live and stored.value.value == live.value and not new.metadata.finalizers:
             last = live.message()
             if last.metadata.finalizers:
@@ -188,10 +196,23 @@ class Writes:
                 return SerializedObject(request.resource, live.revision, last.SerializeToString())
         if options.dry_run:
             return SerializedObject(request.resource, live.revision if live else 0, stored.value.value)
-        if not stored.HasField("value"):
-            # A repeated answer for a revision that is compacted: it has only that revision.
-            return SerializedObject(request.resource, stored.mod_revision, operation.object.value)
         return self._cache.get(request.resource, stored)
+
+
+def _has_built_in_body(request: ApiRequest) -> bool:
+    return bool(request.resource.built_in_kind) or request.subresource == "scale"
+
+
+async def _sent_object(request: ApiRequest) -> dict[str, Any]:
+    if request.content_type == PROTOBUF and not _has_built_in_body(request):
+        raise request.unsupported_media_type(JSON, YAML)
+    return await request.document()
+
+
+def _warning_text(warning: api_pb2.Warning, kind: Kind) -> str:
+    if warning.path == "kind":
+        return f"{kind.kind} {warning.message}"
+    return f"{warning.path}: {warning.message}" if warning.path else warning.message
 
 
 def _binding_obstacle(pod: core_pb2.Pod) -> str:

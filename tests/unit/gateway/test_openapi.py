@@ -32,7 +32,7 @@ def schema_of(resource, v2):
 def faults(value, schema, definitions, path=""):
     if "$ref" in schema:
         schema = definitions[schema["$ref"].rpartition("/")[2]]
-    if value is None or schema.get("format") == "int-or-string":
+    if value is None or "type" not in schema or schema.get("format") == "int-or-string":
         return
     if type(value) is not TYPES[schema["type"]]:
         yield f"{path}: no {schema['type']}"

@@ -1,56 +1,93 @@
 """OpenAPI v2 and v3, which clients read to explain, validate and patch objects.
 
-The documents are made from the table of resources and the messages when a client first asks for them.
+A document is made in a thread when a client first asks for it. After a definition has changed, only its own
+part is made again.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache
+from weakref import WeakKeyDictionary
 
 import orjson
 from aiohttp import web
 
-from h9s.gateway.discovery.groups import VERSIONS
-from h9s.gateway.discovery.openapi import documents, gnostic
+from h9s.gateway.discovery.groups import VERSIONS, Groups
+from h9s.gateway.discovery.openapi import documents
+from h9s.gateway.discovery.openapi.v2_parts import Part, join, part_of
 from h9s.gateway.discovery.static import StaticBody, choose_media_type
 from h9s.gateway.negotiation import JSON
+from h9s.gateway.resources import Resource
 
-_V2, _V3 = "/openapi/v2", "/openapi/v3"
+V2, V3 = "/openapi/v2", "/openapi/v3"
 _PROTOBUF = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 #: Go clients ask for this, but cannot parse it as a Content-Type.
 _OLD_PROTOBUF = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf"
 #: Making a document takes too long for the event loop. With one thread, each is made only once.
 _MAKER = ThreadPoolExecutor(1, thread_name_prefix="openapi")
 
+_Resources = Sequence[Resource]
 
-async def serve(http: web.BaseRequest, path: str) -> web.Response | None:
-    """Answer a request for a path below /openapi; None if there is no such document."""
-    loop = asyncio.get_running_loop()
-    if path == _V2:
-        as_json = choose_media_type(http, (JSON, _PROTOBUF, _OLD_PROTOBUF)) == JSON
-        return (await loop.run_in_executor(_MAKER, _v2, as_json)).response(http)
-    if path != _V3 and path.removeprefix(_V3) not in VERSIONS:
-        return None
-    choose_media_type(http, (JSON,))
-    body = (await loop.run_in_executor(_MAKER, _v3))[path]
-    # Another hash is that of a gateway of another release. A redirect could bounce between the two.
-    return body.response(http, immutable=http.query.get("hash") == body.hash)
+
+class OpenApi:
+    """The documents of one gateway. Only the thread of `_MAKER` uses the attributes."""
+
+    def __init__(self) -> None:
+        self._v2_parts: dict[bool, WeakKeyDictionary[Resource, Part]] = {}
+        #: With the custom resources that they describe.
+        self._v2_bodies: dict[bool, tuple[_Resources, StaticBody]] = {}
+        self._v3_bodies: dict[str, tuple[_Resources, StaticBody]] = {}
+
+    async def serve(self, http: web.BaseRequest, path: str, groups: Groups) -> web.Response | None:
+        """Answer a request for a path below /openapi; None if there is no such document."""
+        loop = asyncio.get_running_loop()
+        if path == V2:
+            as_json = choose_media_type(http, (JSON, _PROTOBUF, _OLD_PROTOBUF)) == JSON
+            return (await loop.run_in_executor(_MAKER, self._v2, groups.custom, as_json)).response(http)
+        if path != V3 and path.removeprefix(V3) not in groups.resources:
+            return None
+        choose_media_type(http, (JSON,))
+        body = await loop.run_in_executor(_MAKER, self._v3, groups, path.removeprefix(V3))
+        # Another hash is that of another release, or of an earlier definition. A redirect could bounce
+        # between two gateways.
+        return body.response(http, immutable=http.query.get("hash") == body.hash)
+
+    def _v2(self, custom: _Resources, as_json: bool) -> StaticBody:
+        made = self._v2_bodies.get(as_json)
+        if made is None or made[0] != custom:
+            built_in, parts = _built_in_v2(as_json), self._v2_parts.setdefault(as_json, WeakKeyDictionary())
+            for resource in custom:
+                if resource not in parts:
+                    parts[resource] = part_of([resource], as_json=as_json, without=built_in.names)
+            body = join([built_in, *(parts[resource] for resource in custom)], as_json=as_json)
+            made = self._v2_bodies[as_json] = custom, StaticBody(body, JSON if as_json else _PROTOBUF)
+        return made[1]
+
+    def _v3(self, groups: Groups, path: str) -> StaticBody:
+        """The document of `/apis/apps/v1` and so on; for "", the index."""
+        if not path:
+            self._v3_bodies = {key: made for key, made in self._v3_bodies.items() if key in groups.resources}
+            index = {
+                each[1:]: {"serverRelativeURL": f"{V3}{each}?hash={self._v3(groups, each).hash}"}
+                for each in groups.resources
+            }
+            return StaticBody(orjson.dumps({"paths": index}))
+        if path in VERSIONS:
+            return _built_in_v3(path)
+        resources, made = groups.resources[path], self._v3_bodies.get(path)
+        if made is None or made[0] != resources:
+            made = self._v3_bodies[path] = resources, StaticBody(orjson.dumps(documents.v3(resources)))
+        return made[1]
 
 
 @cache
-def _v2(as_json: bool) -> StaticBody:
-    document = documents.v2([resource for resources in VERSIONS.values() for resource in resources])
-    return StaticBody(orjson.dumps(document)) if as_json else StaticBody(gnostic.encode(document), _PROTOBUF)
+def _built_in_v2(as_json: bool) -> Part:
+    return part_of([resource for found in VERSIONS.values() for resource in found], as_json=as_json)
 
 
 @cache
-def _v3() -> dict[str, StaticBody]:
-    """The index and the document of each group version, by path."""
-    bodies = {_V3 + path: StaticBody(orjson.dumps(documents.v3(found))) for path, found in VERSIONS.items()}
-    index = {
-        path.removeprefix(f"{_V3}/"): {"serverRelativeURL": f"{path}?hash={body.hash}"}
-        for path, body in bodies.items()
-    }
-    return {_V3: StaticBody(orjson.dumps({"paths": index})), **bodies}
+def _built_in_v3(path: str) -> StaticBody:
+    return StaticBody(orjson.dumps(documents.v3(VERSIONS[path])))

@@ -28,8 +28,21 @@ META = "meta"
 
 _SCALAR_NAMES: dict[int, str] = {number: name for name, number in SCALARS.items()}
 _META_PACKAGES = {"IntOrString": "util.intstr", "Quantity": "api.resource", "RawExtension": "runtime"}
-_PACKAGES = {"h9s.io": "io.h9s", "metrics.k8s.io": "io.k8s.metrics.pkg.apis.metrics"}
-_KINDS = {"DeleteOptions", "Eviction", "Scale", "Status", *(each.kind for each in RESOURCES.values())}
+_PACKAGES = {
+    "apiextensions.k8s.io": "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions",
+    "apiregistration.k8s.io": "io.k8s.kube-aggregator.pkg.apis.apiregistration",
+    "h9s.io": "io.h9s",
+    "metrics.k8s.io": "io.k8s.metrics.pkg.apis.metrics",
+}
+_KINDS = {
+    "DeleteOptions",
+    "Eviction",
+    "PartialObjectMetadata",
+    "Scale",
+    "Status",
+    "TokenRequest",
+    *(each.kind for each in RESOURCES.values()),
+}
 _TYPE_META = (Field(0, "apiVersion", "", "string"), Field(0, "kind", "", "string"))
 _OPTIONAL_IN_V1BETA1 = {"pathType", "selector"}
 _REMARKS = (("No effect in h9s", IGNORED), ("Left out by h9s", DROPPED), ("Refused by h9s", REFUSED))

@@ -1,6 +1,8 @@
 # What `kubectl explain` says. Remarks on fields without effect come from api/manifests/unsupported_fields.py.
+# Kubernetes' conformance tests look for the first words of apiVersion, metadata and creationTimestamp.
 
 kinds:
+  APIService: Sends the requests for one version of an API group to a Service.
   Allocation: An address, port or range that the cluster has given to one owner.
   Binding: A request to put a pod on a node.
   ClusterNetwork: The address ranges and DNS settings of the cluster. There is one, named "cluster".
@@ -9,6 +11,7 @@ kinds:
   ConfigMap: Settings that pods read as environment variables or files.
   ControllerRevision: One version of the pod template of a StatefulSet or DaemonSet, kept for rollbacks.
   CronJob: Starts Jobs on a schedule.
+  CustomResourceDefinition: Adds a kind to the API. Its name is PLURAL.GROUP. Deleting it deletes all its objects.
   DaemonSet: Runs one pod on each matching node.
   Deployment: Keeps a number of equal pods running, and replaces them step by step when its template changes.
   EndpointSlice: A part of the addresses that a Service leads to.
@@ -18,9 +21,14 @@ kinds:
   HorizontalPodAutoscaler: Sets the number of replicas of a workload by the CPU or memory that its pods use.
   Ingress: Routes HTTP requests from outside the cluster to Services, by host and path.
   IngressClass: Names the controller that serves a set of Ingresses.
+  JSONSchemaProps: The schema of one value, in a subset of OpenAPI v3.
   Job: Runs pods until enough of them have succeeded.
   Lease: A lock that expires unless its holder renews it. Used for heartbeats and to elect leaders.
   LimitRange: Defaults and bounds for the resources of each container, pod or claim in a namespace.
+  LocalSubjectAccessReview: Asks whether a user may do one thing in this namespace.
+  MutatingAdmissionPolicy: Changes objects before they are stored, by CEL expressions. It acts only with a binding.
+  MutatingAdmissionPolicyBinding: Says where a MutatingAdmissionPolicy acts, and with which parameters.
+  MutatingWebhookConfiguration: Names HTTPS servers that may change or refuse objects before they are stored.
   Namespace: A named group of objects. Deleting it deletes them.
   NetworkPolicy: Says which connections to and from some pods are allowed.
   Node: A machine that runs pods.
@@ -47,16 +55,26 @@ kinds:
   ServiceAccount: An account that pods run under, with the Secrets for pulling their images.
   StatefulSet: Runs numbered pods that keep their names and volumes.
   StorageClass: Says how volumes are made for the claims that name it.
+  SubjectAccessReview: Asks whether a user may do one thing.
+  TokenRequest: Asks for a token of a ServiceAccount.
+  TokenReview: Asks whether a token is valid, and whose it is.
+  User: A person or program with certificates of its own. Deleting it revokes them all.
+  ValidatingAdmissionPolicy: Checks requests by CEL expressions. It acts only with a binding.
+  ValidatingAdmissionPolicyBinding: Says where a ValidatingAdmissionPolicy acts, with which parameters, and what a failure leads to.
+  ValidatingWebhookConfiguration: Names HTTPS servers that may refuse requests, after all changes to the object are made.
 
 # For a field of this name in any type, unless `fields` says more.
 common:
   accessModes: ReadWriteOnce, ReadOnlyMany, ReadWriteMany or ReadWriteOncePod.
+  admissionReviewVersions: The versions of AdmissionReview that the webhook understands, the preferred one first.
   apiGroup: The API group of the kind; empty for the core group.
-  apiVersion: The API group and version, such as v1 or apps/v1.
+  apiVersion: APIVersion defines which group and version the fields follow, such as v1 or apps/v1.
   appArmorProfile: The AppArmor profile to run under.
   appProtocol: A hint at the application's protocol, such as http.
   automountServiceAccountToken: Whether pods get a token for the API.
   availableReplicas: How many pods have been ready for minReadySeconds.
+  caBundle: The authorities that the server's certificate is checked against; PEM in base64.
+  clientConfig: Where the webhook is.
   collisionCount: How often the hash of a template was taken already.
   conditions: The aspects of the observed state, one of each type.
   configMap: Files made from the keys of a ConfigMap.
@@ -65,6 +83,8 @@ common:
   downwardAPI: Files made from the pod's own fields.
   effect: NoSchedule, PreferNoSchedule or NoExecute.
   exec: Runs a command in the container. Exit code 0 is a success.
+  expression: A CEL expression.
+  failurePolicy: What an error or a timeout leads to. Fail (the default) or Ignore.
   fieldRef: A field of the pod, such as metadata.name.
   hostPath: A file or directory of the node.
   httpGet: Sends an HTTP GET. A status from 200 to 399 is a success.
@@ -75,23 +95,32 @@ common:
   labelSelector: Selects the pods that count.
   lastTransitionTime: When the status last changed.
   loadBalancer: The addresses under which it is reached from outside.
+  matchConditions: CEL expressions that must all be true for a request.
+  matchConstraints: The requests that the policy is for.
   matchExpressions: Requirements that must all hold.
+  matchPolicy: Equivalent (the default) also matches requests for other versions of a resource; Exact does not.
+  matchResources: Narrows the requests of the policy.
   maxSurge: How many extra pods may exist during an update; a number or a percentage.
   maxUnavailable: How many pods may be unavailable at a time; a number or a percentage.
   message: The details, for people to read.
-  metadata: The name, labels and other data that every object has.
+  metadata: Standard object's metadata, such as its name and labels.
   minReadySeconds: How long a pod must be ready before it counts as available.
   namespace: The namespace of the object.
   namespaceSelector: Selects namespaces by their labels. An empty selector selects all.
+  objectSelector: Selects objects by their labels, before or after the change. An empty selector selects all.
   observedGeneration: The metadata.generation that this status is about.
   optional: If true, the pod starts even if the object or key is missing.
+  paramKind: The kind of the objects that expressions see as params.
+  paramRef: The objects that the policy's expressions see as params.
   podSelector: Selects pods by their labels. An empty selector selects all.
+  policyName: The policy that is bound.
   preemptionPolicy: PreemptLowerPriority or Never.
   preferredDuringSchedulingIgnoredDuringExecution: Weighted wishes that the scheduler follows where it can.
   protocol: TCP (the default), UDP or SCTP.
   readOnly: If true, containers cannot write to it.
   readyReplicas: How many pods are ready.
   reason: The cause in one CamelCase word.
+  reinvocationPolicy: IfNeeded runs it once more if a later step has changed the object; Never does not.
   replicas: The number of pods.
   requiredDuringSchedulingIgnoredDuringExecution: Must hold when the pod is scheduled, not afterwards.
   resourceFieldRef: A request or limit of a container, such as limits.memory.
@@ -107,6 +136,7 @@ common:
   secret: Files made from the keys of a Secret.
   secretName: The name of a Secret in the same namespace.
   securityContext: The user, privileges and confinement of the processes.
+  sideEffects: None, or NoneOnDryRun if the webhook changes other things except in a dry run.
   spec: What is wanted.
   status: What the cluster has observed.
   storageClassName: The name of the StorageClass.
@@ -121,11 +151,20 @@ common:
   updatedReplicas: How many pods have the newest template.
   usage: The amounts in use, by resource.
   values: What the operator compares with.
+  variables: Named expressions, which later ones use as variables.NAME.
   volumeMode: Filesystem or Block.
+  webhooks: The webhooks, each with the requests that it gets.
   weight: How much this counts, from 1 to 100.
   window: The time over which CPU usage is averaged.
 
 fields:
+  APIServiceSpec:
+    group: The API group that is served.
+    groupPriorityMinimum: Groups with higher numbers come first in discovery.
+    insecureSkipTLSVerify: If true, the server's certificate is not checked.
+    service: The Service that gets the requests. Without one, h9s serves them itself.
+    version: The version that is served.
+    versionPriority: Versions with higher numbers are preferred in their group.
   Affinity:
     nodeAffinity: Which nodes the pod runs on.
     podAffinity: Which pods it runs near.
@@ -198,6 +237,40 @@ fields:
     successfulJobsHistoryLimit: How many successful Jobs are kept; 3 by default.
     suspend: If true, no new Jobs start.
     timeZone: The time zone of the schedule, such as Europe/Paris.
+  CustomResourceColumnDefinition:
+    jsonPath: Where the value is, such as .spec.size.
+    name: The heading.
+    priority: Columns above 0 are shown only with -o wide.
+    type: string, integer, number, boolean, or date for an age.
+  CustomResourceConversion:
+    strategy: None (the default) changes only apiVersion; Webhook asks a server.
+  CustomResourceDefinitionNames:
+    categories: Names for several resources at once, such as all.
+    kind: The name in manifests, such as Widget.
+    listKind: The kind of a list; by default the kind followed by List.
+    plural: The name in URLs, in lower case.
+    shortNames: Abbreviations for the command line.
+    singular: By default the kind in lower case.
+  CustomResourceDefinitionSpec:
+    conversion: How objects get from one version into another.
+    group: The API group, a domain name such as example.com.
+    names: What the kind is called.
+    preserveUnknownFields: Must be false. Use x-kubernetes-preserve-unknown-fields in the schema.
+    scope: Namespaced or Cluster.
+    versions: The versions of the kind, each with its own schema.
+  CustomResourceDefinitionStatus:
+    acceptedNames: The names under which the kind is served.
+    storedVersions: All versions in which objects may be stored. These cannot be removed from the spec.
+  CustomResourceDefinitionVersion:
+    additionalPrinterColumns: What tables show beside the name.
+    deprecated: If true, each request for this version gets a warning.
+    deprecationWarning: Replaces the text of that warning.
+    name: Such as v1 or v1beta1.
+    schema: The fields of the objects, with their defaults and rules. Other fields are removed.
+    selectableFields: The fields that field selectors may name.
+    served: Whether the API offers this version.
+    storage: True for the one version in which objects are written.
+    subresources: Whether there are /status and /scale.
   DaemonSetSpec: &workload
     selector: Selects the pods that belong to it. It must match the template's labels and cannot be changed.
   DaemonSetUpdateStrategy: &update
@@ -310,6 +383,15 @@ fields:
     maxLimitRequestRatio: How many times its request a limit may be.
     min: The smallest amounts allowed.
     type: Container, Pod or PersistentVolumeClaim.
+  MatchResources:
+    excludeResourceRules: Requests that never match.
+    resourceRules: A request must match one of these.
+  MutatingAdmissionPolicySpec:
+    mutations: The changes, in order. Each is an apply configuration or a JSON patch.
+  MutatingWebhook: &webhook
+    name: A domain name with at least three parts, unique in the configuration.
+    rules: A request must match one of these.
+    timeoutSeconds: How long the webhook may take, from 1 to 30; 10 by default.
   NetworkPolicySpec:
     egress: The connections that the pods may open.
     ingress: The connections that the pods may accept.
@@ -326,7 +408,7 @@ fields:
     nodeInfo: The operating system and the versions of its programs.
   ObjectMeta:
     annotations: Free-form values by key, for tools. Selectors do not see them.
-    creationTimestamp: When the object was created. Set by the server.
+    creationTimestamp: CreationTimestamp is a timestamp that the server sets when it creates the object.
     deletionGracePeriodSeconds: How long the object has to end. Set by the server.
     deletionTimestamp: Set by the server once the object is being deleted.
     finalizers: A deleted object stays until this list is empty.
@@ -415,6 +497,12 @@ fields:
     requests: What the scheduler reserves on the node, such as 100m of cpu and 64Mi of memory.
   Role:
     rules: The permissions.
+  RuleWithOperations:
+    apiGroups: API groups, or * for all.
+    apiVersions: Versions, or * for all.
+    operations: CREATE, UPDATE, DELETE, CONNECT, or * for all.
+    resources: Such as pods, pods/status, * for all resources, or */* with all subresources.
+    scope: Cluster, Namespaced, or * (the default) for both.
   Secret:
     data: Values by key, in base64.
     stringData: Values as plain text. They are merged into data and never returned.
@@ -469,6 +557,14 @@ fields:
   TopologySpreadConstraint:
     maxSkew: By how many pods two domains may differ.
     whenUnsatisfiable: DoNotSchedule or ScheduleAnyway.
+  UserSpec:
+    groups: The groups that the user is in. A change acts at once, without a new certificate.
+  ValidatingAdmissionPolicyBindingSpec:
+    validationActions: What a failed validation leads to. Deny, Warn or Audit.
+  ValidatingAdmissionPolicySpec:
+    auditAnnotations: Values for the audit log.
+    validations: Expressions that must all be true.
+  ValidatingWebhook: *webhook
   Volume:
     emptyDir: A directory that starts empty and is deleted with the pod.
     ephemeral: A claim that is made for the pod and deleted with it.
@@ -481,3 +577,6 @@ fields:
     name: The name of a volume of the pod.
     subPath: Mounts only this path of the volume.
     subPathExpr: Like subPath, where $(NAME) stands for an environment variable.
+  WebhookClientConfig:
+    service: The Service of the webhook, unless there is a url.
+    url: An https URL, unless there is a service.

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from h9s.gateway.custom.resources import CustomResource
 from h9s.gateway.discovery.groups import Document, git_version, group_version_kind
 from h9s.gateway.discovery.openapi.operations import Operation, operations_of
 from h9s.gateway.discovery.openapi.schemas import Schemas
 from h9s.gateway.resources import Resource
 
-_OBJECTS = ("application/json", "application/yaml", "application/vnd.kubernetes.protobuf")
-_PATCHES = (
+_CUSTOM_OBJECTS = ("application/json", "application/yaml")
+_OBJECTS = (*_CUSTOM_OBJECTS, "application/vnd.kubernetes.protobuf")
+_CUSTOM_PATCHES = (
     "application/apply-patch+yaml",
     "application/json-patch+json",
     "application/merge-patch+json",
-    "application/strategic-merge-patch+json",
 )
+_PATCHES = (*_CUSTOM_PATCHES, "application/strategic-merge-patch+json")
 
 
 def v2(resources: Iterable[Resource]) -> Document:
@@ -44,6 +46,8 @@ def _info() -> Document:
 def _paths(resources: Iterable[Resource], schemas: Schemas) -> Document:
     paths: Document = {}
     for resource in resources:
+        if isinstance(resource, CustomResource):
+            schemas.define_custom(resource)
         for operation in operations_of(resource):
             in_path = [
                 {"name": name, "in": "path", "required": True, **_typed("string", schemas)}
@@ -51,7 +55,7 @@ def _paths(resources: Iterable[Resource], schemas: Schemas) -> Document:
                 if f"{{{name}}}" in operation.path
             ]
             item = paths.setdefault(operation.path, {"parameters": in_path})
-            item[operation.method] = _operation(operation, schemas)
+            item[operation.method] = _operation(operation, schemas, is_custom=not resource.built_in_kind)
     return paths
 
 
@@ -59,12 +63,13 @@ def _typed(name: str, schemas: Schemas) -> Document:
     return {"schema": {"type": name}} if schemas.v3 else {"type": name}
 
 
-def _operation(operation: Operation, schemas: Schemas) -> Document:
+def _operation(operation: Operation, schemas: Schemas, *, is_custom: bool) -> Document:
+    objects, patches = (_CUSTOM_OBJECTS, _CUSTOM_PATCHES) if is_custom else (_OBJECTS, _PATCHES)
     parameters = [
         {"name": name, "in": "query", "description": description, **_typed(type_name, schemas)}
         for name, (type_name, description) in operation.parameters.items()
     ]
-    produces = ("*/*",) if operation.returns == "string" else _OBJECTS
+    produces = ("*/*",) if operation.returns == "string" else objects
     returned = {"schema": schemas.of(operation.returns)}
     response = {"content": dict.fromkeys(produces, returned)} if schemas.v3 else returned
     code, description = ("201", "Created") if operation.action == "post" else ("200", "OK")
@@ -77,7 +82,7 @@ def _operation(operation: Operation, schemas: Schemas) -> Document:
         "x-kubernetes-group-version-kind": group_version_kind(operation.api_version, operation.kind),
     }
     if operation.takes:
-        consumes = _PATCHES if operation.method == "patch" else _OBJECTS
+        consumes = patches if operation.method == "patch" else objects
         taken = {"schema": schemas.of(operation.takes)}
         required = operation.method != "delete"
         if schemas.v3:

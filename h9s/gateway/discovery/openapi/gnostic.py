@@ -5,6 +5,8 @@ Only what `documents.v2` writes is known; any other key is a KeyError. Pure.
 
 from __future__ import annotations
 
+import re
+import struct
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Any
@@ -12,6 +14,7 @@ from typing import Any
 import orjson
 
 _Encoder = Callable[[Any], bytes]
+_NOT_IN_YAML = re.compile("[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]")
 
 
 @lru_cache(maxsize=2048)
@@ -30,8 +33,18 @@ def _field(number: int, content: _Encoder = str.encode) -> _Encoder:
     return encoded
 
 
-def _flag(number: int) -> _Encoder:
-    return lambda value: _varint(number << 3) + _varint(int(value))
+def _integer(number: int) -> _Encoder:
+    """An integer or a boolean."""
+    return lambda value: _varint(number << 3) + _varint(int(value) % 2**64)
+
+
+def _double(number: int) -> _Encoder:
+    return lambda value: _varint(number << 3 | 1) + struct.pack("<d", value)
+
+
+def _yaml(value: Any) -> bytes:
+    """JSON is YAML, unless it has one of the characters that YAML allows only escaped."""
+    return _ANY(_NOT_IN_YAML.sub(lambda found: f"\\u{ord(found[0]):04x}", orjson.dumps(value).decode()))
 
 
 def _repeated(number: int, content: _Encoder = str.encode) -> _Encoder:
@@ -47,8 +60,7 @@ def _named(number: int, content: _Encoder) -> _Encoder:
 
 
 def _message(fields: Mapping[str, _Encoder], *, extensions: int = 0) -> _Encoder:
-    # The value of an extension is YAML text, which JSON is too.
-    extension = _named(extensions, _field(2, orjson.dumps))
+    extension = _named(extensions, _yaml)
     return lambda mapping: b"".join(
         extension({key: value}) if extensions and key.startswith("x-") else fields[key](value)
         for key, value in mapping.items()
@@ -63,22 +75,43 @@ def _parameter(parameter: Mapping[str, Any]) -> bytes:
     return _PARAMETERS[parameter["in"]](parameter)
 
 
+def _additional_properties(value: Mapping[str, Any] | bool) -> bytes:
+    return (_integer(2) if isinstance(value, bool) else _field(1, _schema))(value)
+
+
+_ANY = _field(2)
 _SCHEMA = _message(
     {
         "$ref": _field(1),
         "format": _field(2),
+        "title": _field(3),
         "description": _field(4),
-        "default": _field(5, _field(2, orjson.dumps)),
+        "default": _field(5, _yaml),
+        "multipleOf": _double(6),
+        "maximum": _double(7),
+        "exclusiveMaximum": _integer(8),
+        "minimum": _double(9),
+        "exclusiveMinimum": _integer(10),
+        "maxLength": _integer(11),
+        "minLength": _integer(12),
+        "pattern": _field(13),
+        "maxItems": _integer(14),
+        "minItems": _integer(15),
+        "uniqueItems": _integer(16),
+        "maxProperties": _integer(17),
+        "minProperties": _integer(18),
         "required": _repeated(19),
-        "additionalProperties": _field(21, _field(1, _schema)),
+        "enum": _repeated(20, _yaml),
+        "additionalProperties": _field(21, _additional_properties),
         "type": _field(22, _field(1)),
         "items": _field(23, _field(1, _schema)),
         "properties": _field(25, _named(1, _schema)),
+        "example": _field(30, _yaml),
     },
     extensions=31,
 )
-_IN_BODY = {"name": _field(2), "in": _field(3), "required": _flag(4), "schema": _field(5, _schema)}
-_IN_URL = {"required": _flag(1), "in": _field(2), "description": _field(3), "name": _field(4)}
+_IN_BODY = {"name": _field(2), "in": _field(3), "required": _integer(4), "schema": _field(5, _schema)}
+_IN_URL = {"required": _integer(1), "in": _field(2), "description": _field(3), "name": _field(4)}
 _PARAMETERS = {
     "body": _field(1, _message(_IN_BODY)),
     "query": _field(2, _field(3, _message({**_IN_URL, "type": _field(6)}))),
@@ -106,12 +139,22 @@ _DOCUMENT = _message(
     {
         "swagger": _field(1),
         "info": _field(2, _message({"title": _field(1), "version": _field(2)})),
-        "paths": _field(8, _named(2, _PATH)),
-        "definitions": _field(9, _named(1, _schema)),
+        "paths": _field(8, bytes),
+        "definitions": _field(9, bytes),
     }
 )
 
 
-def encode(document: Mapping[str, Any]) -> bytes:
-    """The bytes of the message."""
+def encode_paths(paths: Mapping[str, Any]) -> bytes:
+    """The content of `paths`. Several results can be joined."""
+    return _named(2, _PATH)(paths)
+
+
+def encode_definitions(definitions: Mapping[str, Any]) -> bytes:
+    """The content of `definitions`. Several results can be joined."""
+    return _named(1, _schema)(definitions)
+
+
+def encode_document(document: Mapping[str, Any]) -> bytes:
+    """The bytes of the message. Its paths and definitions are encoded already."""
     return _DOCUMENT(document)

@@ -2,24 +2,31 @@
 
 from __future__ import annotations
 
+from h9s.gateway.custom.resources import CustomResource
 from h9s.gateway.discovery.groups import Document, group_version_kind
-from h9s.gateway.discovery.openapi import catalog
+from h9s.gateway.discovery.openapi import catalog, custom_schemas
 from h9s.gateway.encoding.protobuf_schema import LIST, MAP, Field
 
 _UNNAMED: dict[str, Document] = {
     "ExtraValue": {"type": "array", "items": {"type": "string"}},
     "bool": {"type": "boolean"},
     "bytes": {"type": "string", "format": "byte"},
+    "double": {"type": "number", "format": "double"},
     "int32": {"type": "integer", "format": "int32"},
     "int64": {"type": "integer", "format": "int64"},
     "string": {"type": "string"},
 }
+_KIND = "x-kubernetes-group-version-kind"
 _TIME = {"type": "string", "format": "date-time"}
 #: Named types without fields.
 _LEAVES: dict[str, Document] = {
     "Duration": {"type": "string", "description": "A length of time such as 1m30s."},
     "FieldsV1": {"type": "object", "description": "A set of fields, as a tree of their names."},
     "IntOrString": {"type": "string", "format": "int-or-string", "description": "An integer or a string."},
+    "JSON": {"description": "Any JSON value."},
+    "JSONSchemaPropsOrArray": {"description": "A schema, or a list of schemas."},
+    "JSONSchemaPropsOrBool": {"description": "A schema, true or false."},
+    "JSONSchemaPropsOrStringArray": {"description": "A schema, or a list of strings."},
     "MicroTime": {**_TIME, "description": "A time such as 2024-05-01T10:00:00.000000Z."},
     "Patch": {"type": "object", "description": "A patch in the format that Content-Type names."},
     "Quantity": {"type": "string", "description": "An amount such as 2, 500m or 64Mi."},
@@ -36,14 +43,39 @@ class Schemas:
     def __init__(self, *, v3: bool) -> None:
         self.v3 = v3
         self.definitions: Document = {}
+        #: Type -> the name of its definition.
+        self._custom: dict[str, str] = {}
+
+    def define_custom(self, resource: CustomResource) -> None:
+        """Make a custom kind and its list known to `of`."""
+        type_name = f"{resource.api_version}.{resource.kind}"
+        name, list_name = (
+            custom_schemas.definition_name(resource, each) for each in (resource.kind, resource.list_kind)
+        )
+        self._custom |= {type_name: name, f"{type_name}List": list_name}
+        head = self._object("meta.PartialObjectMetadata")["properties"]
+        self.definitions[name] = custom_schemas.published_schema(resource, head, v3=self.v3) | {
+            _KIND: [group_version_kind(resource.api_version, resource.kind)]
+        }
+        metadata = head["metadata"] | self._property(Field(1, "metadata", "", "meta.ListMeta"))
+        self.definitions[list_name] = {
+            "description": f"A list of {resource.kind} objects.",
+            "type": "object",
+            "required": ["items"],
+            "properties": head
+            | {"metadata": metadata, "items": {"type": "array", "items": self.of(type_name)}},
+            _KIND: [group_version_kind(resource.api_version, resource.list_kind)],
+        }
 
     def of(self, type_name: str) -> Document:
         """The schema of a type. What it refers to is defined."""
         short = type_name.rpartition(".")[2]
-        if short in _UNNAMED:
+        if short in _UNNAMED and type_name not in self._custom:
             return _UNNAMED[short]
-        name = catalog.definition_name(type_name)
+        name = self._custom.get(type_name) or catalog.definition_name(type_name)
         if name not in self.definitions:
+            # A type may contain itself.
+            self.definitions[name] = {}
             self.definitions[name] = self._leaf(short) if short in _LEAVES else self._object(type_name)
         return {"$ref": f"#/components/schemas/{name}" if self.v3 else f"#/definitions/{name}"}
 
@@ -63,7 +95,7 @@ class Schemas:
         if found.is_kind:
             api_version, _, kind = type_name.rpartition(".")
             named = group_version_kind("v1" if api_version == catalog.META else api_version, kind)
-            schema["x-kubernetes-group-version-kind"] = [named]
+            schema[_KIND] = [named]
         return schema
 
     def _property(self, field: Field) -> Document:

@@ -24,6 +24,8 @@ def filled(message, *, scalars=True):
             message["a"] = "<ü>"
         case "FieldsV1":
             message.raw = b'{"f:spec":{}}'
+        case "JSONObject":
+            message.raw = b'{"properties":{"a":{"default":"","type":"string"}},"type":"object"}'
         case _:
             for field in message.DESCRIPTOR.fields:
                 _fill_field(message, field, scalars)

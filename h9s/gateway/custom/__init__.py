@@ -1,0 +1,1 @@
+"""Custom resources: what CustomResourceDefinitions add to the REST API."""

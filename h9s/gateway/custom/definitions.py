@@ -1,0 +1,178 @@
+"""The cluster's CustomResourceDefinitions, as they are now.
+
+Each request asks an apiserver for the revision of the definitions that it needs, and reads only those that
+have changed. So a change acts at once on every gateway, and a cluster without custom kinds does no work.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import aclosing
+from functools import partial
+from typing import Generic, NamedTuple, TypeVar
+from weakref import WeakValueDictionary
+
+from h9s._pb import api_pb2
+from h9s._pb.extensions_pb2 import CustomResourceDefinition
+from h9s.api.custom_kinds import DEFINITION
+from h9s.client import Client
+from h9s.client.operations import key_of
+from h9s.client.results import decode_object
+from h9s.errors import ForbiddenError, H9sError, NotFoundError, UnavailableError
+from h9s.gateway.custom.resources import CustomResource, resources_of
+from h9s.gateway.resources import Resource
+from h9s.time_limit import time_limit
+
+logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+_READ_SECONDS = 30.0
+#: Clients begin with discovery, also to learn that the apiservers do not answer.
+_LIST_SECONDS = 3.0
+_BOOKMARK_MILLISECONDS = 60_000
+
+
+class _Known(NamedTuple):
+    revision: int
+    definition: CustomResourceDefinition
+    resources: dict[str, CustomResource]
+
+
+class _SharedRead(Generic[T]):
+    """Callers that wait at the same time share one read, which begins after they have asked."""
+
+    def __init__(self, read: Callable[[], Awaitable[T]]) -> None:
+        self._read = read
+        self._lock = asyncio.Lock()
+        self._begun = self._completed = 0
+        self._result: T
+
+    async def result(self, seconds: float) -> T:
+        needed = self._begun + 1
+        try:
+            async with time_limit(seconds), self._lock:
+                if self._completed < needed:
+                    self._begun += 1
+                    self._result = await self._read()
+                    self._completed = self._begun
+                return self._result
+        except TimeoutError:
+            raise UnavailableError(
+                f"no apiserver has sent the CustomResourceDefinitions within {seconds:g} s"
+            ) from None
+
+
+class Definitions:
+    """Methods raise H9sError if the apiservers do not answer. Those that are too old have no definitions."""
+
+    def __init__(self, client: Client, *, on_outdated: Callable[[Collection[Resource]], None]) -> None:
+        """`client` has the gateway's own identity. `on_outdated` gets the resources of a definition that
+        was changed or deleted."""
+        self._client, self._on_outdated = client, on_outdated
+        self._known: dict[str, _Known] = {}
+        self._reads: WeakValueDictionary[str, _SharedRead[tuple[_Known | None, int]]] = WeakValueDictionary()
+        self._listing = _SharedRead(self._list)
+
+    async def resource(self, api_version: str, plural: str) -> CustomResource | None:
+        """The resource, if a definition serves it."""
+        known, _ = await self._current(f"{plural}.{api_version.partition('/')[0]}")
+        resource = known.resources.get(api_version) if known else None
+        return resource if resource and resource.plural == plural else None
+
+    async def refresh(self) -> None:
+        """Make `last_known` current."""
+        for name in await self._listing.result(_LIST_SECONDS):
+            await self._current(name)
+
+    def last_known(self) -> tuple[CustomResource, ...]:
+        """The resources of all definitions. While none changes, they are the same objects."""
+        return tuple(each for name in sorted(self._known) for each in self._known[name].resources.values())
+
+    async def until_outdated(self, resource: CustomResource) -> None:
+        """Return when the definition has another spec, is gone, or cannot be followed any longer."""
+        name = resource.definition.metadata.name
+        try:
+            while True:
+                known, revision = await self._current(name)
+                if known is None or not _has_same_spec(known.definition, resource.definition):
+                    return
+                await self._next_change(name, revision)
+        except H9sError as error:
+            logger.info("a watch of %s ends, since its definition cannot be read: %s", name, error.message)
+
+    async def _next_change(self, name: str, revision: int) -> None:
+        wanted = api_pb2.WatchRequest(
+            key=key_of(DEFINITION, name),
+            after_revision=revision,
+            metadata_only=True,
+            min_bookmark_interval_ms=_BOOKMARK_MILLISECONDS,
+            require_leader=True,
+        )
+        async with aclosing(self._client.stored.watch(wanted)) as responses:
+            async for response in responses:
+                if response.events:
+                    return
+
+    async def _current(self, name: str) -> tuple[_Known | None, int]:
+        """The definition, and a revision at which it was so."""
+        read = self._reads.setdefault(name, _SharedRead(partial(self._read, name)))
+        return await read.result(_READ_SECONDS)
+
+    async def _read(self, name: str) -> tuple[_Known | None, int]:
+        key, known = key_of(DEFINITION, name), self._known.get(name)
+        try:
+            if known is not None:
+                answer = await self._client.stored.get(api_pb2.GetRequest(key=key, metadata_only=True))
+                if _is_at(known, decode_object(CustomResourceDefinition, answer.object)):
+                    return known, answer.revision
+            answer = await self._client.stored.get(api_pb2.GetRequest(key=key))
+        except H9sError as error:
+            if not isinstance(error, NotFoundError) and not is_of_old_apiserver(error):
+                raise
+            self._forget(name)
+            return None, 0
+        definition = decode_object(CustomResourceDefinition, answer.object)
+        if known is not None and _has_same_spec(known.definition, definition):
+            known = known._replace(revision=answer.object.mod_revision)
+        else:
+            self._forget(name)
+            known = _Known(answer.object.mod_revision, definition, resources_of(definition))
+        self._known[name] = known
+        return known, answer.revision
+
+    async def _list(self) -> list[str]:
+        """The names of the definitions that are new, changed or gone."""
+        try:
+            listed = (await self._client.list(CustomResourceDefinition, metadata_only=True)).items
+        except H9sError as error:
+            if not is_of_old_apiserver(error):
+                raise
+            return list(self._known)
+        gone, changed = dict(self._known), []
+        for definition in listed:
+            known = gone.pop(definition.metadata.name, None)
+            if known is None or not _is_at(known, definition):
+                changed.append(definition.metadata.name)
+        return [*changed, *gone]
+
+    def _forget(self, name: str) -> None:
+        if known := self._known.pop(name, None):
+            self._on_outdated(known.resources.values())
+
+
+def is_of_old_apiserver(error: H9sError) -> bool:
+    """Whether it is the answer of an apiserver that lets gateways read nothing by themselves. A cluster that
+    has such a replica stores no definitions and no APIServices."""
+    return isinstance(error, ForbiddenError) and error.message.endswith("except on behalf of a user")
+
+
+def _is_at(known: _Known, stored: CustomResourceDefinition) -> bool:
+    metadata = stored.metadata
+    return (metadata.uid, metadata.resource_version) == (known.definition.metadata.uid, str(known.revision))
+
+
+def _has_same_spec(a: CustomResourceDefinition, b: CustomResourceDefinition) -> bool:
+    return a is b or (a.metadata.uid == b.metadata.uid and a.spec == b.spec)

@@ -1,0 +1,68 @@
+"""The resources of a CustomResourceDefinition: one for each version that it serves. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import cached_property
+
+from h9s._pb.extensions_pb2 import CustomResourceDefinition, CustomResourceDefinitionVersion
+from h9s.api.custom_kinds import kind_of_definition
+from h9s.api.custom_resources import versions
+from h9s.gateway.resources import ALL_VERBS, SCALE, STATUS, Resource
+
+
+@dataclass(frozen=True, eq=False, kw_only=True)
+class CustomResource(Resource):
+    """One version of a custom kind, as one state of its definition describes it. A changed definition has
+    other resources, so what is cached by resource cannot be stale."""
+
+    definition: CustomResourceDefinition
+    served: CustomResourceDefinitionVersion
+
+    @cached_property
+    def serialized_version(self) -> bytes:
+        """`served`, as the functions that apply its schema take it."""
+        return self.served.SerializeToString()
+
+    @property
+    def built_in_kind(self) -> str:
+        return ""
+
+    @property
+    def singular(self) -> str:
+        return self.definition.spec.names.singular or super().singular
+
+    @property
+    def list_kind(self) -> str:
+        return self.definition.spec.names.list_kind or super().list_kind
+
+    @cached_property
+    def deprecation_warning(self) -> str:
+        return versions.deprecation_warning(self.definition, self.api_version)
+
+
+def resources_of(definition: CustomResourceDefinition) -> dict[str, CustomResource]:
+    """By API version."""
+    resources = (_resource(definition, version) for version in definition.spec.versions if version.served)
+    return {resource.api_version: resource for resource in resources}
+
+
+def _resource(
+    definition: CustomResourceDefinition, served: CustomResourceDefinitionVersion
+) -> CustomResource:
+    kind = versions.served_kind(kind_of_definition(definition), served.name)
+    assert kind is not None
+    offered = ((STATUS, versions.has_status(served)), (SCALE, versions.has_scale(served)))
+    return CustomResource(
+        kind.api_version,
+        kind.kind,
+        kind.plural,
+        kind.namespaced,
+        ALL_VERBS,
+        stored=kind,
+        short_names=kind.short_names,
+        categories=tuple(definition.spec.names.categories),
+        subresources={each.name: each for each, is_offered in offered if is_offered},
+        definition=definition,
+        served=served,
+    )
