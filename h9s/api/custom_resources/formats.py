@@ -6,6 +6,7 @@ import datetime
 import ipaddress
 import re
 from collections.abc import Callable
+from functools import partial
 from urllib.parse import urlsplit
 
 from h9s.api import names
@@ -31,7 +32,8 @@ def is_valid(name: str, text: str) -> bool:
 
 
 def _matches(pattern: str) -> Callable[[str], object]:
-    return re.compile(pattern, re.ASCII).fullmatch
+    # Compiled when it is first used.
+    return partial(re.fullmatch, pattern, flags=re.ASCII)
 
 
 def _uuid(version: str = "[0-9a-f]", variant: str = "[0-9a-f]") -> Callable[[str], object]:

@@ -69,13 +69,18 @@ def normalize(version: bytes, content: bytes) -> Normalized:
     too deeply."""
     schema = schema_of(CustomResourceDefinitionVersion.FromString(version))
     fields = content_of(CustomObject(kind="object", content=content))
-    if is_deeper(fields, MAX_DEPTH):
-        raise InvalidError(f"the object is nested more than {MAX_DEPTH} levels deep")
+    refuse_too_deep(fields)
     for name in RESOURCE_FIELDS:
         fields.pop(name, None)
     pruned = prune(fields, schema)
     with_defaults(fields, schema)
     return Normalized(canonical(fields), pruned)
+
+
+def refuse_too_deep(content: dict[str, Any]) -> None:
+    """Raise InvalidError if the content is nested too deeply for the functions that walk it."""
+    if is_deeper(content, MAX_DEPTH):
+        raise InvalidError(f"the object is nested more than {MAX_DEPTH} levels deep")
 
 
 def unknown_field_warnings(pruned: Iterable[str]) -> list[str]:

@@ -5,23 +5,46 @@ from __future__ import annotations
 import base64
 from typing import Any
 
+from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api.defaults import set_defaults
-from h9s.api.kinds import ApiObject, Kind, kind_of
+from h9s.api.kinds import ApiObject, CustomKind, Kind, kind_of
+from h9s.api.managed_fields import custom_objects
 from h9s.api.managed_fields.paths import Document, Values, flatten
 from h9s.api.manifests import json_mapping
+from h9s.api.manifests.merge_rules import Rule, message_rule
 
 _METADATA = ("annotations", "finalizers", "generateName", "labels", "ownerReferences")
 #: The field of the spec that a subresource writes.
 _SPEC_FIELDS = {"ephemeralcontainers": "ephemeralContainers", "finalize": "finalizers", "scale": "replicas"}
 
 
-def object_values(message: ApiObject, subresource: str = "") -> Values:
-    """The values that a write to the subresource would store: with defaults, and quantities in one form."""
+def object_rule(kind: Kind) -> Rule:
+    """How the objects of a kind are merged."""
+    return (
+        custom_objects.rule_of(kind)
+        if isinstance(kind, CustomKind)
+        else message_rule(kind.message.DESCRIPTOR)
+    )
+
+
+def object_values(message: ApiObject, subresource: str = "", kind: Kind | None = None) -> Values:
+    """The values that a write to the subresource would store: with defaults, and quantities in one form.
+
+    A custom object needs `kind`, with its definition, for its schema to count.
+    """
+    kind = kind or kind_of(message)
     complete: Any = type(message)()
     complete.CopyFrom(message)
     complete.metadata.ClearField("managed_fields")
     set_defaults(complete)
-    return flatten(_writable(json_mapping.write(complete), kind_of(message), subresource), message.DESCRIPTOR)
+    if isinstance(complete, CustomObject) and isinstance(kind, CustomKind):
+        document = {
+            **custom_objects.stored_content(complete, kind),
+            "metadata": json_mapping.write(complete.metadata),
+        }
+    else:
+        document = json_mapping.write(complete)
+    return flatten(_writable(document, kind, subresource), object_rule(kind))
 
 
 def writable_config(config: Document, kind: Kind, subresource: str = "") -> Document:
@@ -30,7 +53,7 @@ def writable_config(config: Document, kind: Kind, subresource: str = "") -> Docu
     A Secret's `stringData` becomes `data`, where it is stored. So its keys can conflict and be removed.
     """
     part = _writable(config, kind, subresource)
-    if kind.kind == "Secret" and (texts := _object(part.pop("stringData", None))):
+    if kind.resource == "secrets" and (texts := _object(part.pop("stringData", None))):
         part["data"] = _object(part.get("data")) | {
             key: base64.b64encode(text.encode()).decode() if isinstance(text, str) else None
             for key, text in texts.items()
@@ -39,6 +62,11 @@ def writable_config(config: Document, kind: Kind, subresource: str = "") -> Docu
 
 
 def _writable(document: Document, kind: Kind, subresource: str) -> Document:
+    if isinstance(kind, CustomKind):
+        if subresource:
+            return custom_objects.subresource_part(document, kind, subresource)
+        if not custom_objects.has_own_status(kind):
+            return {**document, "metadata": _only(document.get("metadata"), *_METADATA)}
     if subresource in _SPEC_FIELDS:
         return {"spec": _only(document.get("spec"), _SPEC_FIELDS[subresource])}
     if subresource == "status":

@@ -6,22 +6,23 @@ import json
 
 import orjson
 
-from h9s.api.kinds import ApiObject, kind_of
-from h9s.api.managed_fields.documents import writable_config
+from h9s.api.kinds import ApiObject, Kind, kind_of
+from h9s.api.managed_fields.documents import object_rule, writable_config
 from h9s.api.managed_fields.paths import Document, Values, flatten
 from h9s.api.names import LAST_APPLIED, MAX_ANNOTATIONS_BYTES
 
 LAST_APPLIED_PATH = ("f:metadata", "f:annotations", f"f:{LAST_APPLIED}")
 
 
-def last_applied_values(message: ApiObject) -> Values:
+def last_applied_values(message: ApiObject, kind: Kind | None = None) -> Values:
     """The values of the last applied configuration; none if it is missing or unreadable."""
+    kind = kind or kind_of(message)
     try:
         config = orjson.loads(message.metadata.annotations.get(LAST_APPLIED, "{}"))
         if not isinstance(config, dict):
             return {}
-        values = flatten(writable_config(config, kind_of(message)), message.DESCRIPTOR)
-    except (orjson.JSONDecodeError, orjson.JSONEncodeError):
+        values = flatten(writable_config(config, kind), object_rule(kind))
+    except (orjson.JSONDecodeError, orjson.JSONEncodeError, RecursionError):
         return {}
     # kubectl writes `annotations: {}` even if the manifest has none.
     values.pop(LAST_APPLIED_PATH[:-1], None)

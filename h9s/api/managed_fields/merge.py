@@ -6,28 +6,38 @@ from collections import deque
 from typing import Any
 
 from h9s.api.managed_fields.paths import Path, item_step, items_by_step
-from h9s.api.manifests.merge_rules import Rule, Shape, displaced_fields, message_rule, rules_of
+from h9s.api.manifests.merge_rules import Rule, Shape, displaced_fields, field_rule, item_rule
 
 _ATOMIC = Rule()
 
 
 def merge(live: Any, config: Any, rule: Rule, *, clear_unions: bool) -> Any:
-    """The live value with everything that the configuration sets. Both must have the field's type.
+    """The live value with everything that the configuration sets.
 
     `clear_unions`: a field of a union removes the others.
     """
     if rule.shape is Shape.ATOMIC or live is None:
         return config
-    if config is None:
+    if config is None and (rule.schema is None or (_has_parts(live, rule) and not rule.schema.nullable)):
         return live
+    if not (_has_parts(live, rule) and _has_parts(config, rule)):
+        return config
     if isinstance(config, list):
         return _merge_lists(live, config, rule, clear_unions)
-    rules = rules_of(rule.message)
     displaced = displaced_fields(rule.message, config) if clear_unions else ()
     merged = {name: value for name, value in live.items() if name not in displaced}
     for name, value in config.items():
-        merged[name] = merge(live.get(name), value, rules.get(name, _ATOMIC), clear_unions=clear_unions)
+        merged[name] = merge(
+            live.get(name), value, field_rule(rule, name) or _ATOMIC, clear_unions=clear_unions
+        )
     return merged
+
+
+def _has_parts(value: Any, rule: Rule) -> bool:
+    """In a custom object, a value can have any type until the apiserver has validated it."""
+    if rule.shape in (Shape.KEYED_LIST, Shape.SET):
+        return isinstance(value, list)
+    return rule.shape is not Shape.ATOMIC and isinstance(value, dict)
 
 
 def _merge_lists(live: list[Any], config: list[Any], rule: Rule, clear_unions: bool) -> list[Any]:
@@ -36,7 +46,7 @@ def _merge_lists(live: list[Any], config: list[Any], rule: Rule, clear_unions: b
     existing, wanted = items_by_step(live, rule), items_by_step(config, rule)
     steps = [item_step(item, rule) for item in config]
     items = [
-        merge(existing[step][0], item, message_rule(rule.message), clear_unions=clear_unions)
+        merge(existing[step][0], item, item_rule(rule), clear_unions=clear_unions)
         if len(existing.get(step, ())) == len(wanted[step]) == 1
         else item
         for step, item in zip(steps, config, strict=True)
@@ -56,17 +66,16 @@ def _merge_lists(live: list[Any], config: list[Any], rule: Rule, clear_unions: b
 
 def remove(value: Any, paths: set[Path], rule: Rule, path: Path = ()) -> Any:
     """The value without these paths and what is below them."""
-    if not paths or rule.shape is Shape.ATOMIC or value is None:
+    if not paths or not _has_parts(value, rule):
         return value
     if isinstance(value, list):
         return [
-            remove(item, paths, message_rule(rule.message), below)
+            remove(item, paths, item_rule(rule), below)
             for item in value
             if (below := (*path, item_step(item, rule))) not in paths
         ]
-    rules = rules_of(rule.message)
     return {
-        name: remove(field, paths, rules.get(name, _ATOMIC), below)
+        name: remove(field, paths, field_rule(rule, name) or _ATOMIC, below)
         for name, field in value.items()
         if (below := (*path, f"f:{name}")) not in paths
     }

@@ -10,9 +10,8 @@ from collections.abc import Container, Iterable
 from typing import Any, TypeAlias
 
 import orjson
-from google.protobuf.descriptor import Descriptor
 
-from h9s.api.manifests.merge_rules import KEY_DEFAULTS, Rule, Shape, message_rule, rules_of
+from h9s.api.manifests.merge_rules import KEY_DEFAULTS, Rule, Shape, field_rule, item_rule
 
 Document: TypeAlias = dict[str, Any]
 Path: TypeAlias = tuple[str, ...]
@@ -21,17 +20,19 @@ Values: TypeAlias = dict[Path, Any]
 
 #: Structs that Kubernetes' objects have even when they are empty.
 _PERMANENT = frozenset({"f:jobTemplate", "f:metadata", "f:spec", "f:status", "f:template"})
-_MAX_DEPTH = 64
+_MAX_DEPTH = 128
+_ABSENT = object()
 
 
 class Duplicates(list[Any]):
     """The items of a list that have the same key. Together they count as one value."""
 
 
-def flatten(document: Document, descriptor: Descriptor) -> Values:
-    """The value at every path of a document. Skips unknown fields and values of the wrong shape."""
+def flatten(document: Document, rule: Rule) -> Values:
+    """The value at every path of a document. Except in the content of a custom object, it skips unknown
+    fields, empty lists and values of the wrong shape."""
     values: Values = {}
-    _flatten(document, message_rule(descriptor), (), values)
+    _flatten(document, rule, (), values)
     del values[()]
     return values
 
@@ -40,23 +41,20 @@ def _flatten(value: Any, rule: Rule, path: Path, values: Values) -> None:
     shape = rule.shape
     if shape is Shape.ATOMIC:
         values[path] = value
-    elif shape is Shape.STRUCT and isinstance(value, dict):
+    elif shape in (Shape.STRUCT, Shape.MAP) and isinstance(value, dict):
         values[path] = shape
-        rules = rules_of(rule.message)
         for name, field in value.items():
-            if name in rules:
-                _flatten(field, rules[name], (*path, f"f:{name}"), values)
-    elif shape is Shape.MAP and isinstance(value, dict):
-        values[path] = shape
-        for name, entry in value.items():
-            values[(*path, f"f:{name}")] = entry
-    elif shape in (Shape.KEYED_LIST, Shape.SET) and isinstance(value, list) and value:
+            if (below := field_rule(rule, name)) is not None:
+                _flatten(field, below, (*path, f"f:{name}"), values)
+    elif shape in (Shape.KEYED_LIST, Shape.SET) and isinstance(value, list) and (value or rule.schema):
         values[path] = shape
         for step, items in items_by_step(value, rule).items():
             if len(items) == 1:
-                _flatten(items[0], message_rule(rule.message), (*path, step), values)
+                _flatten(items[0], item_rule(rule), (*path, step), values)
             else:
                 values[(*path, step)] = Duplicates(items)
+    elif rule.schema is not None:
+        values[path] = value
 
 
 def items_by_step(items: list[Any], rule: Rule) -> dict[str, list[Any]]:
@@ -69,18 +67,27 @@ def items_by_step(items: list[Any], rule: Rule) -> dict[str, list[Any]]:
 
 def item_step(item: Any, rule: Rule) -> str:
     """The step from a keyed list or a set to one of its items."""
-    if not isinstance(item, dict):
-        return "v:" + orjson.dumps(item).decode()
+    if not isinstance(item, dict) or not rule.keys:
+        return "v:" + orjson.dumps(item, option=orjson.OPT_SORT_KEYS).decode()
     key = {}
     for name in rule.keys:
-        if value := item.get(name) or KEY_DEFAULTS.get(name):
+        if (value := _key_value(item, name, rule)) is not None:
             key[name] = int(value) if isinstance(value, float) and abs(value) < 2**31 else value
     return "k:" + orjson.dumps(key, option=orjson.OPT_SORT_KEYS).decode()
 
 
-def is_permanent(path: Path) -> bool:
-    """Whether the path leads to a struct such as `spec`, which nobody adds or removes."""
-    return _PERMANENT.issuperset(path)
+def _key_value(item: Document, name: str, rule: Rule) -> Any:
+    if rule.schema is None:
+        return item.get(name) or KEY_DEFAULTS.get(name)
+    declared = rule.schema.items.field(name) if rule.schema.items else None
+    if item.get(name) is None and declared and declared.default:
+        return orjson.loads(declared.default)
+    return item.get(name)
+
+
+def is_permanent(path: Path, value: Any) -> bool:
+    """Whether it is a struct such as the `spec` of a built-in kind, which nobody adds or removes."""
+    return value is Shape.STRUCT and _PERMANENT.issuperset(path)
 
 
 def is_within(path: Path, roots: Container[Path]) -> bool:
@@ -95,13 +102,21 @@ def is_item_key(path: Path) -> bool:
 
 def changed_paths(before: Values, after: Values) -> set[Path]:
     """The paths that were added or have another value."""
-    return {path for path, value in after.items() if before.get(path) != value and not is_permanent(path)}
+    return {
+        path
+        for path, value in after.items()
+        if before.get(path, _ABSENT) != value and not is_permanent(path, value)
+    }
 
 
 def applied_paths(config: Values) -> set[Path]:
     """What the applier of a configuration manages: its leaves and list items."""
     parents = {path[:-1] for path in config}
-    return {path for path in config if (path not in parents or path[-1][0] == "k") and not is_permanent(path)}
+    return {
+        path
+        for path, value in config.items()
+        if (path not in parents or path[-1][0] == "k") and not is_permanent(path, value)
+    }
 
 
 def with_parent_fields(paths: Iterable[Path]) -> set[Path]:

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import partial
 
-from h9s.api.kinds import ApiObject, Kind
+from h9s._pb.extensions_pb2 import CustomObject
+from h9s.api.custom_kinds import content_of
+from h9s.api.kinds import ApiObject, CustomKind, Kind
+from h9s.api.managed_fields import custom_objects
 from h9s.api.managed_fields.conflicts import refuse_conflicts
-from h9s.api.managed_fields.documents import object_values, writable_config
+from h9s.api.managed_fields.documents import object_rule, object_values, writable_config
 from h9s.api.managed_fields.last_applied import LAST_APPLIED_PATH, last_applied_values, update_last_applied
 from h9s.api.managed_fields.managers import (
     APPLY,
@@ -35,7 +39,7 @@ from h9s.api.managed_fields.paths import (
 )
 from h9s.api.managed_fields.updates import initial_managers
 from h9s.api.manifests.codec import from_dict, to_dict
-from h9s.api.manifests.merge_rules import Shape, message_rule
+from h9s.api.manifests.merge_rules import Shape
 from h9s.errors import FieldFault, InvalidError
 
 #: The manager of `kubectl apply --server-side`, which takes over from kubectl's client-side apply.
@@ -53,7 +57,7 @@ def apply(
     force: bool,
     now: float,
     subresource: str = "",
-    read: Callable[[Document], ApiObject] = from_dict,
+    read: Callable[[Document], ApiObject] | None = None,
 ) -> ApiObject:
     """Return the object to store; `live` is None if there is none yet.
 
@@ -61,7 +65,8 @@ def apply(
     result has the configuration's name, namespace, uid and resourceVersion, if it sets them. Raises
     InvalidError, and ApplyConflictError unless `force`.
 
-    `read` turns a document into a message, and must refuse values of the wrong type.
+    `read` turns a document into a message, and must refuse values of the wrong type. A custom kind must
+    have its definition and the version of the configuration, and `live` must be in that version.
     """
     applier = Applier(live, config, kind, Manager(manager, APPLY, subresource), now, read)
     applier.refuse_duplicates()
@@ -83,24 +88,32 @@ class Applier:
         kind: Kind,
         manager: Manager,
         now: float,
-        read: Callable[[Document], ApiObject] = from_dict,
+        read: Callable[[Document], ApiObject] | None = None,
     ) -> None:
         self._live, self._kind, self._manager, self._now = live, kind, manager, int(now)
-        self._read = read
+        self._read = read or (
+            partial(custom_objects.read, kind) if isinstance(kind, CustomKind) else from_dict
+        )
+        self._rule = object_rule(kind)
         config = {**config, "apiVersion": kind.api_version, "kind": kind.kind}
         # Reading it checks all types, which the steps rely on.
-        self._metadata = read(config).metadata
+        written = self._read(config)
+        self._metadata = written.metadata
         if self._metadata.managed_fields:
             raise InvalidError("metadata.managedFields must be nil")
+        if isinstance(written, CustomObject) and isinstance(kind, CustomKind):
+            custom_objects.refuse_undeclared(written, kind)
+            # In JSON's types: YAML also has numbers as keys.
+            config |= content_of(written)
         self._config = writable_config(config, kind, manager.subresource)
         #: The values of the configuration and of the live object.
-        self.wanted = flatten(self._config, kind.message.DESCRIPTOR)
-        self.before = {} if live is None else object_values(live, manager.subresource)
+        self.wanted = flatten(self._config, self._rule)
+        self.before = {} if live is None else object_values(live, manager.subresource, kind)
         self._duplicates = {path for path, value in self.wanted.items() if isinstance(value, Duplicates)}
         self.others: Managers = {}
         if live is not None:
             self.others = read_managers(live.metadata.managed_fields, self.before) or initial_managers(
-                live, now
+                live, now, kind
             )
         #: What the manager has applied before.
         self.entry = self.others.pop(manager, Entry(kind.api_version, self._now))
@@ -124,13 +137,15 @@ class Applier:
             path
             for path in dropped - self.wanted.keys()
             if path in self.before
-            and self.before[path] not in _COLLECTIONS
-            and not is_permanent(path)
+            and not self._is_collection(path)
+            and not is_permanent(path, self.before[path])
             and not is_item_key(path)
             and not is_within(path, self._duplicates)
         }
-        rule = message_rule(self._kind.message.DESCRIPTOR)
-        document = to_dict(self._kind.message() if self._live is None else self._live)
+        kind, rule = self._kind, self._rule
+        document: Document = (
+            {"apiVersion": kind.api_version, "kind": kind.kind} if self._live is None else to_dict(self._live)
+        )
         document.get("metadata", {}).pop("managedFields", None)
         merged = merge(document, self._config, rule, clear_unions=clear_unions)
         result = self._read(remove(merged, dropped, rule))
@@ -144,7 +159,7 @@ class Applier:
 
         `from_last_applied`: fields that are still as the last-applied annotation has them are no conflicts.
         """
-        before, after = self.before, object_values(result, self._manager.subresource)
+        before, after = self.before, object_values(result, self._manager.subresource, self._kind)
         applied = applied_paths(self.wanted) | self.extra_paths
         added = after.keys() - before.keys()
         # An updater can still name a field that a controller has removed without recording it.
@@ -166,8 +181,13 @@ class Applier:
         self.entry.paths, self.entry.api_version = applied, self._kind.api_version
         write_managers(result, {**self.others, self._manager: self.entry}, self._live)
 
+    def _is_collection(self, path: Path) -> bool:
+        """Not in the content of a custom object: there, an empty one is not the same as none."""
+        is_content = isinstance(self._kind, CustomKind) and path[0] != "f:metadata"
+        return not is_content and self.before[path] in _COLLECTIONS
+
     def _as_last_applied(self) -> set[Path]:
-        values = {} if self._live is None else last_applied_values(self._live)
+        values = {} if self._live is None else last_applied_values(self._live, self._kind)
         return {LAST_APPLIED_PATH} | {
             path for path, value in values.items() if self.before.get(path) == value
         }

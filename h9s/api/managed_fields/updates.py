@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.managed_fields.documents import object_values
 from h9s.api.managed_fields.last_applied import last_applied_values
 from h9s.api.managed_fields.managers import (
@@ -24,13 +24,21 @@ _BEFORE_FIRST_APPLY = Manager("before-first-apply", UPDATE)
 
 
 def record_update(
-    new: ApiObject, old: ApiObject | None, *, manager: str, now: float, subresource: str = ""
+    new: ApiObject,
+    old: ApiObject | None,
+    *,
+    manager: str,
+    now: float,
+    subresource: str = "",
+    kind: Kind | None = None,
 ) -> None:
     """Set `new.metadata.managed_fields`: the manager takes over the fields that it adds or changes.
 
     Valid entries in `new` replace the stored ones, and a single empty entry clears them, except through a
     subresource. An existing object without entries gets none until it has been applied. A write that changes
     no field changes no entry.
+
+    A custom object needs `kind`, with its definition, for its schema to count.
     """
     sent = new.metadata.managed_fields
     if subresource:
@@ -39,13 +47,13 @@ def record_update(
         is_reset = len(sent) == 1 and not sent[0].ByteSize()
         if is_reset or not (sent or old.metadata.managed_fields or LAST_APPLIED in old.metadata.annotations):
             return
-    before = {} if old is None else object_values(old, subresource)
-    after = object_values(new, subresource)
+    before = {} if old is None else object_values(old, subresource, kind)
+    after = object_values(new, subresource, kind)
     managers = read_managers(sent, before) if sent else {}
     if old is not None and not managers:
         managers = read_managers(old.metadata.managed_fields, before)
         if not managers and LAST_APPLIED in old.metadata.annotations and before != after:
-            managers = initial_managers(old, now)
+            managers = initial_managers(old, now, kind)
     if old is None or managers:
         changed = changed_paths(before, after)
         release(managers, changed | (before.keys() - after.keys()))
@@ -58,11 +66,11 @@ def record_update(
     write_managers(new, managers, old)
 
 
-def initial_managers(live: ApiObject, now: float) -> Managers:
+def initial_managers(live: ApiObject, now: float, kind: Kind | None = None) -> Managers:
     """Managers for the fields of an object that has none."""
     api_version = kind_of(live).api_version
-    paths = changed_paths({}, object_values(live))
-    applied = applied_paths(last_applied_values(live))
+    paths = changed_paths({}, object_values(live, kind=kind))
+    applied = applied_paths(last_applied_values(live, kind))
     return {
         LAST_APPLIER: Entry(api_version, int(now), paths & applied),
         _BEFORE_FIRST_APPLY: Entry(api_version, int(now), paths - applied),

@@ -2,6 +2,8 @@
 
 The tables go by message and field, since one name can mean different things (a container's ports, a
 Service's). What is in no table is merged if it is an object and replaced if it is a list.
+
+The content of a custom object is merged as its schema says.
 """
 
 from __future__ import annotations
@@ -11,6 +13,9 @@ from functools import cache
 from typing import Any, NamedTuple
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
+
+from h9s._pb.meta_pb2 import ObjectMeta
+from h9s.api.custom_resources.schema import RESOURCE_FIELDS, Schema
 
 _CONTAINER_KEYS = {
     "env": ("name",),
@@ -23,6 +28,9 @@ _CONTAINER_KEYS = {
 LIST_KEYS: dict[str, tuple[str, ...]] = {
     **{f"Container.{field}": keys for field, keys in _CONTAINER_KEYS.items()},
     **{f"EphemeralContainer.{field}": keys for field, keys in _CONTAINER_KEYS.items()},
+    "MutatingAdmissionPolicySpec.matchConditions": ("name",),
+    "MutatingWebhook.matchConditions": ("name",),
+    "MutatingWebhookConfiguration.webhooks": ("name",),
     "NodeStatus.addresses": ("type",),
     "ObjectMeta.ownerReferences": ("uid",),
     "PodSpec.containers": ("name",),
@@ -37,6 +45,10 @@ LIST_KEYS: dict[str, tuple[str, ...]] = {
     "PodStatus.podIPs": ("ip",),
     "ServiceAccount.secrets": ("name",),
     "ServiceSpec.ports": ("port", "protocol"),
+    "ValidatingAdmissionPolicySpec.matchConditions": ("name",),
+    "ValidatingAdmissionPolicySpec.variables": ("name",),
+    "ValidatingWebhook.matchConditions": ("name",),
+    "ValidatingWebhookConfiguration.webhooks": ("name",),
 }
 #: The value of a key that an item leaves out.
 KEY_DEFAULTS = {"protocol": "TCP"}
@@ -50,6 +62,7 @@ SETS = frozenset(
         "PodFailurePolicyOnExitCodesRequirement.values",
         "UncountedTerminatedPods.failed",
         "UncountedTerminatedPods.succeeded",
+        "ValidatingAdmissionPolicyBindingSpec.validationActions",
         "VolumeMount.bindMountOptions",
     }
 )
@@ -71,11 +84,15 @@ ATOMIC_MESSAGES = frozenset(
         "EndpointSlicePort",
         "LabelSelector",
         "LocalObjectReference",
+        "MatchResources",
+        "NamedRuleWithOperations",
         "NodeSelector",
         "NodeSelectorTerm",
         "ObjectFieldSelector",
         "ObjectReference",
         "OwnerReference",
+        "ParamKind",
+        "ParamRef",
         "ResourceFieldSelector",
         "RoleRef",
         "ScopeSelector",
@@ -85,6 +102,7 @@ ATOMIC_MESSAGES = frozenset(
         "Subject",
         "TopologySelectorTerm",
         "TypedLocalObjectReference",
+        "Variable",
     }
 )
 #: Fields that are merged although their message is atomic elsewhere.
@@ -125,6 +143,22 @@ UNIONS: dict[str, frozenset[str]] = {
 }
 #: Messages whose JSON is not made of their fields.
 _OPAQUE = frozenset({"FieldsV1", "IntOrString", "JSONObject", "Struct", "Timestamp"})
+#: Of a field that no schema describes: objects are merged, and all else is replaced.
+_UNDESCRIBED = Schema({"x-kubernetes-preserve-unknown-fields": True})
+_EMBEDDED_METADATA = Schema(
+    {
+        "x-kubernetes-preserve-unknown-fields": True,
+        "properties": {
+            "finalizers": {"type": "array", "x-kubernetes-list-type": "set"},
+            "ownerReferences": {
+                "type": "array",
+                "x-kubernetes-list-type": "map",
+                "x-kubernetes-list-map-keys": ["uid"],
+                "items": {"x-kubernetes-map-type": "atomic"},
+            },
+        },
+    }
+)
 
 
 class Shape(Enum):
@@ -144,6 +178,45 @@ class Rule(NamedTuple):
     message: Descriptor | None = None
     keys: tuple[str, ...] = ()
     patch_strategy: str = ""
+    #: In a custom object, it takes the place of `message`. It describes the value, also if that is a list.
+    schema: Schema | None = None
+
+
+def field_rule(rule: Rule, name: str) -> Rule | None:
+    """The rule for a field of a struct or an entry of a map; None if there is no such field."""
+    schema = rule.schema
+    if schema is None:
+        return _ATOMIC if rule.shape is Shape.MAP else rules_of(rule.message).get(name)
+    if name in RESOURCE_FIELDS and rule.message is not None:
+        return message_rule(rule.message) if name == "metadata" else None
+    if name == "metadata" and schema.embedded:
+        return _schema_rule(_EMBEDDED_METADATA)
+    return _schema_rule(schema.field(name) or _UNDESCRIBED)
+
+
+def item_rule(rule: Rule) -> Rule:
+    """The rule for the items of a keyed list or a set."""
+    if rule.schema is None:
+        return message_rule(rule.message)
+    items = rule.schema.items
+    is_atomic = items is None or rule.shape is Shape.SET or items.map_type == "atomic"
+    return _ATOMIC if is_atomic else Rule(Shape.STRUCT, schema=items)
+
+
+def custom_object_rule(schema: Schema | None) -> Rule:
+    """The rule for a whole custom object. Only this one has both a schema and a message: that of metadata."""
+    return Rule(Shape.STRUCT, ObjectMeta.DESCRIPTOR, schema=schema or _UNDESCRIBED)
+
+
+def _schema_rule(schema: Schema) -> Rule:
+    if schema.list_type != "atomic":
+        shape = Shape.KEYED_LIST if schema.list_keys else Shape.SET
+        return Rule(shape, keys=schema.list_keys, schema=schema)
+    is_merged = schema.type in ("object", "") and schema.map_type != "atomic"
+    return Rule(Shape.MAP, schema=schema) if is_merged else _ATOMIC
+
+
+_ATOMIC = Rule()
 
 
 @cache
