@@ -138,6 +138,11 @@ def status_of(error: H9sError, resource: Resource | None = None, name: str = "")
     if isinstance(error, errors.TooManyDisruptionsError):
         refusal = "Cannot evict pod as it would violate the pod's disruption budget."
         return StatusError(429, "TooManyRequests", refusal, _cause("DisruptionBudget", message))
+    if isinstance(error, errors.AdmissionError):
+        # kubectl shows the causes of an invalid object in place of the message.
+        about = (resource.group, resource.kind) if resource else ("", "")
+        causes = invalid(*about, name, error.faults).details if error.faults else None
+        return StatusError(error.code, error.status_reason, message, causes)
     if resource is not None and (status := _about_object(error, resource, name)):
         return status
     code, reason = next((_CODES[cls] for cls in type(error).__mro__ if cls in _CODES), (500, "InternalError"))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import random
 from collections.abc import Iterator, Sequence
 
@@ -10,7 +9,8 @@ from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition
 from h9s.api.custom_kinds import version_of
 from h9s.apiserver.webhooks import conversion_reviews
 from h9s.apiserver.webhooks.client import WebhookClient
-from h9s.apiserver.webhooks.envelope import CallError, Envelope, compute, internal_error
+from h9s.apiserver.webhooks.envelope import CallError, Envelope, internal_error
+from h9s.apiserver.webhooks.json_work import JsonWork
 from h9s.apiserver.webhooks.metrics import observed
 from h9s.apiserver.worker_processes import Workers
 from h9s.errors import InvalidError
@@ -27,7 +27,7 @@ class Converter:
 
     def __init__(self, *, client: WebhookClient, workers: Workers, rng: random.Random) -> None:
         self._client = client
-        self._workers = workers
+        self._work = JsonWork(workers)
         self._rng = rng
 
     async def convert(
@@ -43,9 +43,7 @@ class Converter:
             raise InvalidError(f"{definition.metadata.name} has no version {api_version!r}")
         api_version = f"{definition.spec.group}/{version.name}"
         results = list(objects)
-        for number, batch in enumerate(_batches(objects, api_version)):
-            if number:
-                await asyncio.sleep(0)
+        for batch in _batches(objects, api_version):
             converted = await self._convert(definition, list(batch.values()), api_version)
             for index, serialized in zip(batch, converted, strict=True):
                 results[index] = CustomObject.FromString(serialized)
@@ -58,19 +56,19 @@ class Converter:
         queue, size = f"conversion/{name}", len(declared) + sum(len(each) + _OBJECT_BYTES for each in objects)
         given = declared, objects, api_version
         if definition.spec.conversion.strategy != "Webhook":
-            return await compute(self._workers, queue, size, conversion_reviews.renamed, *given)
+            return await self._work.run(queue, size, conversion_reviews.renamed, *given)
         webhook = definition.spec.conversion.webhook
         envelope = Envelope.new(
             "apiextensions.k8s.io", "ConversionReview", webhook.conversion_review_versions, self._rng
         )
-        request = await compute(self._workers, queue, size, conversion_reviews.conversion_request, *given)
+        request = await self._work.run(queue, size, conversion_reviews.conversion_request, *given)
         try:
             with observed(name, "conversion"):
                 answer = await self._client.post(
                     name, webhook.client_config, envelope.wrap(request), seconds=_TIMEOUT_SECONDS
                 )
                 read = conversion_reviews.converted_objects
-                return await compute(self._workers, queue, size + len(answer), read, *given, envelope, answer)
+                return await self._work.run(queue, size + len(answer), read, *given, envelope, answer)
         except CallError as error:
             raise internal_error(f"conversion webhook for {name} failed: {error.message}") from error
 

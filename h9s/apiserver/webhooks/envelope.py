@@ -5,21 +5,16 @@ from __future__ import annotations
 import random
 import re
 import uuid
-from collections.abc import Callable, Iterable
-from typing import Any, NamedTuple, TypeVar, TypeVarTuple
+from collections.abc import Iterable
+from typing import Any, NamedTuple, TypeVar
 
 import orjson
 
 from h9s.api.validation.webhooks import REVIEW_VERSIONS
-from h9s.apiserver.worker_processes import Workers
 from h9s.errors import AdmissionError, RefusedError
 
 T = TypeVar("T")
-Arguments = TypeVarTuple("Arguments")
 
-#: Converting more than this between messages and JSON would take the event loop too long.
-INLINE_BYTES = 12 * 1024
-_WORKER_SECONDS = 10.0
 _EXCERPT_BYTES = 120
 _CONTROL_CHARACTERS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 _TYPE_NAMES = {dict: "an object", list: "a list", str: "a string", int: "an integer", bool: "true or false"}
@@ -98,12 +93,3 @@ def printable(text: str, limit: int) -> str:
 def internal_error(cause: str) -> AdmissionError:
     """The error of a request that fails because a webhook has failed."""
     return AdmissionError(f"Internal error occurred: {cause}", code=500, status_reason="InternalError")
-
-
-async def compute(
-    workers: Workers, queue: str, size: int, function: Callable[[*Arguments], T], *arguments: *Arguments
-) -> T:
-    """Call a function whose time grows with `size`, in bytes: at once if that is small, else in a worker."""
-    if size <= INLINE_BYTES:
-        return function(*arguments)
-    return await workers.run(function, *arguments, seconds=_WORKER_SECONDS, queue=queue)

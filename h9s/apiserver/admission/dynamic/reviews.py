@@ -18,7 +18,7 @@ from h9s.apiserver.admission.dynamic.matching import requested_version
 from h9s.apiserver.admission.dynamic.request import CONNECT, AdmissionRequest
 from h9s.apiserver.auth.user_info import user_info
 from h9s.apiserver.webhooks.conversion import Converter
-from h9s.apiserver.webhooks.envelope import INLINE_BYTES, compute
+from h9s.apiserver.webhooks.json_work import INLINE_BYTES, JsonWork
 from h9s.apiserver.worker_processes import Workers
 from h9s.errors import InvalidError
 from h9s.pki import Identity
@@ -40,7 +40,7 @@ class Reviews:
 
     def __init__(self, *, converter: Converter, workers: Workers) -> None:
         self._converter = converter
-        self._workers = workers
+        self._work = JsonWork(workers)
 
     async def request_json(self, request: AdmissionRequest, api_version: str) -> bytes:
         """The request of an AdmissionReview, without uid, with the objects in this version."""
@@ -95,7 +95,7 @@ class Reviews:
             action = "an eviction" if request.subresource == "eviction" else request.operation
             raise InvalidError(f"the object of {action} cannot be changed")
         shown = await self._shown(kind, given, api_version, request.subresource)
-        value = await compute(self._workers, _queue(kind), len(shown.value) + size, change, shown, argument)
+        value = await self._work.run(_queue(kind), len(shown.value) + size, change, shown, argument)
         if value is None:
             return request
         changed = type(given).FromString(value)
@@ -108,7 +108,7 @@ class Reviews:
         return orjson.Fragment(await self._render(request.kind, shown))
 
     async def _render(self, kind: Kind, shown: Shown) -> bytes:
-        return await compute(self._workers, _queue(kind), len(shown.value), documents.render, shown)
+        return await self._work.run(_queue(kind), len(shown.value), documents.render, shown)
 
     async def _shown(self, kind: Kind, obj: ApiObject, api_version: str, subresource: str) -> Shown:
         obj, declared = await self._in_version(kind, obj, api_version), b""

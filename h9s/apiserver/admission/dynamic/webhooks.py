@@ -17,7 +17,8 @@ from h9s.apiserver.admission.dynamic.reviews import Reviews
 from h9s.apiserver.admission.policies.evaluation import ConditionError, Evaluator, Review
 from h9s.apiserver.stored_objects import DecodedObjects
 from h9s.apiserver.webhooks.client import WebhookClient
-from h9s.apiserver.webhooks.envelope import CallError, Envelope, compute, internal_error
+from h9s.apiserver.webhooks.envelope import CallError, Envelope, internal_error
+from h9s.apiserver.webhooks.json_work import JsonWork
 from h9s.apiserver.webhooks.metrics import observed
 from h9s.apiserver.worker_processes import WorkerLimitError, Workers
 from h9s.errors import AdmissionError, InvalidError, TooLargeError
@@ -91,7 +92,7 @@ class Webhooks:
         self._client = client
         self._reviews = reviews
         self._evaluator = evaluator
-        self._workers = workers
+        self._work = JsonWork(workers)
         self._rng = rng
         self._mutating = _Configured(webhooks_pb2.MutatingWebhookConfiguration, "mutating")
         self._validating = _Configured(webhooks_pb2.ValidatingWebhookConfiguration, "validating")
@@ -184,7 +185,7 @@ class Webhooks:
             )
             given = name, webhook.type == "mutating", envelope, answer
             try:
-                return await compute(self._workers, webhook.key, len(answer), read_response, *given)
+                return await self._work.run(webhook.key, len(answer), read_response, *given)
             except WorkerLimitError as error:
                 raise CallError(f"reading its answer was {error.message}") from error
 
