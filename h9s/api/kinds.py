@@ -288,7 +288,6 @@ def is_too_new(kind: Kind, error: InvalidError) -> bool:
 _OWN_NOTHING = frozenset(
     {
         core_pb2.Event,
-        config_pb2.Secret,
         config_pb2.LimitRange,
         networking_pb2.IngressClass,
         coordination_pb2.Lease,

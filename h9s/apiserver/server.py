@@ -27,9 +27,13 @@ from h9s._pb import (
     network_pb2,
     network_pb2_grpc,
 )
+from h9s.apiserver.admission.dynamic.dispatcher import DynamicAdmission
+from h9s.apiserver.audit.log import AuditLog
 from h9s.apiserver.auth.authentication import Authenticator
+from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.auth.server_certificate import Pki, ServerIdentity
 from h9s.apiserver.commit.committer import Committer, PipelinedStore
+from h9s.apiserver.commit.extensions import Extensions
 from h9s.apiserver.health import Health
 from h9s.apiserver.nodes.component_monitor import ComponentMonitor
 from h9s.apiserver.nodes.heartbeat_streams import HeartbeatStreams
@@ -54,6 +58,9 @@ from h9s.apiserver.system_objects.address_repair import AddressRepair
 from h9s.apiserver.system_objects.bootstrap import create_system_objects
 from h9s.apiserver.system_objects.gateway_monitor import GatewayMonitor
 from h9s.apiserver.system_objects.services import SystemServices
+from h9s.apiserver.webhooks.client import WebhookClient
+from h9s.apiserver.webhooks.conversion import Converter
+from h9s.apiserver.worker_processes import WorkerProcesses
 from h9s.client.grpc_transport import SERVER_OPTIONS, GrpcTransport
 from h9s.clock import Clock
 
@@ -118,12 +125,34 @@ class ApiServer:
         self._administration = administration
         # Uids need no cryptographic randomness, and a seeded generator is faster than the system's.
         self._encryption = SecretEncryption(secret_keys, rng=rng)
-        self._committer = Committer(
-            store, clock=clock, rng=random.Random(rng.getrandbits(256)), encryption=self._encryption
-        )
-        self._hub = WatchHub(store, bookmark_seconds=timings.bookmark_ms / 1000, encryption=self._encryption)
+        self._authorizer = Authorizer(store)
+        self._audit = AuditLog(settings.audit, definitions=self._authorizer.definitions, clock=clock)
         own = identity.current
         self._channels = HowbeletChannels(ca=own.ca.certificate, credential=own.credential)
+        self._workers = WorkerProcesses()
+        self._webhooks = WebhookClient(store, channels=self._channels, clock=clock, rng=rng)
+        self._converter = Converter(client=self._webhooks, workers=self._workers, rng=rng)
+        self._admission = DynamicAdmission(
+            store,
+            client=self._webhooks,
+            converter=self._converter,
+            workers=self._workers,
+            authorizer=self._authorizer,
+            encryption=self._encryption,
+            rng=rng,
+        )
+        self._committer = Committer(
+            store,
+            clock=clock,
+            rng=random.Random(rng.getrandbits(256)),
+            encryption=self._encryption,
+            authorizer=self._authorizer,
+            audit=self._audit,
+            extensions=Extensions(
+                self._authorizer.definitions, self._workers, self._admission, self._converter
+            ),
+        )
+        self._hub = WatchHub(store, bookmark_seconds=timings.bookmark_ms / 1000, encryption=self._encryption)
         #: Connections to the other replicas.
         self._replicas = GrpcTransport(self._channels.config)
         identity.on_change(self._use_certificates)
@@ -162,6 +191,7 @@ class ApiServer:
             logger.info("serving the API on port %d", self.api_port)
             on_started()
             async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._audit.run(), name="audit-log")
                 tasks.create_task(self._hub.run(), name="watch-hub")
                 tasks.create_task(self._monitor.run(), name="node-monitor")
                 tasks.create_task(self._heartbeats.run(), name="heartbeats")
@@ -176,6 +206,8 @@ class ApiServer:
                 tasks.create_task(AddressRepair(self._store, self._committer).run(), name="addresses")
         finally:
             await asyncio.gather(*(server.stop(grace=_STOP_GRACE_SECONDS) for server in servers))
+            await self._workers.close()
+            await self._webhooks.close()
             await self._channels.close()
             await self._replicas.close()
 

@@ -5,7 +5,7 @@
 1. `submit` checks the request. A retry joins the first attempt if that is still in progress; other commits
    are queued by priority.
 2. `_prepare` builds the transaction from the state that the leader has applied. Its guards hold everything
-   that was read.
+   that was read. If it needs webhooks or worker processes, `_make_calls` asks them first, outside all queues.
 3. `_propose` hands the transaction to the store, which replicates and applies it.
 4. `_on_outcome` answers the client. If a guard failed that is not the client's own precondition, nothing has
    happened, and the transaction is built again; in a queue if others write the same key.
@@ -22,17 +22,21 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import NamedTuple, Protocol, TypeAlias, TypeVar, cast
+from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar, cast
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, log_pb2
 from h9s.apiserver import metrics
+from h9s.apiserver.audit.log import AuditLog
 from h9s.apiserver.auth.authentication import author_of
+from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.commit import ignored_fields
+from h9s.apiserver.commit.deferred_calls import AnswerPendingError, DeferredCalls
+from h9s.apiserver.commit.extensions import Extensions
 from h9s.apiserver.commit.flow_control import FlowControl, priority_of
 from h9s.apiserver.commit.key_queues import KeyQueues
 from h9s.apiserver.commit.retry_results import archived_results, recent_results
@@ -44,10 +48,10 @@ from h9s.apiserver.commit.transactions import (
     OperationResult,
     Prepared,
     PreparedTransaction,
-    Rejection,
     build_in_steps,
     run_steps,
 )
+from h9s.apiserver.commit.visible_results import visible_results
 from h9s.apiserver.errors import as_h9s_error, error_of_failure, not_leader
 from h9s.apiserver.secret_encryption import NO_ENCRYPTION, SecretEncryption
 from h9s.clock import Clock
@@ -69,6 +73,8 @@ NONCE_BYTES = 16
 #: The largest transaction, and what the request adds around it.
 MAX_REQUEST_BYTES = MAX_TRANSACTION_BYTES + 64 * 1024
 _TIMEOUT_CHECK_SECONDS = 0.1
+#: A client whose attempt has timed out is back within this time, for the answers that were slow.
+_RETRY_SECONDS = 1.5
 #: No key has this revision, so a transaction with this guard does nothing. If its request id has an outcome
 #: already, the store returns that.
 _NEVER = log_pb2.Guard(key="", mod_revision=-1, client=False)
@@ -139,6 +145,7 @@ class _PendingCommit:
     is_confirmed_new: bool = False
     #: The key whose queue this commit is the first of; "": none.
     queued_key: str = ""
+    calls: DeferredCalls | None = None
 
 
 class Committer:
@@ -151,16 +158,24 @@ class Committer:
         clock: Clock,
         rng: random.Random,
         encryption: SecretEncryption = NO_ENCRYPTION,
+        authorizer: Authorizer | None = None,
+        audit: AuditLog | None = None,
+        extensions: Extensions | None = None,
     ) -> None:
         self.store = store
         self.clock = clock
         self.key_queues = KeyQueues()
         self._rng = rng
         self._encryption = encryption
+        self._authorizer = authorizer or Authorizer(store)
+        self._audit = audit
+        self._extensions = extensions
         self._flow_control = FlowControl(clock=clock)
         self._large_commits = asyncio.Lock()
         self._leadership = store.leadership()
         self._pending: dict[bytes, _PendingCommit] = {}
+        #: The event loop has only weak references to tasks.
+        self._tasks: set[asyncio.Task[Any]] = set()
         self._timeout_check: asyncio.TimerHandle | None = None
         self._now = Timestamp()
         store.on_leadership_change(self._set_leadership)
@@ -190,14 +205,12 @@ class Committer:
         if error is not None:
             on_done(error)
             return
-        if request.dry_run:
-            dry_run = asyncio.ensure_future(self._dry_run(request, caller, timeout=timeout))
-            dry_run.add_done_callback(lambda done: on_done(_result_of(done)))
-            return
         deadline = self.clock.monotonic() + timeout
         first_attempt = self._pending.get(request.request_id.nonce)
         if first_attempt is not None:
-            if first_attempt.caller == caller:
+            if first_attempt.request.dry_run != request.dry_run:
+                on_done(InvalidError("a dry run and a commit have the same requestId"))
+            elif first_attempt.caller == caller:
                 first_attempt.waiters.append((deadline, on_done))
             else:
                 on_done(ForbiddenError("a commit of another caller with this requestId is in progress"))
@@ -212,7 +225,12 @@ class Committer:
         self._pending[seed] = commit
         if self._timeout_check is None:
             self._check_timeouts_later()
-        self._flow_control.run(priority, len(request.operations), partial(self._prepare, commit))
+        if request.dry_run:
+            # Nothing goes through the log that would show the state to be old.
+            commit.is_confirmed_new = True
+            self._continue_after(commit, self.store.read_barrier(timeout=timeout))
+        else:
+            self._flow_control.run(priority, len(request.operations), partial(self._prepare, commit))
 
     def _check(self, request: api_pb2.CommitRequest) -> H9sError | None:
         """What is wrong with the request, without looking at its operations."""
@@ -232,53 +250,98 @@ class Committer:
             # All have timed out, and nothing was done.
             self._remove(commit)
             return
-        request = commit.request
-        if len(request.operations) > MAX_UNINTERRUPTED_OPERATIONS:
-            preparing = asyncio.ensure_future(self._build_large(request, commit.caller, commit.seed))
-            preparing.add_done_callback(lambda done: self._on_prepared(commit, _result_of(done)))
+        if len(commit.request.operations) > MAX_UNINTERRUPTED_OPERATIONS:
+            self._start(self._build_large(commit), partial(self._on_prepared, commit))
             return
-        prepared: Prepared | H9sError
+        prepared: Prepared | H9sError | None
         try:
-            prepared = self.build(request, commit.caller, commit.seed)
+            prepared = run_steps(self._build_steps(commit))
+        except AnswerPendingError:
+            prepared = None
         except Exception as error:  # noqa: BLE001  the caller gets an answer, whatever it is
             prepared = as_h9s_error(error, doing="building a transaction")
         self._on_prepared(commit, prepared)
 
-    def build(self, request: api_pb2.CommitRequest, caller: Identity, seed: bytes) -> Prepared:
-        """The transaction of a request, for the state that is applied now."""
-        return run_steps(self._build_steps(request, caller, seed))
-
-    async def _build_large(self, request: api_pb2.CommitRequest, caller: Identity, seed: bytes) -> Prepared:
-        """`build` for a large request, with pauses for the rest of the event loop."""
+    async def _build_large(self, commit: _PendingCommit) -> Prepared | None:
+        """Build with pauses for the rest of the event loop. None: calls have to be made first."""
         # One at a time: the steps of several would add up to one long pause.
         async with self._large_commits:
-            steps = self._build_steps(request, caller, seed)
+            steps = self._build_steps(commit)
             while True:
                 try:
                     next(steps)
                 except StopIteration as end:
                     return cast("Prepared", end.value)
+                except AnswerPendingError:
+                    return None
                 await asyncio.sleep(0)
 
-    def _build_steps(self, request: api_pb2.CommitRequest, caller: Identity, seed: bytes) -> BuildSteps:
+    def _build_steps(self, commit: _PendingCommit) -> BuildSteps:
         second = int(self.clock.wall())
         if second != self._now.seconds:
             self._now = Timestamp(seconds=second)
+        request, calls = commit.request, commit.calls
         encryption, view = self._encryption, self.store.view()
-        is_outdated = partial(encryption.is_outdated, view)
         context = Context(
-            caller, self._now, self._rng, seed, request.strict, is_outdated, self.store.cluster_level
+            commit.caller,
+            self._now if calls is None else calls.now,
+            self._rng if calls is None else calls.rng,
+            commit.seed,
+            self._authorizer,
+            request.strict,
+            partial(encryption.is_outdated, view),
+            self.store.cluster_level,
+            self._extensions,
+            calls,
+            request.dry_run,
         )
         prepared = yield from build_in_steps(request.operations, encryption.view(view), context)
         if isinstance(prepared, PreparedTransaction):
             encryption.encrypt_transaction(prepared.transaction)
+            results = visible_results(self._authorizer, commit.caller, request.operations, prepared.results)
+            if results is not prepared.results:
+                prepared = prepared._replace(results=results)
         return prepared
 
-    def _on_prepared(self, commit: _PendingCommit, prepared: Prepared | H9sError) -> None:
-        if isinstance(prepared, PreparedTransaction):
+    async def _make_calls(self, commit: _PendingCommit, calls: DeferredCalls) -> None:
+        await calls.make()
+        if not commit.waiters:
+            await asyncio.sleep(_RETRY_SECONDS)
+
+    def _continue_after(self, commit: _PendingCommit, waiting: Coroutine[Any, Any, None]) -> None:
+        """Queue the commit by its priority once `waiting` has ended."""
+
+        def queue(error: H9sError | None) -> None:
+            if error is None:
+                operations = commit.request.operations
+                priority = priority_of(commit.caller, operations)
+                self._flow_control.run(priority, len(operations), partial(self._prepare, commit))
+            else:
+                self._finish(commit, error)
+
+        self._start(waiting, queue)
+
+    def _start(self, work: Coroutine[Any, Any, T], on_done: Callable[[T | H9sError], None]) -> None:
+        task = asyncio.ensure_future(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(lambda done: on_done(_result_of(done)))
+
+    def _on_prepared(self, commit: _PendingCommit, prepared: Prepared | H9sError | None) -> None:
+        if prepared is None:
+            if commit.calls is None:
+                commit.calls = DeferredCalls(now=self._now, seed=self._rng.getrandbits(128))
+                self._prepare(commit)
+            else:
+                # Other writers of a key do not wait for this commit's webhooks.
+                self._dequeue(commit)
+                self._continue_after(commit, self._make_calls(commit, commit.calls))
+        elif isinstance(prepared, PreparedTransaction):
             commit.results, commit.warnings = prepared.results, prepared.warnings
             queues, mutations = self.key_queues, prepared.transaction.mutations
-            if queues and not commit.queued_key and (key := queues.first_queued(m.key for m in mutations)):
+            if commit.request.dry_run:
+                self._finish(commit, Committed(self.store.revision, commit.results, warnings=commit.warnings))
+            elif queues and not commit.queued_key and (key := queues.first_queued(m.key for m in mutations)):
                 self._enqueue(commit, key)
             else:
                 self._propose(commit, prepared.transaction)
@@ -349,15 +412,14 @@ class Committer:
         if revision >= self.store.oldest_recent_revision:
             self._finish_with(commit, partial(self._replay_recent, commit, revision))
         else:
-            replaying = asyncio.ensure_future(self._replay_archived(commit, revision))
-            replaying.add_done_callback(lambda done: self._finish(commit, _result_of(done)))
+            self._start(self._replay_archived(commit, revision), partial(self._finish, commit))
 
     def _replay_recent(self, commit: _PendingCommit, revision: int) -> Committed:
         operations, caller, seed = commit.request.operations, commit.caller, commit.seed
         results = recent_results(
             self.store, operations, caller, revision=revision, seed=seed, encryption=self._encryption
         )
-        return _replayed(commit, revision, results)
+        return self._replayed(commit, revision, results)
 
     async def _replay_archived(self, commit: _PendingCommit, revision: int) -> Committed:
         operations, caller, seed = commit.request.operations, commit.caller, commit.seed
@@ -366,7 +428,16 @@ class Committer:
                 past, operations, caller, revision=revision, seed=seed, encryption=self._encryption
             )
         )
-        return _replayed(commit, revision, results)
+        return self._replayed(commit, revision, results)
+
+    def _replayed(
+        self, commit: _PendingCommit, revision: int, results: Sequence[OperationResult]
+    ) -> Committed:
+        operations = commit.request.operations
+        visible = visible_results(self._authorizer, commit.caller, operations, results, replayed=True)
+        return Committed(
+            revision, visible, replayed=True, warnings=ignored_fields.warnings_of_creates(operations)
+        )
 
     def _finish_with(self, commit: _PendingCommit, make_result: Callable[[], Committed | H9sError]) -> None:
         """Finish with what `make_result` returns.
@@ -386,6 +457,8 @@ class Committer:
             metrics.COMMITS.labels(result.reason).inc()
         else:
             metrics.COMMITS_OK.inc()
+        if self._audit is not None:
+            self._audit.record_commit(commit.caller, commit.request, result)
         self._remove(commit)
         for _, on_done in commit.waiters:
             on_done(result)
@@ -393,16 +466,6 @@ class Committer:
     def _remove(self, commit: _PendingCommit) -> None:
         del self._pending[commit.seed]
         self._dequeue(commit)
-
-    async def _dry_run(
-        self, request: api_pb2.CommitRequest, caller: Identity, *, timeout: float
-    ) -> Committed:
-        """Everything but the proposal."""
-        await self.store.read_barrier(timeout=timeout)
-        prepared = await self._build_large(request, caller, request.request_id.nonce)
-        if isinstance(prepared, Rejection):
-            raise prepared.error
-        return Committed(self.store.revision, prepared.results, warnings=prepared.warnings)
 
     def _check_timeouts_later(self) -> None:
         loop = asyncio.get_running_loop()
@@ -426,11 +489,6 @@ class Committer:
 
     def _set_leadership(self, leadership: Leadership) -> None:
         self._leadership = leadership
-
-
-def _replayed(commit: _PendingCommit, revision: int, results: Sequence[OperationResult]) -> Committed:
-    warnings = ignored_fields.warnings_of_creates(commit.request.operations)
-    return Committed(revision, results, replayed=True, warnings=warnings)
 
 
 def _result_of(task: asyncio.Task[T]) -> T | H9sError:

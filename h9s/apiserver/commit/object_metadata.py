@@ -7,17 +7,22 @@ last finalizer is gone.
 
 from __future__ import annotations
 
+import copy
 import random
+from collections.abc import Callable
 from typing import Any, cast
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, apps_pb2, batch_pb2, config_pb2, core_pb2, meta_pb2
+from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition
 from h9s.api import conditions, names, pods
 from h9s.api.cluster_network import CLUSTER_NETWORK
 from h9s.api.components import LIVENESS
 from h9s.api.cron_schedules import SCHEDULE_CHANGE_ANNOTATION
-from h9s.api.kinds import ApiObject, Kind, kind_of
+from h9s.api.custom_kinds import CLEANUP_FINALIZER
+from h9s.api.custom_resources import objects as custom_objects
+from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, Kind, kind_of
 from h9s.errors import ForbiddenError, InvalidError
 
 POD = kind_of(core_pb2.Pod)
@@ -156,7 +161,10 @@ def with_status(old: ApiObject, new: ApiObject, *, keep_liveness: bool) -> ApiOb
     """
     merged = cast(Any, type(old)())
     merged.CopyFrom(old)
-    _copy_field(merged, cast(Any, new), "status")
+    if isinstance(new, CustomObject):
+        custom_objects.copy_status(merged, new)
+    else:
+        _copy_field(merged, cast(Any, new), "status")
     if keep_liveness and isinstance(merged, core_pb2.Node) and isinstance(old, core_pb2.Node):
         for liveness in LIVENESS:
             conditions.remove(merged.status.conditions, liveness)
@@ -165,15 +173,26 @@ def with_status(old: ApiObject, new: ApiObject, *, keep_liveness: bool) -> ApiOb
     return cast(ApiObject, merged)
 
 
+def with_owners(old: ApiObject, new: ApiObject) -> ApiObject:
+    """`old` with the owner references and finalizers of `new`."""
+    merged = copy.deepcopy(old)
+    metadata = merged.metadata
+    del metadata.owner_references[:]
+    metadata.owner_references.extend(new.metadata.owner_references)
+    metadata.finalizers[:] = new.metadata.finalizers
+    return merged
+
+
 def take_status_metadata(target: ApiObject, sent: meta_pb2.ObjectMeta, old: ApiObject) -> None:
     """Set the metadata that a write to Kubernetes' status subresource changes, in place."""
     metadata = target.metadata
-    # Kubernetes makes this exception.
-    if not isinstance(target, apps_pb2.Deployment):
+    # Kubernetes makes these exceptions.
+    if not isinstance(target, apps_pb2.Deployment | CustomObject):
         metadata.labels.clear()
         metadata.labels.update(sent.labels)
-    metadata.annotations.clear()
-    metadata.annotations.update(sent.annotations)
+    if not isinstance(target, CustomObject):
+        metadata.annotations.clear()
+        metadata.annotations.update(sent.annotations)
     del metadata.managed_fields[:]
     metadata.managed_fields.extend(sent.managed_fields)
     _keep_managed_fields(metadata, old.metadata)
@@ -188,7 +207,14 @@ def drop_empty_parts(kind: Kind, target: ApiObject) -> None:
         parts.ClearField("spec")
 
 
-def request_deletion(kind: Kind, target: ApiObject, operation: api_pb2.Operation, *, now: Timestamp) -> None:
+def request_deletion(
+    kind: Kind,
+    target: ApiObject,
+    operation: api_pb2.Operation,
+    *,
+    now: Timestamp,
+    cluster_level: Callable[[], int],
+) -> None:
     """Mark the object as being deleted, in place; `is_gone` then says whether it can be removed at once.
 
     Raises InvalidError on a bad policy or grace period, ForbiddenError for a system namespace or the network.
@@ -201,9 +227,17 @@ def request_deletion(kind: Kind, target: ApiObject, operation: api_pb2.Operation
     if kind is CLUSTER_NETWORK:
         raise ForbiddenError("the ClusterNetwork cannot be deleted: nodes and services use its addresses")
     metadata = target.metadata
-    finalizer = _FINALIZER_OF_POLICY[policy] if kind.is_owner else ""
-    if finalizer and finalizer not in metadata.finalizers and not metadata.HasField("deletion_timestamp"):
-        metadata.finalizers.append(finalizer)
+    # Older garbage collectors do not follow Secrets, and would never remove their finalizers.
+    is_owner = kind.is_owner and not (
+        isinstance(target, config_pb2.Secret) and cluster_level() < EXTENSIONS_LEVEL
+    )
+    if not metadata.HasField("deletion_timestamp"):
+        for finalizer in (
+            _FINALIZER_OF_POLICY[policy] if is_owner else "",
+            CLEANUP_FINALIZER if isinstance(target, CustomResourceDefinition) else "",
+        ):
+            if finalizer and finalizer not in metadata.finalizers:
+                metadata.finalizers.append(finalizer)
     grace = _grace_seconds(target, operation)
     if not metadata.HasField("deletion_timestamp") or grace < metadata.deletion_grace_period_seconds:
         metadata.deletion_timestamp.CopyFrom(Timestamp(seconds=now.seconds + grace))

@@ -14,10 +14,11 @@ from h9s._pb import api_pb2, apps_pb2, coordination_pb2, core_pb2, log_pb2, meta
 from h9s.api.kinds import kind_of
 from h9s.api.objects import decode, from_object, object_key
 from h9s.apiserver.auth.authentication import SYSTEM
+from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.transactions import Context, PreparedTransaction, Rejection, build_transaction
 from h9s.client import operations
-from h9s.clock import LoopClock
+from h9s.clock import LoopClock, SystemClock
 from h9s.pki import ROLE_ADMIN, ROLE_COMPONENT, ROLE_NODE, ROLE_REPLICA, Identity
 from h9s.store.model import Outcome
 from h9s.store.state_machine import StateMachine
@@ -30,6 +31,9 @@ SCHEDULER = Identity("scheduler", ROLE_COMPONENT)
 OPERATOR = Identity("operator", ROLE_COMPONENT)
 NODE_1 = Identity("n1", ROLE_NODE)
 REPLICA = Identity("r2", ROLE_REPLICA)
+
+#: Decides about all callers but users, for whom it would need a store.
+FIXED_ROLES = Authorizer(MemoryStore(clock=SystemClock()))
 
 NOW = 1_700_000_000
 SEED = b"0123456789abcdef"
@@ -114,7 +118,7 @@ class World:
     def decide(
         self, *ops: api_pb2.Operation, caller: Identity = ADMIN, seed: bytes = SEED
     ) -> PreparedTransaction | Rejection:
-        context = Context(caller, Timestamp(seconds=self.now), self.rng, seed)
+        context = Context(caller, Timestamp(seconds=self.now), self.rng, seed, FIXED_ROLES)
         return build_transaction(ops, self.machine.view(), context)
 
     def decided(self, *ops: api_pb2.Operation, **kwargs: Any) -> log_pb2.Transaction:

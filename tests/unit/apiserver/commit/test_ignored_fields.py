@@ -9,6 +9,7 @@ from h9s.client.operations import create, update
 from h9s.errors import InvalidError
 from tests.unit.apiserver.support import (
     ADMIN,
+    FIXED_ROLES,
     NOW,
     SEED,
     Cluster,
@@ -102,7 +103,7 @@ def test_a_whole_kind_is_told_in_plain_words(monkeypatch):
     world.commit(create(lease()))
     (event,) = events(world)
     assert event.message == "Lease is only kept"
-    context = Context(ADMIN, Timestamp(seconds=NOW), world.rng, SEED, strict=True)
+    context = Context(ADMIN, Timestamp(seconds=NOW), world.rng, SEED, FIXED_ROLES, strict=True)
     refusal = build_transaction([create(lease("other"))], world.machine.view(), context)
     assert isinstance(refusal, Rejection)
     assert refusal.error.message == "Lease 'other' is invalid: kind: a whole kind that is only kept"
@@ -127,7 +128,7 @@ def test_what_a_controller_makes_is_not_judged():
 
 def test_strict_refuses_with_the_path():
     world = World()
-    context = Context(ADMIN, Timestamp(seconds=NOW), world.rng, SEED, strict=True)
+    context = Context(ADMIN, Timestamp(seconds=NOW), world.rng, SEED, FIXED_ROLES, strict=True)
     refusal = build_transaction([create(odd_pod())], world.machine.view(), context)
     assert isinstance(refusal, Rejection)
     assert isinstance(refusal.error, InvalidError)
@@ -138,7 +139,7 @@ def test_strict_refuses_with_the_path():
 def test_strict_refuses_an_update_of_what_was_accepted_before():
     world = World()
     created = world.commit_one(create(odd_pod()))
-    context = Context(ADMIN, Timestamp(seconds=NOW), world.rng, SEED, strict=True)
+    context = Context(ADMIN, Timestamp(seconds=NOW), world.rng, SEED, FIXED_ROLES, strict=True)
     assert isinstance(build_transaction([update(created)], world.machine.view(), context), Rejection)
 
 

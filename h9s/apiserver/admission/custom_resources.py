@@ -1,0 +1,216 @@
+"""Custom objects and their definitions in one transaction.
+
+An object is checked in the version in which it was sent, and stored in the storage version. Its definition is
+guarded, so nothing is stored that was checked against an older schema, or after the definition's deletion.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable
+from functools import partial
+from typing import TypeVar
+
+from h9s._pb import api_pb2
+from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition, CustomResourceDefinitionVersion
+from h9s.api.custom_kinds import DEFINITION, CustomKinds, kind_of_definition, version_of
+from h9s.api.custom_resources import definitions, objects, versions
+from h9s.api.kinds import ApiObject, CustomKind, unknown_kind
+from h9s.api.objects import encode
+from h9s.apiserver import errors
+from h9s.apiserver.commit.deferred_calls import DeferredCalls
+from h9s.apiserver.commit.extensions import Extensions, answer_of
+from h9s.apiserver.commit.object_metadata import NAMESPACE
+from h9s.apiserver.commit.read_write_set import ReadWriteSet
+from h9s.errors import FieldFault, ForbiddenError, InvalidError
+
+T = TypeVar("T")
+
+#: The processor time for checking one object, and the schemas of one definition.
+_OBJECT_SECONDS = 5.0
+_DEFINITION_SECONDS = 20.0
+
+
+class CustomResources:
+    """Methods raise AnswerPendingError where they need a worker process or a conversion webhook."""
+
+    def __init__(
+        self,
+        stored: CustomKinds,
+        *,
+        extensions: Extensions,
+        keys: ReadWriteSet,
+        calls: DeferredCalls | None,
+        strict: bool,
+        warnings: list[api_pb2.Warning],
+    ) -> None:
+        self._stored = stored
+        self._extensions = extensions
+        self._keys = keys
+        self._calls = calls
+        self._strict = strict
+        self._warnings = warnings
+        #: The kinds whose definitions this transaction writes, by group and name.
+        self._written: dict[tuple[str, str], CustomKind] = {}
+
+    def kind(self, group: str, name: str, index: int) -> CustomKind:
+        """The kind after the operations so far. Raises InvalidError."""
+        kind = self._written.get((group, name)) or self._stored.by_name(group, name)
+        if kind is None or self._keys.read_object(DEFINITION, "", kind.resource, index).value is None:
+            raise InvalidError(unknown_kind(f"{name}.{group}"))
+        return kind
+
+    # Definitions
+
+    def check_definition(
+        self, new: CustomResourceDefinition, old: CustomResourceDefinition | None, index: int
+    ) -> None:
+        """Check names and schemas of a definition that is valid otherwise. Raises InvalidError."""
+        faults: list[FieldFault] = []
+        if old is None or old.spec.names != new.spec.names:
+            # Two definitions must not take a name at the same time: each writes this key, so one comes first.
+            self._keys.read_object(NAMESPACE, "", "kube-system", index).always_write = True
+            others = {kind.resource: kind for kind in (*self._stored, *self._written.values())}
+            faults += definitions.name_conflicts(new, [_definition(kind) for kind in others.values()])
+        if not faults and definitions.schemas_changed(new, old):
+            # It loads CEL, which an apiserver without custom resources does not need.
+            from h9s.api.custom_resources.schema_validation import schema_faults
+
+            spec = encode(CustomResourceDefinition(spec=new.spec))
+            faults += self._in_worker(
+                f"definition/{new.metadata.name}", _DEFINITION_SECONDS, schema_faults, spec
+            )
+        if faults:
+            raise errors.invalid(DEFINITION, new.metadata.name, faults)
+
+    def add_definition(self, written: CustomResourceDefinition) -> None:
+        """Later operations use this definition."""
+        kind = kind_of_definition(written)
+        self._written[kind.group, kind.kind] = kind
+
+    # Objects
+
+    def require_served(
+        self, kind: CustomKind, sent: ApiObject, *, is_new: bool, status_only: bool = False
+    ) -> None:
+        """Raise InvalidError or ForbiddenError unless objects can be written in the version of this one."""
+        definition, api_version = _definition(kind), _custom(sent).api_version
+        version = version_of(definition, api_version)
+        # gRPC clients read objects in the storage version, and write them back so.
+        if version is None or (is_new and not version.served):
+            served = " or ".join(f"{kind.group}/{name}" for name in versions.served_versions(definition))
+            raise InvalidError(
+                f"{api_version} {kind.kind} is not served: write {served or 'its definition anew'}"
+            )
+        if is_new and definition.metadata.HasField("deletion_timestamp"):
+            raise ForbiddenError(f"{kind.resource} cannot be created: their definition is being deleted")
+        if status_only and not versions.has_status(version):
+            raise InvalidError(f"{api_version} {kind.kind} has no status subresource")
+
+    def normalize(self, kind: CustomKind, sent: ApiObject, index: int | None = None) -> None:
+        """Prune unknown fields and set defaults, in place. With the `index` of its operation, the client is
+        told what was pruned. Raises InvalidError."""
+        obj = _custom(sent)
+        version = _version(kind, obj)
+        arguments = (version.SerializeToString(), obj.content)
+        if objects.is_cheap(version, obj):
+            normalized = objects.normalize(*arguments)
+        else:
+            normalized = self._in_worker(kind.resource, _OBJECT_SECONDS, objects.normalize, *arguments)
+        obj.content, obj.plural = normalized.content, kind.plural
+        if index is None or not normalized.pruned:
+            return
+        messages = objects.unknown_field_warnings(normalized.pruned)
+        if self._strict:
+            raise InvalidError(f"{kind.kind} {obj.metadata.name!r} is invalid: {', '.join(messages)}")
+        self._warnings.extend(api_pb2.Warning(operation=index, message=message) for message in messages)
+
+    def check_object(
+        self, kind: CustomKind, sent: ApiObject, stored: ApiObject | None, *, status_only: bool
+    ) -> None:
+        """Check a normalized object against its schema; `stored` is in its version. Raises InvalidError."""
+        new, old = _custom(sent), None if stored is None else _custom(stored)
+        if old is not None and new.content == old.content:
+            return
+        version = _version(kind, new)
+        arguments = (
+            version.SerializeToString(),
+            encode(new),
+            None if old is None else encode(old),
+            status_only,
+        )
+        if objects.is_cheap(version, new, old):
+            faults = objects.object_faults(*arguments)
+        else:
+            faults = self._in_worker(kind.resource, _OBJECT_SECONDS, objects.object_faults, *arguments)
+        if faults:
+            raise errors.invalid(kind, new.metadata.name, faults)
+
+    def in_version_of(self, kind: CustomKind, stored: ApiObject, sent: ApiObject) -> CustomObject:
+        """The stored object as the client has read it: in its version, pruned and with defaults."""
+        return self._in_version(kind, _custom(stored), _custom(sent).api_version)
+
+    def to_store(self, kind: CustomKind, new: ApiObject) -> CustomObject:
+        """The normalized object in the storage version."""
+        obj = _custom(new)
+        return obj if obj.api_version == kind.api_version else self._in_version(kind, obj, kind.api_version)
+
+    def _in_version(self, kind: CustomKind, obj: CustomObject, api_version: str) -> CustomObject:
+        definition = _definition(kind)
+        if versions.needs_webhook(definition, obj, api_version):
+            key = ("convert", definition.metadata.generation, encode(obj), api_version)
+            convert = partial(
+                self._extensions.converter.convert, definition, [copy.deepcopy(obj)], api_version
+            )
+            (obj,) = answer_of(self._calls, key, convert)
+        version = version_of(definition, obj.api_version)
+        if version is None or objects.is_cheap(version, obj):
+            return copy.deepcopy(versions.in_version(definition, obj, api_version))
+        arguments = (encode(definition), encode(obj), api_version)
+        return CustomObject.FromString(
+            self._in_worker(kind.resource, _OBJECT_SECONDS, _in_version, *arguments)
+        )
+
+    def _in_worker(self, queue: str, seconds: float, function: Callable[..., T], *arguments: object) -> T:
+        run = partial(self._extensions.workers.run, function, *arguments, seconds=seconds, queue=queue)
+        return answer_of(self._calls, (function, *arguments), run)
+
+
+def prepare_create(kind: CustomKind, sent: ApiObject) -> None:
+    """Set what only the server writes, in place."""
+    new = _custom(sent)
+    new.metadata.generation = 1
+    if versions.has_status(_version(kind, new)):
+        objects.copy_status(new, None)
+
+
+def prepare_update(kind: CustomKind, sent: ApiObject, stored: ApiObject) -> None:
+    """Keep a status that is a subresource, and count the generation, in place."""
+    new, old = _custom(sent), _custom(stored)
+    version = _version(kind, new)
+    if versions.has_status(version):
+        objects.copy_status(new, old)
+    if objects.differs_beyond_status(version, new, old):
+        new.metadata.generation = old.metadata.generation + 1
+
+
+def _custom(obj: ApiObject) -> CustomObject:
+    assert isinstance(obj, CustomObject)
+    return obj
+
+
+def _in_version(definition: bytes, obj: bytes, api_version: str) -> bytes:
+    parsed = CustomResourceDefinition.FromString(definition)
+    return encode(versions.in_version(parsed, CustomObject.FromString(obj), api_version))
+
+
+def _definition(kind: CustomKind) -> CustomResourceDefinition:
+    assert kind.definition is not None
+    return kind.definition
+
+
+def _version(kind: CustomKind, obj: CustomObject) -> CustomResourceDefinitionVersion:
+    version = version_of(_definition(kind), obj.api_version)
+    if version is None:
+        raise InvalidError(f"{kind.kind} has no version {obj.api_version}")
+    return version

@@ -1,0 +1,152 @@
+"""What users add to the write path, and its admission webhooks and policies as steps of a transaction."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Awaitable, Callable, Hashable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import NamedTuple, TypeVar
+
+from h9s._pb import api_pb2, core_pb2
+from h9s.api.kinds import ApiObject, Kind, kind_of
+from h9s.api.objects import encode
+from h9s.apiserver import errors
+from h9s.apiserver.admission.dynamic.dispatcher import DynamicAdmission
+from h9s.apiserver.admission.dynamic.request import AdmissionRequest, operation_of, options_of
+from h9s.apiserver.admission.policies.compilation import expression_faults, has_expressions
+from h9s.apiserver.commit.deferred_calls import AnswerPendingError, DeferredCalls
+from h9s.apiserver.commit.object_metadata import NAMESPACE
+from h9s.apiserver.commit.read_write_set import ReadWriteSet
+from h9s.apiserver.definitions import Definitions
+from h9s.apiserver.webhooks.conversion import Converter
+from h9s.apiserver.worker_processes import Workers
+from h9s.pki import Identity
+
+T = TypeVar("T")
+
+_COMPILE_SECONDS = 10.0
+
+
+class Extensions(NamedTuple):
+    """The parts of an apiserver that run what users have configured."""
+
+    definitions: Definitions
+    workers: Workers
+    admission: DynamicAdmission
+    converter: Converter
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """One operation with its objects. `new` is None for a deletion, `old` for a creation."""
+
+    index: int
+    operation: api_pb2.Operation
+    kind: Kind
+    new: ApiObject | None
+    old: ApiObject | None
+    #: Of `old`.
+    revision: int = 0
+
+
+def answer_of(calls: DeferredCalls | None, key: Hashable, call: Callable[[], Awaitable[T]]) -> T:
+    """`DeferredCalls.answer`. A commit has no such calls until its first build has needed one."""
+    if calls is None:
+        raise AnswerPendingError
+    return calls.answer(key, call)
+
+
+def require_valid_expressions(obj: ApiObject, *, workers: Workers, calls: DeferredCalls | None) -> None:
+    """Compile the CEL of a policy or a webhook configuration. Raises InvalidError, AnswerPendingError."""
+    if not has_expressions(obj):
+        return
+    kind, name, value = kind_of(obj), obj.metadata.name, encode(obj)
+    queue = f"compile/{kind.kind}/{name}"
+    run = partial(workers.run, expression_faults, kind.kind, value, seconds=_COMPILE_SECONDS, queue=queue)
+    if faults := answer_of(calls, ("compile", kind, value), run):
+        raise errors.invalid(kind, name, faults)
+
+
+class AdmissionCalls:
+    """Sends the objects of one transaction to the webhooks and policies that match them.
+
+    Methods raise AdmissionError for a denial.
+    """
+
+    def __init__(
+        self,
+        admission: DynamicAdmission,
+        *,
+        keys: ReadWriteSet,
+        calls: DeferredCalls | None,
+        caller: Identity,
+        dry_run: bool,
+        warnings: list[api_pb2.Warning],
+    ) -> None:
+        self._admission = admission
+        self._keys = keys
+        self._calls = calls
+        self._caller = caller
+        self._dry_run = dry_run
+        self._warnings = warnings
+
+    def may_mutate(self, change: Change) -> bool:
+        """Whether the rules of a mutating one match the change."""
+        return self._matches(change)[0]
+
+    def mutate(self, change: Change) -> ApiObject | None:
+        """The new object after all mutations. Raises AnswerPendingError."""
+        key, request = self._request("mutate", change)
+        mutated, warnings = answer_of(self._calls, key, partial(self._admission.mutate, request))
+        self._warn(change.index, warnings)
+        # The next build gets the same answer, and the caller changes the object.
+        return copy.deepcopy(mutated)
+
+    def validate(self, change: Change) -> None:
+        """Check the final object. Without an answer, the build goes on as if it were allowed, so that later
+        operations find the object; its transaction is not used."""
+        if not self._matches(change)[1]:
+            return
+        if self._calls is None:
+            raise AnswerPendingError
+        key, request = self._request("validate", change)
+        with suppress(AnswerPendingError):
+            self._warn(change.index, self._calls.answer(key, partial(self._admission.validate, request)))
+
+    def _matches(self, change: Change) -> tuple[bool, bool]:
+        verb, subresource = operation_of(change.operation, self._caller, change.new, change.old)
+        return self._admission.matches(change.kind, verb, subresource, self._caller)
+
+    def _request(self, phase: str, change: Change) -> tuple[Hashable, AdmissionRequest]:
+        """The request, with copies of the objects, and the key of its answer."""
+        index, operation, new, old = change.index, change.operation, change.new, change.old
+        key = (phase, index, *(None if each is None else encode(each) for each in (new, old)))
+        new, old = copy.deepcopy(new), copy.deepcopy(old)
+        shown = [each.metadata for each in (new, old) if each is not None]
+        for metadata in shown:
+            metadata.resource_version = str(change.revision) if change.revision else ""
+        namespace, name = shown[0].namespace, shown[0].name
+        verb, subresource = operation_of(operation, self._caller, new, old)
+        return key, AdmissionRequest(
+            kind=change.kind,
+            operation=verb,
+            subresource=subresource,
+            namespace=namespace,
+            name=name,
+            object=new,
+            old_object=old,
+            caller=self._caller,
+            dry_run=self._dry_run,
+            options=options_of(operation),
+            namespace_object=self._namespace(namespace, index),
+        )
+
+    def _namespace(self, name: str, index: int) -> core_pb2.Namespace | None:
+        """Guarded: its labels decide which webhooks match."""
+        value = self._keys.read_object(NAMESPACE, "", name, index).value if name else None
+        return None if value is None else core_pb2.Namespace.FromString(value)
+
+    def _warn(self, index: int, messages: list[str]) -> None:
+        self._warnings.extend(api_pb2.Warning(operation=index, message=message) for message in messages)
