@@ -6,6 +6,7 @@ If the cluster does not answer quickly, the shell offers no names.
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -24,22 +25,27 @@ _TIMEOUT_SECONDS = 1.0
 
 def complete_targets(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Complete `KIND NAME`, `KIND/NAME` and `KIND,KIND`."""
-    from h9s.api.kinds import KINDS, find_kind
+    from h9s.api.kinds import KINDS
 
+    known = _quick_session(ctx).kinds
     given: list[str] = list(ctx.params.get(param.name or "") or ())
     try:
         if "/" in incomplete:
             kind_name = incomplete.partition("/")[0]
             return [
                 f"{kind_name}/{name}"
-                for name in _object_names(ctx, find_kind(kind_name), incomplete.partition("/")[2])
+                for name in _object_names(
+                    ctx, known.find_without_schema(kind_name), incomplete.partition("/")[2]
+                )
             ]
         if given and "/" not in given[0]:
-            return _object_names(ctx, find_kind(given[0]), incomplete)
+            return _object_names(ctx, known.find_without_schema(given[0]), incomplete)
     except H9sError:
         return []
     before, comma, last = incomplete.rpartition(",")
     plurals = [kind.plural for kind in KINDS if not kind.internal]
+    with suppress(H9sError, OSError):
+        plurals += [kind.resource for kind in known.custom_kinds()]
     return [before + comma + plural for plural in plurals if plural.startswith(last.lower())]
 
 
@@ -57,6 +63,13 @@ def complete_nodes(ctx: click.Context, _param: click.Parameter, incomplete: str)
     from h9s.api.kinds import find_kind
 
     return _object_names(ctx, find_kind("node"), incomplete)
+
+
+def complete_users(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
+    """Complete the name of a user."""
+    from h9s.api.kinds import find_kind
+
+    return _object_names(ctx, find_kind("user"), incomplete)
 
 
 def complete_namespaces(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
@@ -107,7 +120,7 @@ def _object_names(ctx: click.Context, kind: Kind, prefix: str) -> list[str]:
     session = _quick_session(ctx)
 
     async def work(client: Client) -> list[str]:
-        listing = await client.list(kind.message, session.namespace if kind.namespaced else "", stale_ok=True)
+        listing = await client.list(kind, session.namespace, stale_ok=True, metadata_only=True)
         return [message.metadata.name for message in listing.items]
 
     return _names_with_prefix(session, work, prefix)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import ClassVar
 
+from h9s.cli.printers.tables import printable
 from h9s.errors import (
     AlreadyExistsError,
     CompactedError,
@@ -45,5 +46,5 @@ class CommandError(H9sError):
 def format_error(error: H9sError) -> str:
     """Return the message for stderr."""
     if isinstance(error, _FROM_SERVER):
-        return f"Error from server ({error.reason}): {error.message}"
-    return f"error: {error.message}"
+        return f"Error from server ({error.reason}): {printable(error.message)}"
+    return f"error: {printable(error.message)}"

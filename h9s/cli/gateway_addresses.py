@@ -1,4 +1,4 @@
-"""Chooses the addresses for the kubeconfig that `howbectl kubeconfig` prints."""
+"""Chooses the addresses for kubeconfigs."""
 
 from __future__ import annotations
 
@@ -13,7 +13,14 @@ from h9s.client.client import Client
 from h9s.client.election import NAMESPACE
 from h9s.client.gateways import Address, list_gateways
 from h9s.config import is_address
+from h9s.errors import ForbiddenError, UsageError
 from h9s.kubeconfig import GATEWAY_OFFSET, LOCAL_API_HOST, LOCAL_API_OFFSET
+
+_NO_GATEWAY = "no gateway is ready: `h9s up` and `h9s server` start them; --address names one"
+
+
+class NoGatewayError(CommandError):
+    """There is no address for a kubeconfig."""
 
 
 def is_host_and_port(text: str) -> bool:
@@ -21,15 +28,44 @@ def is_host_and_port(text: str) -> bool:
     return is_address(text) and re.fullmatch(r"([\w.-]+|\[[0-9a-fA-F:.]+\]):[0-9]+", text) is not None
 
 
+def parse_address(text: str) -> str:
+    """Return the value of --address as HOST:PORT. Raises UsageError."""
+    address = text.removeprefix("https://").removesuffix("/")
+    if not is_host_and_port(address):
+        raise UsageError(f"--address: {address!r} is not of the form HOST:PORT")
+    return address
+
+
 async def find_contexts(client: Client, name: str, *, local: bool) -> dict[str, str]:
-    """Ask the cluster for what `choose_contexts` needs. Raises CommandError if it has no gateway."""
-    ready = await list_gateways(client)
-    if not ready:
-        raise CommandError("no gateway is ready: `h9s up` and `h9s server` start them; --address names one")
-    leases = await client.list(coordination_pb2.Lease, NAMESPACE, label_selector=VIRTUAL_IP_LABEL)
-    network = await client.get(network_pb2.ClusterNetwork, cluster_network.NAME)
+    """Ask the cluster for what `choose_contexts` needs. A user who may not read that gets `usual_contexts`.
+    Raises NoGatewayError."""
     replicas = (await client.cluster_status()).replicas
+    try:
+        ready = await list_gateways(client)
+        if not ready:
+            raise NoGatewayError(_NO_GATEWAY)
+        leases = await client.list(coordination_pb2.Lease, NAMESPACE, label_selector=VIRTUAL_IP_LABEL)
+        network = await client.get(network_pb2.ClusterNetwork, cluster_network.NAME)
+    except ForbiddenError:
+        return usual_contexts(name, replicas, local=local)
     return choose_contexts(name, ready, replicas, vip=virtual_address(leases.items, network), local=local)
+
+
+def usual_contexts(name: str, replicas: Sequence[cluster_pb2.Replica], *, local: bool) -> dict[str, str]:
+    """Return the contexts for gateways that are beside the replicas, at their usual ports. Pure."""
+    usual = _usual_addresses(replicas)
+    if not usual:
+        raise NoGatewayError(_NO_GATEWAY)
+    return choose_contexts(name, list(usual), replicas, vip="", local=local)
+
+
+def _usual_addresses(replicas: Iterable[cluster_pb2.Replica]) -> dict[Address, str]:
+    usual: dict[Address, str] = {}
+    for replica in replicas:
+        host, _, port = replica.api_address.rpartition(":")
+        if port:
+            usual[host, int(port) + GATEWAY_OFFSET] = replica.id
+    return usual
 
 
 def virtual_address(leases: Iterable[coordination_pb2.Lease], network: network_pb2.ClusterNetwork) -> str:
@@ -45,11 +81,7 @@ def choose_contexts(
     name: str, ready: Sequence[Address], replicas: Iterable[cluster_pb2.Replica], *, vip: str, local: bool
 ) -> dict[str, str]:
     """Return "host:port" by the name of its context; the first one answers. Pure."""
-    usual: dict[Address, str] = {}
-    for replica in replicas:
-        host, _, port = replica.api_address.rpartition(":")
-        if port:
-            usual[host, int(port) + GATEWAY_OFFSET] = replica.id
+    usual = _usual_addresses(replicas)
     # Users who start the processes themselves may choose other ports.
     is_usual = usual.keys() >= set(ready)
     if local or (is_usual and all(host == LOCAL_API_HOST for host, _ in usual)):

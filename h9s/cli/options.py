@@ -34,7 +34,19 @@ class Duration(click.ParamType):  # type: ignore[type-arg]  # it takes none befo
             self.fail(str(error), param, ctx)
 
 
+class Lifetime(Duration):
+    """How long a credential is valid, converted to whole seconds. The cluster has limits of its own."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
+        """Convert the text; fail with the parser's message."""
+        seconds = super().convert(value, param, ctx)
+        if not (seconds == 0 or 1 <= seconds < 2**63):
+            self.fail(f"{value!r} is out of range", param, ctx)
+        return int(seconds)
+
+
 DURATION = Duration()
+LIFETIME = Lifetime()
 
 
 def _store_in_session(field: str) -> Callable[[click.Context, click.Parameter, Any], None]:
@@ -46,11 +58,27 @@ def _store_in_session(field: str) -> Callable[[click.Context, click.Parameter, A
     return store
 
 
+def _store_impersonation(ctx: click.Context, param: click.Parameter, value: Any) -> None:
+    session = ctx.find_object(Session)
+    if value is None or session is None:
+        return
+    # With the empty variable of a script, the command must not run with the caller's own rights.
+    if not all(value if isinstance(value, tuple) else [value]):
+        raise click.BadParameter("it is empty", ctx, param)
+    field = param.name or ""
+    setattr(session, field, getattr(session, field) + value if isinstance(value, tuple) else value)
+
+
 def global_options(*, hidden: bool) -> list[click.Option]:
     """Return new instances of the global options, for one command."""
 
     def option(*names: str, field: str, **attributes: Any) -> click.Option:
         return click.Option(names, expose_value=False, callback=_store_in_session(field), **attributes)
+
+    def impersonation(*names: str, **attributes: Any) -> click.Option:
+        return click.Option(
+            names, expose_value=False, callback=_store_impersonation, hidden=hidden, **attributes
+        )
 
     return [
         option(
@@ -94,6 +122,11 @@ def global_options(*, hidden: bool) -> list[click.Option]:
             hidden=hidden,
             help="How long to retry requests; default 10s, 0 means no limit.",
         ),
+        impersonation("--as", "as_user", metavar="USER", help="Act as this user or ServiceAccount."),
+        impersonation(
+            "--as-group", "as_groups", multiple=True, metavar="GROUP", help="With --as: in this group."
+        ),
+        impersonation("--as-uid", "as_uid", metavar="UID", help="With --as: with this uid."),
     ]
 
 
@@ -217,7 +250,7 @@ def filename_option(*, required: bool) -> Callable[[F], F]:
             is_flag=True,
             expose_value=False,
             callback=_store_in_session("skip_unknown"),
-            help="Skip objects of kinds that h9s does not have.",
+            help="Skip objects of kinds that the cluster does not have.",
         )(function)
         function = click.option(
             "-R",

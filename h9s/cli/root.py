@@ -64,6 +64,10 @@ _SECTIONS: dict[str, dict[str, str]] = {
         "uncordon": "Allow new pods on a node again",
         "taint": "Set or remove taints of nodes",
     },
+    "Manage access": {
+        "user": "Create, list and revoke users",
+        "auth": "Show who you are and what you may do",
+    },
     "Others": {
         "api-resources": "List the kinds of objects",
         "explain": "Show the fields of a kind and their types",

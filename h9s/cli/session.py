@@ -12,6 +12,7 @@ import random
 from collections.abc import Callable, Coroutine
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
@@ -20,6 +21,7 @@ from h9s.clock import Clock, SystemClock, system_random
 from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError, UsageError
 
 if TYPE_CHECKING:
+    from h9s.cli.resources.discovery import Discovery
     from h9s.client.client import Client
     from h9s.config import ClientConfig
 
@@ -79,6 +81,10 @@ class Session:
         self.context: str | None = None
         self.server: str | None = None
         self.explicit_namespace: str | None = None
+        #: Values of --as, --as-group and --as-uid.
+        self.as_user = ""
+        self.as_groups: tuple[str, ...] = ()
+        self.as_uid = ""
         #: In seconds; 0 means no limit.
         self.request_timeout = DEFAULT_REQUEST_TIMEOUT
         #: Values of -R and --skip-unknown, which concern the manifests of -f.
@@ -95,6 +101,27 @@ class Session:
         if self._config is None:
             self._config = self._load_config()
         return self._config
+
+    @property
+    def has_config(self) -> bool:
+        """Whether a configuration is named, or is in one of the usual places."""
+        try:
+            self.find_config()
+        except UsageError:
+            return False
+        return True
+
+    @cached_property
+    def kinds(self) -> Discovery:
+        """The kinds of the cluster."""
+        from h9s.cli.resources.discovery import Discovery
+
+        return Discovery(self)
+
+    @property
+    def impersonates(self) -> bool:
+        """Whether the command acts as somebody else."""
+        return bool(self.as_user or self.as_groups or self.as_uid)
 
     @property
     def namespace(self) -> str:
@@ -141,9 +168,20 @@ class Session:
         async with self._open_client(config, clock=self.clock, rng=self.rng, deadline=deadline) as client:
             try:
                 # The client may know newer addresses than the configuration.
-                return await _fail_early_if_unreachable(work(client), (*client.servers, *config.servers))
+                servers = (*client.servers, *config.servers)
+                return await _fail_early_if_unreachable(work(self._impersonating(client)), servers)
             except (UnavailableError, TimeoutExpiredError) as error:
                 raise CommandError(_connection_error(error, client.servers)) from error
+
+    def _impersonating(self, client: Client) -> Client:
+        if not self.impersonates:
+            return client
+        if not self.as_user:
+            raise UsageError("--as-group and --as-uid need --as, the name of the user")
+        from h9s._pb.access_pb2 import Delegation, UserInfo
+
+        user = UserInfo(username=self.as_user, groups=self.as_groups, uid=self.as_uid)
+        return client.delegated(Delegation(impersonate=user))
 
 
 def _connection_error(error: H9sError, servers: tuple[str, ...]) -> str:

@@ -12,7 +12,8 @@ import json
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from h9s.api.kinds import KINDS, ApiObject, Kind, kind_of, kinds_named, unknown_kind
+from h9s._pb.extensions_pb2 import CustomObject
+from h9s.api.kinds import KINDS, ApiObject, CustomKind, Kind, kind_of, kinds_named, unknown_kind
 from h9s.api.manifests import conversion, json_mapping
 from h9s.api.manifests.json_mapping import ReadFault
 from h9s.api.manifests.source_positions import location
@@ -39,23 +40,28 @@ class UnknownKind(NamedTuple):
     title: str
     #: `web.yaml:12: `, as far as it is known.
     place: str
+    api_version: str = ""
+    kind: str = ""
 
 
-def load_manifests(text: str, *, source: str = "") -> list[ApiObject]:
+def load_manifests(text: str, *, source: str = "", custom: Sequence[Kind] = ()) -> list[ApiObject]:
     """The messages of `load`."""
-    return [loaded.message for loaded in load(text, source=source)]
+    return [loaded.message for loaded in load(text, source=source, custom=custom)]
 
 
-def load(text: str, *, source: str = "", unknown: list[UnknownKind] | None = None) -> list[Loaded]:
+def load(
+    text: str, *, source: str = "", unknown: list[UnknownKind] | None = None, custom: Sequence[Kind] = ()
+) -> list[Loaded]:
     """All objects of a text with any number of YAML or JSON documents, those in a `kind: List` too.
 
     `source` (a file's name) is for errors. Raises InvalidError naming every fault with source, line
     and path: `web.yaml:12: spec.replica: unknown field, did you mean 'replicas'?` Where `unknown` is
-    given, objects of unknown kinds are added to it and are no faults.
+    given, objects of unknown kinds are added to it and are no faults. `custom`: further kinds, each in one
+    version.
     """
     from h9s.api.manifests import yaml_text
 
-    reading = _Reading(source, unknown)
+    reading = _Reading(source, unknown, custom)
     for document in yaml_text.documents(text, source=source):
         if document is not None:
             reading.add(document, "", 0)
@@ -63,10 +69,10 @@ def load(text: str, *, source: str = "", unknown: list[UnknownKind] | None = Non
     return reading.objects
 
 
-def from_dict(value: dict[str, Any]) -> ApiObject:
+def from_dict(value: dict[str, Any], *, custom: Sequence[Kind] = ()) -> ApiObject:
     """The object of one manifest in JSON's types. Raises InvalidError with all faults."""
-    reading = _Reading("", None)
-    if _is_list(value):
+    reading = _Reading("", None, custom)
+    if reading.is_list(value):
         reading.faults.append(ReadFault("kind", "expected one object, got a List", 0))
     else:
         reading.add(value, "", 0)
@@ -104,34 +110,55 @@ def _manifest(message: ApiObject | Sequence[ApiObject]) -> dict[str, Any]:
 class _Reading:
     """One pass over the documents of a text, which collects its objects and its faults."""
 
-    def __init__(self, source: str, unknown: list[UnknownKind] | None) -> None:
+    def __init__(self, source: str, unknown: list[UnknownKind] | None, custom: Sequence[Kind]) -> None:
         self.objects: list[Loaded] = []
         self.faults: list[ReadFault] = []
         self._source = source
         self._unknown = unknown
+        self._custom = [kind for kind in custom if isinstance(kind, CustomKind)]
+
+    def is_list(self, document: dict[str, Any]) -> bool:
+        """Whether it is a List, or one of a certain kind, as `kind: PodList`."""
+        name = document.get("kind")
+        if not isinstance(name, str) or not name.endswith("List") or self._custom_kind(document, name):
+            return False
+        item = name.removesuffix("List")
+        return not item or bool(kinds_named(item) or self._custom_kind(document, item))
+
+    def _custom_kind(self, document: dict[str, Any], name: object) -> Kind | None:
+        wanted = (document.get("apiVersion"), name)
+        return next((kind for kind in self._custom if (kind.api_version, kind.kind) == wanted), None)
 
     def add(self, document: Any, path: str, line: int) -> None:
         """Read one document, which stands at this path and line."""
         if not isinstance(document, dict):
             self.faults.append(ReadFault(path, "expected an object with a 'kind'", line))
             return
-        if _is_list(document):
+        if self.is_list(document):
             self._add_list(document, path)
             return
         prefix = f"{path}." if path else ""
         written, warning = conversion.convert(document)
-        found = _kind(written)
+        found = self._custom_kind(written, written.get("kind")) or _kind(written)
         if isinstance(found, Kind):
             message = found.message()
             dropped = [ReadFault("", warning, _line(document, "apiVersion"))] if warning else []
             faults = json_mapping.read(message, written, ignore=_TYPE_FIELDS, dropped=dropped)
+            if isinstance(message, CustomObject):
+                message.api_version, message.kind, message.plural = (
+                    found.api_version,
+                    found.kind,
+                    found.plural,
+                )
             warnings = (each._replace(path=prefix + each.path if each.path else "") for each in dropped)
             self.objects.append(
                 Loaded(message, written, tuple(_text(each, self._source) for each in warnings))
             )
         elif self._unknown is not None and _is_foreign(written):
             title = f"{written['kind']} ({written['apiVersion']})"
-            self._unknown.append(UnknownKind(title, location(self._source, found.line)))
+            self._unknown.append(
+                UnknownKind(title, location(self._source, found.line), written["apiVersion"], written["kind"])
+            )
             return
         else:
             faults = [found]
@@ -168,14 +195,6 @@ def _is_foreign(document: dict[str, Any]) -> bool:
     if group not in {kind.group for kind in KINDS}:
         return True
     return not kinds_named(name) and not suggestion(name, [kind.kind for kind in KINDS])
-
-
-def _is_list(document: dict[str, Any]) -> bool:
-    """Whether it is a List, or one of a certain kind, as `kind: PodList`."""
-    name = document.get("kind")
-    return name == "List" or (
-        isinstance(name, str) and name.endswith("List") and bool(kinds_named(name.removesuffix("List")))
-    )
 
 
 def _kind(document: dict[str, Any]) -> Kind | ReadFault:

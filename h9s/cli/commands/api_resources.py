@@ -4,26 +4,48 @@ from __future__ import annotations
 
 import click
 
-from h9s.api.kinds import KINDS
-from h9s.cli.options import command, output_option
+from h9s.api.kinds import KINDS, Kind
+from h9s.cli.options import command, output_option, pass_session
 from h9s.cli.printers.tables import align
+from h9s.cli.resources.discovery import categories_of
+from h9s.cli.session import Session
 
 
 @command("api-resources")
 @click.option(
     "--namespaced", type=bool, help="true: only kinds in namespaces; false: only cluster-scoped kinds."
 )
+@click.option("--api-group", metavar="GROUP", help="Only kinds of this group.")
+@click.option("--categories", default="", metavar="CATEGORY,...", help="Only kinds in all of these.")
 @click.option("--no-headers", is_flag=True, help="Leave out the header.")
-@output_option("name")
-def COMMAND(namespaced: bool | None, no_headers: bool, output: str | None) -> None:
-    """List the kinds of objects and their names."""
-    kinds = [kind for kind in KINDS if not kind.internal and namespaced in (None, kind.namespaced)]
+@output_option("name", "wide")
+@pass_session
+def COMMAND(
+    session: Session,
+    namespaced: bool | None,
+    api_group: str | None,
+    categories: str,
+    no_headers: bool,
+    output: str | None,
+) -> None:
+    """List the kinds of objects and their names, with the custom kinds of the cluster."""
+    session.kinds.try_cluster()
+    wanted = set(filter(None, categories.split(",")))
+    kinds = [
+        kind
+        for kind in (*KINDS, *session.kinds.custom_kinds())
+        if not kind.internal
+        and namespaced in (None, kind.namespaced)
+        and api_group in (None, kind.group)
+        and wanted <= set(categories_of(kind))
+    ]
     if output == "name":
         click.echo("".join(f"{kind.resource}\n" for kind in kinds), nl=False)
         return
-    header = [] if no_headers else [["NAME", "SHORTNAMES", "APIVERSION", "NAMESPACED", "KIND"]]
-    rows = [
-        [kind.plural, ",".join(kind.short_names), kind.api_version, str(kind.namespaced).lower(), kind.kind]
-        for kind in kinds
-    ]
-    click.echo(align(header + rows), nl=False)
+    header = [] if no_headers else [["NAME", "SHORTNAMES", "APIVERSION", "NAMESPACED", "KIND", "CATEGORIES"]]
+    click.echo(align(row if output else row[:-1] for row in [*header, *map(_row, kinds)]), nl=False)
+
+
+def _row(kind: Kind) -> list[str]:
+    names = [kind.plural, ",".join(kind.short_names), kind.api_version]
+    return [*names, str(kind.namespaced).lower(), kind.kind, ",".join(categories_of(kind))]

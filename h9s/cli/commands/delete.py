@@ -11,13 +11,13 @@ from h9s.api.kinds import ApiObject, kind_of
 from h9s.cli.completion import complete_targets
 from h9s.cli.errors import format_error
 from h9s.cli.options import DURATION, command, dry_run_option, filename_option, pass_session, selector_option
-from h9s.cli.printers.objects import object_name
+from h9s.cli.printers.objects import object_name, print_warning
 from h9s.cli.resources.delete import DeleteOptions, delete_targets, wait_until_deleted
 from h9s.cli.resources.manifests import targets_of_manifests
 from h9s.cli.resources.read import Query, check_query
 from h9s.cli.resources.targets import Target, parse_targets, resource_name
 from h9s.cli.session import Session
-from h9s.errors import UsageError
+from h9s.errors import ForbiddenError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -86,7 +86,7 @@ def COMMAND(
             raise UsageError("-f says what to delete: leave out kinds, names, selectors and --all")
         wanted = targets_of_manifests(filenames, session)
     else:
-        wanted = [(target, query) for target in _parse_arguments(targets, query, all_of_kind)]
+        wanted = [(target, query) for target in _parse_arguments(session, targets, query, all_of_kind)]
     deletion = DeleteOptions(
         grace_period=_grace_period(grace_period, now=now, force=force),
         propagation=cascade.capitalize(),
@@ -108,15 +108,20 @@ def COMMAND(
         if not done.objects and not missing and not ignore_not_found:
             click.echo("No resources found", err=True)
         if wait and not deletion.dry_run:
-            await wait_until_deleted(client, done.objects, timeout=timeout)
+            try:
+                await wait_until_deleted(client, done.objects, timeout=timeout)
+            except ForbiddenError as refusal:
+                print_warning(f"not waiting until the objects are gone: {refusal.message}")
         if missing:
             raise click.exceptions.Exit(1)
 
     session.run(work)
 
 
-def _parse_arguments(arguments: Sequence[str], query: Query, all_of_kind: bool) -> list[Target]:
-    targets = parse_targets(arguments)
+def _parse_arguments(
+    session: Session, arguments: Sequence[str], query: Query, all_of_kind: bool
+) -> list[Target]:
+    targets = parse_targets(arguments, session.kinds)
     check_query(targets, query)
     named = [target for target in targets if target.name]
     if all_of_kind and (named or query.selects):

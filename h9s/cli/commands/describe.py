@@ -17,6 +17,7 @@ from h9s.cli.options import command, pass_session, selector_option
 from h9s.cli.resources.read import Query, ReadResult, check_query, read_target, read_targets_or_errors
 from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session
+from h9s.errors import ForbiddenError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -44,7 +45,7 @@ def COMMAND(
     howbectl describe node/n1 deploy/web
     howbectl describe pod web --at 10m   as it was ten minutes ago
     """
-    wanted = parse_targets(targets)
+    wanted = parse_targets(targets, session.kinds)
     query = Query("" if all_namespaces else session.namespace, selector)
     check_query(wanted, query)
     point = parse_past_options(at_revision, at, now=session.now)
@@ -71,7 +72,10 @@ async def _read(client: Client, targets: Sequence[Target], query: Query) -> list
         if isinstance(result, ReadResult):
             results.append(result)
             continue
-        everything = await read_target(client, replace(target, name=""), query)
+        try:
+            everything = await read_target(client, replace(target, name=""), query)
+        except ForbiddenError:
+            raise result from None
         begin_so = [one for one in everything.objects if one.metadata.name.startswith(target.name)]
         if not begin_so:
             raise result

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from h9s._pb import api_pb2, coordination_pb2, core_pb2
+from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.manifests import yaml_text
 from h9s.api.manifests.codec import to_dict
@@ -25,14 +26,16 @@ from h9s.cli.resources.manifests import read_manifests
 from h9s.cli.resources.ownership import ApplyOptions
 from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session
-from h9s.errors import H9sError, UsageError
+from h9s.errors import ForbiddenError, H9sError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
     from h9s.client.history import ObjectChange
 
 #: Kinds that change all the time and say little about the cluster.
-_FREQUENT_KINDS = frozenset(kind_of(cls).kind for cls in (core_pb2.Event, coordination_pb2.Lease))
+_FREQUENT_KINDS = frozenset(
+    (kind.group, kind.kind) for kind in map(kind_of, (core_pb2.Event, coordination_pb2.Lease))
+)
 
 #: Exit codes of `diff -f`.
 _DIFFERENT, _FAILED = 1, 2
@@ -84,7 +87,7 @@ def COMMAND(
         click.get_current_context().exit(_diff_manifests(session, filenames, options))
     if not since:
         raise UsageError("name a manifest with -f, or a revision or time with --from")
-    wanted = parse_targets(targets) if targets else []
+    wanted = parse_targets(targets, session.kinds) if targets else []
     start = parse_revision_or_time(since, now=session.now)
     end = parse_revision_or_time(until, now=session.now) if until else NOW
     if any(target.name for target in wanted) and not session.explicit_namespace:
@@ -103,7 +106,14 @@ def COMMAND(
                 found.append(each)  # noqa: PERF401
         return first, last, found
 
-    first, last, found = session.run(work)
+    try:
+        first, last, found = session.run(work)
+    except ForbiddenError as error:
+        if wanted and session.explicit_namespace:
+            raise
+        raise ForbiddenError(
+            f"{error.message}; name kinds and, with -n, a namespace that you may read"
+        ) from error
     shown = [each for each in found if _is_shown(each, session.explicit_namespace, wanted, everything)]
     if output:
         click.echo(format_changes(shown, output, managed_fields=session.show_managed_fields), nl=False)
@@ -153,7 +163,7 @@ def _is_shown(
 ) -> bool:
     if namespace and not wanted and change.key.namespace != namespace:
         return False
-    return bool(wanted) or everything or change.key.kind not in _FREQUENT_KINDS
+    return bool(wanted) or everything or (change.key.group, change.key.kind) not in _FREQUENT_KINDS
 
 
 def _summary(first: int, last: int, shown: Sequence[ObjectChange], hidden: int) -> str:
@@ -178,7 +188,8 @@ def unified_diff(before: ApiObject | None, after: ApiObject, *, managed_fields: 
 
 def _shown(message: ApiObject, managed_fields: bool) -> dict[str, Any]:
     document = to_dict(message if managed_fields else without_managed_fields(message))
-    document.pop("status", None)
+    if not isinstance(message, CustomObject):  # its manifest may set its status
+        document.pop("status", None)
     metadata = document.get("metadata", {})
     for field in _HIDDEN_METADATA:
         metadata.pop(field, None)
@@ -190,7 +201,7 @@ def _shown(message: ApiObject, managed_fields: bool) -> dict[str, Any]:
 
 
 def _hide_secrets(old: dict[str, Any], new: dict[str, Any]) -> None:
-    if new.get("kind") != "Secret":
+    if (new.get("apiVersion"), new.get("kind")) != ("v1", "Secret"):
         return
     before, after = old.get("data", {}), new.get("data", {})
     for key in {*before, *after}:

@@ -39,7 +39,7 @@ def COMMAND(session: Session, targets: tuple[str, ...]) -> None:
     \b
     howbectl edit deploy/web
     """
-    wanted = parse_named_targets(targets)
+    wanted = parse_named_targets(targets, session.kinds)
     if len(wanted) != 1:
         raise UsageError("edit takes one object at a time")
     (target,) = wanted
@@ -82,7 +82,7 @@ def _save_text(text: str) -> str:
 
 async def _read(client: Client, session: Session, target: Target) -> ApiObject:
     namespace = session.namespace if target.kind.namespaced else ""
-    return await get_object(client, target.kind.message, target.name, namespace)
+    return await get_object(client, target.kind, target.name, namespace)
 
 
 def _without_comments(text: str) -> str:
@@ -91,14 +91,14 @@ def _without_comments(text: str) -> str:
 
 def _write(session: Session, before: ApiObject, text: str) -> ApiObject:
     """Write the edited object. Raises InvalidError, ConflictError and other errors of the cluster."""
-    found = load_manifests(text)
+    found = load_manifests(text, custom=[session.kinds.of(before)])
     if len(found) != 1 or _identity(found[0]) != _identity(before):
         raise InvalidError(
             f"this must remain {object_name(before)} in namespace {before.metadata.namespace!r}"
         )
 
     async def work(client: Client) -> list[ApiObject]:
-        return await replace_objects(client, found, session=session)
+        return await replace_objects(client, found, session=session, patch=True)
 
     (after,) = session.run(work)
     return after

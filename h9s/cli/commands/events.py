@@ -43,7 +43,7 @@ def COMMAND(
     howbectl events --for pod/web
     howbectl events -A --types=Warning -w
     """
-    subject = parse_target([about]) if about else None
+    subject = parse_target([about], session.kinds) if about else None
     everywhere = all_namespaces or (subject is not None and not subject.kind.namespaced)
     wanted_types = {name.strip().lower() for name in types.split(",") if name.strip()}
     query = Query("" if everywhere else session.namespace, field_selector=_selector(subject))

@@ -101,7 +101,7 @@ def COMMAND(
 
         places = targets_of_manifests(filenames, session)
     else:
-        places = [(target, query) for target in parse_targets(targets)]
+        places = [(target, query) for target in parse_targets(targets, session.kinds)]
     wanted = [target for target, _ in places]
     check_query(wanted, query)
     watch = watch or watch_only

@@ -32,14 +32,14 @@ def COMMAND(session: Session, target: tuple[str, ...], limit: int, output: str |
     howbectl get deploy web --at-revision 812    the object as it was then
     howbectl undo deploy web --to-revision 812   make it so again
     """
-    wanted = parse_target(target)
+    wanted = parse_target(target, session.kinds)
     namespace = session.namespace if wanted.kind.namespaced else ""
 
     async def work(client: Client) -> Revisions:
         from h9s.client.operations import key_of
 
         return await client.history.revisions(
-            key_of(wanted.kind.message, wanted.name, namespace), limit=limit + 1 if limit else 0
+            key_of(wanted.kind, wanted.name, namespace), limit=limit + 1 if limit else 0
         )
 
     found = session.run(work)

@@ -29,11 +29,15 @@ def COMMAND(session: Session, local: bool, address: str | None, name: str) -> No
     """
     from dataclasses import replace
 
-    from h9s.cli.gateway_addresses import find_contexts, is_host_and_port
+    from h9s.cli.gateway_addresses import find_contexts, parse_address
     from h9s.kubeconfig import GATEWAY_NAME, kubeconfig_text
 
     if local and address is not None:
         raise UsageError("--local and --address exclude each other")
+    if session.impersonates:
+        raise UsageError(
+            "this prints your own key, also with --as; `howbectl user issue` makes a user's files"
+        )
     if not name.strip():
         raise UsageError("--name is empty")
     config = replace(session.config, namespace=session.namespace)
@@ -43,9 +47,7 @@ def COMMAND(session: Session, local: bool, address: str | None, name: str) -> No
         )
     if address is None:
         text = kubeconfig_text(config, session.run(lambda client: find_contexts(client, name, local=local)))
-    elif is_host_and_port(address := address.removeprefix("https://").removesuffix("/")):
-        # The gateways' certificates do not have this host.
-        text = kubeconfig_text(config, {name: address}, server_name=GATEWAY_NAME)
     else:
-        raise UsageError(f"--address: {address!r} is not of the form HOST:PORT")
+        # The gateways' certificates do not have this host.
+        text = kubeconfig_text(config, {name: parse_address(address)}, server_name=GATEWAY_NAME)
     click.echo(text, nl=False)

@@ -47,7 +47,7 @@ def metadata_command(name: str, *, field: str, done: str, undone: str, help: str
         all_namespaces: bool,
         output: str | None,
     ) -> None:
-        targets = parse_targets([text for text in arguments if not is_change(text)])
+        targets = parse_targets([text for text in arguments if not is_change(text)], session.kinds)
         changes = parse_changes([text for text in arguments if is_change(text)])
         if not changes.wanted and not changes.removed and not show:
             raise UsageError("say what to change: KEY=VALUE sets, KEY- removes")
@@ -69,7 +69,7 @@ def metadata_command(name: str, *, field: str, done: str, undone: str, help: str
             metadata = message.metadata
             updated, changed = await update_with_retry(
                 client,
-                type(message),
+                session.kinds.of(message),
                 metadata.name,
                 metadata.namespace,
                 lambda each: _change_metadata(changes, each, field, overwrite),

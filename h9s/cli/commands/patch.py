@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from h9s.api.kinds import ApiObject
+from h9s._pb.extensions_pb2 import CustomObject
+from h9s.api.kinds import ApiObject, CustomKind
 from h9s.api.manifests.codec import from_dict, to_dict
 from h9s.api.manifests.yaml_text import documents
 from h9s.api.patch import json_patch, merge_patch, strategic_merge_patch
@@ -62,7 +63,7 @@ def COMMAND(
     howbectl patch deploy web --type=merge -p '{"metadata": {"labels": {"old": null}}}'
     howbectl patch pod web --type=json -p '[{"op": "remove", "path": "/metadata/labels/old"}]'
     """
-    wanted = parse_named_targets(targets)
+    wanted = parse_named_targets(targets, session.kinds)
     if (text is None) == (patch_file is None):
         raise UsageError("give the patch with -p or with --patch-file")
     if patch_file is not None:
@@ -70,18 +71,25 @@ def COMMAND(
     patch = _read(text or "")
     if patch_type != "json" and not isinstance(patch, dict):
         raise UsageError(f"a {patch_type} patch is an object; --type=json takes a list of operations")
+    for target in wanted:
+        if patch_type == "strategic" and isinstance(target.kind, CustomKind) and _needs_strategy(patch):
+            raise UsageError(
+                f"lists of a {target.kind.singular} cannot be merged by a strategic patch: --type=merge"
+                " replaces them, --type=json changes single items"
+            )
 
     def change(message: ApiObject) -> None:
         document = to_dict(message)
         if patch_type == "json":
             patched = json_patch(document, patch)
-        elif patch_type == "merge":
+        elif patch_type == "merge" or isinstance(message, CustomObject):
             patched = merge_patch(document, patch)
         else:
             patched = strategic_merge_patch(document, patch, message.DESCRIPTOR, extended=True)
         if any(patched.get(name) != document[name] for name in ("apiVersion", "kind")):
             raise CommandError("a patch cannot change the kind of an object")
-        message.CopyFrom(from_dict(patched))  # type: ignore[arg-type]  # the same kind
+        changed = from_dict(patched, custom=[session.kinds.of(message)])
+        message.CopyFrom(changed)  # type: ignore[arg-type]  # the same kind
 
     async def work(client: Client) -> list[tuple[ApiObject, str]]:
         reports: list[tuple[ApiObject, str]] = []
@@ -89,7 +97,7 @@ def COMMAND(
             namespace = session.namespace if target.kind.namespaced else ""
             patched, changed = await update_with_retry(
                 client,
-                target.kind.message,
+                target.kind,
                 target.name,
                 namespace,
                 change,
@@ -101,6 +109,13 @@ def COMMAND(
         return reports
 
     print_reports(session.run(work), output=output, dry_run=dry_run)
+
+
+def _needs_strategy(value: Any) -> bool:
+    """Return whether a patch has lists or directives. Otherwise it means the same as a merge patch."""
+    if isinstance(value, dict):
+        return any(key.startswith("$") or _needs_strategy(item) for key, item in value.items())
+    return isinstance(value, list)
 
 
 def _read(text: str) -> Any:

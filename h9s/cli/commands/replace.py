@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api import defaults, validation
-from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.cli.errors import CommandError
 from h9s.cli.options import (
     DURATION,
@@ -21,12 +22,13 @@ from h9s.cli.options import (
 )
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.delete import DeleteOptions, delete_targets, wait_until_deleted
+from h9s.cli.resources.discovery import custom_version
 from h9s.cli.resources.manifests import kind_and_name, read_manifests
 from h9s.cli.resources.read import Query
 from h9s.cli.resources.targets import Target
 from h9s.cli.resources.write import create_objects, replace_objects
 from h9s.cli.session import Session
-from h9s.errors import InvalidError
+from h9s.errors import FieldFault, InvalidError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -77,7 +79,7 @@ def COMMAND(
     howbectl get deploy web -o yaml | sed s/nginx:1/nginx:2/ | howbectl replace -f -
     """
     messages: list[ApiObject] = []
-    for manifest in read_manifests(filenames, session, strict=strict):
+    for manifest in read_manifests(filenames, session, strict=strict, offline=dry_run == "client"):
         if not manifest.message.metadata.name:
             raise CommandError(
                 f"{manifest.source}: {kind_and_name(manifest.message)}: replace needs metadata.name"
@@ -108,7 +110,7 @@ async def _recreate(
     """Delete the objects and create them again. Deletes nothing if a manifest is invalid."""
     new_objects = [_without_server_fields(message) for message in messages]
     for message in new_objects:
-        _require_valid(message)
+        _require_valid(message, session.kinds.of(message))
     places = [
         (Target(kind_of(message), message.metadata.name), Query(message.metadata.namespace))
         for message in new_objects
@@ -127,10 +129,22 @@ def _without_server_fields(message: ApiObject) -> ApiObject:
     return unborn  # type: ignore[no-any-return]
 
 
-def _require_valid(message: ApiObject) -> None:
+def _require_valid(message: ApiObject, kind: Kind) -> None:
     complete = copy.deepcopy(message)
     defaults.set_defaults(complete)
-    if faults := validation.validate_create(complete):
+    if faults := validation.validate_create(complete) or _schema_faults(complete, kind):
         raise InvalidError(
             f"{kind_and_name(message)} is invalid: {'; '.join(map(str, faults))}", faults=faults
         )
+
+
+def _schema_faults(message: ApiObject, kind: Kind) -> list[FieldFault]:
+    version = custom_version(kind)
+    if version is None or not isinstance(message, CustomObject):
+        return []
+    from h9s.api.custom_resources import objects, versions
+
+    if versions.has_status(version):
+        objects.copy_status(message, None)
+    message.content = objects.normalize(version.SerializeToString(), message.content).content
+    return objects.object_faults(version.SerializeToString(), message.SerializeToString(), None)

@@ -6,11 +6,12 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from h9s.api.kinds import ApiObject
+from h9s.api.kinds import ApiObject, Kind
 from h9s.cli.completion import complete_targets
 from h9s.cli.errors import CommandError
 from h9s.cli.options import command, object_output_option, pass_session, selector_option
 from h9s.cli.printers.objects import print_reports
+from h9s.cli.resources.discovery import custom_version
 from h9s.cli.resources.read import Query, check_query, read_targets
 from h9s.cli.resources.targets import Target, parse_named_targets, parse_targets
 from h9s.cli.resources.write import update_with_retry
@@ -44,13 +45,16 @@ def COMMAND(
 ) -> None:
     """Set the number of replicas of a Deployment, StatefulSet, ReplicaSet or ReplicationController.
 
+    Custom kinds can be scaled if their definition has the subresource `scale`.
+
     \b
     howbectl scale deploy web --replicas 5
     howbectl scale sts/db --current-replicas=3 --replicas=5
     howbectl scale rs/web-7d4b rs/api-9f2c --replicas=0
     howbectl scale deploy --all --replicas=0
     """
-    wanted = parse_targets(targets) if all_of_kind or selector else parse_named_targets(targets)
+    parse = parse_targets if all_of_kind or selector else parse_named_targets
+    wanted = parse(targets, session.kinds)
     query = Query(session.namespace, selector)
     check_query(wanted, query)
     for target in wanted:
@@ -58,16 +62,16 @@ def COMMAND(
             raise UsageError(f"a {target.kind.singular} has no replicas to scale")
 
     def change(message: Any) -> None:
-        if current_replicas is not None and message.spec.replicas != current_replicas:
-            found = f"has {message.spec.replicas} replicas, not the {current_replicas} expected"
+        before = _exchange_replicas(message, session.kinds.of(message), replicas)
+        if current_replicas not in (None, before):
+            found = f"has {before} replicas, not the {current_replicas} expected"
             raise CommandError(f"{message.metadata.name} {found}")
-        message.spec.replicas = replicas
 
     async def work(client: Client) -> list[ApiObject]:
         async def scale(message: ApiObject) -> ApiObject:
-            cls, name = type(message), message.metadata.name
+            kind, name = session.kinds.of(message), message.metadata.name
             updated, _ = await update_with_retry(
-                client, cls, name, session.namespace, change, session=session
+                client, kind, name, session.namespace, change, session=session, subresource="scale"
             )
             return updated
 
@@ -80,7 +84,23 @@ def COMMAND(
     print_reports([(message, "scaled") for message in session.run(work)], output=output)
 
 
+def _exchange_replicas(message: Any, kind: Kind, replicas: int) -> int:
+    """Set the wanted number of replicas in place; return the one before."""
+    version = custom_version(kind)
+    if version is None:
+        before: int = message.spec.replicas
+        message.spec.replicas = replicas
+        return before
+    from h9s.api.custom_resources import scale
+
+    before = scale.scale_of(version, message).replicas
+    scale.set_replicas(version, message, replicas)
+    return before
+
+
 def _can_scale(target: Target) -> bool:
+    if (version := custom_version(target.kind)) is not None:
+        return version.subresources.HasField("scale")
     spec = target.kind.message.DESCRIPTOR.fields_by_name.get("spec")
     fields = spec.message_type.fields_by_name if spec is not None and spec.message_type else {}
     return "replicas" in fields

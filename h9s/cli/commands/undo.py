@@ -9,17 +9,21 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from h9s._pb import core_pb2
-from h9s.api.kinds import ApiObject, M, kind_by
+from h9s._pb.extensions_pb2 import CustomObject
+from h9s.api.custom_kinds import CustomKinds
+from h9s.api.kinds import ApiObject, Kind, M, is_custom_group, kind_by
 from h9s.cli.completion import complete_targets
 from h9s.cli.errors import CommandError
 from h9s.cli.history.changes import FieldChange, field_changes
 from h9s.cli.history.revisions import parse_past_options, revision_at
 from h9s.cli.options import command, pass_session
 from h9s.cli.printers.objects import object_name
+from h9s.cli.resources.commits import commit
+from h9s.cli.resources.discovery import custom_version, discover
 from h9s.cli.resources.ownership import restore_managers
 from h9s.cli.resources.read import get_object
 from h9s.cli.resources.targets import Target, parse_target
-from h9s.cli.resources.write import commit, create_objects, update_with_retry
+from h9s.cli.resources.write import create_objects, update_with_retry
 from h9s.cli.session import Session
 from h9s.errors import AlreadyExistsError, InvalidError, NotFoundError, UsageError
 
@@ -70,7 +74,7 @@ def COMMAND(
     howbectl undo deploy web --to-revision 812
     howbectl undo deploy web --to 10m --dry-run
     """
-    wanted = parse_target(target)
+    wanted = parse_target(target, session.kinds)
     if to_revision is None and to_time is None:
         raise UsageError("give --to-revision REVISION or --to TIME; `howbectl history` lists the revisions")
     if to_revision is not None and to_time is not None:
@@ -118,7 +122,7 @@ class _Undo:
     async def _read_old(self, client: Client, revision: int) -> ApiObject:
         kind, name = self._target.kind, self._target.name
         try:
-            return await get_object(client, kind.message, name, self._namespace, revision=revision)
+            return await get_object(client, kind, name, self._namespace, revision=revision)
         except NotFoundError as error:
             raise NotFoundError(
                 f"{error.message}: there is no state to go back to. `howbectl history {kind.singular} {name}`"
@@ -130,16 +134,17 @@ class _Undo:
             self._require_alive(current)
             before = copy.deepcopy(current)
             restore_fields(current, old)
+            _copy_custom_status(current, before, self._target.kind)
             if current != before:
-                restore_managers(current, old, before)
+                restore_managers(current, old, before, self._target.kind)
             self.changes = field_changes(before, current)
 
-        cls, name = self._target.kind.message, self._target.name
+        cls, name = self._target.kind, self._target.name
         try:
             if self._dry_run:
                 return await self._dry_run_change(client, change, revision)
             updated, changed = await update_with_retry(
-                client, cls, name, self._namespace, change, session=self._session, record=False
+                client, cls, name, self._namespace, change, session=self._session, record=False, patch=False
             )
         except InvalidError as error:
             raise InvalidError(
@@ -154,7 +159,7 @@ class _Undo:
         """Let the cluster check the change, without storing it."""
         from h9s.client import operations
 
-        current = await get_object(client, self._target.kind.message, self._target.name, self._namespace)
+        current = await get_object(client, self._target.kind, self._target.name, self._namespace)
         wanted = copy.deepcopy(current)
         change(wanted)
         if wanted == current:
@@ -185,14 +190,30 @@ async def _find_existing_owners(client: Client, old: ApiObject, namespace: str) 
     existing = set()
     for owner in old.metadata.owner_references:
         group = owner.api_version.rpartition("/")[0]
-        kind = kind_by(group, owner.kind)
+        if is_custom_group(group):
+            kind: Kind | None = CustomKinds(await discover(client)).by_name(group, owner.kind)
+        else:
+            kind = kind_by(group, owner.kind)
+        if kind is None:
+            continue
         try:
-            found = await client.get(kind.message, owner.name, namespace if kind.namespaced else "")
+            found = await client.get(kind, owner.name, namespace, metadata_only=True)
         except NotFoundError:
             continue
         if found.metadata.uid == owner.uid:
             existing.add(owner.uid)
     return existing
+
+
+def _copy_custom_status(restored: ApiObject, current: ApiObject, kind: Kind) -> None:
+    """Give a custom object its present status, if that is written apart from the rest."""
+    version = custom_version(kind)
+    if version is not None and version.subresources.HasField("status"):
+        from h9s.api.custom_resources.objects import copy_status
+
+        assert isinstance(restored, CustomObject)
+        assert isinstance(current, CustomObject)
+        copy_status(restored, current)
 
 
 def _done(revision: int) -> str:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from h9s.api.jsonpath import Path, as_text
-from h9s.api.kinds import ApiObject
+from h9s.api.kinds import ApiObject, Kind
 from h9s.api.manifests.codec import to_dict
 from h9s.cli.completion import complete_targets
 from h9s.cli.errors import CommandError
@@ -74,7 +74,7 @@ def COMMAND(
     howbectl wait --for=create cm/settings
     howbectl wait --for=delete pod -l app=web
     """
-    wanted = parse_targets(targets)
+    wanted = parse_targets(targets, session.kinds)
     query = Query(session.namespace, selector)
     check_query(wanted, query)
     if not all_of_kind and not selector and any(not target.name for target in wanted):
@@ -126,13 +126,15 @@ def _status_condition(goal: str) -> Callable[[Any], bool]:
     expected = (status or "True").lower()
 
     def is_met(message: Any) -> bool:
-        found: Any = getattr(getattr(message, "status", None), "conditions", ())
-        condition = next((each for each in found if each.type.lower() == name.lower()), None)
-        if condition is None or condition.status.lower() != expected:
-            return False
-        # A condition for an older generation of the spec does not count.
-        observed = getattr(message.status, "observed_generation", 0)
-        return not observed or observed >= message.metadata.generation
+        found: Any = to_dict(message).get("status")
+        conditions = found.get("conditions") if isinstance(found, dict) else None
+        for condition in conditions if isinstance(conditions, list) else ():
+            if isinstance(condition, dict) and str(condition.get("type")).lower() == name.lower():
+                # A condition for an older generation of the spec does not count.
+                observed = condition.get("observedGeneration") or found.get("observedGeneration")
+                is_old = isinstance(observed, int) and 0 < observed < message.metadata.generation
+                return str(condition.get("status")).lower() == expected and not is_old
+        return False
 
     return is_met
 
@@ -145,11 +147,9 @@ async def _wait_for_condition(
     if not waiting:
         raise CommandError("there are no such objects to wait for")
 
-    async def wait(message: ApiObject) -> None:
+    async def wait(kind: Kind, message: ApiObject) -> None:
         metadata = message.metadata
-        async with aclosing(
-            watch_object(client, type(message), metadata.name, metadata.namespace)
-        ) as current_states:
+        async with aclosing(watch_object(client, kind, metadata.name, metadata.namespace)) as current_states:
             async for current in current_states:
                 if current is None:
                     raise NotFoundError(f"{object_name(message)} was deleted before it met the condition")
@@ -160,7 +160,7 @@ async def _wait_for_condition(
     messages = list(waiting.values())
     try:
         async with time_limit(timeout or None):
-            await asyncio.gather(*map(wait, messages))
+            await asyncio.gather(*(wait(kind, message) for (kind, _), message in waiting.items()))
     except TimeoutError:
         names = ", ".join(map(object_name, messages))
         raise CommandError(f"timed out waiting for the condition on {names}") from None
@@ -171,9 +171,7 @@ async def _wait_for_creation(client: Client, wanted: list[Target], query: Query,
 
     async def wait(name: str, target: Target) -> None:
         namespace = query.namespace if target.kind.namespaced else ""
-        async with aclosing(
-            watch_object(client, target.kind.message, target.name, namespace)
-        ) as current_states:
+        async with aclosing(watch_object(client, target.kind, target.name, namespace)) as current_states:
             async for current in current_states:
                 if current is not None:
                     del waiting[name]

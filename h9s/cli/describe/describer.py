@@ -3,6 +3,7 @@ function."""
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
@@ -19,11 +20,24 @@ from h9s._pb import (
     services_pb2,
     volumes_pb2,
 )
+from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests.codec import to_dict
-from h9s.cli.describe import batch, config, networking, nodes, pods, rbac, services, storage, workloads
+from h9s.cli.describe import (
+    batch,
+    config,
+    extensions,
+    networking,
+    nodes,
+    pods,
+    rbac,
+    services,
+    storage,
+    workloads,
+)
 from h9s.cli.describe.description import Description, Section
 from h9s.cli.describe.related import Related
+from h9s.cli.printers.tables import printable
 
 _Part = Callable[[Description, Any], None]
 
@@ -49,40 +63,51 @@ def describe(message: ApiObject, related: Related, now: float) -> str:
     for add_part in describer.metadata:
         add_part(description, message)
     describer.own_part(description, message)
-    description.add_events(related.events)
+    if "events" not in related.forbidden:
+        description.add_events(related.events)
+    if related.forbidden:
+        description.add("Not Shown", f"{', '.join(sorted(related.forbidden))} (you may not list them)")
     return "\n".join(description.lines()) + "\n"
 
 
 def _describe_fields(description: Description, message: ApiObject) -> None:
     """Write out all fields of a kind that has no describer."""
     fields = to_dict(message)
-    for name in ("apiVersion", "kind", "metadata"):
+    for name in ("metadata",) if isinstance(message, CustomObject) else ("apiVersion", "kind", "metadata"):
         fields.pop(name, None)
     _add_fields(description, fields)
 
 
 def _add_fields(section: Section, fields: Mapping[str, Any]) -> None:
     for name, value in fields.items():
-        title = _title(name)
+        title = printable(_title(name))
         if isinstance(value, dict):
             _add_fields(section.add_section(title), value)
         elif isinstance(value, list):
             _add_list(section, title, value)
         else:
-            section.add(title, str(value).lower() if isinstance(value, bool) else value)
+            section.add(title, _text(value))
 
 
 def _add_list(section: Section, title: str, values: list[Any]) -> None:
     if any(isinstance(value, dict) for value in values):
         items = section.add_section(title)
         for number, value in enumerate(values, start=1):
-            _add_fields(items.add_section(f"{number}"), value)
+            _add_fields(items, {f"{number}": value})
     else:
-        section.add_lines(title, map(str, values))
+        section.add_lines(title, map(_text, values))
+
+
+def _text(value: Any) -> str:
+    return printable(value if isinstance(value, str) else json.dumps(value, ensure_ascii=False))
 
 
 def _title(name: str) -> str:
-    """`nodeName` as `Node Name`."""
+    """`nodeName` as `Node Name`. Keys such as `example.com/tier` stay as they are."""
+    if not name.isalnum():
+        return name
+    if name == "apiVersion":
+        return "API Version"
     words = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", " ", name)
     return words[:1].upper() + words[1:]
 
@@ -110,6 +135,8 @@ _DESCRIBERS: dict[type[Any], _Describer] = {
     batch_pb2.CronJob: _Describer(batch.describe_cron_job, _CREATION_FIRST),
     policy_pb2.PodDisruptionBudget: _Describer(workloads.describe_disruption_budget, _CREATION_FIRST),
     autoscaling_pb2.HorizontalPodAutoscaler: _Describer(workloads.describe_autoscaler, _CREATION_FIRST),
+    CustomObject: _Describer(_describe_fields, (*_LABELS_FIRST, Description.add_owner)),
+    CustomResourceDefinition: _Describer(extensions.describe_definition),
     rbac_pb2.Role: _Describer(rbac.describe_role),
     rbac_pb2.ClusterRole: _Describer(rbac.describe_role),
     rbac_pb2.RoleBinding: _Describer(rbac.describe_binding),

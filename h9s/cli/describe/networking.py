@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from h9s._pb import networking_pb2, services_pb2
 from h9s.api import int_or_string
-from h9s.api.columns.column import NONE, joined, selector_text
+from h9s.api.columns.column import NONE, UNKNOWN, joined, selector_text
 from h9s.api.columns.networking import ingress_addresses, shortened
 from h9s.api.services import SERVICE_NAME_LABEL
 from h9s.cli.describe.description import Description, Section
@@ -51,7 +51,8 @@ def backend_text(backend: networking_pb2.IngressBackend) -> str:
 
 
 def _tls_text(tls: networking_pb2.IngressTLS, related: Related) -> str:
-    missing = tls.secret_name and tls.secret_name not in related.secret_names
+    names = related.secret_names
+    missing = tls.secret_name and names is not None and tls.secret_name not in names
     remark = " (there is no such Secret)" if missing else ""
     return f"{tls.secret_name or NONE}{remark} terminates {joined(tls.hosts)}"
 
@@ -60,6 +61,8 @@ def _backend_endpoints(backend: networking_pb2.IngressBackend, related: Related)
     """Return the ready endpoints of a backend, or why there are none."""
     if backend.HasField("resource"):
         return NONE
+    if related.forbidden - {"events"}:
+        return UNKNOWN
     wanted = backend.service
     service = next((each for each in related.services if each.metadata.name == wanted.name), None)
     if service is None:

@@ -2,20 +2,39 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
+
 from h9s._pb import rbac_pb2
+from h9s.api.columns.column import selector_text
 from h9s.cli.describe.description import Description
+
+RULE_HEADER = ["Resources", "Non-Resource URLs", "Resource Names", "Verbs"]
 
 
 def describe_role(description: Description, role: rbac_pb2.Role | rbac_pb2.ClusterRole) -> None:
     """Add a row for each resource or URL of each rule."""
-    rows: list[list[str]] = []
-    for rule in role.rules:
-        rest = [f"[{' '.join(rule.resource_names)}]", f"[{' '.join(rule.verbs)}]"]
-        rows += (
-            [_qualified(name, group), "[]", *rest] for group in rule.api_groups for name in rule.resources
-        )
-        rows += (["", f"[{url}]", *rest] for url in rule.non_resource_urls)
-    description.add_table("PolicyRule", ["Resources", "Non-Resource URLs", "Resource Names", "Verbs"], rows)
+    if isinstance(role, rbac_pb2.ClusterRole) and role.HasField("aggregation_rule"):
+        description.add_lines("Aggregates", map(selector_text, role.aggregation_rule.cluster_role_selectors))
+    description.add_table("PolicyRule", RULE_HEADER, rule_rows(role.rules))
+
+
+def rule_rows(rules: Iterable[rbac_pb2.PolicyRule], *, merge: bool = False) -> list[list[str]]:
+    """Return a row for each resource or URL of each rule. `merge`: sorted, and one row for all verbs."""
+    found: list[tuple[tuple[str, str, str], Sequence[str]]] = []
+    for rule in rules:
+        names = f"[{' '.join(rule.resource_names)}]"
+        resources = [_qualified(name, group) for group in rule.api_groups for name in rule.resources]
+        found += (((resource, "[]", names), rule.verbs) for resource in resources)
+        found += ((("", f"[{url}]", names), rule.verbs) for url in rule.non_resource_urls)
+    if merge:
+        merged: dict[tuple[str, str, str], set[str]] = {}
+        for subject, verbs in found:
+            merged.setdefault(subject, set()).update(verbs)
+        found = [
+            (subject, sorted(merged[subject]))
+            for subject in sorted(merged, key=lambda each: (not each[0], each))
+        ]
+    return [[*subject, f"[{' '.join(verbs)}]"] for subject, verbs in found]
 
 
 def describe_binding(

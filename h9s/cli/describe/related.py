@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from h9s._pb import (
@@ -24,6 +24,7 @@ from h9s.api.kinds import ApiObject, M, kind_of
 from h9s.api.labels import Selector
 from h9s.api.objects import is_controlled_by
 from h9s.cli.cluster_status import silent_proxies
+from h9s.errors import ForbiddenError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -62,12 +63,20 @@ class Related:
     pod_events: Mapping[str, Sequence[core_pb2.Event]] = field(default_factory=dict)
     #: For an Ingress: what exists in its namespace.
     services: Sequence[services_pb2.Service] = ()
-    secret_names: frozenset[str] = frozenset()
+    #: None if the user may not know.
+    secret_names: frozenset[str] | None = frozenset()
+    #: Resources that belong into the description, but that the user may not list.
+    forbidden: frozenset[str] = frozenset()
 
 
 async def read_related(client: Client, message: ApiObject, revision: int) -> Related:
     """Read what the description of an object needs; `revision` 0 means now."""
     reader = _Reader(client, message, revision)
+    related = await _read(reader, message)
+    return replace(related, forbidden=frozenset(reader.forbidden))
+
+
+async def _read(reader: _Reader, message: ApiObject) -> Related:
     if isinstance(message, services_pb2.Service):
         return await reader.of_service(message)
     if isinstance(message, networking_pb2.Ingress):
@@ -91,16 +100,40 @@ class _Reader:
         self._client = client
         self._message = message
         self._revision = revision
+        self.forbidden: set[str] = set()
 
-    async def _list(self, cls: type[M], *, labels: str = "", fields: str = "") -> list[M]:
-        """List objects in the namespace of the object."""
-        listing = await self._client.list(
-            cls,
-            self._message.metadata.namespace,
-            label_selector=labels,
-            field_selector=fields,
-            revision=self._revision,
+    async def _list(
+        self, cls: type[M], *, namespace: str = "", labels: str = "", fields: str = ""
+    ) -> list[M]:
+        """List objects, by default in the namespace of the object. Notes if the user may not."""
+        found = await self._try_list(
+            cls, namespace or self._message.metadata.namespace, labels=labels, fields=fields
         )
+        if found is None:
+            self.forbidden.add(kind_of(cls).resource)
+        return found or []
+
+    async def _try_list(
+        self,
+        cls: type[M],
+        namespace: str = "",
+        *,
+        labels: str = "",
+        fields: str = "",
+        metadata_only: bool = False,
+    ) -> list[M] | None:
+        """List objects that a description can do without; None if the user may not."""
+        try:
+            listing = await self._client.list(
+                cls,
+                namespace,
+                label_selector=labels,
+                field_selector=fields,
+                revision=self._revision,
+                metadata_only=metadata_only,
+            )
+        except ForbiddenError:
+            return None
         return listing.items
 
     async def of_service(self, service: services_pb2.Service) -> Related:
@@ -111,7 +144,7 @@ class _Reader:
             self._list(services_pb2.EndpointSlice, labels=own),
             self._list(core_pb2.Pod),
             self._list(core_pb2.Event, fields="involvedObject.kind=Pod"),
-            self._client.list(core_pb2.Node, revision=self._revision),
+            self._try_list(core_pb2.Node),
         )
         namespace = service.metadata.namespace
         pods = [
@@ -130,20 +163,20 @@ class _Reader:
             else await self._other_namespaces(service),
             is_dns=not endpoint_slices and not services.selects_pods(service) and await self._is_dns(service),
             pod_events=dict(by_pod),
-            silent_proxies=silent_proxies(nodes.items),
+            silent_proxies=silent_proxies(nodes or ()),
         )
 
     async def _other_namespaces(self, service: services_pb2.Service) -> list[str]:
         """Return other namespaces with pods that match the selector."""
         selector = meta_pb2.LabelSelector(match_labels=service.spec.selector)
         labels = str(Selector.from_label_selector(selector))
-        found = await self._client.list(core_pb2.Pod, "", label_selector=labels, revision=self._revision)
-        return sorted({pod.metadata.namespace for pod in found.items})
+        found = await self._try_list(core_pb2.Pod, labels=labels, metadata_only=True)
+        return sorted({pod.metadata.namespace for pod in found or ()})
 
     async def _is_dns(self, service: services_pb2.Service) -> bool:
         """Return whether the Service has the address of the cluster's DNS."""
-        found = await self._client.list(network_pb2.ClusterNetwork, revision=self._revision)
-        return any(each.spec.dns_address == service.spec.cluster_ip for each in found.items)
+        found = await self._try_list(network_pb2.ClusterNetwork)
+        return any(each.spec.dns_address == service.spec.cluster_ip for each in found or ())
 
     async def of_ingress(self) -> Related:
         """Read the Services, EndpointSlices and names of Secrets in the namespace."""
@@ -151,17 +184,16 @@ class _Reader:
             self.events(),
             self._list(services_pb2.Service),
             self._list(services_pb2.EndpointSlice),
-            self._list(config_pb2.Secret),
+            self._try_list(config_pb2.Secret, self._message.metadata.namespace, metadata_only=True),
         )
-        names = frozenset(secret.metadata.name for secret in secrets)
+        names = None if secrets is None else frozenset(secret.metadata.name for secret in secrets)
         return Related(events=events, services=found, endpoint_slices=endpoint_slices, secret_names=names)
 
     async def in_namespace(self, cls: type[M]) -> list[M]:
         """List objects of a kind in a Namespace."""
         if not isinstance(self._message, core_pb2.Namespace):
             return []
-        name = self._message.metadata.name
-        return (await self._client.list(cls, name, revision=self._revision)).items
+        return await self._list(cls, namespace=self._message.metadata.name)
 
     async def events(self) -> list[core_pb2.Event]:
         """List the events of the object."""
@@ -177,10 +209,7 @@ class _Reader:
         """List the pods that the object controls, selects or runs."""
         message = self._message
         if isinstance(message, core_pb2.Node):
-            listing = await self._client.list(
-                core_pb2.Pod, field_selector=f"spec.nodeName={message.metadata.name}", revision=self._revision
-            )
-            return listing.items
+            return await self._list(core_pb2.Pod, fields=f"spec.nodeName={message.metadata.name}")
         if isinstance(message, volumes_pb2.PersistentVolumeClaim):
             found = await self._list(core_pb2.Pod)
             return [pod for pod in found if message.metadata.name in storage.claim_names(pod)]

@@ -54,7 +54,7 @@ def _affinity(spec: services_pb2.ServiceSpec) -> str:
 
 def _add_endpoints(description: Description, service: services_pb2.Service) -> None:
     related = description.related
-    if service.spec.type == "ExternalName":
+    if service.spec.type == "ExternalName" or "endpointslices.discovery.k8s.io" in related.forbidden:
         return
     rows = endpoint_rows(service, related.endpoint_slices, related.pods, related.pod_events)
     description.add_table(
@@ -75,7 +75,7 @@ def _add_endpoints(description: Description, service: services_pb2.Service) -> N
         description.add_table(
             "Missing Pods", ["Pod", "Node", "Why"], [[each.name, each.node, each.why] for each in missing]
         )
-    elif not related.pods:
+    elif not related.pods and "pods" not in related.forbidden:
         hint = no_match_hint(service, related.namespace_pods, related.other_namespaces)
         description.add("Why", f"the selector matches no pod; {hint}")
 

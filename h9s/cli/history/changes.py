@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from h9s.api.kinds import ApiObject, kind_by
+from h9s.api.kinds import ApiObject, custom_kind, is_custom_group, kind_by
 from h9s.api.manifests.codec import to_dict
 from h9s.api.names import LAST_APPLIED
 from h9s.cli.history.revisions import format_time
@@ -53,7 +53,13 @@ def changed_fields(change: ObjectChange) -> list[FieldChange]:
 
 def object_name_of(change: ObjectChange) -> str:
     """Return `deployment.apps/web`."""
-    return f"{resource_name(kind_by(change.key.group, change.key.kind))}/{change.key.name}"
+    key = change.key
+    kind = (
+        custom_kind(key.group, "", key.kind, "", False)
+        if is_custom_group(key.group)
+        else kind_by(key.group, key.kind)
+    )
+    return f"{resource_name(kind)}/{change.key.name}"
 
 
 def change_author(change: ObjectChange) -> str:

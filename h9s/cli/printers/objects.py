@@ -8,6 +8,7 @@ from collections.abc import Sequence
 import click
 
 from h9s.api.kinds import ApiObject, kind_of
+from h9s.cli.printers.tables import printable
 from h9s.cli.resources.targets import resource_name
 from h9s.cli.session import Session
 
@@ -28,7 +29,16 @@ def without_managed_fields(message: ApiObject) -> ApiObject:
 
 def print_warning(text: str) -> None:
     """Print a warning on stderr, as kubectl does."""
-    click.echo(f"Warning: {text}", err=True)
+    click.echo(f"Warning: {printable(text)}", err=True)
+
+
+def print_document(document: object, output: str) -> None:
+    """Print what is no stored object as yaml or json."""
+    import json
+
+    from h9s.api.manifests.yaml_text import dump
+
+    click.echo(dump(document) if output == "yaml" else json.dumps(document, indent=4) + "\n", nl=False)
 
 
 def print_reports(

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
 
 _GAP = 3
+_CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
 class ColumnWidths:
@@ -31,7 +33,13 @@ class ColumnWidths:
 
 
 def _one_line(cell: str) -> str:
-    return " ".join(cell.split("\n"))
+    return cell if cell.isprintable() else printable(cell.replace("\n", " "))
+
+
+def printable(text: str) -> str:
+    """Return the text with control characters written out, but for line ends and tabs: a terminal would obey
+    them."""
+    return _CONTROL.sub(lambda found: f"\\x{ord(found[0]):02x}", text)
 
 
 def align(rows: Iterable[Sequence[str]]) -> str:

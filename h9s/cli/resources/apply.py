@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 import copy
 import random
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from typing import TYPE_CHECKING, TypeAlias
@@ -24,22 +24,30 @@ from h9s._pb import (
     volumes_pb2,
 )
 from h9s.api.defaults import set_defaults
-from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.kinds import ApiObject, Kind, is_unknown_kind, kind_of
 from h9s.api.managed_fields import ApplyConflictError
-from h9s.api.objects import from_object
 from h9s.cli.errors import CommandError
-from h9s.cli.printers.objects import object_name
+from h9s.cli.printers.objects import object_name, print_warning
+from h9s.cli.resources.commits import commit_in_batches
 from h9s.cli.resources.manifests import Manifest
 from h9s.cli.resources.ownership import ApplyOptions, apply_document, was_applied
+from h9s.cli.resources.read import get_object
 from h9s.cli.resources.write import (
     MAX_ATTEMPTS,
     MAX_BACKOFF,
-    commit_in_batches,
     creation_order,
     equal_except_revision,
     revision_of,
+    written,
 )
-from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError
+from h9s.errors import (
+    AlreadyExistsError,
+    ConflictError,
+    ForbiddenError,
+    H9sError,
+    InvalidError,
+    NotFoundError,
+)
 
 if TYPE_CHECKING:
     from h9s._pb import api_pb2
@@ -107,7 +115,7 @@ def plan(manifest: Manifest, current: ApiObject | None, options: ApplyOptions) -
     If the same manifest is applied to the result, nothing changes: `Action.UNCHANGED`.
     """
     try:
-        wanted = apply_document(current, manifest.document, kind_of(manifest.message), options)
+        wanted = apply_document(current, manifest.document, manifest.kind, options)
     except ApplyConflictError as error:
         raise CommandError(
             f"{object_name(manifest.message)}: {error.message}\nTake these fields over with"
@@ -141,6 +149,7 @@ async def apply_manifests(
     Returns what was done to each object, in the order of the manifests, then what was pruned. If an object
     changes after it was read, everything is read and merged again, unless a manifest has a resourceVersion.
     """
+    kinds = {_identity(manifest.message): manifest.kind for manifest in manifests}
     known: list[str] | None = None
     failure: H9sError | None = None
     #: What earlier transactions did, however often the rest was planned again.
@@ -152,7 +161,7 @@ async def apply_manifests(
             raise failure  # nothing has changed since the last attempt, so trying again is useless
         known = revisions
         try:
-            await _commit_steps(client, steps, done, dry_run=dry_run, strict=strict)
+            await _commit_steps(client, steps, kinds, done, dry_run=dry_run, strict=strict)
             return list(({_identity(step.message): step for step in steps} | done).values())
         except (ConflictError, AlreadyExistsError, NotFoundError) as error:
             if any(step.has_resource_version for step in steps):
@@ -167,22 +176,29 @@ async def plan_apply(
     client: Client, manifests: Sequence[Manifest], options: ApplyOptions, *, prune: FindPrunable | None = None
 ) -> list[Step]:
     """Return what each manifest changes in the cluster as it is now, and what is to be pruned."""
-    currents = await asyncio.gather(*(_read(client, manifest.message) for manifest in manifests))
+    currents = await asyncio.gather(*(_read(client, manifest) for manifest in manifests))
     steps = [plan(manifest, current, options) for manifest, current in zip(manifests, currents, strict=True)]
     if prune is not None:
         steps += [Step(Action.PRUNE, message, before=message) for message in await prune(client)]
     return steps
 
 
-async def _read(client: Client, message: ApiObject) -> ApiObject | None:
+async def _read(client: Client, manifest: Manifest) -> ApiObject | None:
+    metadata = manifest.message.metadata
     try:
-        return await client.get(type(message), message.metadata.name, message.metadata.namespace)
+        return await get_object(client, manifest.kind, metadata.name, metadata.namespace)
     except NotFoundError:
         return None
 
 
 async def _commit_steps(
-    client: Client, steps: Sequence[Step], done: dict[_Identity, Step], *, dry_run: bool, strict: bool
+    client: Client,
+    steps: Sequence[Step],
+    kinds: Mapping[_Identity, Kind],
+    done: dict[_Identity, Step],
+    *,
+    dry_run: bool,
+    strict: bool,
 ) -> None:
     """Commit the steps. Adds the result of each transaction to `done` as soon as it has succeeded."""
     work = [step for step in steps if step.action is not Action.UNCHANGED or strict]
@@ -192,7 +208,8 @@ async def _commit_steps(
     sent = [_operation(step) for step in work]
     async for part in commit_in_batches(client, sent, dry_run=dry_run, strict=strict):
         for step, stored in zip(work[part.start :], part.objects, strict=False):
-            result = _result(step, stored)
+            kind = kinds.get(_identity(step.message)) or kind_of(step.message)
+            result = _result(step, await written(client, kind, stored, step.message))
             if result.action is not Action.UNCHANGED or _identity(step.message) not in done:
                 done[_identity(step.message)] = result
 
@@ -205,11 +222,12 @@ def _operation(step: Step) -> api_pb2.Operation:
     if step.action is Action.PRUNE:
         return operations.delete(step.message)
     # An unchanged object is sent only with --strict, for its warnings. Such an update makes no new revision.
-    return operations.update(step.message)
+    operation = operations.update(step.message)
+    operation.patch = True
+    return operation
 
 
-def _result(step: Step, stored: api_pb2.Object) -> Step:
-    message = from_object(stored) if stored.HasField("value") else step.message
+def _result(step: Step, message: ApiObject) -> Step:
     if (
         step.action is Action.UPDATE
         and step.before is not None
@@ -225,29 +243,47 @@ def _identity(message: ApiObject) -> _Identity:
 
 
 async def find_prunable(
-    client: Client, manifests: Sequence[Manifest], *, namespace: str, selector: str, manager: str
+    client: Client,
+    manifests: Sequence[Manifest],
+    *,
+    namespace: str,
+    selector: str,
+    manager: str,
+    custom_kinds: Sequence[Kind] = (),
 ) -> list[ApiObject]:
     """Find objects that match the selector, were applied by this manager, and are in no manifest.
 
-    Looks at all kinds of `PRUNED_KINDS`, in `namespace`, in the namespaces of the manifests, and at
-    cluster-scoped objects.
+    Looks at `PRUNED_KINDS` and `custom_kinds`, in `namespace`, in the namespaces of the manifests, and at
+    cluster-scoped objects. Warns of kinds that the user may not list.
     """
     in_manifests = {_identity(manifest.message) for manifest in manifests}
     namespaces = {namespace} | {
         manifest.message.metadata.namespace for manifest in manifests if kind_of(manifest.message).namespaced
     }
     places = [
-        (cls, place)
-        for cls in PRUNED_KINDS
-        for place in (sorted(namespaces) if kind_of(cls).namespaced else [""])
+        (kind, place)
+        for kind in (*map(kind_of, PRUNED_KINDS), *custom_kinds)
+        for place in (sorted(namespaces) if kind.namespaced else [""])
     ]
-    listings = await asyncio.gather(
-        *(client.list(cls, place, label_selector=selector) for cls, place in places)
-    )
+    forbidden: set[str] = set()
+
+    async def read(kind: Kind, place: str) -> list[ApiObject]:
+        try:
+            return (await client.list(kind, place, label_selector=selector)).items
+        except ForbiddenError:
+            forbidden.add(kind.resource)
+        except InvalidError as error:
+            if kind not in custom_kinds or not is_unknown_kind(error):  # its definition is not written yet
+                raise
+        return []
+
+    listings = await asyncio.gather(*(read(kind, place) for kind, place in places))
+    if forbidden:
+        print_warning(f"not pruned, since you may not list them: {', '.join(sorted(forbidden))}")
     return [
         message
         for listing in listings
-        for message in listing.items
+        for message in listing
         if was_applied(message, manager)
         and _identity(message) not in in_manifests
         and not message.metadata.HasField("deletion_timestamp")

@@ -5,15 +5,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from contextlib import aclosing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.kinds import ApiObject, CustomKind, kind_of
+from h9s.api.objects import from_object
 from h9s.cli.errors import CommandError
-from h9s.cli.resources.read import Query, read_target_or_error, watch_object
+from h9s.cli.resources.commits import commit_in_batches
+from h9s.cli.resources.read import Query, ReadResult, read_target_or_error, watch_object
 from h9s.cli.resources.targets import Target
-from h9s.cli.resources.write import commit_in_batches
-from h9s.errors import ConflictError, NotFoundError
+from h9s.errors import ConflictError, ForbiddenError, NotFoundError
 from h9s.time_limit import time_limit
 
 if TYPE_CHECKING:
@@ -67,7 +68,7 @@ async def delete_targets(
 
 
 async def _read(client: Client, wanted: Sequence[tuple[Target, Query]]) -> DeleteResult:
-    results = await asyncio.gather(*(read_target_or_error(client, target, query) for target, query in wanted))
+    results = await asyncio.gather(*(_read_target(client, target, query) for target, query in wanted))
     objects: dict[str, ApiObject] = {}
     missing: list[NotFoundError] = []
     for result in results:
@@ -76,6 +77,27 @@ async def _read(client: Client, wanted: Sequence[tuple[Target, Query]]) -> Delet
         else:
             objects.update((message.metadata.uid, message) for message in result.objects)
     return DeleteResult(tuple(objects.values()), tuple(missing))
+
+
+async def _read_target(client: Client, target: Target, query: Query) -> ReadResult | NotFoundError:
+    from h9s.client import operations
+
+    if isinstance(target.kind, CustomKind):
+        # As they are stored: objects can be deleted while their conversion webhook is down.
+        target = replace(target, kind=replace(target.kind, definition=None))
+    try:
+        return await read_target_or_error(client, target, query)
+    except ForbiddenError:
+        if not target.name:
+            raise
+    # As with kubectl, deleting by name needs no permission to read.
+    try:
+        trial = await client.commit(
+            [operations.delete(target.kind, target.name, query.namespace)], dry_run=True
+        )
+    except NotFoundError as error:
+        return error
+    return ReadResult(target, (from_object(trial.objects[0]),))
 
 
 def _operation(message: ApiObject, deletion: DeleteOptions) -> api_pb2.Operation:
@@ -94,7 +116,7 @@ async def wait_until_deleted(client: Client, objects: Sequence[ApiObject], *, ti
     async def wait(message: ApiObject) -> None:
         metadata = message.metadata
         async with aclosing(
-            watch_object(client, type(message), metadata.name, metadata.namespace)
+            watch_object(client, kind_of(message), metadata.name, metadata.namespace)
         ) as current_states:
             async for current in current_states:
                 if current is None or current.metadata.uid != metadata.uid:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from h9s.api.kinds import ApiObject, kind_of
+from h9s._pb.extensions_pb2 import CustomResourceDefinition
+from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_of
 from h9s.api.manifests.codec import UnknownKind, load, to_dict
 from h9s.cli.errors import CommandError
 from h9s.cli.printers.objects import print_warning
@@ -14,6 +16,7 @@ from h9s.cli.resources.files import read_manifest_files, source_name
 from h9s.cli.resources.read import Query
 from h9s.cli.resources.targets import Target
 from h9s.cli.session import Session
+from h9s.errors import InvalidError
 
 
 @dataclass(frozen=True)
@@ -29,21 +32,31 @@ class Manifest:
     document: dict[str, Any]
     #: About values that were not read as they are written.
     warnings: tuple[str, ...] = ()
+    #: Of a custom object: its kind, with the definition.
+    custom_kind: Kind | None = None
+
+    @property
+    def kind(self) -> Kind:
+        """The kind of the object, in the version of the manifest."""
+        return self.custom_kind or kind_of(self.message)
 
 
-def read_manifests(paths: Sequence[str], session: Session, *, strict: bool = False) -> list[Manifest]:
+def read_manifests(
+    paths: Sequence[str], session: Session, *, strict: bool = False, offline: bool = False
+) -> list[Manifest]:
     """Read all objects of all files, in order, and set their namespaces. Prints warnings.
 
     Raises CommandError or InvalidError with the name of the file: if it has no objects, cannot be read or
     parsed, if an object is given twice or is not in the namespace of -n; if `strict`, also instead of a
-    warning.
+    warning. `offline`: the command also works if the cluster does not answer.
     """
-    unknown: list[UnknownKind] = []
-    manifests = [
-        manifest
-        for source, text in read_manifest_files(paths, recursive=session.recursive)
-        for manifest in _load(text, source, unknown)
-    ]
+    files = list(read_manifest_files(paths, recursive=session.recursive))
+    manifests, unknown = _load(files, ())
+    if any(is_custom_group(_group(each)) for each in unknown):
+        if offline:
+            session.kinds.try_cluster()
+        if custom := _find_custom_kinds(unknown, manifests, session):
+            manifests, unknown = _load(files, custom)
     if unknown:
         _report_unknown(unknown, skip=session.skip_unknown)
     if not manifests:
@@ -68,11 +81,61 @@ def _report_unknown(unknown: Sequence[UnknownKind], *, skip: bool) -> None:
     print_warning(f"skipped {objects} of kinds that h9s does not have: {kinds}")
 
 
-def _load(text: str, source: str, unknown: list[UnknownKind]) -> list[Manifest]:
-    return [
-        Manifest(message, source, with_explicit_zeros(to_dict(message), written), warnings)
-        for message, written, warnings in load(text, source=source, unknown=unknown)
-    ]
+def _load(
+    files: Sequence[tuple[str, str]], custom: Sequence[Kind]
+) -> tuple[list[Manifest], list[UnknownKind]]:
+    manifests: list[Manifest] = []
+    unknown: list[UnknownKind] = []
+    by_name = {(kind.api_version, kind.kind): kind for kind in custom}
+    for source, text in files:
+        for message, written, warnings in load(text, source=source, unknown=unknown, custom=custom):
+            document = with_explicit_zeros(to_dict(message), written)
+            kind = by_name.get((document["apiVersion"], document["kind"]))
+            manifests.append(Manifest(message, source, document, warnings, kind))
+    return manifests, unknown
+
+
+def _group(unknown: UnknownKind) -> str:
+    return unknown.api_version.rpartition("/")[0]
+
+
+def _find_custom_kinds(
+    unknown: Sequence[UnknownKind], manifests: Sequence[Manifest], session: Session
+) -> list[Kind]:
+    """Return the kinds that the manifests or the cluster define for these objects."""
+    named = {(_group(each), name) for each in unknown for name in (each.kind, each.kind.removesuffix("List"))}
+    session.kinds.add(
+        _valid_definition(each.message, each.source)
+        for each in manifests
+        if isinstance(each.message, CustomResourceDefinition)
+        and (each.message.spec.group, each.message.spec.names.kind) in named
+    )
+    found: list[Kind] = []
+    for each in {each.title: each for each in reversed(unknown)}.values():
+        versions = session.kinds.versions_of(_group(each), each.kind) or session.kinds.versions_of(
+            _group(each), each.kind.removesuffix("List")
+        )
+        served = [kind for kind in versions if kind.api_version == each.api_version]
+        if versions and not served and not session.skip_unknown:
+            choices = " or ".join(repr(kind.api_version) for kind in versions)
+            raise CommandError(f"{each.place}{each.api_version!r} has no kind {each.kind}: write {choices}")
+        found += served
+    return session.kinds.use(found)
+
+
+def _valid_definition(given: CustomResourceDefinition, source: str) -> CustomResourceDefinition:
+    """Return a definition with its defaults. Raises InvalidError: its objects cannot be read with it."""
+    from h9s.api.custom_resources import definitions
+    from h9s.api.custom_resources.schema_validation import schema_faults
+    from h9s.api.validation.definitions import spec_faults
+
+    definition = copy.deepcopy(given)
+    definitions.set_defaults(definition)
+    faults = list(spec_faults(definition)) or schema_faults(definition.SerializeToString())
+    if faults:
+        listed = "; ".join(map(str, faults))
+        raise InvalidError(f"{source}: {kind_and_name(given)} is invalid: {listed}", faults=faults)
+    return definition
 
 
 def targets_of_manifests(paths: Sequence[str], session: Session) -> list[tuple[Target, Query]]:
@@ -83,7 +146,7 @@ def targets_of_manifests(paths: Sequence[str], session: Session) -> list[tuple[T
         metadata = manifest.message.metadata
         if not metadata.name:
             raise CommandError(f"{manifest.source}: {kind_and_name(manifest.message)} has no metadata.name")
-        wanted.append((Target(kind_of(manifest.message), metadata.name), Query(metadata.namespace)))
+        wanted.append((Target(manifest.kind, metadata.name), Query(metadata.namespace)))
     return wanted
 
 
@@ -107,7 +170,10 @@ def with_explicit_zeros(known: dict[str, Any], written: Mapping[str, Any]) -> di
 
 def _set_namespace(manifest: Manifest, session: Session) -> None:
     metadata = manifest.message.metadata
-    if not kind_of(manifest.message).namespaced:
+    if not manifest.kind.namespaced:
+        if manifest.custom_kind is not None:
+            metadata.namespace = ""
+            manifest.document.get("metadata", {}).pop("namespace", None)
         return
     if not metadata.namespace:
         metadata.namespace = session.namespace

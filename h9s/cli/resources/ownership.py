@@ -15,7 +15,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from h9s.api.kinds import ApiObject, Kind
+from h9s.api.kinds import ApiObject, CustomKind, Kind
 from h9s.api.managed_fields.documents import object_values
 from h9s.api.managed_fields.last_applied import (
     LAST_APPLIED_PATH,
@@ -37,6 +37,7 @@ from h9s.api.managed_fields.server_side_apply import Applier
 from h9s.api.managed_fields.updates import LAST_APPLIER
 from h9s.api.manifests.merge_rules import Shape
 from h9s.api.names import LAST_APPLIED
+from h9s.cli.resources.discovery import custom_version
 from h9s.errors import UsageError
 
 DEFAULT_MANAGER = "howbectl"
@@ -90,7 +91,9 @@ def apply_document(
 ) -> ApiObject:
     """Return the object to store for a manifest. Raises InvalidError and ApplyConflictError."""
     config = without_last_applied(document)
-    config.pop("status", None)
+    version = custom_version(kind)
+    if version is None or version.subresources.HasField("status"):
+        config.pop("status", None)
     for name in _SERVER_METADATA:
         config["metadata"].pop(name, None)
     applier = Applier(live, config, kind, Manager(options.manager, APPLY), options.now)
@@ -100,7 +103,7 @@ def apply_document(
     # Another manager may apply just a part of the object, and must not remove the rest.
     is_main = options.manager == DEFAULT_MANAGER
     if is_main and live is not None:
-        last_applied = last_applied_values(live)
+        last_applied = last_applied_values(live, kind)
         applier.entry.paths |= applied_paths(last_applied) | _selector_entries(last_applied, kind)
         if LAST_APPLIER in applier.others:
             applier.entry.paths |= applier.others.pop(LAST_APPLIER).paths
@@ -126,6 +129,8 @@ def apply_document(
 
 def _selector_entries(values: Values, kind: Kind) -> set[Path]:
     """The paths that the entries of selectors would have. To field managers, a selector is one value."""
+    if isinstance(kind, CustomKind):
+        return set()
     step = "f:selector" if kind.kind == "Service" else "f:nodeSelector"
     return {
         (*path, f"f:{key}")
@@ -169,9 +174,10 @@ def _restored_paths(manager: Manager, entry: Entry, kind: Kind) -> set[Path]:
     if manager.operation != UPDATE or manager.subresource:
         return set()
     paths = {path for path in entry.paths if not is_within(path, _NEVER_ADOPTED)}
+    name = "" if isinstance(kind, CustomKind) else kind.kind
     if manager.name in _REPLACERS:
-        return {path for path in paths if path[0] != "f:spec" or kind.kind not in _KINDS_WITH_FIXED_SPECS}
-    if manager.name in _ROLLBACKS and kind.kind in _KINDS_WITH_ROLLOUTS:
+        return {path for path in paths if path[0] != "f:spec" or name not in _KINDS_WITH_FIXED_SPECS}
+    if manager.name in _ROLLBACKS and name in _KINDS_WITH_ROLLOUTS:
         return {path for path in paths if is_within(path, _ROLLED_BACK)}
     return set()
 
@@ -185,9 +191,9 @@ def was_applied(message: ApiObject, manager: str) -> bool:
     )
 
 
-def restore_managers(restored: ApiObject, past: ApiObject, current: ApiObject) -> None:
+def restore_managers(restored: ApiObject, past: ApiObject, current: ApiObject, kind: Kind) -> None:
     """Give the fields that `undo` has restored the managers that they had, in place."""
-    managers = read_managers(past.metadata.managed_fields, object_values(past))
+    managers = read_managers(past.metadata.managed_fields, object_values(past, kind=kind))
     for entry in managers.values():
         entry.paths = {path for path in entry.paths if not is_within(path, _LIFECYCLE)}
     if managers:

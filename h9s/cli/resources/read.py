@@ -1,20 +1,25 @@
-"""Reads and watches the objects that the arguments of a command name."""
+"""Reads and watches the objects that the arguments of a command name.
+
+Custom objects come in the version of the kind that is asked for, with their defaults.
+"""
 
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from h9s.api.fields import FieldSelector
-from h9s.api.kinds import ApiObject, M, kind_of
+from h9s.api.kinds import ApiObject, ClassOrKind, CustomKind, M, is_unknown_kind, kind_of
 from h9s.api.labels import Selector
 from h9s.cli.resources.targets import Target
-from h9s.errors import CompactedError, NotFoundError, UsageError
+from h9s.errors import CompactedError, InvalidError, NotFoundError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
+
+_CONVERSION_BYTES = 256 * 1024
 
 
 @dataclass(frozen=True)
@@ -56,18 +61,58 @@ def check_query(targets: Sequence[Target], query: Query) -> None:
         raise UsageError("an object's name is unique only in its namespace: leave out -A or the name")
 
 
-async def get_object(client: Client, cls: type[M], name: str, namespace: str, *, revision: int = 0) -> M:
+async def as_served(client: Client, cls: ClassOrKind[M], stored: Sequence[M]) -> Sequence[M]:
+    """Return stored objects in the version of a custom kind that has its definition; others as they are."""
+    if not isinstance(cls, CustomKind) or cls.definition is None:
+        return stored
+    from h9s.api.custom_resources.versions import in_version, needs_webhook
+
+    definition, wanted = cls.definition, cls.api_version
+    objects: list[Any] = list(stored)
+    others = [index for index, each in enumerate(objects) if needs_webhook(definition, each, wanted)]
+    for part in _small_parts(others, objects):
+        converted = await client.convert([objects[index] for index in part], wanted)
+        for index, each in zip(part, converted, strict=True):
+            objects[index] = each
+    served: list[Any] = [in_version(definition, each, wanted) for each in objects]
+    return served
+
+
+def _small_parts(indexes: Sequence[int], objects: Sequence[ApiObject]) -> list[list[int]]:
+    """Divide the indexes of objects, so that each part fits into one request."""
+    parts: list[list[int]] = []
+    size = _CONVERSION_BYTES
+    for index in indexes:
+        size += (own := objects[index].ByteSize())
+        if size > _CONVERSION_BYTES:
+            parts.append([])
+            size = own
+        parts[-1].append(index)
+    return parts
+
+
+async def get_object(
+    client: Client, cls: ClassOrKind[M], name: str, namespace: str, *, revision: int = 0
+) -> M:
     """Read one object, now or at a past revision. Raises NotFoundError with kubectl's message."""
     try:
-        return await client.get(cls, name, namespace, revision=revision)
-    except NotFoundError as error:
+        stored = await client.get(cls, name, namespace, revision=revision)
+    except (NotFoundError, InvalidError) as error:
+        if isinstance(error, InvalidError) and not _is_undefined(cls, error):
+            raise
         then = f" at revision {revision}" if revision else ""
         raise NotFoundError(f'{kind_of(cls).resource} "{name}" not found{then}') from error
+    return (await as_served(client, cls, [stored]))[0]
+
+
+def _is_undefined(cls: ClassOrKind[M], error: InvalidError) -> bool:
+    """Whether the definition of a custom kind is gone, or not written yet: then it has no objects."""
+    return isinstance(cls, CustomKind) and is_unknown_kind(error)
 
 
 async def read_target(client: Client, target: Target, query: Query) -> ReadResult:
     """Read one target. Raises NotFoundError if it names an object that does not exist."""
-    cls = target.kind.message
+    cls = target.kind
     namespace = query.namespace if target.kind.namespaced else ""
     if target.name:
         found = await get_object(client, cls, target.name, namespace, revision=query.revision)
@@ -79,7 +124,7 @@ async def read_target(client: Client, target: Target, query: Query) -> ReadResul
         field_selector=query.field_selector,
         revision=query.revision,
     )
-    return ReadResult(target, tuple(listing.items), listing.revision)
+    return ReadResult(target, tuple(await as_served(client, cls, listing.items)), listing.revision)
 
 
 async def read_targets(client: Client, targets: Sequence[Target], query: Query) -> list[ReadResult]:
@@ -117,7 +162,7 @@ async def watch_query(
     If the history of the cluster no longer has the last revision, list the objects again and go on.
     """
     target = found.target
-    cls = target.kind.message
+    cls = target.kind
     namespace = query.namespace if target.kind.namespaced else ""
     if target.name:
         query = replace(query, field_selector=f"metadata.name={target.name}")
@@ -129,7 +174,7 @@ async def watch_query(
                 cls, namespace, label_selector=query.label_selector, field_selector=query.field_selector
             )
             revision = listing.revision
-            for message in listing.items:
+            for message in await as_served(client, cls, listing.items):
                 if seen.get(_identity(message)) != message.metadata.resource_version:
                     changed(message)
         changes = client.watch(
@@ -142,9 +187,9 @@ async def watch_query(
         try:
             async with aclosing(changes) as batches:
                 async for batch in batches:
-                    for event in batch.events:
-                        seen[_identity(event.object)] = event.object.metadata.resource_version
-                        changed(event.object)
+                    for message in await as_served(client, cls, [event.object for event in batch.events]):
+                        seen[_identity(message)] = message.metadata.resource_version
+                        changed(message)
         except CompactedError:
             revision = 0
 
@@ -154,23 +199,28 @@ def _identity(message: ApiObject) -> str:
 
 
 async def watch_object(
-    client: Client, cls: type[M], name: str, namespace: str
+    client: Client, cls: ClassOrKind[M], name: str, namespace: str
 ) -> AsyncGenerator[M | None, None]:
     """Yield an object now and after each change; None while it does not exist. Close the generator to stop
     (`contextlib.aclosing`)."""
     from h9s.client.results import EventType
 
     while True:
-        listing = await client.list(cls, namespace, field_selector=f"metadata.name={name}")
-        yield listing.items[0] if listing.items else None
-        changes = client.watch(cls, namespace, name=name, after_revision=listing.revision)
         try:
+            listing = await client.list(cls, namespace, field_selector=f"metadata.name={name}")
+            yield next(iter(await as_served(client, cls, listing.items)), None)
+            changes = client.watch(cls, namespace, name=name, after_revision=listing.revision)
             async with aclosing(changes) as batches:
                 async for batch in batches:
                     for event in batch.events:
-                        yield None if event.type is EventType.DELETED else event.object
+                        left = [] if event.type is EventType.DELETED else [event.object]
+                        yield next(iter(await as_served(client, cls, left)), None)
         except CompactedError:
             continue
+        except InvalidError as error:
+            if _is_undefined(cls, error):
+                yield None
+            raise
 
 
 async def watch_selected(

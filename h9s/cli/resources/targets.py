@@ -1,26 +1,13 @@
-"""Parses the arguments `KIND NAME...`, `KIND/NAME...` and `KIND,KIND`. Pure."""
+"""Parses the arguments `KIND NAME...`, `KIND/NAME...` and `KIND,KIND`."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from h9s.api.kinds import Kind, find_kind
+from h9s.api.kinds import Kind
+from h9s.cli.resources.discovery import Discovery
 from h9s.errors import UsageError
-
-#: The kinds of `get all`, in the order of the output.
-ALL_KINDS = (
-    "pods",
-    "replicationcontrollers",
-    "services",
-    "daemonsets.apps",
-    "deployments.apps",
-    "replicasets.apps",
-    "statefulsets.apps",
-    "horizontalpodautoscalers.autoscaling",
-    "cronjobs.batch",
-    "jobs.batch",
-)
 
 
 @dataclass(frozen=True)
@@ -39,13 +26,15 @@ def resource_name(kind: Kind) -> str:
     return f"{kind.singular}.{kind.group}" if kind.group else kind.singular
 
 
-def parse_targets(arguments: Sequence[str]) -> list[Target]:
-    """Parse the arguments; each target is returned once. Raises UsageError."""
+def parse_targets(arguments: Sequence[str], known: Discovery | None = None) -> list[Target]:
+    """Parse the arguments; each target is returned once. Without `known`, only built-in kinds are
+    found. Raises UsageError, and InvalidError for an unknown kind."""
+    known = known or Discovery()
     if not arguments:
         raise UsageError("name a kind, as in `pods` or `deploy/web`; `howbectl api-resources` lists them all")
     if any("/" in argument for argument in arguments):
-        return _unique([_parse_pair(argument) for argument in arguments])
-    kinds = _parse_kinds(arguments[0])
+        return _unique([_parse_pair(argument, known) for argument in arguments])
+    kinds = _parse_kinds(arguments[0], known)
     names = arguments[1:]
     if "" in names:
         raise UsageError("an object's name must not be empty")
@@ -54,18 +43,18 @@ def parse_targets(arguments: Sequence[str]) -> list[Target]:
     return _unique([Target(kind, name) for kind in kinds for name in names])
 
 
-def parse_named_targets(arguments: Sequence[str]) -> list[Target]:
+def parse_named_targets(arguments: Sequence[str], known: Discovery | None = None) -> list[Target]:
     """Parse targets that must have a name."""
-    targets = parse_targets(arguments)
+    targets = parse_targets(arguments, known)
     for target in targets:
         if not target.name:
             raise UsageError(f"name the {target.kind.singular}, as in `{target.kind.singular}/NAME`")
     return targets
 
 
-def parse_target(arguments: Sequence[str]) -> Target:
+def parse_target(arguments: Sequence[str], known: Discovery | None = None) -> Target:
     """Parse arguments that name exactly one object."""
-    targets = parse_named_targets(arguments)
+    targets = parse_named_targets(arguments, known)
     if len(targets) > 1:
         raise UsageError(f"name one object, not {len(targets)}: {', '.join(map(str, targets))}")
     return targets[0]
@@ -76,7 +65,7 @@ def parse_pod_target(text: str) -> Target:
     return parse_target([text if "/" in text else f"pod/{text}"])
 
 
-def _parse_pair(argument: str) -> Target:
+def _parse_pair(argument: str, known: Discovery) -> Target:
     kind, slash, name = argument.partition("/")
     if not slash:
         raise UsageError(f"{argument!r}: write all arguments as KIND/NAME, or none")
@@ -84,18 +73,15 @@ def _parse_pair(argument: str) -> Target:
         raise UsageError(f"{argument!r} is not of the form KIND/NAME")
     if "," in kind:
         raise UsageError(f"{argument!r}: only one kind may be before the slash")
-    return Target(find_kind(kind), name)
+    return Target(known.find(kind), name)
 
 
-def _parse_kinds(argument: str) -> list[Kind]:
+def _parse_kinds(argument: str, known: Discovery) -> list[Kind]:
     kinds: list[Kind] = []
     for name in argument.split(","):
-        if name.lower() == "all":
-            kinds.extend(find_kind(each) for each in ALL_KINDS)
-        elif name:
-            kinds.append(find_kind(name))
-        else:
+        if not name:
             raise UsageError(f"{argument!r}: a kind is missing before or after the comma")
+        kinds += known.expand(name)
     return kinds
 
 

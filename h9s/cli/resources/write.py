@@ -9,24 +9,19 @@ from __future__ import annotations
 import asyncio
 import copy
 import re
-from collections import deque
-from collections.abc import AsyncGenerator, Callable, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
 
-import click
-
-from h9s.api.kinds import ApiObject, M, kind_of
-from h9s.api.manifests.unsupported_fields import WHOLE_KIND
-from h9s.api.objects import from_any, from_object
+from h9s._pb.extensions_pb2 import CustomResourceDefinition
+from h9s.api.kinds import ApiObject, ClassOrKind, Kind, M, class_of, kind_of
+from h9s.api.objects import from_object
 from h9s.api.resource_versions import object_revision
-from h9s.cli.printers.objects import object_name, print_reports, print_warning
-from h9s.cli.resources.read import get_object
+from h9s.cli.printers.objects import print_reports
+from h9s.cli.resources.commits import commit, commit_in_batches
+from h9s.cli.resources.read import as_served, get_object
 from h9s.cli.session import Session
 from h9s.errors import (
     ConflictError,
-    H9sError,
-    TimeoutExpiredError,
-    TooLargeError,
 )
 
 if TYPE_CHECKING:
@@ -38,11 +33,6 @@ MAX_ATTEMPTS = 50
 #: The longest pause before the next attempt, in seconds. It is random, so that the same clients do not
 #: collide again.
 MAX_BACKOFF = 0.03
-#: The limits of a transaction in the apiserver: operations, and bytes, minus some for what the apiserver
-#: adds.
-_MAX_OPERATIONS = 1000
-_MAX_BYTES = 1400 * 1024
-_NAMESPACE = "/h9s.v1.Namespace"
 
 
 async def create_objects(
@@ -65,8 +55,15 @@ async def create_objects(
     sent = [operations.create(messages[index]) for index in ordered]
     async for part in commit_in_batches(client, sent, dry_run=dry_run, strict=strict):
         for index, stored in zip(ordered[part.start :], part.objects, strict=False):
-            created[index] = from_object(stored) if stored.HasField("value") else messages[index]
+            created[index] = await written(client, session.kinds.of(messages[index]), stored, messages[index])
     return [created[index] for index in range(len(messages))]
+
+
+async def written(client: Client, kind: Kind, stored: api_pb2.Object, sent: ApiObject) -> ApiObject:
+    """Return the object in the answer to a write, in the version that was sent; `sent` if it has none."""
+    if not stored.HasField("value"):
+        return sent
+    return (await as_served(client, kind, [from_object(stored)]))[0]
 
 
 def create_and_report(
@@ -98,21 +95,30 @@ async def replace_objects(
     session: Session,
     dry_run: bool = False,
     strict: bool = False,
+    patch: bool = False,
 ) -> list[ApiObject]:
     """Replace existing objects, in one transaction if they fit; return them as stored, in the
-    same order. Raises NotFoundError, and ConflictError if one has an old resourceVersion."""
+    same order. Raises NotFoundError, and ConflictError if one has an old resourceVersion.
+
+    `patch`: it needs the permission `patch` instead of `update`.
+    """
     replaced: list[ApiObject] = []
     for attempt in range(MAX_ATTEMPTS):
         rest = messages[len(replaced) :]
         currents = await asyncio.gather(
-            *(get_object(client, type(each), each.metadata.name, each.metadata.namespace) for each in rest)
+            *(
+                get_object(client, session.kinds.of(each), each.metadata.name, each.metadata.namespace)
+                for each in rest
+            )
         )
         pairs = list(zip(rest, currents, strict=True))
         sent = [_replacement(message, current, session) for message, current in pairs]
+        for operation in sent:
+            operation.patch = patch
         try:
             async for part in commit_in_batches(client, sent, dry_run=dry_run, strict=strict):
                 replaced += [
-                    from_object(stored) if stored.HasField("value") else message
+                    await written(client, session.kinds.of(message), stored, message)
                     for message, stored in zip(rest[part.start :], part.objects, strict=False)
                 ]
         except ConflictError:
@@ -151,13 +157,20 @@ def _recorded(message: M, old: M | None, session: Session, subresource: str = ""
     from h9s.api.managed_fields import record_update
 
     recorded = copy.deepcopy(message)
-    record_update(recorded, old, manager=session.field_manager, now=session.now, subresource=subresource)
+    record_update(
+        recorded,
+        old,
+        manager=session.field_manager,
+        now=session.now,
+        subresource=subresource,
+        kind=session.kinds.of(message),
+    )
     return recorded
 
 
 async def update_with_retry(
     client: Client,
-    cls: type[M],
+    cls: ClassOrKind[M],
     name: str,
     namespace: str,
     change: Callable[[M], None],
@@ -166,12 +179,15 @@ async def update_with_retry(
     dry_run: str = "none",
     status_only: bool = False,
     record: bool = True,
+    patch: bool = True,
+    subresource: str = "",
 ) -> tuple[M, bool]:
     """Read an object, let `change` change it in place, and write it back; retry on conflict.
 
     Returns the object as stored, and whether it is different from before. Only the spec and metadata are
     written, or only the status if `status_only`. `dry_run`: the value of --dry-run. Unless `record`,
-    the field managers stay as `change` leaves them.
+    the field managers stay as `change` leaves them. `patch` and `subresource` say which permission it needs:
+    the one that kubectl needs for the same command.
     """
     for attempt in range(MAX_ATTEMPTS):
         current = await get_object(client, cls, name, namespace)
@@ -190,6 +206,7 @@ async def update_with_retry(
             wanted = _recorded(wanted, current, session, "status" if status_only else "")
         operation = operations.update_status(wanted) if status_only else operations.update(wanted)
         operation.with_metadata = status_only
+        operation.patch, operation.subresource = patch, subresource
         try:
             response = await commit(client, [operation], dry_run=dry_run == "server")
         except ConflictError:
@@ -197,9 +214,8 @@ async def update_with_retry(
                 raise
             await asyncio.sleep(session.rng.uniform(0, MAX_BACKOFF))
         else:
-            stored = response.objects[0]
-            updated = from_object(stored) if stored.HasField("value") else wanted
-            assert isinstance(updated, cls)
+            updated = await written(client, kind_of(cls), response.objects[0], wanted)
+            assert isinstance(updated, class_of(cls))
             return updated, not equal_except_revision(updated, current)
     raise AssertionError("unreachable: the last attempt returns or raises")
 
@@ -212,89 +228,7 @@ def equal_except_revision(one: ApiObject, other: ApiObject) -> bool:
     return one == other
 
 
-def creation_order(message: ApiObject) -> bool:
-    """Sort key: cluster-scoped objects such as Namespaces come first, so that one transaction can create
-    them and the objects in them."""
-    return kind_of(message).namespaced
-
-
-class Batch(NamedTuple):
-    """The result of one transaction: the stored objects, and the index of its first operation."""
-
-    start: int
-    objects: Sequence[api_pb2.Object]
-
-
-async def commit(
-    client: Client, operations: Sequence[api_pb2.Operation], *, dry_run: bool = False, strict: bool = False
-) -> api_pb2.CommitResponse:
-    """Commit one atomic transaction and print its warnings. After a timeout, the error says that the
-    change may have been made."""
-    try:
-        response = await client.commit(operations, dry_run=dry_run, strict=strict)
-    except TimeoutExpiredError as error:
-        raise TimeoutExpiredError(
-            f"{error.message}; the change may have been made: check before you repeat it"
-        ) from error
-    for warning in response.warnings:
-        about = object_name(from_any(operations[warning.operation].object))
-        if warning.path == WHOLE_KIND:
-            print_warning(f"{about} {warning.message}")
-        else:
-            print_warning(f"{about}: {warning.path} has no effect: {warning.message}")
-    return response
-
-
-async def commit_in_batches(
-    client: Client,
-    operations: Sequence[api_pb2.Operation],
-    *,
-    dry_run: bool = False,
-    strict: bool = False,
-    quiet: bool = False,
-) -> AsyncGenerator[Batch, None]:
-    """Commit all operations in order, in as few transactions as possible; yield each result at once.
-
-    Tells the user if there are several transactions, unless `quiet`. If one fails, the earlier ones stay, and
-    the error's message says how many operations they had.
-    """
-    waiting = deque(_split_into_batches(operations) if operations else ())
-    done = 0
-    while waiting:
-        part = waiting.popleft()
-        if len(part) < len(operations) and not quiet:
-            count = len(operations)
-            click.echo(f"{count} objects are too many for one transaction: using several", err=True)
-            quiet = True
-        # A dry run stores nothing, so later batches need the namespaces of the earlier ones again.
-        namespaces = [each for each in operations[:done] if _is_namespace(each)] if dry_run else []
-        try:
-            response = await commit(client, [*namespaces, *part], dry_run=dry_run, strict=strict)
-        except TooLargeError:
-            half = len(part) // 2
-            if not half:
-                raise
-            waiting.extendleft((part[half:], part[:half]))
-            continue
-        except H9sError as error:
-            if done and not dry_run:
-                error.message += f" (of {len(operations)} objects, the first {done} were written before that)"
-            raise
-        yield Batch(done, response.objects[len(namespaces) :])
-        done += len(part)
-
-
-def _split_into_batches(operations: Sequence[api_pb2.Operation]) -> list[Sequence[api_pb2.Operation]]:
-    parts: list[Sequence[api_pb2.Operation]] = []
-    start = size = 0
-    for index, operation in enumerate(operations):
-        own = operation.ByteSize()
-        if index > start and (size + own > _MAX_BYTES or index - start == _MAX_OPERATIONS):
-            parts.append(operations[start:index])
-            start, size = index, 0
-        size += own
-    return [*parts, operations[start:]]
-
-
-def _is_namespace(operation: api_pb2.Operation) -> bool:
-    return operation.HasField("object") and operation.object.type_url.endswith(_NAMESPACE)
+def creation_order(message: ApiObject) -> tuple[bool, bool]:
+    """Sort key: definitions come first. Then come cluster-scoped objects such as Namespaces, so that one
+    transaction can create them and the objects in them."""
+    return not isinstance(message, CustomResourceDefinition), kind_of(message).namespaced

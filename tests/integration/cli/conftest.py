@@ -26,6 +26,7 @@ class Result:
 
 
 Howbectl = Callable[..., Result]
+Run = Callable[..., str]
 
 
 @pytest.fixture(scope="module")
@@ -76,3 +77,15 @@ def start(config: Path) -> Callable[..., subprocess.Popen[str]]:
         )
 
     return popen
+
+
+@pytest.fixture
+def run(howbectl: Howbectl) -> Run:
+    """Runs a command that must succeed, and returns its output."""
+
+    def succeed(line: str, *more: str, stdin: str | None = None) -> str:
+        result = howbectl(line, *more, stdin=stdin)
+        assert result.exit_code == 0, result.stderr
+        return result.stdout
+
+    return succeed

@@ -10,7 +10,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from h9s._pb import api_pb2, cluster_pb2, core_pb2
+from h9s._pb import access_pb2, api_pb2, cluster_pb2, core_pb2
 from h9s.api import defaults, validation
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.manifests.unsupported_fields import ignored_fields
@@ -55,6 +55,7 @@ class FakeCluster(FakeApi):
         self.statuses: dict[str, cluster_pb2.ClusterStatusResponse] = {}
         self.exec_call: FakeExec | None = None
         self.token_ttls: list[int] = []
+        self.discoveries = 0
         #: What nodes and pods use.
         self.usage = api_pb2.UsageResponse()
         #: What was asked about the members, and what is answered.
@@ -178,6 +179,9 @@ class FakeCluster(FakeApi):
     def _serve(self, server: str, method: Any, request: Message) -> Message:
         if isinstance(request, cluster_pb2.ClusterStatusRequest) and server in self.statuses:
             return self.statuses[server]
+        if isinstance(request, access_pb2.DiscoverRequest):
+            self.discoveries += 1
+            return access_pb2.DiscoverResponse()
         if isinstance(request, api_pb2.UsageRequest):
             return self._usage(request)
         if isinstance(request, cluster_pb2.CreateJoinTokenRequest):

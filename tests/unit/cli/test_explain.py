@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from h9s.api.kinds import KINDS
-from h9s.cli.commands.explain import explain
+from h9s.cli.commands.explain.messages import explain_message
 from tests.unit.cli.conftest import Howbectl
 
 
@@ -68,4 +68,4 @@ def test_unknown_fields_are_errors(howbectl: Howbectl, path: str, message: str) 
 
 def test_every_kind_can_be_explained_recursively() -> None:
     for kind in KINDS:
-        assert explain(kind, (), recursive=True).fields
+        assert explain_message(kind, (), recursive=True).fields

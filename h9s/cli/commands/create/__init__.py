@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from h9s._pb import apps_pb2, core_pb2
-from h9s.cli.commands.create import config, jobs, services
+from h9s.cli.commands.create import config, jobs, roles, services, token
 from h9s.cli.options import (
     HowbectlGroup,
     dry_run_option,
@@ -43,8 +43,8 @@ def COMMAND(
         raise UsageError("name a manifest with -f, or a kind: `howbectl create --help`")
     session = ctx.find_object(Session)
     assert session is not None
-    messages = [manifest.message for manifest in read_manifests(filenames, session, strict=strict)]
-    create_and_report(session, messages, output, dry_run, strict=strict)
+    manifests = read_manifests(filenames, session, strict=strict, offline=dry_run == "client")
+    create_and_report(session, [manifest.message for manifest in manifests], output, dry_run, strict=strict)
 
 
 @COMMAND.command("deployment")
@@ -116,3 +116,5 @@ COMMAND.add_command(_deployment, "deploy")
 jobs.add_commands(COMMAND)
 config.add_commands(COMMAND)
 services.add_commands(COMMAND)
+roles.add_commands(COMMAND)
+COMMAND.add_command(token.COMMAND)

@@ -1,24 +1,18 @@
-"""`howbectl explain`."""
+"""Explains the fields of a built-in kind by its message. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 
-import click
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.struct_pb2 import Struct
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from h9s._pb import meta_pb2
-from h9s.api.kinds import Kind, find_kind
+from h9s._pb import extensions_pb2, meta_pb2
+from h9s.api.kinds import Kind
 from h9s.api.manifests.unsupported_fields import IGNORED
-from h9s.api.suggestions import suggestion
-from h9s.cli.options import command
-from h9s.cli.printers.tables import align
-from h9s.errors import UsageError
+from h9s.cli.commands.explain.fields import FieldHelp, Help, no_such_field
 
-_INDENT = "  "
 _SCALARS = {
     FieldDescriptor.TYPE_BOOL: "boolean",
     FieldDescriptor.TYPE_BYTES: "string",
@@ -32,65 +26,12 @@ _SCALARS = {
 _WRITTEN_OTHERWISE = {
     Timestamp.DESCRIPTOR.full_name: "time, as in 2006-01-02T15:04:05Z",
     Struct.DESCRIPTOR.full_name: "object",
+    extensions_pb2.JSONObject.DESCRIPTOR.full_name: "object",
     meta_pb2.IntOrString.DESCRIPTOR.full_name: "integer or string",
 }
 
 
-@command("explain")
-@click.argument("path", metavar="KIND[.FIELD...]")
-@click.option("--recursive", is_flag=True, help="Also show the fields below.")
-def COMMAND(path: str, recursive: bool) -> None:
-    """Show the fields of a kind and their types.
-
-    Fields without effect are marked.
-
-    \b
-    howbectl explain pod.spec.containers
-    howbectl explain svc.spec --recursive
-    """
-    name, *fields = path.split(".")
-    if not name or not all(fields):
-        raise UsageError(f"{path!r}: write KIND or KIND.FIELD.FIELD")
-    kind = find_kind(name)
-    found = explain(kind, fields, recursive=recursive)
-    head = [["KIND:", kind.kind], ["VERSION:", kind.api_version]]
-    if found.path:
-        head.append(["FIELD:", f"{'.'.join(found.path)} <{found.type}>"])
-    if found.remark:
-        head.append(["NOTE:", f"it has no effect: {found.remark}"])
-    click.echo(align(head), nl=False)
-    if found.fields:
-        click.echo("\nFIELDS:")
-        click.echo(align(map(_row, found.fields)), nl=False)
-
-
-def _row(field: FieldHelp) -> list[str]:
-    remark = f"no effect: {field.remark}" if field.remark else ""
-    return [f"{_INDENT * (field.depth + 1)}{field.name}", f"<{field.type}>", remark]
-
-
-@dataclass(frozen=True)
-class FieldHelp:
-    """One field. `depth`: levels below the field of the command line. `remark`: why the field has no
-    effect, or ""."""
-
-    name: str
-    type: str
-    remark: str
-    depth: int = 0
-
-
-@dataclass(frozen=True)
-class Help:
-    """The type and the fields of what the command line names."""
-
-    path: tuple[str, ...]
-    type: str
-    remark: str
-    fields: tuple[FieldHelp, ...]
-
-
-def explain(kind: Kind, path: Sequence[str], *, recursive: bool = False) -> Help:
+def explain_message(kind: Kind, path: Sequence[str], *, recursive: bool = False) -> Help:
     """Return the type and the fields of a kind, or of the field at `path`. Raises UsageError for a field
     that does not exist, with a suggestion."""
     here: Descriptor | None = kind.message.DESCRIPTOR
@@ -99,8 +40,7 @@ def explain(kind: Kind, path: Sequence[str], *, recursive: bool = False) -> Help
     for name in path:
         fields = {} if here is None else {each.json_name: each for each in here.fields}
         if here is None or name not in fields:
-            hint = suggestion(name, fields)
-            raise UsageError(f"{'.'.join([kind.plural, *walked])} has no field {name!r}{hint}")
+            raise no_such_field(kind, walked, name, fields)
         field = fields[name]
         type_text, remark = _type(field), _remark(here, field)
         walked.append(name)

@@ -1,0 +1,156 @@
+"""`howbectl auth`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+import click
+
+from h9s._pb.access_pb2 import RequestInfo, UserInfo
+from h9s.cli.describe.rbac import RULE_HEADER, rule_rows
+from h9s.cli.options import group, output_option, pass_session
+from h9s.cli.printers.objects import print_document, print_warning
+from h9s.cli.printers.tables import align, printable
+from h9s.cli.resources.permissions import URL_VERBS, VERBS, find_resource
+from h9s.cli.session import Session
+from h9s.errors import InvalidError, UsageError
+
+
+@group("auth")
+def COMMAND() -> None:
+    """Show who you are and what you may do. With --as, for somebody else."""
+
+
+@COMMAND.command("can-i")
+@click.argument("arguments", nargs=-1, metavar="VERB KIND[/NAME] | VERB KIND NAME | VERB /URL")
+@click.option("--subresource", default="", metavar="NAME", help="A subresource, such as log, exec or scale.")
+@click.option("-A", "--all-namespaces", is_flag=True, help="In all namespaces.")
+@click.option("-q", "--quiet", is_flag=True, help="Print nothing; the exit code tells.")
+@click.option("--list", "show_all", is_flag=True, help="List everything that you may do in the namespace.")
+@click.option("--no-headers", is_flag=True, help="With --list: leave out the header.")
+@pass_session
+def _can_i(
+    session: Session,
+    arguments: tuple[str, ...],
+    subresource: str,
+    all_namespaces: bool,
+    quiet: bool,
+    show_all: bool,
+    no_headers: bool,
+) -> None:
+    """Say whether you may do something: yes (exit code 0) or no (1).
+
+    \b
+    howbectl auth can-i create deployments -n shop
+    howbectl auth can-i get secret/db --as alice
+    howbectl auth can-i get pods --subresource=log
+    howbectl auth can-i '*' '*' -A
+    howbectl auth can-i --list
+    """
+    if show_all:
+        if arguments or subresource or all_namespaces or quiet:
+            raise UsageError("--list goes without arguments, --subresource, -A and -q")
+        _print_rules(session, headers=not no_headers)
+        return
+    if no_headers:
+        raise UsageError("--no-headers goes with --list only")
+    warnings: list[str] = []
+    access = _parse_access(session, arguments, subresource, warnings, everywhere=all_namespaces)
+    answer = session.run(lambda client: client.access.review_access(access))
+    if not quiet:
+        for warning in warnings:
+            print_warning(warning)
+        click.echo("yes" if answer.allowed else "no")
+        if answer.reason and not answer.allowed:
+            click.echo(printable(answer.reason), err=True)
+    if not answer.allowed:
+        raise click.exceptions.Exit(1)
+
+
+def _parse_access(
+    session: Session, arguments: Sequence[str], subresource: str, warnings: list[str], *, everywhere: bool
+) -> RequestInfo:
+    if len(arguments) not in (2, 3) or not all(arguments):
+        raise UsageError("name a verb and a kind, as in `auth can-i list pods`, or give --list")
+    verb, subject, *rest = arguments
+    if subject.startswith("/"):
+        if rest or subresource:
+            raise UsageError("a URL has neither a name nor a subresource")
+        if verb not in URL_VERBS:
+            warnings.append(f"{verb!r} is not a verb of URLs: there are {', '.join(URL_VERBS)}")
+        return RequestInfo(verb=verb, path=subject)
+    text, _, name = subject.partition("/")
+    if name and rest:
+        raise UsageError(f"{subject!r} has a name already; --subresource names a subresource")
+    if name in ("log", "exec", "attach", "portforward", "proxy", "scale", "status", "eviction", "token"):
+        warnings.append(f"this asks about an object named {name!r}; --subresource={name} names a subresource")
+    if verb not in VERBS:
+        warnings.append(f"{verb!r} is not a known verb")
+    try:
+        api_group, resource, namespaced = find_resource(
+            text, session.kinds, impersonated=verb == "impersonate"
+        )
+    except InvalidError as error:
+        # Roles can name any resource, such as those of an APIService.
+        warnings.append(error.message)
+        resource, _, api_group = text.partition(".")
+        namespaced = True
+    return RequestInfo(
+        verb=verb,
+        api_group=api_group,
+        resource=resource,
+        subresource=subresource,
+        namespace=_namespace(
+            session, resource, name or "".join(rest), namespaced=namespaced and not everywhere
+        ),
+        name=name or "".join(rest),
+    )
+
+
+def _namespace(session: Session, resource: str, name: str, *, namespaced: bool) -> str:
+    if namespaced:
+        return session.namespace
+    # A request for a Namespace counts as one in this namespace.
+    return name if resource == "namespaces" else ""
+
+
+def _print_rules(session: Session, *, headers: bool) -> None:
+    answer = session.run(lambda client: client.access.review_rules(session.namespace))
+    if answer.incomplete:
+        print_warning("you may do more than these rules say")
+    click.echo(align([*([RULE_HEADER] if headers else []), *rule_rows(answer.rules, merge=True)]), nl=False)
+
+
+@COMMAND.command("whoami")
+@output_option("yaml", "json")
+@pass_session
+def _whoami(session: Session, output: str | None) -> None:
+    """Print your name and your groups, as the cluster sees them."""
+    user = session.run(lambda client: client.access.identify())
+    if output:
+        review = {
+            "apiVersion": "authentication.k8s.io/v1",
+            "kind": "SelfSubjectReview",
+            "status": {"userInfo": _document(user)},
+        }
+        print_document(review, output)
+        return
+    rows = [
+        ["ATTRIBUTE", "VALUE"],
+        ["Username", user.username],
+        *([["UID", user.uid]] if user.uid else []),
+        ["Groups", _listed(user.groups)],
+        *([f"Extra: {extra.key}", _listed(extra.values)] for extra in user.extra),
+    ]
+    click.echo(align(rows), nl=False)
+
+
+def _document(user: UserInfo) -> dict[str, Any]:
+    extra = {each.key: list(each.values) for each in user.extra}
+    fields = {"username": user.username, "uid": user.uid, "groups": list(user.groups), "extra": extra}
+    return {name: value for name, value in fields.items() if value}
+
+
+def _listed(values: Iterable[str]) -> str:
+    return f"[{' '.join(values)}]"

@@ -1,0 +1,273 @@
+"""`howbectl create role`, `clusterrole`, `rolebinding` and `clusterrolebinding`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any, TypeVar
+
+import click
+
+from h9s._pb import rbac_pb2
+from h9s.api.kinds import RBAC_GROUP
+from h9s.api.suggestions import suggestion
+from h9s.cli.options import HowbectlGroup, command, creation_options, pass_session
+from h9s.cli.printers.objects import print_warning
+from h9s.cli.resources.labels import parse_labels
+from h9s.cli.resources.permissions import URL_VERBS, VERBS, find_resource
+from h9s.cli.resources.write import create_and_report
+from h9s.cli.session import Session
+from h9s.errors import UsageError
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+def add_commands(group: HowbectlGroup) -> None:
+    """Add these commands to `howbectl create`."""
+    for each in (_role, _cluster_role, _role_binding, _cluster_role_binding):
+        group.add_command(each)
+
+
+def _rule_options(function: F) -> F:
+    for option in (
+        click.option(
+            "--resource-name",
+            "names",
+            multiple=True,
+            metavar="NAME",
+            help="Only this object; may be repeated.",
+        ),
+        click.option(
+            "--resource",
+            "resources",
+            multiple=True,
+            metavar="KIND[.GROUP][/SUBRESOURCE],...",
+            help="With what.",
+        ),
+        click.option(
+            "--verb", "verbs", multiple=True, metavar="VERB,...", help="What may be done: get,list,watch."
+        ),
+    ):
+        function = option(function)
+    return function
+
+
+@command("role")
+@click.argument("name")
+@_rule_options
+@creation_options
+@pass_session
+def _role(
+    session: Session,
+    name: str,
+    verbs: tuple[str, ...],
+    resources: tuple[str, ...],
+    names: tuple[str, ...],
+    dry_run: str,
+    strict: bool,
+    output: str | None,
+) -> None:
+    """Create a Role: what may be done in one namespace.
+
+    \b
+    howbectl create role reader --verb=get,list,watch --resource=pods,pods/log
+    """
+    if not resources:
+        raise UsageError("name the resources with --resource")
+    role = rbac_pb2.Role(rules=_resource_rules(session, _parse_verbs(verbs), resources, names))
+    role.metadata.name, role.metadata.namespace = name, session.namespace
+    create_and_report(session, [role], output, dry_run, strict=strict)
+
+
+@command("clusterrole")
+@click.argument("name")
+@_rule_options
+@click.option(
+    "--non-resource-url",
+    "urls",
+    multiple=True,
+    metavar="/PATH,...",
+    help="Paths such as /metrics or /logs/*.",
+)
+@click.option(
+    "--aggregation-rule",
+    "aggregated",
+    default="",
+    metavar="KEY=VALUE,...",
+    help="Has the rules of all ClusterRoles with these labels.",
+)
+@creation_options
+@pass_session
+def _cluster_role(
+    session: Session,
+    name: str,
+    verbs: tuple[str, ...],
+    resources: tuple[str, ...],
+    names: tuple[str, ...],
+    urls: tuple[str, ...],
+    aggregated: str,
+    dry_run: str,
+    strict: bool,
+    output: str | None,
+) -> None:
+    """Create a ClusterRole: what may be done in the cluster, or in a namespace that it is bound in.
+
+    \b
+    howbectl create clusterrole node-reader --verb=get,list --resource=nodes
+    howbectl create clusterrole monitoring --aggregation-rule=example.com/monitoring=true
+    """
+    role = rbac_pb2.ClusterRole()
+    role.metadata.name = name
+    if aggregated:
+        if verbs or resources or names or urls:
+            raise UsageError("--aggregation-rule goes without verbs, resources, names and URLs")
+        role.aggregation_rule.cluster_role_selectors.add(match_labels=parse_labels(aggregated.split(",")))
+    elif not resources and (names or not urls):
+        raise UsageError(
+            "name the resources with --resource, or give --non-resource-url or --aggregation-rule"
+        )
+    else:
+        wanted = _parse_verbs(verbs)
+        role.rules.extend(_resource_rules(session, wanted, resources, names))
+        if urls:
+            role.rules.append(_url_rule(wanted, _split(urls)))
+    create_and_report(session, [role], output, dry_run, strict=strict)
+
+
+def _split(texts: Sequence[str]) -> list[str]:
+    parts = [part.strip() for text in texts for part in text.split(",")]
+    if "" in parts:
+        raise UsageError(f"{','.join(texts)!r}: a value is missing")
+    return list(dict.fromkeys(parts))
+
+
+def _parse_verbs(texts: Sequence[str]) -> list[str]:
+    verbs = _split(texts)
+    if not verbs:
+        raise UsageError("say what may be done with --verb, as in --verb=get,list")
+    return ["*"] if "*" in verbs else verbs
+
+
+def _resource_rules(
+    session: Session, verbs: Sequence[str], resources: Sequence[str], names: Sequence[str]
+) -> list[rbac_pb2.PolicyRule]:
+    """Return one rule for each API group."""
+    by_group: dict[str, list[str]] = {}
+    for text in _split(resources):
+        kind, slash, subresource = text.partition("/")
+        if slash and not subresource:
+            raise UsageError(f"--resource={text}: the subresource is missing")
+        found = find_resource(kind, session.kinds, impersonated="impersonate" in verbs)
+        by_group.setdefault(found.group, []).append(found.plural + slash + subresource)
+    for verb in verbs if by_group else ():
+        if verb not in VERBS:
+            print_warning(f"{verb!r} is not a known verb{suggestion(verb, VERBS)}")
+    return [
+        rbac_pb2.PolicyRule(
+            verbs=verbs, api_groups=[group], resources=plurals, resource_names=dict.fromkeys(names)
+        )
+        for group, plurals in sorted(by_group.items())
+    ]
+
+
+def _url_rule(verbs: Sequence[str], urls: Sequence[str]) -> rbac_pb2.PolicyRule:
+    for verb in verbs:
+        if verb not in URL_VERBS:
+            raise UsageError(f"{verb!r} is not a verb of URLs: there are {', '.join(URL_VERBS)}")
+    for url in urls:
+        if url != "*" and (not url.startswith("/") or "*" in url[:-1]):
+            raise UsageError(f"--non-resource-url={url}: a path begins with /, and only its end may be *")
+    return rbac_pb2.PolicyRule(verbs=verbs, non_resource_urls=urls)
+
+
+def _subject_options(function: F) -> F:
+    for option in (
+        click.option(
+            "--serviceaccount",
+            "accounts",
+            multiple=True,
+            metavar="NAMESPACE:NAME",
+            help="A ServiceAccount; may be repeated.",
+        ),
+        click.option("--group", "groups", multiple=True, metavar="GROUP", help="A group; may be repeated."),
+        click.option("--user", "users", multiple=True, metavar="USER", help="A user; may be repeated."),
+    ):
+        function = option(function)
+    return function
+
+
+@command("rolebinding")
+@click.argument("name")
+@click.option("--role", default="", metavar="NAME", help="A Role of the namespace.")
+@click.option("--clusterrole", default="", metavar="NAME", help="A ClusterRole, such as view, edit or admin.")
+@_subject_options
+@creation_options
+@pass_session
+def _role_binding(
+    session: Session,
+    name: str,
+    role: str,
+    clusterrole: str,
+    users: tuple[str, ...],
+    groups: tuple[str, ...],
+    accounts: tuple[str, ...],
+    dry_run: str,
+    strict: bool,
+    output: str | None,
+) -> None:
+    """Create a RoleBinding: give users, groups and ServiceAccounts a role in one namespace.
+
+    \b
+    howbectl create rolebinding alice-edit --clusterrole=edit --user=alice -n shop
+    """
+    if bool(role) == bool(clusterrole):
+        raise UsageError("name the role with either --role or --clusterrole")
+    reference = rbac_pb2.RoleRef(
+        api_group=RBAC_GROUP, kind="Role" if role else "ClusterRole", name=role or clusterrole
+    )
+    binding = rbac_pb2.RoleBinding(role_ref=reference, subjects=_subjects(users, groups, accounts))
+    binding.metadata.name, binding.metadata.namespace = name, session.namespace
+    create_and_report(session, [binding], output, dry_run, strict=strict)
+
+
+@command("clusterrolebinding")
+@click.argument("name")
+@click.option(
+    "--clusterrole", required=True, metavar="NAME", help="A ClusterRole, such as view or cluster-admin."
+)
+@_subject_options
+@creation_options
+@pass_session
+def _cluster_role_binding(
+    session: Session,
+    name: str,
+    clusterrole: str,
+    users: tuple[str, ...],
+    groups: tuple[str, ...],
+    accounts: tuple[str, ...],
+    dry_run: str,
+    strict: bool,
+    output: str | None,
+) -> None:
+    """Create a ClusterRoleBinding: give users, groups and ServiceAccounts a role in the whole cluster.
+
+    \b
+    howbectl create clusterrolebinding support --clusterrole=view --group=support
+    """
+    reference = rbac_pb2.RoleRef(api_group=RBAC_GROUP, kind="ClusterRole", name=clusterrole)
+    binding = rbac_pb2.ClusterRoleBinding(role_ref=reference, subjects=_subjects(users, groups, accounts))
+    binding.metadata.name = name
+    create_and_report(session, [binding], output, dry_run, strict=strict)
+
+
+def _subjects(users: Sequence[str], groups: Sequence[str], accounts: Sequence[str]) -> list[rbac_pb2.Subject]:
+    subjects = [
+        rbac_pb2.Subject(api_group=RBAC_GROUP, kind=kind, name=name)
+        for kind, names in (("User", users), ("Group", groups))
+        for name in dict.fromkeys(names)
+    ]
+    for account in dict.fromkeys(accounts):
+        namespace, _, name = account.partition(":")
+        if not namespace or not name or ":" in name:
+            raise UsageError(f"--serviceaccount={account}: write NAMESPACE:NAME")
+        subjects.append(rbac_pb2.Subject(kind="ServiceAccount", namespace=namespace, name=name))
+    return subjects

@@ -1,0 +1,105 @@
+"""`howbectl explain`."""
+
+from __future__ import annotations
+
+import json
+import textwrap
+from collections.abc import Sequence
+
+import click
+
+from h9s.api.kinds import Kind
+from h9s.cli.commands.explain.fields import FieldHelp, Help
+from h9s.cli.commands.explain.messages import explain_message
+from h9s.cli.commands.explain.schemas import explain_schema
+from h9s.cli.options import command, pass_session
+from h9s.cli.printers.tables import ColumnWidths, align, printable
+from h9s.cli.resources.discovery import Discovery, built_in_kind, custom_version
+from h9s.cli.session import Session
+from h9s.errors import InvalidError, UsageError
+
+_INDENT = "  "
+_WIDTH = 100
+
+
+@command("explain")
+@click.argument("path", metavar="KIND[.FIELD...]")
+@click.option("--recursive", is_flag=True, help="Also show the fields below.")
+@click.option("--api-version", default="", metavar="GROUP/VERSION", help="Of a custom kind.")
+@pass_session
+def COMMAND(session: Session, path: str, recursive: bool, api_version: str) -> None:
+    """Show the fields of a kind and their types.
+
+    Fields without effect are marked. For a custom kind, it shows what the schema says.
+
+    \b
+    howbectl explain pod.spec.containers
+    howbectl explain svc.spec --recursive
+    howbectl explain widgets.spec --api-version=example.com/v2
+    """
+    parts = path.split(".")
+    if not all(parts):
+        raise UsageError(f"{path!r}: write KIND or KIND.FIELD.FIELD")
+    if api_version:
+        group, _, version = api_version.rpartition("/")
+        rest = ".".join(parts[1:]).removeprefix(group).split(".")
+        parts = [f"{parts[0]}.{version}.{group}", *filter(None, rest)] if group else parts
+    kind, fields = _split_path(parts, session.kinds)
+    if api_version not in ("", kind.api_version):
+        raise UsageError(f"{api_version!r} has no kind {kind.kind}: it is in {kind.api_version!r}")
+    if (defined := custom_version(kind)) is None:
+        _print(kind, explain_message(kind, fields, recursive=recursive))
+    else:
+        schema = json.loads(defined.schema.open_api_v3_schema.raw or b"{}")
+        _print(kind, explain_schema(kind, schema, fields, recursive=recursive))
+
+
+def _split_path(parts: list[str], known: Discovery) -> tuple[Kind, Sequence[str]]:
+    """Return the kind, whose name may have dots too, and the fields that follow it."""
+    names = {length: ".".join(parts[:length]) for length in range(len(parts), 0, -1)}
+    for length, name in names.items():
+        kind = built_in_kind(name)
+        if kind is not None and (not parts[length:] or _may_be_field(kind, parts[length:])):
+            return kind, parts[length:]
+    for length, name in names.items():
+        try:
+            return known.find(name), parts[length:]
+        except InvalidError:
+            if length == 1:
+                raise
+    raise AssertionError("unreachable: the last name is found or raises")
+
+
+def _may_be_field(kind: Kind, rest: Sequence[str]) -> bool:
+    """Whether `rest` is no group, as it is in `services.serving.knative.dev`: groups have a dot."""
+    return len(rest) == 1 or rest[0] in kind.message.DESCRIPTOR.fields_by_camelcase_name
+
+
+def _print(kind: Kind, found: Help) -> None:
+    head = [["KIND:", kind.kind], ["VERSION:", kind.api_version]]
+    if found.path:
+        head.append(["FIELD:", f"{'.'.join(found.path)} <{found.type}>"])
+    if found.remark:
+        head.append(["NOTE:", f"it has no effect: {found.remark}"])
+    head += ([f"{name}:", value] for name, value in found.limits)
+    click.echo(align(head), nl=False)
+    if found.description:
+        click.echo(f"\nDESCRIPTION:\n{_wrapped(found.description, _INDENT)}")
+    if found.fields:
+        click.echo("\nFIELDS:")
+    for field, line in zip(found.fields, ColumnWidths().align(map(_row, found.fields)), strict=True):
+        click.echo(line)
+        if field.description:
+            click.echo(_wrapped(field.description, _INDENT * 3))
+
+
+def _row(field: FieldHelp) -> list[str]:
+    remark = f"no effect: {field.remark}" if field.remark else "required" if field.required else ""
+    return [f"{_INDENT * (field.depth + 1)}{field.name}", f"<{field.type}>", remark]
+
+
+def _wrapped(text: str, indent: str) -> str:
+    return "\n".join(
+        textwrap.fill(line, _WIDTH, initial_indent=indent, subsequent_indent=indent)
+        for line in printable(text).strip().splitlines()
+    )

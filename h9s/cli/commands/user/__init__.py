@@ -1,0 +1,260 @@
+"""`howbectl user`."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import click
+
+from h9s._pb.access_pb2 import User
+from h9s.api.kinds import kind_of
+from h9s.cli.commands.user.files import UserFiles
+from h9s.cli.completion import complete_users
+from h9s.cli.errors import format_error
+from h9s.cli.options import LIFETIME, group, object_output_option, pass_session
+from h9s.cli.printers.objects import print_objects, print_reports, print_warning
+from h9s.cli.printers.table_printer import TableOptions, TablePrinter
+from h9s.cli.resources.delete import DeleteOptions, delete_targets
+from h9s.cli.resources.read import Query, read_target
+from h9s.cli.resources.targets import Target
+from h9s.cli.resources.write import create_objects
+from h9s.cli.session import Session
+from h9s.config import ClientConfig, is_address
+from h9s.errors import AlreadyExistsError, H9sError, UsageError
+from h9s.kubeconfig import CONTEXT, GATEWAY_NAME
+from h9s.pki import make_csr
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+F = TypeVar("F", bound=Callable[..., Any])
+_USER = kind_of(User)
+
+
+@group("user")
+def COMMAND() -> None:
+    """Create, list and revoke users: people and programs with certificates of their own.
+
+    \b
+    howbectl user create alice --group developers -n shop
+    howbectl create rolebinding developers --clusterrole=edit --group=developers -n shop
+    howbectl user revoke alice
+    """
+
+
+def _file_options(function: F) -> F:
+    for option in (
+        click.option("--overwrite", is_flag=True, help="Replace files that exist."),
+        click.option(
+            "--address", metavar="HOST:PORT", help="For the kubeconfig: the user's way to the gateways."
+        ),
+        click.option("--duration", type=LIFETIME, help="How long the certificate is valid; default: a year."),
+        click.option(
+            "--dir",
+            "folder",
+            type=click.Path(path_type=Path),
+            metavar="FOLDER",
+            help="Where to write; default: ./NAME.",
+        ),
+    ):
+        function = option(function)
+    return function
+
+
+@COMMAND.command("create")
+@click.argument("name")
+@click.option("--group", "groups", multiple=True, metavar="GROUP", help="A group; may be repeated.")
+@_file_options
+@pass_session
+def _create(session: Session, /, name: str, groups: tuple[str, ...], **options: Any) -> None:
+    """Create a user, and write a howbectl.yaml and a kubeconfig for them.
+
+    The private key is made here and is only in these files. -n sets their default namespace. The user may do
+    nothing until a role is bound to them or to one of their groups.
+    """
+    order = _Order.parse(session, name, **options)
+    user = User()
+    user.metadata.name = name
+    user.spec.groups.extend(dict.fromkeys(groups))
+
+    async def work(client: Client) -> float:
+        addresses = await _find_addresses(client, order)
+        try:
+            (created,) = await create_objects(client, [user], session=session)
+        except AlreadyExistsError as error:
+            hint = f"`howbectl user issue {shlex.quote(name)}` writes new files"
+            raise AlreadyExistsError(f"{error.message}; {hint}") from error
+        try:
+            return await _issue_files(client, order, addresses)
+        except (Exception, asyncio.CancelledError):
+            await _remove_again(client, name, created.metadata.uid)
+            raise
+
+    expiry = session.run(work)
+    print_reports([(user, "created")])
+    _print_files(order, expiry)
+    binding = (
+        f"create rolebinding {shlex.quote(f'{name}-edit')} --clusterrole=edit --user={shlex.quote(name)}"
+    )
+    click.echo(
+        f"\nRights come from roles that are bound to the user{' or their groups' if groups else ''}, as in:"
+    )
+    click.echo(f"  howbectl {binding} -n {order.namespace}")
+
+
+@COMMAND.command("issue")
+@click.argument("name", shell_complete=complete_users)
+@_file_options
+@pass_session
+def _issue(session: Session, /, name: str, **options: Any) -> None:
+    """Write new files, with a new key, for a user who exists.
+
+    Earlier files stay valid. If one has got into the wrong hands, revoke the user and create them again:
+    their role bindings apply again.
+    """
+    order = _Order.parse(session, name, **options)
+
+    async def work(client: Client) -> float:
+        return await _issue_files(client, order, await _find_addresses(client, order))
+
+    _print_files(order, session.run(work))
+
+
+@COMMAND.command("list")
+@click.option("--no-headers", is_flag=True, help="Leave out the header.")
+@object_output_option("wide", "yaml", "json", "name")
+@pass_session
+def _list(session: Session, no_headers: bool, output: str | None) -> None:
+    """List the users and their groups."""
+    found = session.run(lambda client: read_target(client, Target(_USER), Query("")))
+    if output in (None, "wide"):
+        printer = TablePrinter(TableOptions(wide=bool(output), headers=not no_headers), clock=session.clock)
+        printer.show([found], empty_message="No users found; `howbectl user create NAME` creates one.")
+    else:
+        print_objects(found.objects, str(output), single=False)
+
+
+@COMMAND.command("revoke")
+@click.argument("names", nargs=-1, required=True, metavar="NAME...", shell_complete=complete_users)
+@pass_session
+def _revoke(session: Session, names: tuple[str, ...]) -> None:
+    """Delete users, which ends all their certificates and tokens. Role bindings stay."""
+    if "" in names:
+        raise UsageError("a user's name must not be empty")
+    wanted = [(Target(_USER, name), Query("")) for name in names]
+    done = session.run(lambda client: delete_targets(client, wanted, DeleteOptions()))
+    print_reports([(user, "revoked") for user in done.objects])
+    for error in done.missing:
+        click.echo(format_error(error), err=True)
+    if done.missing:
+        raise click.exceptions.Exit(1)
+
+
+@COMMAND.command("token")
+@click.argument("name", shell_complete=complete_users)
+@click.option("--duration", type=LIFETIME, help="How long it is valid; default: an hour.")
+@pass_session
+def _token(session: Session, name: str, duration: int | None) -> None:
+    """Print a bearer token of a user, for the REST API."""
+    answer = session.run(
+        lambda client: client.access.create_token(name, "", expiration_seconds=duration or 0)
+    )
+    click.echo(answer.token)
+
+
+@dataclass(frozen=True)
+class _Order:
+    """Which files are wanted."""
+
+    name: str
+    namespace: str
+    files: UserFiles
+    #: 0: the cluster's default.
+    seconds: int
+    #: Of the gateways; "": ask the cluster.
+    address: str
+
+    @classmethod
+    def parse(
+        cls,
+        session: Session,
+        name: str,
+        *,
+        folder: Path | None,
+        duration: int | None,
+        address: str | None,
+        overwrite: bool,
+    ) -> _Order:
+        """Raises UsageError, and CommandError if files are in the way."""
+        from h9s.cli.gateway_addresses import parse_address
+
+        if not name:
+            raise UsageError("a user's name must not be empty")
+        files = UserFiles(folder or Path(name), overwrite)
+        files.require_free()
+        gateway = "" if address is None else parse_address(address)
+        return cls(name, session.explicit_namespace or "default", files, duration or 0, gateway)
+
+
+@dataclass(frozen=True)
+class _Addresses:
+    servers: Sequence[str]
+    #: By the name of their context.
+    gateways: dict[str, str]
+
+
+async def _find_addresses(client: Client, order: _Order) -> _Addresses:
+    from h9s.cli.gateway_addresses import NoGatewayError, find_contexts, usual_contexts
+
+    replicas = (await client.cluster_status()).replicas
+    servers = [
+        *(each.api_address for each in replicas if is_address(each.api_address)),
+        *client.config.servers,
+    ]
+    try:
+        gateways = (
+            {CONTEXT: order.address} if order.address else await find_contexts(client, CONTEXT, local=False)
+        )
+    except NoGatewayError:
+        gateways = usual_contexts(CONTEXT, replicas, local=False)
+        print_warning("no gateway is ready: the kubeconfig names the addresses that gateways usually have")
+    return _Addresses(list(dict.fromkeys(servers)), gateways)
+
+
+async def _issue_files(client: Client, order: _Order, addresses: _Addresses) -> float:
+    """Write the files; return when their certificate ends."""
+    key, request = make_csr(order.name)
+    answer = await client.access.issue_certificate(order.name, request, expiration_seconds=order.seconds)
+    config = ClientConfig(
+        servers=tuple(addresses.servers),
+        ca=answer.trusted_ca_pem,
+        certificate=answer.certificate_pem,
+        key=key,
+        namespace=order.namespace,
+    )
+    # The gateways' certificates do not have the host of --address.
+    order.files.write(config, addresses.gateways, server_name=GATEWAY_NAME if order.address else "")
+    return answer.expires_at.seconds
+
+
+async def _remove_again(client: Client, name: str, uid: str) -> None:
+    try:
+        await client.delete(User, name, uid=uid)
+    except H9sError as error:
+        print_warning(
+            f"user {name!r} exists now, without files, and cannot be removed: {error.message}."
+            " `howbectl user issue` writes the files, `howbectl user revoke` removes the user"
+        )
+
+
+def _print_files(order: _Order, expiry: float) -> None:
+    until = datetime.fromtimestamp(expiry, UTC).strftime("%Y-%m-%d %H:%M UTC")
+    click.echo(f"Files for {order.name}, valid until {until}. They contain the private key:")
+    click.echo(f"  howbectl --config {shlex.quote(str(order.files.config))} auth whoami")
+    click.echo(f"  kubectl --kubeconfig {shlex.quote(str(order.files.kubeconfig))} auth whoami")

@@ -1,0 +1,64 @@
+"""The two files that a user gets."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from h9s.cli.errors import CommandError
+from h9s.config import ClientConfig
+from h9s.kubeconfig import kubeconfig_text
+from h9s.pki import write_private
+
+
+@dataclass(frozen=True)
+class UserFiles:
+    """A howbectl.yaml and a kubeconfig in one folder. Neither names another file."""
+
+    folder: Path
+    overwrite: bool = False
+
+    @property
+    def config(self) -> Path:
+        """The configuration of howbectl."""
+        return self.folder / "howbectl.yaml"
+
+    @property
+    def kubeconfig(self) -> Path:
+        """The configuration of kubectl."""
+        return self.folder / "kubeconfig"
+
+    def require_free(self) -> None:
+        """Raise CommandError if writing would replace something that must stay."""
+        for path in (self.config, self.kubeconfig):
+            if path.is_dir():
+                raise CommandError(f"{path} is a folder: choose another place with --dir")
+            if os.path.lexists(path) and not self.overwrite:
+                raise CommandError(f"{path} exists: choose another folder with --dir, or give --overwrite")
+
+    def write(self, config: ClientConfig, gateways: Mapping[str, str], *, server_name: str) -> None:
+        """Write both files, readable by their owner alone, or neither. Raises CommandError."""
+        kubeconfig = kubeconfig_text(config, gateways, server_name=server_name).encode()
+        staged = {
+            path: path.with_name(f".{path.name}.new.{os.getpid()}") for path in (self.config, self.kubeconfig)
+        }
+        is_new = not os.path.lexists(self.folder)
+        try:
+            self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            config.save(staged[self.config])
+            write_private(staged[self.kubeconfig], kubeconfig)
+            self.require_free()
+            for path, temporary in staged.items():
+                temporary.replace(path)
+        except OSError as error:
+            raise CommandError(f"cannot write the files in {self.folder}: {error.strerror}") from error
+        finally:
+            # After a success there is nothing to remove; after a failure, its own error is the one to tell.
+            with suppress(OSError):
+                for temporary in staged.values():
+                    temporary.unlink(missing_ok=True)
+                if is_new:
+                    self.folder.rmdir()

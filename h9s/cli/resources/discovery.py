@@ -1,0 +1,195 @@
+"""Finds the kinds that a command line names, built-in and custom ones.
+
+The cluster is asked for its definitions only when a name is not built in.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING
+
+from h9s._pb.extensions_pb2 import CustomResourceDefinition, CustomResourceDefinitionVersion
+from h9s.api.kinds import KINDS, ApiObject, CustomKind, Kind, find_kind, kind_of, unknown_kind
+from h9s.api.suggestions import suggestion
+from h9s.errors import H9sError, InvalidError, UnsupportedError
+
+if TYPE_CHECKING:
+    from h9s.cli.session import Session
+    from h9s.client.client import Client
+
+#: The built-in kinds of each category, in the order of the output.
+CATEGORIES = {
+    "all": (
+        "pods",
+        "replicationcontrollers",
+        "services",
+        "daemonsets.apps",
+        "deployments.apps",
+        "replicasets.apps",
+        "statefulsets.apps",
+        "horizontalpodautoscalers.autoscaling",
+        "cronjobs.batch",
+        "jobs.batch",
+    ),
+    "api-extensions": (
+        "mutatingadmissionpolicies",
+        "mutatingadmissionpolicybindings",
+        "mutatingwebhookconfigurations",
+        "validatingadmissionpolicies",
+        "validatingadmissionpolicybindings",
+        "validatingwebhookconfigurations",
+        "customresourcedefinitions",
+        "apiservices",
+    ),
+}
+
+
+async def discover(client: Client, with_schemas: Iterable[str] = ()) -> Sequence[CustomResourceDefinition]:
+    """Return all definitions; only those named in `with_schemas` have their schemas."""
+    try:
+        return await client.access.discover(with_schemas)
+    except UnsupportedError:
+        return ()  # no definition can be stored while the cluster has a replica of such a version
+
+
+class Discovery:
+    """The kinds of a session's cluster; without a session or a configuration, only the built-in ones.
+
+    Its methods may call the cluster, so they cannot be used inside `Session.run`; only `of` can.
+    """
+
+    def __init__(self, session: Session | None = None) -> None:
+        self._session = session
+        self._listed: list[CustomResourceDefinition] | None = None
+        #: By name: definitions with their schemas.
+        self._complete: dict[str, CustomResourceDefinition] = {}
+        #: By apiVersion and kind: what the command works with.
+        self._in_use: dict[tuple[str, str], Kind] = {}
+
+    def find(self, name: str) -> Kind:
+        """Return the kind of `widgets`, `wd`, `widgets.example.com` or `widgets.v1.example.com`. Without a
+        group, a built-in kind goes first. Raises InvalidError if there is none or more than one."""
+        return built_in_kind(name) or self.use([self.find_without_schema(name)])[0]
+
+    def find_without_schema(self, name: str) -> Kind:
+        """As `find`, for commands that need only the names of a kind."""
+        kind = built_in_kind(name) or self._custom_kind(name)
+        if kind is not None:
+            return kind
+        names = [text for each in self.custom_kinds() for text in each.names]
+        hint = suggestion(name.partition(".")[0], names)
+        raise InvalidError(f"unknown kind {name!r}{hint}" if hint else unknown_kind(name))
+
+    def expand(self, name: str) -> list[Kind]:
+        """Return the kinds of a category such as `all`, or the one kind of another name."""
+        category = name.lower()
+        if category not in CATEGORIES and (built_in_kind(name) or self._custom_kind(name)):
+            return [self.find(name)]
+        custom = [kind for kind in self.custom_kinds() if category in categories_of(kind)]
+        return [*map(find_kind, CATEGORIES.get(category, ())), *self.use(custom)] or [self.find(name)]
+
+    def custom_kinds(self) -> list[Kind]:
+        """Return all custom kinds, each in its preferred version. They may lack their schemas."""
+        return [kind for definition in self._definitions() for kind in served_kinds(definition)[:1]]
+
+    def versions_of(self, group: str, kind: str) -> list[Kind]:
+        """Return a custom kind in all versions that are served. They may lack their schemas."""
+        return [
+            served
+            for definition in self._definitions()
+            if (definition.spec.group, definition.spec.names.kind) == (group, kind)
+            for served in served_kinds(definition)
+        ]
+
+    def try_cluster(self) -> None:
+        """For commands that work without a cluster: warn if it gives no definitions, and go on without."""
+        from h9s.cli.printers.objects import print_warning
+
+        try:
+            self._definitions()
+        except H9sError as error:
+            print_warning(f"the cluster's custom kinds are not known: {error.message}")
+            self._listed = []
+
+    def add(self, definitions: Iterable[CustomResourceDefinition]) -> None:
+        """Use these definitions, which are about to be written, instead of the cluster's."""
+        self._complete.update((each.metadata.name, each) for each in definitions)
+
+    def use(self, kinds: Sequence[Kind]) -> list[Kind]:
+        """Return custom kinds with their schemas, and warn of deprecated versions."""
+        missing = {kind.resource for kind in kinds} - self._complete.keys()
+        if missing:
+            self.add(each for each in self._ask(missing) if each.metadata.name in missing)
+        return [self._use(kind) for kind in kinds]
+
+    def of(self, message: ApiObject) -> Kind:
+        """Return the kind of an object; a custom kind has its definition if the command has named it."""
+        kind = kind_of(message)
+        return self._in_use.get((kind.api_version, kind.kind), kind)
+
+    def _use(self, kind: Kind) -> Kind:
+        from h9s.api.custom_resources.versions import deprecation_warning
+        from h9s.cli.printers.objects import print_warning
+
+        key = (kind.api_version, kind.kind)
+        if key not in self._in_use:
+            definition = self._complete.get(kind.resource, CustomResourceDefinition())
+            found = [each for each in served_kinds(definition) if each.version == kind.version]
+            if not found:
+                raise InvalidError(f"{kind.api_version} {kind.kind} is no longer served")
+            self._in_use[key] = found[0]
+            if warning := deprecation_warning(definition, kind.api_version):
+                print_warning(warning)
+        return self._in_use[key]
+
+    def _custom_kind(self, name: str) -> Kind | None:
+        found: list[Kind] = []
+        for definition in self._definitions():
+            found += [kind for kind in served_kinds(definition) if _is_called(kind, name)][:1]
+        if len(found) > 1:
+            choices = " or ".join(kind.resource for kind in found)
+            raise InvalidError(f"{name!r} may be {choices}: name the group")
+        return found[0] if found else None
+
+    def _definitions(self) -> list[CustomResourceDefinition]:
+        if self._listed is None:
+            self._listed = list(self._ask(()))
+        return list(({each.metadata.name: each for each in self._listed} | self._complete).values())
+
+    def _ask(self, with_schemas: Iterable[str]) -> Sequence[CustomResourceDefinition]:
+        if self._session is None or not self._session.has_config:
+            return ()
+        return self._session.run(lambda client: discover(client, with_schemas))
+
+
+def built_in_kind(name: str) -> Kind | None:
+    """Return the built-in kind that a user means, if there is one."""
+    return next((kind for kind in KINDS if _is_called(kind, name)), None)
+
+
+def _is_called(kind: Kind, name: str) -> bool:
+    wanted, _, group = name.lower().partition(".")
+    return wanted in kind.names and group in ("", kind.group, f"{kind.version}.{kind.group}")
+
+
+def served_kinds(definition: CustomResourceDefinition) -> list[Kind]:
+    """Return the kind of a definition in each served version, the preferred one first."""
+    from h9s.api.custom_kinds import kind_of_definition
+    from h9s.api.custom_resources.versions import served_kind, served_versions
+
+    stored = kind_of_definition(definition)
+    return [kind for name in served_versions(definition) if (kind := served_kind(stored, name))]
+
+
+def custom_version(kind: Kind) -> CustomResourceDefinitionVersion | None:
+    """Return what the definition says about the version of a custom kind; None for other kinds."""
+    if not isinstance(kind, CustomKind) or kind.definition is None:
+        return None
+    return next((each for each in kind.definition.spec.versions if each.name == kind.version), None)
+
+
+def categories_of(kind: Kind) -> list[str]:
+    """Return the categories that a kind is in."""
+    if isinstance(kind, CustomKind) and kind.definition is not None:
+        return list(kind.definition.spec.names.categories)
+    return [category for category, names in CATEGORIES.items() if kind in map(find_kind, names)]

@@ -1,0 +1,51 @@
+"""The verbs and resources that roles name."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from h9s.cli.resources.discovery import Discovery
+
+VERBS = (
+    *("*", "get", "list", "watch", "create", "update", "patch", "delete", "deletecollection"),
+    *("proxy", "use", "bind", "escalate", "impersonate", "approve", "sign", "attest"),
+)
+URL_VERBS = ("*", "get", "post", "put", "delete", "patch", "head", "options")
+#: Resources that roles name, but that have no stored objects: their groups.
+_NOT_STORED = {
+    "groups": "",
+    "uids": "authentication.k8s.io",
+    "userextras": "authentication.k8s.io",
+    "tokenreviews": "authentication.k8s.io",
+    "selfsubjectreviews": "authentication.k8s.io",
+    "subjectaccessreviews": "authorization.k8s.io",
+    "localsubjectaccessreviews": "authorization.k8s.io",
+    "selfsubjectaccessreviews": "authorization.k8s.io",
+    "selfsubjectrulesreviews": "authorization.k8s.io",
+}
+
+
+class Resource(NamedTuple):
+    """What a rule calls a kind."""
+
+    group: str
+    plural: str
+    namespaced: bool
+
+
+def find_resource(text: str, known: Discovery, *, impersonated: bool = False) -> Resource:
+    """Return the resource of `deploy`, `widgets.example.com`, `*` or `*.apps`. Raises InvalidError.
+
+    `impersonated`: `users` are those of the verb `impersonate`, and not the objects of kind User.
+    """
+    plural, _, group = text.lower().partition(".")
+    if plural == "*" or (plural in ("pods", "nodes") and group == "metrics.k8s.io"):
+        return Resource(group, plural, plural != "nodes")
+    if impersonated and text.lower() in ("user", "users"):
+        return Resource("", "users", False)
+    if plural in _NOT_STORED and group in ("", _NOT_STORED[plural]):
+        return Resource(_NOT_STORED[plural], plural, plural.startswith("local"))
+    if (plural, group) == ("events", "events.k8s.io"):
+        return Resource(group, plural, True)
+    kind = known.find_without_schema(text)
+    return Resource(kind.group, kind.plural, kind.namespaced)
