@@ -1,4 +1,4 @@
-"""Kubernetes' protobuf. deployment.pb and deployment.json are one object from kube-apiserver 1.20."""
+"""Kubernetes' protobuf. Each .pb file and its .json file are one object from kube-apiserver 1.20."""
 
 import json
 import random
@@ -24,6 +24,17 @@ def test_both_encodings_of_kubernetes_give_the_same_object():
     assert decoded.unknown == []
     written = to_document(decoded.message, "apps/v1")
     assert (written["metadata"], written["status"]) == (RECORDED_JSON["metadata"], RECORDED_JSON["status"])
+
+
+@pytest.mark.parametrize("name", ["api_service", "definition", "webhooks"])
+def test_so_do_those_of_the_kinds_that_extend_the_api(name):
+    body, text = (Path(__file__).with_name(f"{name}.{each}").read_bytes() for each in ("pb", "json"))
+    document = json.loads(text)
+    kind = find_kind(document["kind"])
+    decoded = from_document(protobuf.decode(body), kind)
+    assert decoded == from_document(document, kind)
+    assert to_document(decoded.message, kind.api_version) == document
+    assert from_document(protobuf.decode(protobuf.encode(document)), kind) == decoded
 
 
 def test_every_resource_of_kubernetes_is_in_the_table():
