@@ -115,6 +115,7 @@ class Change:
             manager=self._options.field_manager,
             now=self._now,
             subresource=subresource,
+            kind=self._request.kind,
         )
         return new
 
