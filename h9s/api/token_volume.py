@@ -40,6 +40,11 @@ _VOLUME = _new_volume()
 _MOUNT = volumes_pb2.VolumeMount(name=NAME, read_only=True, mount_path=PATH)
 
 
+def is_automatic(volume: volumes_pb2.Volume) -> bool:
+    """Whether admission has added the volume: the pod did not ask for it, and must run without it."""
+    return volume.name == NAME and volume.HasField("projected")
+
+
 def add(spec: core_pb2.PodSpec) -> None:
     """Mount the volume in every container that has nothing at its path, in place. May be repeated.
 
@@ -75,7 +80,7 @@ def keep(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> None:
 
 
 def _keep(new: _Entries, old: _Entries) -> None:
-    added = [entry for entry in old if entry.name == NAME]
+    added = [entry for entry in old if entry.name.startswith(NAME_PREFIX)]
     if [entry for entry in new if entry not in added] == [entry for entry in old if entry not in added]:
         del new[:]
         new.extend(old)

@@ -44,6 +44,7 @@ from h9s.kubelet.status.termination_messages import TerminationMessages
 from h9s.kubelet.status.termination_messages import sweep as sweep_messages
 from h9s.kubelet.volumes import linux_mounts
 from h9s.kubelet.volumes.local_path import LocalPathProvisioner
+from h9s.kubelet.volumes.tokens import ServiceAccountTokens
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from h9s.time_limit import time_limit
 
@@ -96,15 +97,19 @@ class Howbelet:
         self._names = ClusterNamesWatch(
             self._network, data_dir / "cluster-dns", patience_seconds=settings.dns_patience_seconds
         )
+        self._tokens = ServiceAccountTokens(client, on_change=self._on_reference_change)
+        may_mount = linux_mounts.may_mount()
         self._run_options = RunOptionsGenerator(
             self._objects,
-            VolumeManager(data_dir, may_mount=linux_mounts.may_mount()),
+            VolumeManager(data_dir, may_mount=may_mount),
             services=self._services,
+            tokens=self._tokens,
             recorder=self._recorder,
             find=self.desired.get,
             host_ip=settings.worker.host_ip,
             names=self._names,
             connects=network is not None,
+            can_mount=may_mount or runtime.has_own_files,
         )
         directory = settings.local_path_directory
         self._local_paths = (
@@ -150,6 +155,7 @@ class Howbelet:
             self._recorder.record(self._node_reference(), "Warning", "RuntimeSettings", info.warning)
         async with asyncio.TaskGroup() as group:
             group.create_task(self._objects.run(), name="objects that pods refer to")
+            group.create_task(self._tokens.run(), name="tokens")
             group.create_task(self._services.run(), name="services")
             group.create_task(self._withdrawals.run(), name="withdrawals")
             self._informer.add_handler(self.desired.update)

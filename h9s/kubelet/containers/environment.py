@@ -24,11 +24,20 @@ V = TypeVar("V")
 
 
 @dataclass(frozen=True)
+class TokenSpec:
+    """Which token of its service account a pod asks for. `audience` "": the API's own."""
+
+    audience: str
+    expiration_seconds: int
+
+
+@dataclass(frozen=True)
 class Referenced:
-    """The objects that a pod refers to, by name; those that do not exist are left out."""
+    """The objects that a pod refers to, by name, and its tokens; those that do not exist are left out."""
 
     config_maps: Mapping[str, config_pb2.ConfigMap] = field(default_factory=lambda: MappingProxyType({}))
     secrets: Mapping[str, config_pb2.Secret] = field(default_factory=lambda: MappingProxyType({}))
+    tokens: Mapping[TokenSpec, bytes] = field(default_factory=lambda: MappingProxyType({}))
 
 
 @dataclass(frozen=True)

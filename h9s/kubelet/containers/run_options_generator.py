@@ -1,22 +1,25 @@
 """Generates the environment variables and mounts of containers.
 
-Volumes from ConfigMaps, Secrets and the downward API are updated for as long as their pod may run.
+Volumes with ConfigMaps, Secrets, tokens and the downward API are updated for as long as their pod may run.
 """
 
 from __future__ import annotations
 
 import asyncio
+import copy
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import NoReturn, Protocol, TypeVar
 
 from h9s._pb import config_pb2, core_pb2, volumes_pb2
-from h9s.api import pods
+from h9s.api import pods, token_volume
 from h9s.api.kinds import M
 from h9s.client.object_watches import ObjectReader
-from h9s.errors import H9sError, NotFoundError
+from h9s.errors import H9sError, NotFoundError, UnsupportedError
 from h9s.kubelet.containers import environment as env
 from h9s.kubelet.containers import etc_files
 from h9s.kubelet.containers.environment import service_variables
@@ -28,6 +31,7 @@ from h9s.kubelet.containers.service_lister import ServiceReader
 from h9s.kubelet.runtime import Mount
 from h9s.kubelet.settings import PodEventRecorder
 from h9s.kubelet.volumes import payload, volume_manager
+from h9s.kubelet.volumes.tokens import TokenReader
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 
 logger = logging.getLogger(__name__)
@@ -64,17 +68,22 @@ class RunOptionsGenerator:
         volumes: VolumeManager,
         *,
         services: ServiceReader,
+        tokens: TokenReader,
         recorder: PodEventRecorder,
         find: Callable[[str], core_pb2.Pod | None],
         host_ip: str,
         names: ClusterNamesReader | None = None,
         connects: bool = False,
+        can_mount: bool = True,
     ) -> None:
         """`find`: returns a pod of this node by its uid. `names`: the cluster's DNS; None: there is none.
-        `connects`: the howbelet connects the pods, not their runtime."""
+        `connects`: the howbelet connects the pods, not their runtime. `can_mount`: whether the runtime can
+        give containers any volume."""
         self._objects = objects
         self._volumes = volumes
         self._services = services
+        self._tokens = tokens
+        self._can_mount = can_mount
         self._recorder = recorder
         self._find = find
         self._connects = connects
@@ -92,8 +101,12 @@ class RunOptionsGenerator:
 
     async def generate(self, pod: core_pb2.Pod, container: core_pb2.Container, *, pod_ip: str) -> RunOptions:
         names = await self._names.settled()
+        no_token: list[str] = []
+        if not self._can_mount and _mounts_token(container):
+            no_token.append("the process runtime can mount it only as root")
+            pod, container = _without_token(pod, container)
         async with self._locks[pod.metadata.uid]:
-            volume_paths = await self._prepare(pod)
+            volume_paths = await self._prepare(pod, no_token)
             found = env.environment(
                 pod,
                 container,
@@ -106,8 +119,14 @@ class RunOptionsGenerator:
                 services=await self._service_variables(pod),
             )
             mounts = await self._volumes.container_mounts(pod, container, volume_paths, found.variables)
+            if len(mounts) < len(container.volume_mounts):
+                no_token.append(f"{token_volume.PATH} would be inside a read-only volume")
             mounts += self._network_files(pod, mounts, pod_ip, names)
         warnings = volume_manager.warnings(pod, may_mount=self._volumes.may_mount)
+        warnings += tuple(
+            PodWarning("NoServiceAccountToken", f"container {container.name} starts without a token: {why}")
+            for why in no_token
+        )
         return RunOptions(found.variables, mounts, found.warnings + warnings)
 
     async def pull_logins(self, pod: core_pb2.Pod) -> tuple[list[Login], list[PodWarning]]:
@@ -132,6 +151,7 @@ class RunOptionsGenerator:
             await self._volumes.remove(uid)
             # Not before: the previous holder of the lock may just have read an object.
             self._objects.release(uid)
+            self._tokens.release(uid)
         self._locks.pop(uid, None)
 
     def touch(self, uid: str) -> None:
@@ -165,7 +185,7 @@ class RunOptionsGenerator:
                 return
             used = volume_manager.used_volumes(pod)
             try:
-                referenced = await self._shown(pod, used)
+                referenced = await self._shown(pod, used, [])
             except VolumeError as error:
                 faults = [error]
             else:
@@ -186,17 +206,33 @@ class RunOptionsGenerator:
         except H9sError as error:
             raise ContainerConfigError(error.message) from error
 
-    async def _prepare(self, pod: core_pb2.Pod) -> dict[str, volume_manager.VolumePath]:
+    async def _prepare(self, pod: core_pb2.Pod, no_token: list[str]) -> dict[str, volume_manager.VolumePath]:
         used = volume_manager.used_volumes(pod)
         if not used:
             return {}
-        referenced = await self._shown(pod, used)
+        referenced = await self._shown(pod, used, no_token)
         return await self._volumes.mount_volumes(pod, self._objects, referenced, self.allocatable)
 
-    async def _shown(self, pod: core_pb2.Pod, volumes: Sequence[volumes_pb2.Volume]) -> env.Referenced:
-        return await self._referenced(
-            pod, payload.config_maps_of(volumes), payload.secrets_of(volumes), VolumeError
-        )
+    async def _shown(
+        self, pod: core_pb2.Pod, volumes: Sequence[volumes_pb2.Volume], no_token: list[str]
+    ) -> env.Referenced:
+        """What the volumes show. Adds to `no_token` why a token is missing that the pod does not wait for."""
+        # No watch for each namespace, and no waiting for the controller that publishes this ConfigMap.
+        config_maps = payload.config_maps_of(volumes) - {token_volume.ROOT_CA_CONFIG_MAP}
+        found = await self._referenced(pod, config_maps, payload.secrets_of(volumes), VolumeError)
+        tokens = {}
+        for volume in volumes:
+            for path, spec in payload.tokens_of(volume).items():
+                stored = partial(self._volumes.stored_token, pod.metadata.uid, volume.name, path)
+                try:
+                    tokens[spec] = await self._tokens.get(pod, spec, stored=stored)
+                except H9sError as error:
+                    # UnsupportedError: the apiservers are of a version whose pods ran without tokens.
+                    if not (token_volume.is_automatic(volume) or isinstance(error, UnsupportedError)):
+                        raise VolumeError(f"volume {volume.name!r} has no token: {error.message}") from error
+                    no_token.append(f"{error.message}; volume {volume.name!r} gets it later")
+        root_ca = {token_volume.ROOT_CA_CONFIG_MAP: self._tokens.root_ca()}
+        return replace(found, config_maps={**found.config_maps, **root_ca}, tokens=tokens)
 
     def _network_files(
         self, pod: core_pb2.Pod, mounts: Iterable[Mount], pod_ip: str, names: ClusterNames
@@ -241,6 +277,19 @@ class RunOptionsGenerator:
         except H9sError as error:
             raise error_class(error.message) from error
         return {name: obj for name, obj in zip(ordered, found, strict=True) if obj is not None}
+
+
+def _mounts_token(container: core_pb2.Container) -> bool:
+    return any(mount.name == token_volume.NAME for mount in container.volume_mounts)
+
+
+def _without_token(
+    pod: core_pb2.Pod, container: core_pb2.Container
+) -> tuple[core_pb2.Pod, core_pb2.Container]:
+    """Copies without the volume that admission has added."""
+    pod = copy.deepcopy(pod)
+    token_volume.remove(pod.spec)
+    return pod, next(each for each in pods.all_containers(pod) if each.name == container.name)
 
 
 def _holds(file: Path, content: bytes) -> bool:

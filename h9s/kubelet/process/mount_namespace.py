@@ -24,6 +24,7 @@ CLONE_NEWNS = 0x00020000
 MS_RDONLY, MS_REMOUNT, MS_BIND, MS_REC, MS_PRIVATE = 1, 32, 4096, 16384, 1 << 18
 #: The flags of a mount that statvfs tells as mount takes them: no set-uid, no devices, no programs.
 KEPT_FLAGS = 2 | 4 | 8
+RUN = "/run"
 libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -56,18 +57,27 @@ def copy_root(work: int) -> None:
     """Change to a new root directory that has everything of the host's."""
     root = f"/proc/self/fd/{work}/root"
     os.mkdir(root)
-    for entry in os.scandir("/"):
-        copied = f"{root}/{entry.name}"
-        if entry.is_symlink():
-            os.symlink(os.readlink(entry.path), copied)
-            continue
-        if entry.is_dir():
-            os.mkdir(copied)
-        else:
-            os.close(os.open(copied, os.O_CREAT, 0o644))
-        mount(entry.path, copied, "", MS_BIND | MS_REC)
+    bind_entries("/", root)
     os.chroot(root)
     os.chdir("/")
+
+
+def bind_entries(directory: str, copy: str) -> None:
+    """Show all entries of a directory in another, empty one."""
+    for entry in os.scandir(directory):
+        copied = f"{copy}/{entry.name}"
+        try:
+            if entry.is_symlink():
+                os.symlink(os.readlink(entry.path), copied)
+                continue
+            if entry.is_dir():
+                os.mkdir(copied)
+            else:
+                os.close(os.open(copied, os.O_CREAT, 0o644))
+            mount(entry.path, copied, "", MS_BIND | MS_REC)
+        except FileNotFoundError:
+            # It has been removed meanwhile.
+            continue
 
 
 def make_target(target: str, is_directory: bool, work: str, own: list[str]) -> str:
@@ -82,13 +92,32 @@ def make_target(target: str, is_directory: bool, work: str, own: list[str]) -> s
     above, first = os.path.dirname(target), target
     while not os.path.isdir(above):
         above, first = os.path.dirname(above), above
-    if above != "/" and not any(f"{above}/".startswith(f"{one}/") for one in own):
+    if above == RUN and RUN not in own:
+        cover_run(work)
+    elif above != "/" and not is_own(above, own):
         cover(above, work)
         first = above
     os.makedirs(target if is_directory else os.path.dirname(target), exist_ok=True)
     if not is_directory:
         os.close(os.open(target, os.O_CREAT, 0o644))
     return first
+
+
+def is_own(directory: str, own: list[str]) -> bool:
+    """Whether the directory is in one of `own`, and not in a mount of the host that is shown below that."""
+    while directory not in own:
+        if os.path.ismount(directory):
+            return False
+        directory = os.path.dirname(directory)
+    return True
+
+
+def cover_run(work: str) -> None:
+    """Mount a copy over /run, where nearly every container gets its token. Through an overlay, nobody could
+    connect to the sockets there."""
+    os.mkdir(work)
+    bind_entries(RUN, work)
+    mount(work, RUN, "", MS_BIND | MS_REC)
 
 
 def cover(directory: str, work: str) -> None:

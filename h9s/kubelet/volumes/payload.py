@@ -9,11 +9,11 @@ from typing import TypeAlias
 from h9s._pb import core_pb2, meta_pb2, volumes_pb2
 from h9s.api import pods
 from h9s.errors import InvalidError
-from h9s.kubelet.containers.environment import Referenced
+from h9s.kubelet.containers.environment import Referenced, TokenSpec
 from h9s.kubelet.containers.resource_fields import Allocatable, resource_value
 from h9s.kubelet.containers.run_options import VolumeError
 
-_DEFAULT_MODE = 0o644
+_DEFAULT_MODE, _PRIVATE_MODE = 0o644, 0o600
 
 
 @dataclass(frozen=True)
@@ -102,10 +102,25 @@ def secrets_of(volumes: Iterable[volumes_pb2.Volume]) -> set[str]:
     }
 
 
+def tokens_of(volume: volumes_pb2.Volume) -> dict[str, TokenSpec]:
+    """The tokens in the volume, by path."""
+    return {
+        _checked(source.service_account_token.path): _spec_of(source.service_account_token)
+        for source in volume.projected.sources
+        if source.HasField("service_account_token")
+    }
+
+
 def payload(
-    volume: volumes_pb2.Volume, pod: core_pb2.Pod, referenced: Referenced, allocatable: Allocatable
+    volume: volumes_pb2.Volume,
+    pod: core_pb2.Pod,
+    referenced: Referenced,
+    allocatable: Allocatable,
+    *,
+    may_chown: bool = True,
 ) -> Payload:
-    """All files of the volume. Raises VolumeError if something is missing that is not optional."""
+    """All files of the volume, but tokens that `referenced` lacks. Raises VolumeError if something else is
+    missing that is not optional. `may_chown`: whether tokens can be given to the pod's user or group."""
     try:
         if volume.HasField("config_map"):
             source = volume.config_map
@@ -117,13 +132,41 @@ def payload(
             fields = volume.downward_api
             return _of_pod(fields.items, pod, allocatable, _Owner.of(fields))
         found: dict[str, File] = {}
+        owner = _Owner.of(volume.projected)
         for part in volume.projected.sources:
-            found |= _of_projection(part, pod, referenced, allocatable, _Owner.of(volume.projected))
+            if not part.HasField("service_account_token"):
+                found |= _of_projection(part, pod, referenced, allocatable, owner)
+            elif content := referenced.tokens.get(_spec_of(token := part.service_account_token)):
+                file = _token_file(content, token, pod, owner) if may_chown else File(content, owner.mode)
+                found[_checked(token.path)] = file
         return found
     except InvalidError as error:
         raise VolumeError(f"volume {volume.name!r}: {error.message}") from error
     except VolumeError as error:
         raise VolumeError(f"volume {volume.name!r}: {error.message}") from None
+
+
+def _spec_of(token: volumes_pb2.ServiceAccountTokenProjection) -> TokenSpec:
+    return TokenSpec(token.audience, token.expiration_seconds)
+
+
+def _token_file(
+    content: bytes, token: volumes_pb2.ServiceAccountTokenProjection, pod: core_pb2.Pod, owner: _Owner
+) -> File:
+    """Only for the pod's user or fsGroup, if it has one."""
+    named = token.user if token.HasField("user") else owner.user
+    user = _common_user(pod) if named is None else named
+    is_private = user is not None or pod.spec.security_context.HasField("fs_group")
+    return File(content, _PRIVATE_MODE if is_private else owner.mode, user)
+
+
+def _common_user(pod: core_pb2.Pod) -> int | None:
+    """The runAsUser of all containers; None unless they have the same."""
+    context = pod.spec.security_context
+    default = context.run_as_user if context.HasField("run_as_user") else None
+    contexts = (each.security_context for each in (*pod.spec.init_containers, *pod.spec.containers))
+    users = {each.run_as_user if each.HasField("run_as_user") else default for each in contexts}
+    return users.pop() if len(users) == 1 else None
 
 
 def _of_projection(

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
@@ -127,6 +127,30 @@ def make(volume: Path, point: MountPoint) -> None:
         os.close(os.open(name, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o644, dir_fd=directory))
     finally:
         os.close(directory)
+
+
+def prepare_token_mount(token: Mount, mounts: Iterable[Mount], *, own: Collection[Mount]) -> bool:
+    """Whether a runtime can mount the token that admission has added. Creates its mount point if that is in a
+    read-only volume, such as a Secret at /run/secrets, but only in the pod's `own` volumes."""
+    target = _in_run(token)
+    above = [mount for mount in mounts if _in_run(mount) in target.parents]
+    outer = max(above, key=lambda mount: len(_in_run(mount).parts), default=None)
+    if outer is None or not outer.read_only:
+        return True
+    below = str(target.relative_to(_in_run(outer)))
+    if outer not in own:
+        return os.path.isdir(os.path.join(outer.host_path, below))
+    try:
+        make(Path(outer.host_path), MountPoint(below, True))
+    except (OSError, ValueError, ContainerConfigError):
+        return False
+    return True
+
+
+def _in_run(mount: Mount) -> PurePosixPath:
+    """The mount's path in an image whose /var/run is a link to /run, as in most."""
+    path = PurePosixPath(mount.container_path)
+    return "/run" / path.relative_to("/var/run") if path.is_relative_to("/var/run") else path
 
 
 def _close(descriptor: int | None) -> None:

@@ -2,7 +2,7 @@
 
   <folder>/<pod uid>/volumes/<name>              emptyDir; ConfigMaps and the like
   <folder>/<pod uid>/sub_paths/<container>/<n>   bind mounts of subPaths
-  <memory>/<pod uid>/<name>                      Secrets, in memory
+  <memory>/<pod uid>/<name>                      Secrets and tokens, in memory
 
 The paths of hostPath volumes and claims are never below these directories, so removing a pod's directory
 cannot delete them. All disk access runs in threads.
@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import pods, quantity
+from h9s.api import pods, quantity, token_volume
 from h9s.client.object_watches import ObjectReader
 from h9s.errors import InvalidError
 from h9s.kubelet.containers.environment import Referenced, expand, names_in
@@ -63,6 +63,8 @@ class VolumeManager:
         self._memory_lock = threading.Lock()
         #: (uid, volume) of claims whose fsGroup has been applied: a large volume takes long.
         self._given: set[tuple[str, str]] = set()
+        #: What `refresh` need not write again, by uid and volume. Every change of a pod causes a refresh.
+        self._written: dict[str, dict[str, payload.Payload]] = {}
         #: Pods whose volumes could not be removed so far.
         self._stuck: set[str] = set()
 
@@ -84,7 +86,9 @@ class VolumeManager:
             if volume.HasField("ephemeral") or volume.HasField("persistent_volume_claim"):
                 volume_paths[volume.name] = await self._claimed(pod, volume, objects)
             elif payload.shows_objects(volume):
-                volume_paths[volume.name] = await self._show(pod, volume, referenced, allocatable)
+                volume_paths[volume.name] = await self._show(
+                    pod, volume, self._payload(pod, volume, referenced, allocatable)
+                )
             else:
                 volume_paths[volume.name] = await asyncio.to_thread(self._make, pod, volume, {})
         return volume_paths
@@ -97,7 +101,9 @@ class VolumeManager:
         faults = []
         for volume in filter(payload.shows_objects, used_volumes(pod)):
             try:
-                await self._show(pod, volume, referenced, allocatable)
+                files = self._payload(pod, volume, referenced, allocatable)
+                if files != self._written.get(pod.metadata.uid, {}).get(volume.name):
+                    await self._show(pod, volume, files)
             except VolumeError as error:
                 faults.append(error)
         return faults
@@ -118,6 +124,7 @@ class VolumeManager:
         """Remove everything of that pod. Returns whether that succeeded; if not, `uids` still lists the
         pod."""
         self._given = {key for key in self._given if key[0] != uid}
+        self._written.pop(uid, None)
         return not self.has(uid) or await asyncio.to_thread(self._remove, uid)
 
     def uids(self) -> set[str]:
@@ -131,17 +138,30 @@ class VolumeManager:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         return path
 
+    def stored_token(self, uid: str, volume: str, path: str) -> bytes:
+        """The token that a volume has now; b"" if there is none."""
+        folder = self._memory / uid if self.may_mount else self._folder / uid / "volumes"
+        try:
+            return (folder / volume / path).read_bytes()
+        except (OSError, ValueError):
+            # Writing the volume reports what is wrong with it.
+            return b""
+
     # -- making
 
+    def _payload(
+        self, pod: core_pb2.Pod, volume: volumes_pb2.Volume, referenced: Referenced, allocatable: Allocatable
+    ) -> payload.Payload:
+        return payload.payload(volume, pod, referenced, allocatable, may_chown=self.may_mount)
+
     async def _show(
-        self,
-        pod: core_pb2.Pod,
-        volume: volumes_pb2.Volume,
-        referenced: Referenced,
-        allocatable: Allocatable,
+        self, pod: core_pb2.Pod, volume: volumes_pb2.Volume, files: payload.Payload
     ) -> VolumePath:
-        files = payload.payload(volume, pod, referenced, allocatable)
-        return await asyncio.to_thread(self._make, pod, volume, files)
+        written = self._written.setdefault(pod.metadata.uid, {})
+        written.pop(volume.name, None)
+        path = await asyncio.to_thread(self._make, pod, volume, files)
+        written[volume.name] = files
+        return path
 
     def _make(self, pod: core_pb2.Pod, volume: volumes_pb2.Volume, files: payload.Payload) -> VolumePath:
         try:
@@ -150,7 +170,9 @@ class VolumeManager:
                 return VolumePath(Path(volume.host_path.path))
             if payload.shows_objects(volume):
                 path = self._payload_path(pod.metadata.uid, volume)
-                write_payload(path, files, group=_fs_group(pod))
+                # Without root, an fsGroup fails only the pods that have asked for a volume.
+                has_group = self.may_mount or not token_volume.is_automatic(volume)
+                write_payload(path, files, group=_fs_group(pod) if has_group else None)
                 return VolumePath(path, read_only=True, is_ours=True, is_of_pod=True)
             if volume.HasField("empty_dir"):
                 return VolumePath(self._empty_dir(pod, volume), is_of_pod=True)
@@ -241,6 +263,12 @@ class VolumeManager:
         for wanted, mount in zip(container.volume_mounts, found, strict=True):
             if mount.read_only and volume_paths[wanted.name].is_of_pod:
                 _make_mount_points(mount, found, container)
+        names = [wanted.name for wanted in container.volume_mounts]
+        if token_volume.NAME in names:
+            own = [mount for name, mount in zip(names, found, strict=True) if volume_paths[name].is_of_pod]
+            index = names.index(token_volume.NAME)
+            if not sub_paths.prepare_token_mount(found[index], found, own=own):
+                del found[index]
         return tuple(found)
 
     def _sub_path(self, place: VolumePath, sub_path: str, pinned: Path) -> Path:
@@ -322,8 +350,6 @@ def warnings(pod: core_pb2.Pod, *, may_mount: bool) -> tuple[PodWarning, ...]:
             texts.append(f"volume {volume.name!r} is on disk: the howbelet needs root to mount a tmpfs")
         if volume.empty_dir.size_limit and (volume.empty_dir.medium != "Memory" or not may_mount):
             texts.append(f"the sizeLimit of volume {volume.name!r} is not enforced")
-        if any(part.HasField("service_account_token") for part in volume.projected.sources):
-            texts.append(f"volume {volume.name!r} has no token: h9s does not issue service account tokens")
     return tuple(PodWarning("NotEnforced", text) for text in texts)
 
 

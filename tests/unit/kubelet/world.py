@@ -9,8 +9,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from h9s._pb import core_pb2, meta_pb2, services_pb2
+from h9s._pb import config_pb2, core_pb2, meta_pb2, services_pb2
 from h9s.api.pods import container_statuses
+from h9s.errors import UnsupportedError
+from h9s.kubelet.containers.environment import TokenSpec
 from h9s.kubelet.containers.run_options_generator import RunOptionsGenerator
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
 from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod
@@ -171,6 +173,19 @@ class FakeProbeManager(PodProbeManager):
         return {(one.target.container.name, key.kind.value) for key, one in self.wanted.items()}
 
 
+class NoTokens:
+    """As with apiservers that issue none."""
+
+    def root_ca(self) -> config_pb2.ConfigMap:
+        return config_pb2.ConfigMap(data={"ca.crt": "the CA"})
+
+    async def get(self, pod: core_pb2.Pod, spec: TokenSpec, *, stored: Callable[[], bytes]) -> bytes:
+        raise UnsupportedError("no tokens")
+
+    def release(self, uid: str) -> None:
+        pass
+
+
 class World:
     """A node with one pod on it."""
 
@@ -196,6 +211,7 @@ class World:
             self.objects,
             self.volumes,
             services=self.services,
+            tokens=NoTokens(),
             recorder=self.recorder,
             find=self.desired.get,
             host_ip="192.0.2.1",
