@@ -104,10 +104,14 @@ def in_scope(quota: config_pb2.ResourceQuota, message: ApiObject) -> bool:
     )
 
 
-def counted_kinds(hard: Collection[str], custom_kinds: Iterable[Kind] = ()) -> list[Kind]:
-    """The kinds, built-in or among `custom_kinds`, whose objects can take of these resources."""
-    built_in = [kind for kind in KINDS if kind.namespaced and any(_concerns(kind, name) for name in hard)]
-    return built_in + [kind for kind in custom_kinds if kind.namespaced and count_resource(kind) in hard]
+def counted_kinds(hard: Iterable[str]) -> list[Kind]:
+    """The built-in kinds whose objects can take of these resources."""
+    return [kind for kind in KINDS if kind.namespaced and any(_concerns(kind, name) for name in hard)]
+
+
+def counted_custom_kinds(hard: Collection[str], custom_kinds: Iterable[Kind]) -> list[Kind]:
+    """Those of the custom kinds whose number is among these resources. Their objects take nothing else."""
+    return [kind for kind in custom_kinds if kind.namespaced and count_resource(kind) in hard]
 
 
 def count_resource(kind: Kind) -> str:

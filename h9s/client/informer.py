@@ -86,9 +86,13 @@ async def list_and_watch(
 class Collection(Generic[M]):
     """The objects of one kind, and handlers for their changes."""
 
-    def __init__(self, cls: type[M], *, isolate_handlers: bool = False) -> None:
-        """`isolate_handlers`: log what a handler raises, and call the next one; otherwise it propagates."""
+    def __init__(
+        self, cls: type[M], *, isolate_handlers: bool = False, key: Callable[[M], Key] = key_of
+    ) -> None:
+        """`isolate_handlers`: log what a handler raises, and call the next one; otherwise it propagates.
+        `key`: tells objects apart, where namespace and name do not."""
         self.cls = cls
+        self.key_of = key
         self._call = call_handler if isolate_handlers else _call_directly
         self._objects: dict[Key, M] = {}
         #: Whether somebody has a snapshot of `_objects`: then the next change copies it first.
@@ -140,7 +144,7 @@ class Collection(Generic[M]):
     def replace_all(self, objects: Iterable[M], *, is_first: bool = False) -> None:
         """These are all objects now. Only for the informer. `is_first`: objects known so far are from another
         process, so even one with the same resourceVersion may differ."""
-        current = {key_of(obj): obj for obj in objects}
+        current = {self.key_of(obj): obj for obj in objects}
         for key in [key for key in self._objects if key not in current]:
             self.apply(key, None)
         for key, new in current.items():
@@ -156,6 +160,7 @@ class Index(Generic[M, V]):
         """`values_of`: the values under which an object is found; none, one or more. It must depend only on
         the object. An object for which it raises is not found."""
         self._values_of = values_of
+        self._key_of = collection.key_of
         self._found: defaultdict[V, dict[Key, M]] = defaultdict(dict)
         # Two handlers: if the new object has no valid value, the old one must be removed all the same.
         collection.add_handler(self._remove_old)
@@ -176,7 +181,7 @@ class Index(Generic[M, V]):
         if old is None:
             return
         for value in list(self._values_of(old)):
-            self._found[value].pop(key_of(old), None)
+            self._found[value].pop(self._key_of(old), None)
             if not self._found[value]:
                 del self._found[value]
 
@@ -184,7 +189,7 @@ class Index(Generic[M, V]):
         if new is None:
             return
         for value in list(self._values_of(new)):
-            self._found[value][key_of(new)] = new
+            self._found[value][self._key_of(new)] = new
 
 
 class Informer(Collection[M]):
@@ -198,6 +203,7 @@ class Informer(Collection[M]):
         namespace: str = "",
         label_selector: str = "",
         field_selector: str = "",
+        metadata_only: bool = False,
         resync_seconds: float = 0.0,
         retry: RetryPolicy = DEFAULT_POLICY,
     ) -> None:
@@ -212,6 +218,7 @@ class Informer(Collection[M]):
         self._namespace = namespace
         self._label_selector = label_selector
         self._field_selector = field_selector
+        self._metadata_only = metadata_only
         self._resync_seconds = resync_seconds
         self._backoff = Backoff(retry, client.rng)
         labels = (client.name, kind_of(cls).kind)
@@ -260,6 +267,7 @@ class Informer(Collection[M]):
             self._namespace,
             label_selector=self._label_selector,
             field_selector=self._field_selector,
+            metadata_only=self._metadata_only,
         )
         self.replace_all(listing.items, is_first=not self.has_synced)
         self._advance(listing.revision)
@@ -272,6 +280,7 @@ class Informer(Collection[M]):
             label_selector=self._label_selector,
             field_selector=self._field_selector,
             after_revision=self.revision,
+            metadata_only=self._metadata_only,
         )
         async with aclosing(changes):
             async for batch in changes:

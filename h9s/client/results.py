@@ -7,10 +7,14 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Generic
 
-from h9s._pb import api_pb2
-from h9s.api.kinds import ApiObject, ClassOrKind, Kind, M, class_of
+from google.protobuf import any_pb2
+
+from h9s._pb import api_pb2, extensions_pb2
+from h9s.api.kinds import ApiObject, ClassOrKind, CustomKind, Kind, M, class_of
 from h9s.api.objects import from_object, kind_of_any
 from h9s.errors import InternalError
+
+_CUSTOM_OBJECT = extensions_pb2.CustomObject.DESCRIPTOR.full_name
 
 
 @dataclass(frozen=True)
@@ -55,14 +59,25 @@ def decode_object(cls: ClassOrKind[M], stored: api_pb2.Object) -> M:
     return message
 
 
-def decode_mixed_batch(kinds: Collection[Kind], response: api_pb2.WatchResponse) -> WatchBatch[ApiObject]:
-    """The typed form of one message of a watch on every kind, without the events of other kinds."""
+def decode_mixed_batch(
+    kinds: Collection[Kind], response: api_pb2.WatchResponse, *, custom_objects: bool = False
+) -> WatchBatch[ApiObject]:
+    """The typed form of one message of a watch on every kind, without the events of other kinds.
+    `custom_objects`: with those of all custom kinds."""
+    takes_custom = custom_objects or any(isinstance(kind, CustomKind) for kind in kinds)
+
+    def is_wanted(value: any_pb2.Any) -> bool:
+        if value.type_url.endswith(_CUSTOM_OBJECT) and (custom_objects or not takes_custom):
+            # Finding their kind would decode them.
+            return custom_objects
+        return kind_of_any(value) in kinds
+
     return WatchBatch(
         revision=response.revision,
         events=tuple(
             WatchEvent(type=EventType(event.type), object=from_object(event.object))
             for event in response.events
-            if kind_of_any(event.object.value) in kinds
+            if is_wanted(event.object.value)
         ),
     )
 

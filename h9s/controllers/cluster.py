@@ -6,11 +6,14 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from h9s._pb import (
+    access_pb2,
+    admission_policies_pb2,
     apps_pb2,
     autoscaling_pb2,
     batch_pb2,
     config_pb2,
     core_pb2,
+    extensions_pb2,
     network_pb2,
     networking_pb2,
     pod_classes_pb2,
@@ -18,14 +21,17 @@ from h9s._pb import (
     rbac_pb2,
     services_pb2,
     volumes_pb2,
+    webhooks_pb2,
 )
 from h9s.api import pods
-from h9s.api.kinds import ApiObject
+from h9s.api.custom_kinds import CustomKinds
+from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_of
 from h9s.api.objects import controller_of
 from h9s.api.services import SERVICE_NAME_LABEL, ServicesByPod, selects_pod
 from h9s.client import Client
 from h9s.client.cache import Cache
 from h9s.client.informer import Collection, Index
+from h9s.controllers.secret_metadata import SecretMetadata
 
 #: All kinds that controllers need. Events and Leases are left out because there are many and they change
 #: often.
@@ -52,8 +58,9 @@ CLASSES = (
     services_pb2.EndpointSlice,
     services_pb2.Endpoints,
     network_pb2.ClusterNetwork,
-    # Only for the garbage collector.
     config_pb2.ConfigMap,
+    extensions_pb2.CustomResourceDefinition,
+    # Only for the garbage collector.
     networking_pb2.Ingress,
     networking_pb2.NetworkPolicy,
     core_pb2.PodTemplate,
@@ -63,6 +70,14 @@ CLASSES = (
     rbac_pb2.ClusterRoleBinding,
     pod_classes_pb2.PriorityClass,
     pod_classes_pb2.RuntimeClass,
+    extensions_pb2.APIService,
+    webhooks_pb2.MutatingWebhookConfiguration,
+    webhooks_pb2.ValidatingWebhookConfiguration,
+    admission_policies_pb2.MutatingAdmissionPolicy,
+    admission_policies_pb2.MutatingAdmissionPolicyBinding,
+    admission_policies_pb2.ValidatingAdmissionPolicy,
+    admission_policies_pb2.ValidatingAdmissionPolicyBinding,
+    access_pb2.User,
 )
 
 #: The label of a Node's zone.
@@ -73,7 +88,8 @@ class Cluster:
     """The cache and its indexes, shared by all controllers of a process."""
 
     def __init__(self, client: Client) -> None:
-        self.cache = Cache(client, CLASSES)
+        self.cache = Cache(client, CLASSES, custom_objects=True)
+        self.secrets = SecretMetadata(client)
         self.namespaces = self.cache.of(core_pb2.Namespace)
         self.nodes = self.cache.of(core_pb2.Node)
         self.pods = self.cache.of(core_pb2.Pod)
@@ -96,6 +112,17 @@ class Cluster:
         self.endpoint_slices = self.cache.of(services_pb2.EndpointSlice)
         self.endpoints = self.cache.of(services_pb2.Endpoints)
         self.networks = self.cache.of(network_pb2.ClusterNetwork)
+        self.config_maps = self.cache.of(config_pb2.ConfigMap)
+        self.definitions = self.cache.of(extensions_pb2.CustomResourceDefinition)
+        self._custom_kinds: CustomKinds | None = None
+        self.definitions.add_handler(self._forget_custom_kinds)
+        self.custom_objects = self.cache.custom_objects
+        self.custom_objects_by_kind = Index(self.custom_objects, lambda obj: (kind_of(obj),))
+        self.custom_objects_by_namespace = Index(self.custom_objects, _namespace)
+        self._by_owner: list[Index[Any, str]] = [
+            Index(collection, _owners)
+            for collection in (*self.cache.collections, self.custom_objects, self.secrets.informer)
+        ]
         #: By kind: the workloads with `spec.replicas`, which have the scale subresource in Kubernetes.
         self.scalable: Mapping[str, Collection[Any]] = {
             "Deployment": self.deployments,
@@ -125,6 +152,28 @@ class Cluster:
         #: By namespace and name of the Service.
         self.slices_by_service = Index(self.endpoint_slices, _service)
 
+    @property
+    def custom_kinds(self) -> CustomKinds:
+        """The kinds of the definitions in the cache."""
+        if self._custom_kinds is None:
+            self._custom_kinds = CustomKinds(self.definitions.items())
+        return self._custom_kinds
+
+    def _forget_custom_kinds(self, _old: object, _new: object) -> None:
+        self._custom_kinds = None
+
+    def dependents(self, uid: str) -> list[ApiObject]:
+        """The objects of all kinds that have the owner with this uid."""
+        return [obj for index in self._by_owner for obj in index.get(uid)]
+
+    def has_dependents(self, uid: str) -> bool:
+        """Whether there are `dependents`."""
+        return any(uid in index for index in self._by_owner)
+
+    def dependents_of_kind(self, kind: Kind) -> list[ApiObject]:
+        """The objects that have an owner of this custom kind."""
+        return self.dependents(kind.key_prefix)
+
     def selected_pods(self, service: services_pb2.Service) -> list[core_pb2.Pod]:
         """The pods that a Service selects. Checks only the pods with its rarest label."""
         namespace = service.metadata.namespace
@@ -149,6 +198,15 @@ def orphans_key(namespace: str) -> str:
 def _controllers(obj: ApiObject) -> Iterable[str]:
     controller = controller_of(obj)
     return (controller.uid if controller is not None else orphans_key(obj.metadata.namespace),)
+
+
+def _owners(obj: ApiObject) -> Iterable[str]:
+    """The uids of the owners, and the key prefixes of those that are of custom kinds."""
+    for reference in obj.metadata.owner_references:
+        yield reference.uid
+        group = reference.api_version.rpartition("/")[0]
+        if is_custom_group(group):
+            yield f"/{group}/{reference.kind}/"
 
 
 def _namespace(obj: ApiObject) -> Iterable[str]:

@@ -195,7 +195,8 @@ class ControlLoop(Generic[K]):
                 self._report(key, error)
                 raise
             del self._conflicts[key]
-            self._written[key] = response.revision
+            if decision.is_in_cache:
+                self._written[key] = response.revision
             self._count(decision.operations)
             self._record(decision.event_notes, response.objects)
         else:

@@ -43,7 +43,8 @@ class Decision:
     `requeue_after`: reconcile again after so many seconds; None: only after a change. `if_refused`: the
     decision to take instead if the apiserver refuses the commit, because of a quota for example; without it,
     an event is recorded and the key is retried with backoff. `failure`: the error that kept the controller
-    from doing more; the key is retried with backoff.
+    from doing more; the key is retried with backoff. `is_in_cache`: whether the shared cache gets the
+    commit's changes, so that the key's next decision waits for them.
     """
 
     operations: tuple[api_pb2.Operation, ...] = ()
@@ -51,6 +52,7 @@ class Decision:
     requeue_after: float | None = None
     if_refused: Callable[[H9sError], Decision] | None = None
     failure: H9sError | None = None
+    is_in_cache: bool = True
 
 
 NOTHING_TO_DO = Decision()

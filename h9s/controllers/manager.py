@@ -13,6 +13,7 @@ from h9s.controllers.autoscaler.controller import AutoscalerController
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, ControlLoop
 from h9s.controllers.cron_job import CronJobController
+from h9s.controllers.custom_resource_definition import DefinitionController
 from h9s.controllers.daemon_set.controller import DaemonSetController
 from h9s.controllers.deployment.controller import DeploymentController
 from h9s.controllers.disruption import DisruptionController
@@ -22,7 +23,7 @@ from h9s.controllers.endpoint_slice.controller import (
     EndpointSliceMirroringController,
 )
 from h9s.controllers.event_ttl import EventTtlController
-from h9s.controllers.garbage_collector import GarbageCollector
+from h9s.controllers.garbage_collector.controller import GarbageCollector
 from h9s.controllers.job.controller import JobController
 from h9s.controllers.load_balancer import LoadBalancerController
 from h9s.controllers.namespace import NamespaceController
@@ -30,6 +31,7 @@ from h9s.controllers.node_lifecycle import NodeLifecycleController
 from h9s.controllers.pod_gc import PodGarbageCollector
 from h9s.controllers.replica_set.controller import ReplicaSetController, ReplicationControllerController
 from h9s.controllers.resource_quota import ResourceQuotaController
+from h9s.controllers.root_ca import RootCaPublisher
 from h9s.controllers.service_account import ServiceAccountController
 from h9s.controllers.stateful_set.controller import StatefulSetController
 from h9s.controllers.storage.claims import ClaimController
@@ -56,6 +58,7 @@ class ControllerManager:
         """Keep the cache current and write events, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._cluster.cache.run(), name="cache")
+            group.create_task(self._cluster.secrets.run(), name="secrets")
             group.create_task(self._recorder.run(), name="events")
 
     async def lead(self) -> None:
@@ -89,7 +92,9 @@ def _controllers(cluster: Cluster, client: Client, settings: Settings) -> Sequen
         GarbageCollector(cluster),
         NodeLifecycleController(cluster, clock=clock, eviction_timeout_seconds=settings.pod_eviction_timeout),
         NamespaceController(cluster, client),
+        DefinitionController(cluster),
         ServiceAccountController(cluster),
+        RootCaPublisher(cluster, ca=lambda: client.config.ca),
         ResourceQuotaController(cluster, monotonic=clock.monotonic),
         PodGarbageCollector(cluster, threshold=settings.terminated_pod_threshold),
         EventTtlController(client, ttl_seconds=settings.event_ttl),

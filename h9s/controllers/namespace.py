@@ -60,7 +60,8 @@ class NamespaceController(Controller[str]):
         namespace = self._cluster.namespaces.get("", key)
         if namespace is None or not namespace.metadata.HasField("deletion_timestamp"):
             return NOTHING_TO_DO
-        content: list[Any] = []
+        # The cache has them at the same revision as the namespace.
+        content: list[Any] = self._cluster.custom_objects_by_namespace.get(key)
         for kind in KINDS:
             if kind.namespaced:
                 content += await self._list(kind, key)
@@ -68,7 +69,7 @@ class NamespaceController(Controller[str]):
 
     async def _list(self, kind: Kind, namespace: str) -> Sequence[ApiObject]:
         try:
-            return (await self._client.list(kind.message, namespace)).items
+            return (await self._client.list(kind, namespace, metadata_only=True)).items
         except InvalidError as error:
             if is_too_new(kind, error):
                 return ()

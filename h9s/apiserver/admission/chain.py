@@ -8,17 +8,19 @@ namespace, so nothing is admitted that was built without the new rule.
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from fractions import Fraction
 from functools import lru_cache
 from typing import Any, cast
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import config_pb2, core_pb2, volumes_pb2
-from h9s.api.kinds import ApiObject, Kind, kind_of
+from h9s.api.custom_kinds import CustomKinds
+from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, Kind, kind_of
 from h9s.api.objects import decode, encode
 from h9s.api.quantity import ResourceList
-from h9s.api.quotas import counted_kinds
+from h9s.api.quotas import count_resource, counted_custom_kinds, counted_kinds
 from h9s.apiserver.admission import limit_ranges, quotas, service_accounts
 from h9s.apiserver.admission.addresses import Addresses
 from h9s.apiserver.admission.quotas import RESOURCE_QUOTA
@@ -27,6 +29,7 @@ from h9s.apiserver.commit.object_metadata import NAMESPACE, SYSTEM_NAMESPACES, n
 from h9s.apiserver.commit.read_write_set import ReadWriteSet, TrackedKey
 from h9s.errors import ForbiddenError, NotFoundError, UnavailableError
 
+_NODE = kind_of(core_pb2.Node)
 _LIMITED = (core_pb2.Pod, volumes_pb2.PersistentVolumeClaim)
 _RULES = (config_pb2.LimitRange, config_pb2.ResourceQuota)
 
@@ -34,7 +37,18 @@ _RULES = (config_pb2.LimitRange, config_pb2.ResourceQuota)
 class Admission:
     """The admission of all objects of one transaction."""
 
-    def __init__(self, keys: ReadWriteSet, *, now: Timestamp, rng: random.Random) -> None:
+    def __init__(
+        self,
+        keys: ReadWriteSet,
+        *,
+        now: Timestamp,
+        rng: random.Random,
+        cluster_level: Callable[[], int] = lambda: 0,
+        custom_kinds: Callable[[], CustomKinds] = CustomKinds,
+    ) -> None:
+        """`cluster_level`: the feature level that every replica has."""
+        self._cluster_level = cluster_level
+        self._custom_kinds = custom_kinds
         self._keys = keys
         self._charged_quotas: list[TrackedKey] = []
         self._now = now
@@ -55,7 +69,7 @@ class Admission:
     # Mutate
 
     def mutate_create(self, new: ApiObject, index: int) -> bool:
-        """Set the service account of a valid new pod, and the defaults of LimitRanges, in place.
+        """Set the service account of a valid new pod, its token, and the defaults of LimitRanges, in place.
 
         Returns whether it must be validated again. Raises ForbiddenError if the service account is missing.
         """
@@ -67,6 +81,8 @@ class Admission:
         if account is None and not service_accounts.may_be_missing(name):
             raise _forbidden(new, f'there is no service account "{name}" in its namespace')
         service_accounts.set_account(new, account)
+        if self._cluster_level() >= EXTENSIONS_LEVEL:
+            service_accounts.mount_token(new, account)
         ranges = self._limit_ranges(namespace, index)
         return bool(ranges) and limit_ranges.set_resource_defaults(new, ranges)
 
@@ -78,6 +94,15 @@ class Admission:
     def allocate_addresses(self, new: ApiObject, old: ApiObject | None, index: int) -> None:
         """Allocate what a valid Service or Node needs, in place. Raises InvalidError."""
         self._addresses.allocate(new, old, index)
+
+    def fit_to_node(self, new: ApiObject, old: ApiObject | None) -> None:
+        """Take from a valid pod that is being bound what admission added and its node would refuse, in
+        place."""
+        if not isinstance(new, core_pb2.Pod) or not (node_name := new.spec.node_name):
+            return
+        if not (isinstance(old, core_pb2.Pod) and old.spec.node_name):
+            # Unguarded: a node's status changes for many other reasons.
+            service_accounts.fit_token_to_node(new, self._keys.peek(_NODE, "", node_name))
 
     # Validate
 
@@ -139,8 +164,11 @@ class Admission:
         self._charged_quotas.append(key)
 
     def _recount(self, quota: config_pb2.ResourceQuota) -> None:
-        objects = self._counted_objects(quota)
-        quotas.set_status(quota, quotas.count(quota, objects))
+        total = quotas.count(quota, self._counted_objects(quota))
+        for kind in counted_custom_kinds(quota.spec.hard, self._custom_kinds()):
+            found = self._keys.scan_unguarded(kind, quota.metadata.namespace)
+            total[count_resource(kind)] = Fraction(sum(1 for _ in found))
+        quotas.set_status(quota, total)
 
     def _counted_objects(self, quota: config_pb2.ResourceQuota) -> Iterator[ApiObject]:
         for kind in counted_kinds(quota.spec.hard):

@@ -116,6 +116,7 @@ def cover_run(work: str) -> None:
     """Mount a copy over /run, where nearly every container gets its token. Through an overlay, nobody could
     connect to the sockets there."""
     os.mkdir(work)
+    os.chmod(work, 0o755)
     bind_entries(RUN, work)
     mount(work, RUN, "", MS_BIND | MS_REC)
 

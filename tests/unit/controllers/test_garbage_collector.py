@@ -8,13 +8,19 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from h9s._pb import api_pb2, apps_pb2, core_pb2, meta_pb2
+from h9s._pb import api_pb2, apps_pb2, config_pb2, core_pb2, meta_pb2
 from h9s.api.kinds import KINDS, ApiObject, kind_of
 from h9s.api.objects import new_controller_ref
 from h9s.client import operations
 from h9s.controllers import cluster
 from h9s.controllers.decision import BATCH_SIZE, Decision
-from h9s.controllers.garbage_collector import OwnerKey, OwnerSnapshot, decide, owner_key, waiting_owners
+from h9s.controllers.garbage_collector.decide import (
+    OwnerKey,
+    OwnerSnapshot,
+    decide,
+    owner_key,
+    waiting_owners,
+)
 from h9s.errors import H9sError
 from tests.unit.controllers.world import World, replica_set
 
@@ -95,7 +101,8 @@ def key_of(obj: ApiObject) -> OwnerKey:
 
 
 def test_the_cache_contains_all_kinds_that_can_be_owners():
-    assert {kind_of(cls) for cls in cluster.CLASSES} == {kind for kind in KINDS if kind.is_owner}
+    owners = {kind.message for kind in KINDS if kind.is_owner}
+    assert set(cluster.CLASSES) == owners - {config_pb2.Secret}, "Secrets have a watch of their own"
 
 
 def test_dependents_of_a_living_owner_stay():

@@ -1,4 +1,4 @@
-"""Deletes the dependents of deleted owners, with Kubernetes' propagation policies.
+"""What to do about the dependents of a deleted owner, with Kubernetes' propagation policies.
 
 Background: the owner is deleted first, then its dependents. Foreground: the owner keeps the finalizer
 `foregroundDeletion` until its dependents are deleted. Orphan: the owner keeps the finalizer `orphan` until no
@@ -8,23 +8,21 @@ object refers to it. Every commit that deletes dependents checks again that thei
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from functools import partial
-from typing import Any, ClassVar, NamedTuple
+from typing import NamedTuple
 
-from h9s._pb import api_pb2, meta_pb2
-from h9s.api.kinds import ApiObject, Kind, kind_of, kinds_named
+from h9s._pb import api_pb2, config_pb2, extensions_pb2, meta_pb2
+from h9s.api.custom_kinds import CustomKinds
+from h9s.api.kinds import ApiObject, Kind, kinds_named
 from h9s.api.manifests.conversion import CONVERTED
 from h9s.client import operations
-from h9s.client.informer import Collection, Index
 from h9s.controllers.adoption import without_owner
-from h9s.controllers.cluster import Cluster
-from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.decision import BATCH_SIZE, NOTHING_TO_DO, Decision, first_batch
 
 ORPHAN_FINALIZER = "orphan"
 FOREGROUND_FINALIZER = "foregroundDeletion"
+_NO_CUSTOM_KINDS = CustomKinds()
 
 
 class OwnerKey(NamedTuple):
@@ -38,7 +36,7 @@ class OwnerKey(NamedTuple):
 
 @dataclass(frozen=True)
 class OwnerSnapshot:
-    """An owner and all objects that refer to its uid, at one revision of the store.
+    """An owner and all objects that refer to its uid.
 
     `found`: for each owner of the dependents, the object that has its name now; None if there is none.
     Owners of kinds that are not watched are missing, and count as existing.
@@ -51,20 +49,41 @@ class OwnerSnapshot:
     have_dependents: frozenset[str] = frozenset()
     #: The result of `waiting_owners` for the owner.
     waiting: frozenset[str] = frozenset()
+    custom_kinds: CustomKinds = _NO_CUSTOM_KINDS
 
 
-def owner_key(reference: meta_pb2.OwnerReference, namespace: str) -> OwnerKey | None:
+def owner_key(
+    reference: meta_pb2.OwnerReference, namespace: str, custom_kinds: CustomKinds = _NO_CUSTOM_KINDS
+) -> OwnerKey | None:
     """The owner that an object in `namespace` refers to; None if the owner's kind is unknown, or if the
     owner is namespaced and the object is not."""
-    for kind in kinds_named(reference.kind):
-        version = reference.api_version
+    version = reference.api_version
+    custom = custom_kinds.by_name(version.rpartition("/")[0], reference.kind)
+    for kind in kinds_named(reference.kind) if custom is None else (custom,):
         is_served = version == kind.api_version or (version, kind.kind, kind.api_version) in CONVERTED
-        if is_served and (namespace or not kind.namespaced):
+        if (is_served or kind is custom) and (namespace or not kind.namespaced):
             return OwnerKey(kind, namespace if kind.namespaced else "", reference.name, reference.uid)
     return None
 
 
-def waiting_owners(key: OwnerKey, find: Callable[[OwnerKey], ApiObject | None]) -> frozenset[str]:
+def owners_of(dependent: ApiObject, custom_kinds: CustomKinds) -> list[OwnerKey]:
+    """The owners for which there is an `owner_key`."""
+    metadata = dependent.metadata
+    keys = (owner_key(reference, metadata.namespace, custom_kinds) for reference in metadata.owner_references)
+    return [key for key in keys if key is not None]
+
+
+def waits_for_dependents(owner: ApiObject) -> bool:
+    """Whether the owner is being deleted, and has a finalizer of the garbage collector."""
+    metadata = owner.metadata
+    return metadata.HasField("deletion_timestamp") and (
+        ORPHAN_FINALIZER in metadata.finalizers or FOREGROUND_FINALIZER in metadata.finalizers
+    )
+
+
+def waiting_owners(
+    key: OwnerKey, find: Callable[[OwnerKey], ApiObject | None], custom_kinds: CustomKinds = _NO_CUSTOM_KINDS
+) -> frozenset[str]:
     """The uids of an object that is deleted in the foreground, and of all owners that wait for it, directly
     or through others."""
     waiting: set[str] = set()
@@ -79,7 +98,7 @@ def waiting_owners(key: OwnerKey, find: Callable[[OwnerKey], ApiObject | None]) 
             and FOREGROUND_FINALIZER in found.metadata.finalizers
         ):
             waiting.add(key.uid)
-            pending += filter(None, _owners(found))
+            pending += owners_of(found, custom_kinds)
     return frozenset(waiting)
 
 
@@ -105,7 +124,7 @@ def _delete_dependents(snapshot: OwnerSnapshot) -> Decision:
     guards: dict[OwnerKey, api_pb2.Operation] = {}
     changes: list[api_pb2.Operation] = []
     for dependent in snapshot.dependents:
-        leaving = [key for key in _owners(dependent) if key is not None and _is_gone(snapshot, key)]
+        leaving = [key for key in owners_of(dependent, snapshot.custom_kinds) if _is_gone(snapshot, key)]
         change = _release_or_delete(dependent, leaving, snapshot)
         if change is not None and len(changes) < BATCH_SIZE:
             changes.append(change)
@@ -117,7 +136,7 @@ def _orphan(snapshot: OwnerSnapshot, owner: ApiObject) -> Decision:
     """Remove the references to the owner from its dependents, then the owner's finalizer."""
     if snapshot.dependents:
         batch = first_batch(snapshot.dependents)
-        return Decision(tuple(operations.update(without_owner(owner, dependent)) for dependent in batch))
+        return Decision(tuple(_update_owners(without_owner(owner, dependent)) for dependent in batch))
     return _remove_finalizer(owner, ORPHAN_FINALIZER)
 
 
@@ -145,8 +164,8 @@ def _leaving_with(snapshot: OwnerSnapshot, dependent: ApiObject) -> list[OwnerKe
     """The owners of the dependent that are deleted, or wait for its deletion."""
     return [
         key
-        for key in _owners(dependent)
-        if key is not None and (key == snapshot.owner or _is_gone(snapshot, key))
+        for key in owners_of(dependent, snapshot.custom_kinds)
+        if key == snapshot.owner or _is_gone(snapshot, key)
     ]
 
 
@@ -156,7 +175,7 @@ def _release_or_delete(
     """Remove the references to `leaving` if the dependent has other owners, or else delete it. None if it
     is already being deleted. The operation fails if the dependent has changed."""
     if len(leaving) < len(dependent.metadata.owner_references):
-        return operations.update(_without(dependent, {key.uid for key in leaving}))
+        return _update_owners(_without(dependent, {key.uid for key in leaving}))
     if dependent.metadata.HasField("deletion_timestamp"):
         return None
     revision = int(dependent.metadata.resource_version)
@@ -164,15 +183,18 @@ def _release_or_delete(
     return operations.delete(dependent, mod_revision=revision, propagation_policy=policy if has_own else "")
 
 
-def _owners(dependent: ApiObject) -> list[OwnerKey | None]:
-    namespace = dependent.metadata.namespace
-    return [owner_key(reference, namespace) for reference in dependent.metadata.owner_references]
+def _update_owners(changed: ApiObject) -> api_pb2.Operation:
+    """Of Secrets and custom objects only the metadata is known. Others are written whole, which apiservers of
+    earlier versions understand too."""
+    if isinstance(changed, config_pb2.Secret | extensions_pb2.CustomObject):
+        return operations.update_owners(changed)
+    return operations.update(changed)
 
 
 def _remove_finalizer(owner: ApiObject, finalizer: str) -> Decision:
     changed = copy.deepcopy(owner)
     changed.metadata.finalizers.remove(finalizer)
-    return Decision((operations.update(changed),))
+    return Decision((_update_owners(changed),))
 
 
 def _is_gone(snapshot: OwnerSnapshot, key: OwnerKey) -> bool:
@@ -186,7 +208,7 @@ def _still_gone(snapshot: OwnerSnapshot, key: OwnerKey) -> api_pb2.Operation:
     """A check that the owner is still gone: its name is still free, or still belongs to another object."""
     found = snapshot.found[key]
     revision = 0 if found is None else int(found.metadata.resource_version)
-    return operations.check(key.kind.message, key.name, key.namespace, mod_revision=revision)
+    return operations.check(key.kind, key.name, key.namespace, mod_revision=revision)
 
 
 def _without(dependent: ApiObject, uids: set[str]) -> ApiObject:
@@ -195,90 +217,3 @@ def _without(dependent: ApiObject, uids: set[str]) -> ApiObject:
     del changed.metadata.owner_references[:]
     changed.metadata.owner_references.extend(kept)
     return changed
-
-
-class GarbageCollector(Controller[OwnerKey]):
-    """Keys are owners, existing or deleted."""
-
-    name: ClassVar[str] = "garbagecollector"
-
-    def __init__(self, cluster: Cluster) -> None:
-        self._collections = {kind_of(collection.cls): collection for collection in cluster.cache.collections}
-        self._dependents: list[Index[Any, str]] = [
-            Index(collection, _owner_uids) for collection in self._collections.values()
-        ]
-
-    def watches(self) -> Sequence[Watch[OwnerKey]]:
-        return [
-            watch
-            for collection in self._collections.values()
-            for watch in (
-                Watch(collection, _keys_of_dependent),
-                Watch(collection, partial(self._keys_of_owner, collection)),
-            )
-        ]
-
-    async def decide(self, key: OwnerKey) -> Decision:
-        if key.kind not in self._collections:
-            return NOTHING_TO_DO
-        dependents = [obj for index in self._dependents for obj in index.get(key.uid)]
-        owners = {key} | {
-            owner
-            for obj in dependents
-            for reference in obj.metadata.owner_references
-            if (owner := owner_key(reference, obj.metadata.namespace)) is not None
-        }
-        return decide(
-            OwnerSnapshot(
-                owner=key,
-                dependents=tuple(dependents),
-                found={owner: self._find(owner) for owner in owners if owner.kind in self._collections},
-                waiting=waiting_owners(key, self._find),
-                have_dependents=frozenset(
-                    obj.metadata.uid for obj in dependents if self._has_dependents(obj.metadata.uid)
-                ),
-            )
-        )
-
-    def _find(self, key: OwnerKey) -> ApiObject | None:
-        collection = self._collections.get(key.kind)
-        return None if collection is None else collection.get(key.namespace, key.name)
-
-    def _has_dependents(self, uid: str) -> bool:
-        return any(uid in index for index in self._dependents)
-
-    def _keys_of_owner(
-        self, collection: Collection[Any], old: ApiObject | None, new: ApiObject | None
-    ) -> Iterable[OwnerKey]:
-        """An owner that is deleted or being deleted."""
-        kind = kind_of(collection.cls)
-        if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
-            yield OwnerKey(kind, old.metadata.namespace, old.metadata.name, old.metadata.uid)
-        if new is not None and new.metadata.HasField("deletion_timestamp"):
-            yield OwnerKey(kind, new.metadata.namespace, new.metadata.name, new.metadata.uid)
-
-
-def _keys_of_dependent(old: ApiObject | None, new: ApiObject | None) -> Iterable[OwnerKey]:
-    """The owners of an object that is created, deleted or being deleted, or whose owners have changed."""
-    if old is not None and new is not None and _same_owners(old, new):
-        return ()
-    return [
-        owner
-        for obj in (old, new)
-        if obj is not None
-        for reference in obj.metadata.owner_references
-        if (owner := owner_key(reference, obj.metadata.namespace)) is not None
-    ]
-
-
-def _same_owners(old: ApiObject, new: ApiObject) -> bool:
-    before, after = old.metadata, new.metadata
-    return (
-        before.uid == after.uid
-        and before.HasField("deletion_timestamp") == after.HasField("deletion_timestamp")
-        and list(before.owner_references) == list(after.owner_references)
-    )
-
-
-def _owner_uids(obj: ApiObject) -> Iterable[str]:
-    return [reference.uid for reference in obj.metadata.owner_references]

@@ -1,0 +1,1 @@
+"""Deletes the dependents of deleted owners."""

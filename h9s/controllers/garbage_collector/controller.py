@@ -1,0 +1,138 @@
+"""The watches and the snapshots of the garbage collector.
+
+Secrets are not in the shared cache, so a snapshot may have them from another revision. That deletes nothing
+wrongly: commits check that an owner is gone, and a finalizer is removed only when both sources have reached
+its owner's deletion.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import ClassVar
+
+from h9s._pb import api_pb2, config_pb2, extensions_pb2
+from h9s.api.custom_kinds import kind_of_definition
+from h9s.api.kinds import ApiObject, CustomKind, Kind, kind_of
+from h9s.client.cache import custom_key
+from h9s.controllers.cluster import Cluster
+from h9s.controllers.controller import Controller, Watch
+from h9s.controllers.decision import NOTHING_TO_DO, Decision
+from h9s.controllers.garbage_collector.decide import (
+    OwnerKey,
+    OwnerSnapshot,
+    decide,
+    owners_of,
+    waiting_owners,
+    waits_for_dependents,
+)
+
+_SECRET = kind_of(config_pb2.Secret)
+#: When to look again if a source is behind, in seconds.
+_CACHE_SECONDS, _SECRETS_SECONDS = 0.25, 5.0
+
+
+class GarbageCollector(Controller[OwnerKey]):
+    """Keys are owners, existing or deleted."""
+
+    name: ClassVar[str] = "garbagecollector"
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._secrets = cluster.secrets.informer
+        self._collections = {kind_of(collection.cls): collection for collection in cluster.cache.collections}
+        self._collections[_SECRET] = self._secrets
+
+    def watches(self) -> Sequence[Watch[OwnerKey]]:
+        collections = (*self._collections.values(), self._cluster.custom_objects)
+        return [
+            *(Watch(collection, self._keys_of_dependent) for collection in collections),
+            *(Watch(collection, _keys_of_owner) for collection in collections),
+            Watch(self._cluster.definitions, self._keys_of_new_kind),
+        ]
+
+    async def decide(self, key: OwnerKey) -> Decision:
+        if not self._is_known(key.kind):
+            return Decision(requeue_after=_SECRETS_SECONDS) if key.kind is _SECRET else NOTHING_TO_DO
+        snapshot = self._snapshot(key)
+        decision = decide(snapshot)
+        owner = snapshot.found[key]
+        if owner is not None and owner.metadata.uid == key.uid and waits_for_dependents(owner):
+            revision = int(owner.metadata.resource_version)
+            if self._cluster.cache.revision < revision:
+                return Decision(requeue_after=_CACHE_SECONDS)
+            is_last_step = all(each.metadata.uid in snapshot.waiting for each in snapshot.dependents)
+            if is_last_step and self._secrets.revision < revision:
+                secrets = await self._cluster.secrets.read_dependents(owner)
+                if any(secret.metadata.uid not in snapshot.waiting for secret in secrets):
+                    # The informer enqueues the owner when it has them.
+                    return Decision(requeue_after=_SECRETS_SECONDS)
+        return replace(decision, is_in_cache=not all(map(_is_unseen_by_cache, decision.operations)))
+
+    def _snapshot(self, key: OwnerKey) -> OwnerSnapshot:
+        cluster = self._cluster
+        kinds, dependents = cluster.custom_kinds, cluster.dependents(key.uid)
+        owners = {key, *(owner for obj in dependents for owner in owners_of(obj, kinds))}
+        return OwnerSnapshot(
+            owner=key,
+            dependents=tuple(dependents),
+            found={owner: self._find(owner) for owner in owners if self._is_known(owner.kind)},
+            waiting=waiting_owners(key, self._find, kinds),
+            have_dependents=frozenset(
+                obj.metadata.uid for obj in dependents if cluster.has_dependents(obj.metadata.uid)
+            ),
+            custom_kinds=kinds,
+        )
+
+    def _is_known(self, kind: Kind) -> bool:
+        """Whether all objects of the kind are known."""
+        if isinstance(kind, CustomKind):
+            return self._cluster.custom_kinds.by_name(kind.group, kind.kind) is not None
+        return self._secrets.has_synced if kind is _SECRET else kind in self._collections
+
+    def _find(self, key: OwnerKey) -> ApiObject | None:
+        if isinstance(key.kind, CustomKind):
+            return self._cluster.custom_objects.get(*custom_key(key.kind, key.namespace, key.name))
+        collection = self._collections.get(key.kind)
+        return None if collection is None else collection.get(key.namespace, key.name)
+
+    def _keys_of_dependent(self, old: ApiObject | None, new: ApiObject | None) -> Iterable[OwnerKey]:
+        """The owners of an object that is created, deleted or being deleted, or whose owners have changed."""
+        if old is not None and new is not None and _same_owners(old, new):
+            return ()
+        kinds = self._cluster.custom_kinds
+        return [owner for obj in (old, new) if obj is not None for owner in owners_of(obj, kinds)]
+
+    def _keys_of_new_kind(
+        self,
+        old: extensions_pb2.CustomResourceDefinition | None,
+        new: extensions_pb2.CustomResourceDefinition | None,
+    ) -> Iterable[OwnerKey]:
+        """The owners that objects have referred to before their kind was defined."""
+        if new is None or (old is not None and old.metadata.uid == new.metadata.uid):
+            return ()
+        cluster = self._cluster
+        dependents = cluster.dependents_of_kind(kind_of_definition(new))
+        return [owner for obj in dependents for owner in owners_of(obj, cluster.custom_kinds)]
+
+
+def _keys_of_owner(old: ApiObject | None, new: ApiObject | None) -> Iterable[OwnerKey]:
+    """An owner that is deleted or being deleted."""
+    if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
+        yield OwnerKey(kind_of(old), old.metadata.namespace, old.metadata.name, old.metadata.uid)
+    if new is not None and new.metadata.HasField("deletion_timestamp"):
+        yield OwnerKey(kind_of(new), new.metadata.namespace, new.metadata.name, new.metadata.uid)
+
+
+def _same_owners(old: ApiObject, new: ApiObject) -> bool:
+    before, after = old.metadata, new.metadata
+    return (
+        before.uid == after.uid
+        and before.HasField("deletion_timestamp") == after.HasField("deletion_timestamp")
+        and list(before.owner_references) == list(after.owner_references)
+    )
+
+
+def _is_unseen_by_cache(operation: api_pb2.Operation) -> bool:
+    is_secret = operation.key.kind == _SECRET.kind or operation.object.type_url == _SECRET.type_url
+    return is_secret or operation.verb == api_pb2.Operation.CHECK
