@@ -1,22 +1,22 @@
-"""The interval and the snapshots of the autoscaler. Usage comes from the howbelets, all else from the
-cache."""
+"""The interval and the snapshots of the autoscaler. Usage comes from the howbelets, a custom target from
+an apiserver, all else from the cache."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
-from h9s._pb import apps_pb2, autoscaling_pb2, core_pb2
+from h9s._pb import autoscaling_pb2, core_pb2
 from h9s.api.kinds import ApiObject
-from h9s.api.labels import Selector
 from h9s.client import Client
 from h9s.client.informer import Key, key_of
 from h9s.controllers.autoscaler.behavior import History
-from h9s.controllers.autoscaler.decide import AutoscalerSnapshot, Target, decide
+from h9s.controllers.autoscaler.decide import AutoscalerSnapshot, decide
+from h9s.controllers.autoscaler.targets import Target, pod_selector, read_custom_target
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
-from h9s.controllers.replica_set.decide import selector_of
+from h9s.errors import InvalidError, NotFoundError
 
 DEFAULT_INTERVAL_SECONDS = 15.0
 
@@ -51,16 +51,21 @@ class AutoscalerController(Controller[Key]):
         autoscaler = self._cluster.autoscalers.get(*key)
         if autoscaler is None:
             return NOTHING_TO_DO
-        target = self._target(autoscaler)
+        target, fault = None, ""
+        try:
+            target = await self._target(autoscaler)
+        except (InvalidError, NotFoundError) as error:
+            fault = error.message
         uid = autoscaler.metadata.uid
         decision, self._histories[uid] = decide(
             AutoscalerSnapshot(
                 autoscaler=autoscaler,
                 target=target,
-                pods=self._pods(target) if target is not None else (),
+                pods=self._pods(target, key[0]) if target is not None else (),
                 usages={pod.uid: pod for pod in usage.pods},
                 history=self._histories.get(uid, History()),
                 now=self._client.clock.wall(),
+                target_fault=fault,
             )
         )
         return Decision(decision.operations, decision.event_notes, self._interval_seconds)
@@ -68,19 +73,22 @@ class AutoscalerController(Controller[Key]):
     def event_object(self, key: Key) -> ApiObject | None:
         return self._cluster.autoscalers.get(*key)
 
-    def _target(self, autoscaler: autoscaling_pb2.HorizontalPodAutoscaler) -> Target | None:
+    async def _target(self, autoscaler: autoscaling_pb2.HorizontalPodAutoscaler) -> Target | None:
         reference = autoscaler.spec.scale_target_ref
+        custom = self._cluster.custom_kinds.by_name(reference.api_version.rpartition("/")[0], reference.kind)
+        if custom is not None:
+            return await read_custom_target(self._client, custom, autoscaler)
         collection = self._cluster.scalable.get(reference.kind)
         found: Target | None = (
             collection.get(autoscaler.metadata.namespace, reference.name) if collection is not None else None
         )
         return found
 
-    def _pods(self, target: Target) -> tuple[core_pb2.Pod, ...]:
-        selector = _selector_of(target)
+    def _pods(self, target: Target, namespace: str) -> tuple[core_pb2.Pod, ...]:
+        selector = pod_selector(target)
         return tuple(
             pod
-            for pod in self._cluster.pods_by_namespace.get(target.metadata.namespace)
+            for pod in self._cluster.pods_by_namespace.get(namespace)
             if selector.matches(pod.metadata.labels)
         )
 
@@ -95,9 +103,3 @@ class AutoscalerController(Controller[Key]):
                 self._histories.pop(old.metadata.uid, None)
             return ()
         return () if old is not None and old.spec == new.spec else (key_of(new),)
-
-
-def _selector_of(target: Target) -> Selector:
-    if isinstance(target, apps_pb2.ReplicaSet | apps_pb2.ReplicationController):
-        return selector_of(target)
-    return Selector.from_label_selector(target.spec.selector)

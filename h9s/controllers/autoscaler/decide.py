@@ -9,18 +9,16 @@ from fractions import Fraction
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from h9s._pb import api_pb2, apps_pb2, autoscaling_pb2, core_pb2, meta_pb2
+from h9s._pb import api_pb2, autoscaling_pb2, core_pb2, meta_pb2
 from h9s.api import conditions, quantity
-from h9s.api.managed_fields import record_update
 from h9s.client import operations
 from h9s.client.events import EventSeverity
 from h9s.controllers.autoscaler import behavior
 from h9s.controllers.autoscaler.behavior import History
 from h9s.controllers.autoscaler.metrics import TOLERANCE, Proposal, Source, Tolerance, propose, source_of
+from h9s.controllers.autoscaler.targets import Target, replicas_of, scale_to
 from h9s.controllers.decision import Decision, EventNote
 from h9s.errors import InvalidError
-
-Target = apps_pb2.Deployment | apps_pb2.ReplicaSet | apps_pb2.StatefulSet | apps_pb2.ReplicationController
 
 _MAX_INT32 = 2**31 - 1
 ABLE, ACTIVE, LIMITED = "AbleToScale", "ScalingActive", "ScalingLimited"
@@ -29,7 +27,8 @@ ABLE, ACTIVE, LIMITED = "AbleToScale", "ScalingActive", "ScalingLimited"
 @dataclass(frozen=True)
 class AutoscalerSnapshot:
     """An autoscaler, its target (None if it does not exist) and the target's pods, all at one revision of
-    the store. `usages`: by the pod's uid. `now`: seconds since 1970."""
+    the store. `usages`: by the pod's uid. `now`: seconds since 1970. `target_fault`: why there is no target,
+    if not because it is missing."""
 
     autoscaler: autoscaling_pb2.HorizontalPodAutoscaler
     target: Target | None
@@ -37,6 +36,7 @@ class AutoscalerSnapshot:
     usages: Mapping[str, api_pb2.PodUsage]
     history: History
     now: float
+    target_fault: str = ""
 
 
 def decide(snapshot: AutoscalerSnapshot) -> tuple[Decision, History]:
@@ -64,7 +64,7 @@ class _Round:
         target = self.snapshot.target
         if target is None:
             reference = self.spec.scale_target_ref
-            problem = f"{reference.kind} {reference.name} not found"
+            problem = self.snapshot.target_fault or f"{reference.kind} {reference.name} not found"
             message = f"the HPA controller was unable to get the target's current scale: {problem}"
             self._set(ABLE, "False", "FailedGetScale", message)
             self._note("Warning", "FailedGetScale", message)
@@ -72,8 +72,7 @@ class _Round:
         self._set(
             ABLE, "True", "SucceededGetScale", "the HPA controller was able to get the target's current scale"
         )
-        current = target.spec.replicas
-        self.status.current_replicas = target.status.replicas
+        current, self.status.current_replicas = replicas_of(target)
         self.history = self.history.continued(self.snapshot.now, current)
         least = self.spec.min_replicas if self.spec.HasField("min_replicas") else 1
         most = self.spec.max_replicas
@@ -96,15 +95,9 @@ class _Round:
         """The commit, without operations if nothing changes."""
         autoscaler, target = self.snapshot.autoscaler, self.snapshot.target
         changes: list[api_pb2.Operation] = []
-        if target is not None and self.desired is not None and self.desired != target.spec.replicas:
-            before = target.spec.replicas
-            scaled = copy.deepcopy(target)
-            scaled.spec.replicas = self.desired
-            # So the replicas stay when a manifest stops setting them.
-            record_update(
-                scaled, target, manager="howbe-controller-manager", now=self.now.seconds, subresource="scale"
-            )
-            changes.append(operations.update(scaled))
+        before = 0 if target is None else replicas_of(target)[0]
+        if target is not None and self.desired is not None and self.desired != before:
+            changes.append(scale_to(target, self.desired, now=self.now.seconds))
             self.status.last_scale_time.CopyFrom(self.now)
             self.history = self.history.with_decision(self.snapshot.now, before=before, after=self.desired)
             self._set(
