@@ -12,9 +12,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from h9s._pb import api_pb2, config_pb2, extensions_pb2, meta_pb2
+from h9s._pb import api_pb2, config_pb2, meta_pb2
 from h9s.api.custom_kinds import CustomKinds
-from h9s.api.kinds import ApiObject, Kind, kinds_named
+from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, Kind, kind_of, kinds_named
 from h9s.api.manifests.conversion import CONVERTED
 from h9s.client import operations
 from h9s.controllers.adoption import without_owner
@@ -184,9 +184,9 @@ def _release_or_delete(
 
 
 def _update_owners(changed: ApiObject) -> api_pb2.Operation:
-    """Of Secrets and custom objects only the metadata is known. Others are written whole, which apiservers of
-    earlier versions understand too."""
-    if isinstance(changed, config_pb2.Secret | extensions_pb2.CustomObject):
+    """Kinds that apiservers of earlier versions have are written whole, as those have no other way. Not
+    Secrets: only their metadata is known."""
+    if isinstance(changed, config_pb2.Secret) or kind_of(changed).feature_level >= EXTENSIONS_LEVEL:
         return operations.update_owners(changed)
     return operations.update(changed)
 
