@@ -62,6 +62,16 @@ def _without_root(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(linux_mounts, "may_mount", lambda: False)
 
 
+@pytest.fixture(autouse=True)
+def _without_threads(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Virtual time would run on while a thread writes a volume."""
+
+    async def call(function: Any, *arguments: Any) -> Any:
+        return function(*arguments)
+
+    monkeypatch.setattr(asyncio, "to_thread", call)
+
+
 def admitted(**spec: Any) -> core_pb2.Pod:
     pod = make_pod(service_account_name="robot", **spec)
     token_volume.add(pod.spec)
@@ -71,7 +81,7 @@ def admitted(**spec: Any) -> core_pb2.Pod:
 def with_own_token() -> core_pb2.Pod:
     pod = make_pod()
     token = pod.spec.volumes.add(name="vault").projected.sources.add().service_account_token
-    token.path, token.audience, token.expiration_seconds = "token", "vault", 600
+    token.path, token.audience, token.expiration_seconds = "token", "vault", 50
     pod.spec.containers[0].volume_mounts.add(name="vault", mount_path="/vault")
     return pod
 
@@ -95,12 +105,12 @@ async def test_a_token_is_renewed_after_four_fifths_of_its_life_until_the_pod_is
     node, pod = TokenNode(tmp_path), with_own_token()
     async with node:
         node.put(pod)
-        await asyncio.sleep(470)
+        await asyncio.sleep(39)
         assert node.shown(volume="vault") == "token-1"
-        await until(lambda: node.shown(volume="vault") == "token-2", seconds=20)
-        assert (list(node.api.asked[1].audiences), node.api.asked[1].expiration_seconds) == (["vault"], 600)
+        await until(lambda: node.shown(volume="vault") == "token-2", seconds=5)
+        assert (list(node.api.asked[1].audiences), node.api.asked[1].expiration_seconds) == (["vault"], 50)
         node.remove(pod)
-        await asyncio.sleep(500)
+        await asyncio.sleep(50)
         assert len(node.api.asked) == 2
 
 
