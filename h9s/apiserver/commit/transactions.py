@@ -187,6 +187,8 @@ class _TransactionBuilder:
         self._keys = ReadWriteSet(view)
         self._admission = Admission(
             self._keys,
+            cluster_level=context.cluster_level,
+            custom_kinds=self._custom_kinds,
             now=context.now,
             rng=context.rng,
         )
@@ -267,6 +269,7 @@ class _TransactionBuilder:
         kind, new, generated = self._copy_replica(index, operation) or self._new_object(index, operation)
         key = self._free_key(kind, new, index, generated=generated)
         self._admission.allocate_addresses(new, None, index)
+        self._admission.fit_to_node(new, None)
         self._admission.validate(new, None, index)
         self._report_ignored_fields(kind, new, None, index)
         object_metadata.drop_empty_parts(kind, new)
@@ -410,6 +413,7 @@ class _TransactionBuilder:
         if not status_only or operation.with_metadata:
             object_metadata.note_schedule_change(new, old, self._context.now)
         if not status_only:
+            self._admission.fit_to_node(new, old)
             object_metadata.count_generation(kind, new, old)
             self._report_ignored_fields(kind, new, old, index)
             self._admission.validate(new, old, index)
