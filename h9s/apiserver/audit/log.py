@@ -134,6 +134,10 @@ def _add_caller(line: _Line, caller: Identity) -> None:
     line["user"], line["role"] = caller.name[:_MAX_LENGTH], caller.role
     if caller.groups:
         line["groups"] = caller.groups
+    if caller.impersonator is not None:
+        line["impersonator"] = caller.impersonator.name[:_MAX_LENGTH]
+    if caller.gateway:
+        line["gateway"] = caller.gateway
     if caller.source:
         line["source"] = caller.source[:_MAX_LENGTH]
     if caller.request is not None and caller.request.user_agent:

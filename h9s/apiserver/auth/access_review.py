@@ -6,6 +6,7 @@ It has no rules of its own: it asks `authorization` about the calls that a reque
 from __future__ import annotations
 
 from h9s._pb import api_pb2, core_pb2
+from h9s._pb.rbac_pb2 import PolicyRule
 from h9s.api.kinds import KINDS, ApiObject, Kind, kind_of
 from h9s.api.objects import decode, object_key
 from h9s.apiserver.auth import authorization
@@ -27,7 +28,7 @@ _WRITES = {
 _VERBS = (*_READS, *_WRITES)
 #: Writes to all other subresources update the object.
 _SUBRESOURCE_WRITES = {"status": _Op.UPDATE_STATUS, "eviction": _Op.EVICT}
-_POD_ACTIONS = {
+POD_ACTIONS = {
     "log": "read the logs of",
     "exec": "run commands in",
     "attach": "attach to",
@@ -66,9 +67,29 @@ def denial_of(caller: Identity, access: Attributes, view: View, definitions: Def
     return ""
 
 
+def rules_of(caller: Identity, namespace: str, view: View) -> list[PolicyRule]:
+    """What the caller may do with all objects of each built-in kind."""
+    rules = []
+    for kind in KINDS:
+        for subresource in ("", "status") if kind.has_status else ("",):
+            access = Attributes.of_kind(ANY, kind, namespace, "", subresource)
+            verbs = ("get", "update", "patch") if subresource else _VERBS
+            if allowed := [verb for verb in verbs if _is_allowed(caller, verb, kind, access, view)]:
+                rules.append(PolicyRule(verbs=allowed, api_groups=[kind.group], resources=[access.full_resource]))
+    return rules
+
+
+def _is_allowed(caller: Identity, verb: str, kind: Kind, access: Attributes, view: View) -> bool:
+    try:
+        _authorize(caller, verb, kind, access, view)
+    except ForbiddenError:
+        return False
+    return True
+
+
 def _authorize(caller: Identity, verb: str, kind: Kind, access: Attributes, view: View) -> None:
-    if access.subresource in _POD_ACTIONS:
-        authorization.authorize_pod_access(caller, _POD_ACTIONS[access.subresource])
+    if access.subresource in POD_ACTIONS:
+        authorization.authorize_pod_access(caller, POD_ACTIONS[access.subresource])
     elif verb in _READS:
         authorization.authorize_read(caller, kind)
         if authorization.sees_only_metadata(caller, kind):

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from h9s._pb.access_pb2 import RequestInfo
 from h9s.api.kinds import Kind
+from h9s.errors import ForbiddenError
 
 #: The group of what only h9s has: some kinds, and resources that stand for methods.
 OWN_GROUP = "h9s.io"
@@ -50,6 +51,14 @@ class Attributes(NamedTuple):
     def full_resource(self) -> str:
         """`pods`, `pods/log`: as rules name it."""
         return f"{self.resource}/{self.subresource}" if self.subresource else self.resource
+
+
+class MissingPermissionError(ForbiddenError):
+    """A refusal that knows what was refused, for the audit log."""
+
+    def __init__(self, message: str, attributes: Attributes) -> None:
+        super().__init__(message)
+        self.attributes = attributes
 
 
 def _own_namespace(verb: str, group: str, resource: str, name: str) -> str:

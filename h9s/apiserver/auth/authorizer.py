@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypeVar
 
-from h9s._pb import api_pb2, cluster_pb2, network_pb2
+from h9s._pb import api_pb2, cluster_pb2, network_pb2, rbac_pb2
 from h9s.api.kinds import RBAC_GROUP, ApiObject, CustomKind, Kind, is_unknown_kind, kind_of
 from h9s.api.objects import decode, object_key
 from h9s.api.upgrades import NAMESPACE, is_upgrade_order
 from h9s.apiserver.admission.node_restriction import restrict_node
 from h9s.apiserver.auth import access_review, authorization, gateway_requests
-from h9s.apiserver.auth.attributes import ANY, OWN_GROUP, Attributes, forbidden, refusal
+from h9s.apiserver.auth.attributes import ANY, OWN_GROUP, Attributes, MissingPermissionError, forbidden, refusal
 from h9s.apiserver.auth.authorization import is_through_gateway
-from h9s.apiserver.auth.escalation import GRANTING, ReadObject, has_same_effect, refuse_escalation
+from h9s.apiserver.auth.escalation import EVERYTHING, GRANTING, ReadObject, has_same_effect, refuse_escalation
 from h9s.apiserver.auth.methods import METHODS
 from h9s.apiserver.auth.role_index import RoleIndex
 from h9s.apiserver.auth.rules import Grants
@@ -26,7 +26,7 @@ from h9s.apiserver.auth.user_info import MASTERS
 from h9s.apiserver.definitions import Definitions
 from h9s.apiserver.errors import not_leader
 from h9s.errors import ForbiddenError, InvalidError
-from h9s.pki import ROLE_COMPONENT, ROLE_GATEWAY, ROLE_NODE, ROLE_USER, Identity
+from h9s.pki import ROLE_ADMIN, ROLE_COMPONENT, ROLE_GATEWAY, ROLE_NODE, ROLE_USER, Identity
 from h9s.store.protocol import Store
 
 T = TypeVar("T")
@@ -69,6 +69,14 @@ class Authorizer:
         """The rules of a user in a namespace; "": those for the whole cluster."""
         return self._roles.grants(user, namespace)
 
+    def rules_of(self, caller: Identity, namespace: str) -> list[rbac_pb2.PolicyRule]:
+        """All that the caller, of any role, may do in the namespace."""
+        if caller.role == ROLE_ADMIN or MASTERS in caller.groups:
+            return list(EVERYTHING)
+        if caller.role == ROLE_USER:
+            return [rule.message() for rule in self.grants(caller, namespace).rules]
+        return access_review.rules_of(caller, namespace, self._store.view())
+
     async def confirmed(self, caller: Identity, decide: Callable[[], T], *, timeout: float) -> T:
         """The result of `decide`. If it refuses a user, or does not know a kind, this replica may only be
         behind: then it is asked again behind a read barrier. Raises UnavailableError without a leader."""
@@ -88,12 +96,11 @@ class Authorizer:
     def authorize(self, caller: Identity, attributes: Attributes) -> None:
         """A call that amounts to these attributes. For a user behind a gateway, the permission for the REST
         request covers the calls that it needs."""
-        if caller.role == ROLE_USER and caller.request is not None:
-            request = Attributes.of_request(caller.request)
-            if gateway_requests.needs(request, attributes):
-                attributes = request
-        if not self.allows(caller, attributes):
-            raise ForbiddenError(self.denial(caller, attributes))
+        self._require(caller, _permission_for(caller, attributes))
+
+    def allows_call(self, caller: Identity, attributes: Attributes) -> bool:
+        """`authorize` as a question."""
+        return self.allows(caller, _permission_for(caller, attributes))
 
     def authorize_method(self, caller: Identity, name: str) -> None:
         """Every call, before any other check; with the REST request for which it is made."""
@@ -126,12 +133,22 @@ class Authorizer:
             _refuse_gateways(caller, "read jointokens")
         if caller.role != ROLE_USER:
             authorization.authorize_read(caller, kind)
-            if not key.name:
+            if not key.name and verb != "get":
                 authorization.authorize_collection(caller, kind)
         elif kind is None:
             self.authorize(caller, Attributes(verb, ANY, ANY))
         else:
             self.authorize(caller, Attributes.of_kind(verb, kind, key.namespace, key.name or selected))
+
+    def authorize_pod_access(self, caller: Identity, subresource: str, namespace: str, name: str) -> Attributes:
+        """`log`, `exec`, `attach` or `portforward` of a pod. Returns what was allowed."""
+        verb = "get" if subresource == "log" else "create"
+        attributes = Attributes(verb, "", "pods", subresource, namespace, name)
+        if caller.role == ROLE_USER:
+            self.authorize(caller, attributes)
+        else:
+            authorization.authorize_pod_access(caller, access_review.POD_ACTIONS[subresource])
+        return attributes
 
     def authorize_conversion(self, caller: Identity, kind: Kind, namespace: str, name: str = "") -> None:
         """Converting a custom object: for whoever may read or write it."""
@@ -224,7 +241,7 @@ class Authorizer:
 
     def _require(self, user: Identity, attributes: Attributes) -> None:
         if not self.allows(user, attributes):
-            raise ForbiddenError(self.denial(user, attributes))
+            raise MissingPermissionError(self.denial(user, attributes), attributes)
 
     def _read(self, kind: Kind, namespace: str, name: str) -> ApiObject | None:
         found = self._store.view().get(object_key(kind, namespace, name))
@@ -247,6 +264,14 @@ def operation_attributes(operation: api_pb2.Operation, kind: Kind, namespace: st
 
 
 _VERBS = {_Op.CREATE: "create", _Op.DELETE: "delete", _Op.CHECK: "get", _Op.UPDATE_OWNERS: "patch"}
+
+
+def _permission_for(caller: Identity, call: Attributes) -> Attributes:
+    if caller.role == ROLE_USER and caller.request is not None:
+        request = Attributes.of_request(caller.request)
+        if gateway_requests.needs(request, call):
+            return request
+    return call
 
 
 def _writes_metadata(operation: api_pb2.Operation, old: ApiObject | None) -> bool:

@@ -21,7 +21,7 @@ ReadObject: TypeAlias = Callable[[Kind, str, str], ApiObject | None]
 #: A rule stands for the product of its lists. Comparing this many takes some 10 ms.
 _MAX_COMBINATIONS = 2000
 _MAX_LISTED = 10
-_EVERYTHING = (
+EVERYTHING = (
     rbac_pb2.PolicyRule(verbs=[ANY], api_groups=[ANY], resources=[ANY]),
     rbac_pb2.PolicyRule(verbs=[ANY], non_resource_urls=[ANY]),
 )
@@ -46,7 +46,7 @@ def refuse_escalation(
                 isinstance(each, rbac_pb2.ClusterRole) and each.HasField("aggregation_rule")
                 for each in (new, old)
             )
-            _require_held(user, held, _EVERYTHING if aggregates else new.rules, target)
+            _require_held(user, held, EVERYTHING if aggregates else new.rules, target)
     elif isinstance(new, _BINDINGS):
         kind, name = ROLE if new.role_ref.kind == "Role" else CLUSTER_ROLE, new.role_ref.name
         if not held.allows(Attributes("bind", kind.group, kind.plural, "", target.namespace, name)):

@@ -25,6 +25,7 @@ _CALLS = {
 }
 #: Subresources that change their object.
 _CHANGING = frozenset({"scale", "binding", "ephemeralcontainers", "finalize"})
+_CONNECTING = frozenset({"exec", "attach", "portforward"})
 _BY_NAME = {kind.kind: kind for kind in KINDS}
 #: Resources that are served in another group than their own.
 _STORED_GROUPS = {
@@ -68,6 +69,9 @@ def _is_for_subresource(request: Attributes, call: Attributes) -> bool:
             and (call.subresource == subresource or (not call.subresource and subresource in _CHANGING))
             and (call.verb in _WRITES or call.subresource == "binding")
         )
+    if subresource in _CONNECTING and request.verb != "create":
+        # A WebSocket begins with GET, which must not be enough for a shell.
+        return False
     return call.subresource == subresource or (subresource, call.subresource) == ("proxy", "portforward")
 
 

@@ -117,7 +117,7 @@ async def fill_page(
             if not remaining or size > MAX_PAGE_BYTES:
                 response.continue_token = ContinueToken(view.revision, after).encode()
                 return
-            write_object(response.objects.add(), item)
+            write_object(response.objects.add(), selection.shown(item))
             after = item.key
             remaining -= 1
             size += len(item.value)

@@ -10,10 +10,11 @@ from typing import TypeAlias
 
 from h9s._pb import api_pb2, core_pb2
 from h9s.api.fields import FieldSelector
-from h9s.api.kinds import KINDS, ApiObject, Kind, kind_by, kind_of
+from h9s.api.kinds import EXTENSIONS_LEVEL, KINDS, ApiObject, CustomKind, Kind, kind_by, kind_of
 from h9s.api.labels import Selector
-from h9s.api.objects import collection_prefix, decode, object_key, parse_key
-from h9s.apiserver.auth.authorization import authorize_collection, authorize_read, hidden_kinds
+from h9s.api.objects import collection_prefix, decode, encode, object_key, parse_key
+from h9s.apiserver.auth.authorization import hidden_kinds, may_read_custom_objects, sees_only_metadata
+from h9s.apiserver.reads.metadata_only import metadata_only as metadata_only_of
 from h9s.apiserver.errors import require_scope
 from h9s.errors import InvalidError
 from h9s.pki import Identity
@@ -21,6 +22,7 @@ from h9s.store.model import KeyRange, KeyValue
 
 _MAX_CACHED_OBJECTS = 2048
 POD = kind_of(core_pb2.Pod)
+_BUILT_IN_PREFIXES = tuple({f"/{kind.group or 'core'}/" for kind in KINDS})
 
 Predicate: TypeAlias = Callable[[KeyValue], bool]
 
@@ -46,10 +48,11 @@ class Selection:
     """What a caller has asked for and may read.
 
     `prefix`: of all keys; with `exact`, the only key. `selects`: whether a value is selected; None: all are.
-    `node_name`: only pods of this node are selected; "": the node does not matter.
+    `node_name`: only pods of this node are selected; "": the node does not matter. `custom_kind`: the
+    kind, if it is one; a watch ends with its definition.
     """
 
-    __slots__ = ("_hidden", "exact", "node_name", "prefix", "selects")
+    __slots__ = ("_hidden", "_hides_custom", "custom_kind", "exact", "metadata_only", "node_name", "prefix", "selects")
 
     def __init__(
         self,
@@ -58,9 +61,15 @@ class Selection:
         exact: bool = False,
         selects: Predicate | None = None,
         hidden: tuple[str, ...] = (),
+        hides_custom: bool = False,
         node_name: str = "",
+        metadata_only: bool = False,
+        custom_kind: CustomKind | None = None,
     ) -> None:
-        """`hidden`: prefixes of keys that the caller may not read."""
+        """`hidden`: prefixes of keys that the caller may not read. `hides_custom`: nor any custom objects."""
+        self._hides_custom = hides_custom
+        self.metadata_only = metadata_only
+        self.custom_kind = custom_kind
         self.node_name = node_name
         self.prefix = prefix
         self.exact = exact
@@ -76,34 +85,58 @@ class Selection:
         """Whether the key may be selected and read by the caller. If not, its value need not be decrypted."""
         if self.exact:
             return key == self.prefix
+        if self._hides_custom and not key.startswith(_BUILT_IN_PREFIXES):
+            return False
         return key.startswith(self.prefix) and not key.startswith(self._hidden)
+
+    def shown(self, found: KeyValue) -> KeyValue:
+        """What the caller gets of a decrypted value."""
+        return without_content(found) if self.metadata_only else found
 
 
 def select(
-    key: api_pb2.ObjectKey, *, labels: str, fields: str, caller: Identity, objects: ObjectCache
+    key: api_pb2.ObjectKey,
+    *,
+    labels: str,
+    fields: str,
+    caller: Identity,
+    objects: ObjectCache,
+    kind: Kind | None = None,
+    metadata_only: bool = False,
 ) -> Selection:
-    """The selection of a List or Watch. Raises InvalidError, ForbiddenError."""
+    """The selection of a List or Watch that is authorized. `kind`: that of the key, if it may be a custom
+    one. Raises InvalidError."""
     label_selector, field_selector = Selector.parse(labels), FieldSelector.parse(fields)
-    kind = kind_by(key.group, key.kind) if key.kind else None
-    authorize_read(caller, kind)
+    kind = kind or (kind_by(key.group, key.kind) if key.kind else None)
+    predicate = _predicate(label_selector, field_selector, objects)
+    metadata_only = metadata_only or sees_only_metadata(caller, kind)
     if kind is None:
         if key.group or key.namespace or key.name:
             raise InvalidError("a key without a kind means every object: leave out group, namespace and name")
         too_new = (each for each in KINDS if each.feature_level > key.feature_level)
-        hidden = tuple(map(collection_prefix, (*hidden_kinds(caller), *too_new)))
-        predicate = _predicate(label_selector, field_selector, objects)
-        return Selection("/", selects=predicate, hidden=hidden)
+        return Selection(
+            "/",
+            selects=predicate,
+            hidden=tuple(map(collection_prefix, (*hidden_kinds(caller), *too_new))),
+            hides_custom=key.feature_level < EXTENSIONS_LEVEL or not may_read_custom_objects(caller),
+            metadata_only=metadata_only,
+        )
     field_selector.check(kind)
-    predicate = _predicate(label_selector, field_selector, objects)
-    if not key.name:
-        authorize_collection(caller, kind)
-    if key.name:
+    if key.name or key.namespace:
         require_scope(kind, key.namespace)
-        return Selection(object_key(kind, key.namespace, key.name), exact=True, selects=predicate)
-    if key.namespace:
-        require_scope(kind, key.namespace)
-    node_name = _node_name(field_selector) if kind is POD else ""
-    return Selection(collection_prefix(kind, key.namespace), selects=predicate, node_name=node_name)
+    return Selection(
+        object_key(kind, key.namespace, key.name) if key.name else collection_prefix(kind, key.namespace),
+        exact=bool(key.name),
+        selects=predicate,
+        node_name=_node_name(field_selector) if kind is POD and not key.name else "",
+        metadata_only=metadata_only,
+        custom_kind=kind if isinstance(kind, CustomKind) else None,
+    )
+
+
+def without_content(found: KeyValue) -> KeyValue:
+    """The decrypted value with only the metadata of its object."""
+    return found._replace(value=encode(metadata_only_of(decode(kind_of_key(found.key), found.value, 0))))
 
 
 _KINDS: dict[str, tuple[Kind, str]] = {}

@@ -8,17 +8,19 @@ watcher: a slow one reads from the history later, or ends with CompactedError if
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import lru_cache
 
 from h9s._pb import api_pb2, core_pb2
-from h9s.api.objects import encode, from_any
+from h9s.api.custom_kinds import DEFINITION
+from h9s.api.kinds import RBAC_GROUP, unknown_kind
+from h9s.api.objects import encode, from_any, object_key
 from h9s.apiserver import metrics
 from h9s.apiserver.reads.listing import write_object
 from h9s.apiserver.reads.selection import POD, Selection
 from h9s.apiserver.secret_encryption import NO_ENCRYPTION, SecretEncryption
-from h9s.errors import CompactedError, HistoryNotHeldError, UnavailableError
+from h9s.errors import CompactedError, HistoryNotHeldError, InvalidError, UnavailableError
 from h9s.store.model import Change
 from h9s.store.protocol import Store, View
 
@@ -29,6 +31,9 @@ _READ_OLD_REVISIONS = 200
 _MAX_EVENTS = 1000
 _MAX_BYTES = 2 * 1024 * 1024
 _BOOKMARK_BATCH = 100
+_RBAC_PREFIX = f"/{RBAC_GROUP}/"
+#: While roles and bindings keep changing, watches are authorized again this often.
+_AUTHORIZE_SECONDS = 0.25
 
 
 class Watcher:
@@ -43,8 +48,19 @@ class Watcher:
         previous: bool,
         bookmark_periods: float = 0,
         require_leader: bool = False,
+        authorize: Callable[[], None] | None = None,
     ) -> None:
-        """`bookmark_periods`: after how many of the hub's periods without a response a bookmark is due."""
+        """`bookmark_periods`: after how many of the hub's periods without a response a bookmark is due.
+        `authorize` raises if the permission for the watch is gone."""
+        self.authorize = authorize
+        kind = selection.custom_kind
+        #: Of the custom kind's definition; "": there is none.
+        self.definition_key = ""
+        self._definition_revision = 0
+        if kind is not None and kind.definition is not None:
+            self.definition_key = object_key(DEFINITION, "", kind.definition.metadata.name)
+            self._definition_revision = int(kind.definition.metadata.resource_version)
+        self._is_undefined = False
         self._bookmark_periods = bookmark_periods
         self._require_leader = require_leader
         self._silent_periods = 0
@@ -60,20 +76,25 @@ class Watcher:
 
     async def next(self) -> api_pb2.WatchResponse:
         """The next events, or a bookmark. Raises CompactedError, and UnavailableError if the watch
-        requires a leader and the replica has lost it.
+        requires a leader and the replica has lost it. After the last events of a custom kind whose definition
+        is deleted, raises the InvalidError of an unknown kind.
 
         The first response comes at once. It may be a bookmark, with the revision at which the watch starts.
         """
         while True:
             if self._lacks_leader:
                 raise UnavailableError(f"replica {self._hub.store.leadership().replica_id} has no leader")
+            if self._is_undefined and (kind := self._selection.custom_kind):
+                raise InvalidError(unknown_kind(f"{kind.kind}.{kind.group}"))
             response = self._read() if self._is_recent else await self._read_old()
+            if self.authorize is not None:
+                self.authorize()
             if response.events or (self._bookmark_due and not self._next_revision):
                 self._bookmark_due, self._silent_periods = False, 0
                 response.revision = self.revision
                 metrics.WATCH_EVENTS.inc(len(response.events))
                 return response
-            if self._next_revision:
+            if self._next_revision or self._is_undefined:
                 # Many changes of other objects: let the event loop run.
                 await asyncio.sleep(0)
             else:
@@ -83,16 +104,16 @@ class Watcher:
         """Something that the watch may select has changed at `revision`."""
         if not self._next_revision and revision > self.revision:
             self._next_revision = revision
-            self._wake()
+            self.wake()
 
     def request_bookmark(self) -> None:
         """A period has passed: send a bookmark if one is due and there is no event."""
         self._silent_periods += 1
         if self._silent_periods > self._bookmark_periods:
             self._bookmark_due = True
-            self._wake()
+            self.wake()
         elif self._lacks_leader:
-            self._wake()
+            self.wake()
 
     @property
     def _lacks_leader(self) -> bool:
@@ -147,7 +168,11 @@ class Watcher:
                 if self._selection.covers(change.key):
                     opened = self._hub.encryption.decrypt_change(change)
                     size += add_event(response, opened, self._selection, previous=self._previous)
+                elif change.current is None and change.key == self.definition_key:
+                    self._is_undefined = revision > self._definition_revision
             self.revision = revision
+            if self._is_undefined:
+                return False
             if len(response.events) >= _MAX_EVENTS or size >= _MAX_BYTES:
                 self._next_revision = revision + 1 if revision < self._hub.store.revision else 0
                 return False
@@ -160,7 +185,8 @@ class Watcher:
         finally:
             self._woken = None
 
-    def _wake(self) -> None:
+    def wake(self) -> None:
+        """Make `next` look again."""
         if self._woken is not None and not self._woken.done():
             self._woken.set_result(None)
 
@@ -182,6 +208,9 @@ class WatchHub:
         #: The number of watchers of one node's pods.
         self._node_watchers = 0
         self._count = 0
+        #: The watchers of custom kinds, by the key of the definition.
+        self._by_definition: dict[str, dict[Watcher, None]] = {}
+        self._roles_changed = asyncio.Event()
         #: How many bookmark periods in a row have begun without a leader.
         self._leaderless_periods = 0
 
@@ -203,6 +232,7 @@ class WatchHub:
         previous: bool,
         min_bookmark_seconds: float = 0,
         require_leader: bool = False,
+        authorize: Callable[[], None] | None = None,
     ) -> Iterator[Watcher]:
         """A watcher of the changes after `after_revision`, which this replica need not have applied yet."""
         periods = min_bookmark_seconds / self._bookmark_seconds
@@ -213,7 +243,10 @@ class WatchHub:
             previous=previous,
             bookmark_periods=periods,
             require_leader=require_leader,
+            authorize=authorize,
         )
+        if watcher.definition_key:
+            self._by_definition.setdefault(watcher.definition_key, {})[watcher] = None
         place = (selection.prefix, selection.node_name)
         watchers = self._watchers.setdefault(place, {})
         watchers[watcher] = None
@@ -223,6 +256,10 @@ class WatchHub:
         try:
             yield watcher
         finally:
+            if watcher.definition_key:
+                del self._by_definition[watcher.definition_key][watcher]
+                if not self._by_definition[watcher.definition_key]:
+                    del self._by_definition[watcher.definition_key]
             watchers.pop(watcher, None)
             if not watchers:
                 self._watchers.pop(place, None)
@@ -235,6 +272,7 @@ class WatchHub:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._follow(), name="watch-hub-follow")
             tasks.create_task(self._send_bookmarks(), name="watch-hub-bookmarks")
+            tasks.create_task(self._authorize_again(), name="watch-hub-permissions")
 
     async def _follow(self) -> None:
         while True:
@@ -265,6 +303,23 @@ class WatchHub:
         for place in places:
             for watcher in watchers.get(place, ()):
                 watcher.notify(revision)
+        if key.startswith(_RBAC_PREFIX):
+            self._roles_changed.set()
+        elif change.current is None:
+            for watcher in self._by_definition.get(key, ()):
+                watcher.notify(revision)
+
+    async def _authorize_again(self) -> None:
+        """End also idle watches whose permission is gone."""
+        while True:
+            await self._roles_changed.wait()
+            self._roles_changed.clear()
+            watchers = [watcher for watcher in self._all_watchers() if watcher.authorize is not None]
+            for start in range(0, len(watchers), _BOOKMARK_BATCH):
+                for watcher in watchers[start : start + _BOOKMARK_BATCH]:
+                    watcher.wake()
+                await asyncio.sleep(0)
+            await asyncio.sleep(_AUTHORIZE_SECONDS)
 
     async def _send_bookmarks(self) -> None:
         """One bookmark for every watcher in each period, in batches that are spread over it."""
@@ -327,14 +382,14 @@ def add_event(
     if shown is None:
         return 0
     event = response.events.add()
-    write_object(event.object, shown)
+    write_object(event.object, selection.shown(shown))
     if current is None:
         event.type = api_pb2.WatchEvent.DELETED
         event.object.mod_revision = change.revision
     else:
         event.type = api_pb2.WatchEvent.ADDED if before is None else api_pb2.WatchEvent.MODIFIED
     if previous and change.previous is not None:
-        write_object(event.previous, change.previous)
+        write_object(event.previous, selection.shown(change.previous))
     return len(shown.value)
 
 

@@ -27,6 +27,7 @@ from h9s.apiserver.auth.authorization import (
     authorize_renewal,
     may_see_certificates,
 )
+from h9s.apiserver.auth.methods import METHODS
 from h9s.apiserver.auth.server_certificate import ServerIdentity
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import NODE
@@ -110,6 +111,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
             version=__version__,
             made_at_ms=wall_ms(self.clock),
         )
+        self.audit.record(caller, METHODS["Backup"].permission)
         async for record in _backup_records(self._store, header, revision=request.revision):
             await context.write(cluster_pb2.BackupChunk(record=record))
 
@@ -132,6 +134,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
         expires_at = Timestamp(seconds=int(self.clock.wall()) + ttl_seconds)
         await self._remove_expired(self.timeout(context))
         await self._commit(_create(token, expires_at), self.timeout(context))
+        self.audit.record(caller, METHODS["CreateJoinToken"].permission, name=token.id)
         return cluster_pb2.CreateJoinTokenResponse(
             token=token.format(), expires_at=expires_at, join_addresses=self._join_addresses
         )
@@ -194,10 +197,8 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
             raise InvalidError(f"a review has at most {_MAX_ACCESSES} accesses")
         response = cluster_pb2.ReviewSelfResponse(name=caller.name, role=caller.role)
         for batch in range(0, len(request.accesses), _ACCESSES_AT_ONCE):
-            view, accesses = self._store.view(), request.accesses[batch : batch + _ACCESSES_AT_ONCE]
-            response.denials.extend(
-                denial_of(caller, _attributes(access), view, Definitions(self._store)) for access in accesses
-            )
+            accesses = map(_attributes, request.accesses[batch : batch + _ACCESSES_AT_ONCE])
+            response.denials.extend(self.authorizer.denial(caller, access) for access in accesses)
             await asyncio.sleep(0)
         return response
 

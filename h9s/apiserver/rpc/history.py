@@ -11,7 +11,8 @@ from typing import Unpack
 from h9s._pb import api_pb2, history_pb2, history_pb2_grpc
 from h9s.api.kinds import kind_by
 from h9s.api.objects import parse_key
-from h9s.apiserver.auth.authorization import authorize_collection
+from h9s.apiserver.auth.authorization import forbidden
+from h9s.apiserver.reads.access import ReadAccess
 from h9s.apiserver.reads.listing import ContinueToken, revision_at, write_object
 from h9s.apiserver.reads.selection import ObjectCache, Selection, select
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
@@ -39,6 +40,7 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
         super().__init__(**common)
         self._store = store
         self._encryption = encryption
+        self._access = ReadAccess(store, authorizer=self.authorizer, audit=self.audit)
 
     @grpc_method
     async def Resolve(
@@ -55,11 +57,13 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
         self, request: history_pb2.RevisionsRequest, caller: Identity, context: ServicerContext
     ) -> history_pb2.RevisionsResponse:
         """A page of revisions."""
-        selection = _selection(request.key, caller)
+        selection, oldest = await self._select(request.key, caller, context)
         _require_not_negative(request.after_revision, request.up_to_revision, request.limit)
         await self._catch_up(request.stale_ok, (request.after_revision, request.up_to_revision), context)
+        if 0 < request.up_to_revision <= oldest:
+            return history_pb2.RevisionsResponse(first_revision=oldest, revision=self._store.revision)
         return await self._store.read_history(
-            lambda past: _revisions(past, request, selection, self._encryption)
+            lambda past: _revisions(past, request, selection, oldest, self._encryption)
         )
 
     @grpc_method
@@ -67,7 +71,7 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
         self, request: history_pb2.DiffRequest, caller: Identity, context: ServicerContext
     ) -> history_pb2.DiffResponse:
         """A page of differences."""
-        selection = _selection(request.key, caller)
+        selection, oldest = await self._select(request.key, caller, context)
         first, last, after = request.from_revision, request.to_revision, ""
         if request.continue_token:
             token = ContinueToken.decode(request.continue_token, selection=selection)
@@ -76,6 +80,8 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
         if last and last < first:
             raise InvalidError(f"revision {last} is before revision {first}: a difference goes forward")
         await self._catch_up(request.stale_ok, (first, last), context)
+        # For the caller, the namespace was empty until it was created.
+        first, last = max(first, oldest), last and max(last, oldest)
         if last > self._store.revision:
             raise FutureRevisionError(
                 f"revision {last} does not exist yet: the latest is {self._store.revision}"
@@ -84,18 +90,23 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
             lambda past: _differences(past, selection, first, last, after, self._encryption)
         )
 
+    async def _select(
+        self, key: api_pb2.ObjectKey, caller: Identity, context: ServicerContext
+    ) -> tuple[Selection, int]:
+        """The selection, and the oldest revision that the caller may see. Raises ForbiddenError."""
+        verb = "get" if key.name and key.kind else "list"
+        read = await self._access.begin(caller, verb, key, is_history=True, timeout=self.timeout(context))
+        selection = select(key, labels="", fields="", caller=caller, objects=ObjectCache(), kind=read.kind)
+        if selection.metadata_only:
+            raise forbidden(caller, "read old versions of secrets")
+        self._access.record(read)
+        return selection, self._access.oldest_revision(read)
+
     async def _catch_up(self, stale_ok: bool, revisions: Sequence[int], context: ServicerContext) -> None:
         """Wait until this replica has applied the revisions."""
         self._store.require_current()
         if not stale_ok or max(revisions) > self._store.revision:
             await self._store.read_barrier(timeout=self.timeout(context))
-
-
-def _selection(key: api_pb2.ObjectKey, caller: Identity) -> Selection:
-    selected = select(key, labels="", fields="", caller=caller, objects=ObjectCache())
-    # A reference of a current pod does not cover old versions.
-    authorize_collection(caller, kind_by(key.group, key.kind) if key.kind else None)
-    return selected
 
 
 def _require_not_negative(*numbers: int) -> None:
@@ -107,6 +118,7 @@ def _revisions(
     past: HistoryView,
     request: history_pb2.RevisionsRequest,
     selection: Selection,
+    oldest: int,
     encryption: SecretEncryption,
 ) -> history_pb2.RevisionsResponse:
     first = past.first_revision
@@ -115,7 +127,7 @@ def _revisions(
         raise HistoryNotHeldError(
             f"this replica's history starts at revision {first}, the cluster's at {past.compact_revision}"
         )
-    after = after or first
+    after = max(after or first, oldest)
     response = history_pb2.RevisionsResponse(first_revision=first, revision=past.revision)
     limit, size = min(request.limit or _MAX_REVISIONS, _MAX_REVISIONS), 0
     for record in _walk(past, selection.keys, after, up_to, newest_first=request.newest_first):

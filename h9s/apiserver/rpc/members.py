@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Protocol, Unpack
 
 from h9s._pb import cluster_pb2, cluster_pb2_grpc
 from h9s.apiserver.auth.authorization import authorize_members
+from h9s.apiserver.auth.methods import METHODS
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
-from h9s.errors import InvalidError, UnsupportedError
+from h9s.errors import H9sError, InvalidError, NotLeaderError, UnsupportedError
 from h9s.pki import Identity
 from h9s.store.protocol import Store
 
@@ -52,41 +55,54 @@ class MembersService(Service, cluster_pb2_grpc.MembersServicer):
             host, _, port = address.rpartition(":")
             if not (host and port.isdecimal() and 0 < int(port) < 65536):
                 raise InvalidError(f"{field}: {address!r} is not of the form host:port")
-        await self._for(caller).add(
-            _require_id(request.id),
-            api_address=request.api_address,
-            peer_address=request.peer_address,
-            promote=request.promote,
-            timeout=self.timeout(context),
-        )
+        with self._for(caller, "AddReplica", request.id) as administration:
+            await administration.add(
+                _require_id(request.id),
+                api_address=request.api_address,
+                peer_address=request.peer_address,
+                promote=request.promote,
+                timeout=self.timeout(context),
+            )
         return self._members()
 
     @grpc_method
     async def PromoteReplica(
         self, request: cluster_pb2.PromoteReplicaRequest, caller: Identity, context: ServicerContext
     ) -> cluster_pb2.MembersResponse:
-        await self._for(caller).promote(_require_id(request.id), timeout=self.timeout(context))
+        with self._for(caller, "PromoteReplica", request.id) as administration:
+            await administration.promote(_require_id(request.id), timeout=self.timeout(context))
         return self._members()
 
     @grpc_method
     async def RemoveReplica(
         self, request: cluster_pb2.RemoveReplicaRequest, caller: Identity, context: ServicerContext
     ) -> cluster_pb2.MembersResponse:
-        await self._for(caller).remove(_require_id(request.id), timeout=self.timeout(context))
+        with self._for(caller, "RemoveReplica", request.id) as administration:
+            await administration.remove(_require_id(request.id), timeout=self.timeout(context))
         return self._members()
 
     @grpc_method
     async def TransferLeadership(
         self, request: cluster_pb2.TransferLeadershipRequest, caller: Identity, _context: ServicerContext
     ) -> cluster_pb2.TransferLeadershipResponse:
-        await self._for(caller).transfer(request.id)
+        with self._for(caller, "TransferLeadership", request.id) as administration:
+            await administration.transfer(request.id)
         return cluster_pb2.TransferLeadershipResponse()
 
-    def _for(self, caller: Identity) -> MemberAdministration:
+    @contextmanager
+    def _for(self, caller: Identity, method: str, replica_id: str) -> Iterator[MemberAdministration]:
+        """Authorizes a change, and writes its outcome to the audit log."""
         authorize_members(caller)
         if self._administration is None:
             raise UnsupportedError("this apiserver's store has no other members")
-        return self._administration
+        try:
+            yield self._administration
+        except NotLeaderError:
+            raise
+        except H9sError as error:
+            self.audit.record(caller, METHODS[method].permission, error, method=method, name=replica_id)
+            raise
+        self.audit.record(caller, METHODS[method].permission, method=method, name=replica_id)
 
     def _members(self) -> cluster_pb2.MembersResponse:
         return cluster_pb2.MembersResponse(replicas=self._store.status().replicas)

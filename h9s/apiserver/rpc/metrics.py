@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import Unpack
 
 import grpc.aio
@@ -10,13 +11,14 @@ import grpc.aio
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
 from h9s.api import conditions
 from h9s.api.objects import collection_prefix
+from h9s.apiserver.auth.attributes import METRICS_GROUP, Attributes
 from h9s.apiserver.auth.authorization import authorize_pod_access
 from h9s.apiserver.commit.object_metadata import NODE
 from h9s.apiserver.errors import not_found
 from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels, address_of
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
 from h9s.errors import UnavailableError
-from h9s.pki import Identity
+from h9s.pki import ROLE_USER, Identity
 from h9s.store.protocol import Store
 
 #: How long a howbelet may take; its first measurement takes a second.
@@ -37,8 +39,12 @@ class MetricsService(Service, api_pb2_grpc.MetricsServicer):
     async def Usage(
         self, request: api_pb2.UsageRequest, caller: Identity, context: ServicerContext
     ) -> api_pb2.UsageResponse:
-        """What nodes and pods use. Raises NotFoundError for a node that there is not."""
-        authorize_pod_access(caller, "measure")
+        """What nodes and pods use. Raises NotFoundError for a node that there is not.
+
+        A user gets the pods, the nodes or both, as its permissions are.
+        """
+        decide = partial(self._authorize, caller, request)
+        sees_pods, sees_nodes = await self.authorizer.confirmed(caller, decide, timeout=self.timeout(context))
         self._store.require_current()
         nodes = [
             core_pb2.Node.FromString(found.value)
@@ -46,7 +52,7 @@ class MetricsService(Service, api_pb2_grpc.MetricsServicer):
         ]
         if request.node_name:
             nodes = [node for node in nodes if node.metadata.name == request.node_name]
-            if not nodes:
+            if not nodes and sees_nodes:
                 raise not_found(NODE, "", request.node_name)
         timeout = min(_TIMEOUT_SECONDS, self.timeout(context))
         answers = await asyncio.gather(*(self._ask(node, request, timeout) for node in nodes))
@@ -56,7 +62,23 @@ class MetricsService(Service, api_pb2_grpc.MetricsServicer):
                 response.missing[node.metadata.name] = answer
             else:
                 response.MergeFrom(answer)
+        if not sees_pods:
+            response.ClearField("pods")
+        if not sees_nodes:
+            response.ClearField("nodes")
         return response
+
+    def _authorize(self, caller: Identity, request: api_pb2.UsageRequest) -> tuple[bool, bool]:
+        """Whether the caller may see pods, and nodes. Raises ForbiddenError if neither."""
+        if caller.role != ROLE_USER:
+            authorize_pod_access(caller, "measure")
+            return True, True
+        pods = Attributes("list", METRICS_GROUP, "pods", namespace=request.namespace)
+        nodes = Attributes("get" if request.node_name else "list", METRICS_GROUP, "nodes", name=request.node_name)
+        sees_pods, sees_nodes = (self.authorizer.allows_call(caller, each) for each in (pods, nodes))
+        if not sees_pods and not sees_nodes:
+            self.authorizer.authorize(caller, nodes if request.node_name else pods)
+        return sees_pods, sees_nodes
 
     async def _ask(
         self, node: core_pb2.Node, request: api_pb2.UsageRequest, timeout: float

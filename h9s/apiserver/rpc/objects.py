@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Unpack
 
 from h9s._pb import api_pb2, api_pb2_grpc
@@ -11,20 +12,21 @@ from h9s.api.objects import object_key
 from h9s.apiserver import metrics
 from h9s.apiserver.auth.authorization import (
     authorize_history,
-    authorize_read,
+    sees_only_metadata,
     authorize_reference,
     needs_reference,
 )
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.errors import not_found, require_scope
+from h9s.apiserver.reads.access import Read, ReadAccess
 from h9s.apiserver.reads.listing import ContinueToken, PagedListViews, fill_page, revision_at, write_object
-from h9s.apiserver.reads.selection import ObjectCache, Selection, select
+from h9s.apiserver.reads.selection import ObjectCache, Selection, select, without_content
 from h9s.apiserver.reads.watch_hub import CurrentVersionFilter, WatchHub
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
 from h9s.apiserver.rpc.commit_stream import CommitStreamSession
 from h9s.apiserver.secret_encryption import SecretEncryption
 from h9s.errors import FutureRevisionError, InvalidError, TimeoutExpiredError, UnavailableError
-from h9s.pki import Identity
+from h9s.pki import ROLE_USER, Identity
 from h9s.store.model import KeyRange
 from h9s.store.protocol import Store, View
 
@@ -46,6 +48,7 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         self._committer = committer
         self._hub = hub
         self._encryption = encryption
+        self._access = ReadAccess(store, authorizer=self.authorizer, audit=self.audit)
         self._objects = ObjectCache()
         self._old_views = PagedListViews(store)
 
@@ -55,22 +58,24 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
     ) -> api_pb2.GetResponse:
         """One object. Raises NotFoundError."""
         key = request.key
-        kind = kind_by(key.group, key.kind)
-        authorize_read(caller, kind)
+        read = await self._begin(caller, "get", key, context, is_history=bool(request.revision or request.at_ms))
+        kind = read.kind
+        assert kind is not None
         require_scope(kind, key.namespace)
         if not key.name:
             raise InvalidError(f"the key of the {kind.kind} has no name")
         stored_key = object_key(kind, key.namespace, key.name)
-        authorize_history(caller, kind, asked=bool(request.revision or request.at_ms))
         revision = await self._revision(request, request.revision, context)
         if needs_reference(caller, kind):
             authorize_reference(caller, kind, key.namespace, key.name, self._store.view())
-        view = await self._view(revision, KeyRange.only(stored_key))
+        view = await self._view(read, revision, KeyRange.only(stored_key))
         found = self._encryption.view(view).get(stored_key)
         if found is None:
             raise not_found(kind, key.namespace, key.name)
         response = api_pb2.GetResponse(revision=view.revision)
-        write_object(response.object, found)
+        metadata_only = request.metadata_only or sees_only_metadata(caller, kind)
+        write_object(response.object, without_content(found) if metadata_only else found)
+        self._access.record(read, metadata_only=metadata_only)
         return response
 
     @grpc_method
@@ -82,19 +87,24 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
             raise InvalidError("a list has no name: use the field selector metadata.name")
         if request.limit < 0:
             raise InvalidError(f"limit {request.limit} is negative")
-        selection = self._select(request, caller)
+        is_history = bool(request.at_ms)
+        read = await self._begin(
+            caller, "list", request.key, context, fields=request.field_selector, is_history=is_history
+        )
+        selection = self._select(request, read)
         revision, after = request.revision, ""
         if request.continue_token:
             token = ContinueToken.decode(request.continue_token, selection=selection)
             if revision not in (0, token.revision):
                 raise InvalidError("the continue token belongs to another revision: give only one of them")
             revision, after = token
-        view = await self._view(await self._revision(request, revision, context), selection.keys)
+        view = await self._view(read, await self._revision(request, revision, context), selection.keys)
         response = api_pb2.ListResponse()
         limit, encryption = request.limit, self._encryption
         await fill_page(response, view, selection, after=after, limit=limit, encryption=encryption)
         if response.continue_token:
             self._old_views.keep(view, selection.keys)
+        self._access.record(read, metadata_only=selection.metadata_only)
         metrics.LISTED_OBJECTS.inc(len(response.objects))
         return response
 
@@ -103,24 +113,28 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         self, request: api_pb2.WatchRequest, caller: Identity, context: ServicerContext
     ) -> None:
         """The changes of a collection, until the caller ends it. Raises CompactedError."""
-        selection = self._select(request, caller)
+        key = request.key
+        read = await self._begin(caller, "watch", key, context, fields=request.field_selector, is_history=False)
+        selection = self._select(request, read)
         self._store.require_current()
         if request.HasField("after_revision"):
             after = request.after_revision
             await self._require_existing(after, context)
+            self._access.require_visible(read, after)
         else:
             after = self._store.revision
-        key = request.key
-        kind = kind_by(key.group, key.kind) if key.kind else None
+        kind = read.kind
         by_reference = needs_reference(caller, kind)
         authorize_history(caller, kind, asked=request.previous)
         current = CurrentVersionFilter(self._store.view(), selection.prefix) if by_reference else None
+        self._access.record(read, metadata_only=selection.metadata_only)
         with self._hub.watch(
             selection,
             after_revision=after,
             previous=request.previous,
             min_bookmark_seconds=request.min_bookmark_interval_ms / 1000,
             require_leader=request.require_leader,
+            authorize=partial(self._access.authorize, read) if caller.role == ROLE_USER else None,
         ) as watcher:
             response = None
             while True:
@@ -170,9 +184,12 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
             await store.read_barrier(timeout=self.timeout(context))
         return revision or (await revision_at(store, request.at_ms) if request.at_ms else 0)
 
-    async def _view(self, revision: int, keys: KeyRange) -> View:
+    async def _view(self, read: Read, revision: int, keys: KeyRange) -> View:
         """The state of `keys`. Raises CompactedError, HistoryNotHeldError, FutureRevisionError."""
-        return await self._old_views.at(revision, keys) if revision else self._store.view()
+        if not revision:
+            return self._store.view()
+        self._access.require_visible(read, revision)
+        return await self._old_views.at(revision, keys)
 
     async def _require_existing(self, revision: int, context: ServicerContext) -> None:
         """Raise FutureRevisionError if the revision does not exist. Without a leader, nobody knows."""
@@ -190,11 +207,26 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
                 f"revision {revision} does not exist yet: the latest is {self._store.revision}"
             )
 
-    def _select(self, request: api_pb2.ListRequest | api_pb2.WatchRequest, caller: Identity) -> Selection:
+    async def _begin(
+        self,
+        caller: Identity,
+        verb: str,
+        key: api_pb2.ObjectKey,
+        context: ServicerContext,
+        *,
+        fields: str = "",
+        is_history: bool,
+    ) -> Read:
+        timeout = self.timeout(context)
+        return await self._access.begin(caller, verb, key, fields=fields, is_history=is_history, timeout=timeout)
+
+    def _select(self, request: api_pb2.ListRequest | api_pb2.WatchRequest, read: Read) -> Selection:
         return select(
             request.key,
             labels=request.label_selector,
             fields=request.field_selector,
-            caller=caller,
+            caller=read.caller,
             objects=self._objects,
+            kind=read.kind,
+            metadata_only=request.metadata_only,
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 from typing import Any, TypeVar, Unpack
 
 import grpc
@@ -11,6 +12,7 @@ import grpc.aio
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
 from h9s.api import pods
 from h9s.api.objects import object_key
+from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorization import authorize_pod_access
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import NODE, POD
@@ -19,10 +21,11 @@ from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels, address_of, 
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
 from h9s.client.grpc_errors import TRAILER, error_of_call
 from h9s.errors import H9sError, InvalidError, RefusedError, UnavailableError
-from h9s.pki import Identity
+from h9s.pki import ROLE_USER, Identity
 from h9s.store.protocol import Store, View
 
 T = TypeVar("T")
+_Starting = TypeVar("_Starting", api_pb2.ExecRequest, api_pb2.PortForwardRequest)
 
 #: The highest port there is.
 _MAX_PORT = 65535
@@ -43,7 +46,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         self, request: api_pb2.LogsRequest, caller: Identity, context: ServicerContext
     ) -> None:
         """The logs of a container. Raises InvalidError if it has not run yet."""
-        authorize_pod_access(caller, "read the logs of")
+        await self._authorize(caller, "log", request.namespace, request.pod, context)
         view = await self._view(context)
         pod = _pod(view, request.namespace, request.pod)
         container = choose_container(pod, request.container)
@@ -58,7 +61,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         self, requests: AsyncIterator[api_pb2.ExecRequest], caller: Identity, context: ServicerContext
     ) -> None:
         """Run a command in a container. Raises InvalidError if it does not run."""
-        first = await _first_request(requests, caller, "run commands in")
+        first = await self._first_request(requests, caller, "exec", context)
         if first is None or not first.HasField("start"):
             raise InvalidError("the first message of an exec must have start")
         view = await self._view(context)
@@ -77,7 +80,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
     ) -> None:
         """Attach to the main process of a container. Raises InvalidError if it does not run, or, with `logs`,
         if it has never run."""
-        first = await _first_request(requests, caller, "attach to")
+        first = await self._first_request(requests, caller, "attach", context)
         if first is None or not first.HasField("start") or first.start.command:
             raise InvalidError("the first message of an attach must have start, without a command")
         view = await self._view(context)
@@ -100,7 +103,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
     ) -> None:
         """One TCP connection to a port of a pod. Raises RefusedError if the pod does not run, or nothing
         listens."""
-        first = await _first_request(requests, caller, "forward ports of")
+        first = await self._first_request(requests, caller, "portforward", context)
         if first is None or not first.HasField("start"):
             raise InvalidError("the first message of a port-forward must have start")
         if not (1 <= first.start.port <= _MAX_PORT or first.start.dry_run):
@@ -121,7 +124,10 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
     ) -> api_pb2.InspectNodeResponse:
         """What a howbelet says about itself. Raises RefusedError if it does not answer: callers would take
         UnavailableError for a fault of this replica."""
-        authorize_pod_access(caller, "ask nodes about their")
+        if caller.role == ROLE_USER:
+            await self.authorize(caller, Attributes("get", "", "nodes", "proxy", "", request.node_name), context)
+        else:
+            authorize_pod_access(caller, "ask nodes about their")
         found = (await self._view(context)).get(object_key(NODE, "", request.node_name))
         if found is None:
             raise not_found(NODE, "", request.node_name)
@@ -134,6 +140,23 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
             raise RefusedError(error.message) from error
         except grpc.aio.AioRpcError as error:
             raise RefusedError(_forwarded_error(error, node, address).message) from error
+
+    async def _first_request(
+        self, requests: AsyncIterator[_Starting], caller: Identity, subresource: str, context: ServicerContext
+    ) -> _Starting | None:
+        """Raises ForbiddenError, but reads first: a caller that is still writing would not get the error."""
+        first = await anext(aiter(requests), None)
+        start = api_pb2.ExecRequest.Start() if first is None else first.start
+        allowed = await self._authorize(caller, subresource, start.namespace, start.pod, context)
+        # Not the command: it may have a password.
+        self.audit.record(caller, allowed, dryRun=start.dry_run)
+        return first
+
+    async def _authorize(
+        self, caller: Identity, subresource: str, namespace: str, name: str, context: ServicerContext
+    ) -> Attributes:
+        decide = partial(self.authorizer.authorize_pod_access, caller, subresource, namespace, name)
+        return await self.authorizer.confirmed(caller, decide, timeout=self.timeout(context))
 
     async def _view(self, context: ServicerContext) -> View:
         await self._store.read_barrier(timeout=min(self.request_timeout, self.timeout(context)))
@@ -190,13 +213,6 @@ def _forwarded_error(error: grpc.aio.AioRpcError, node: core_pb2.Node, address: 
     if error.code() is grpc.StatusCode.UNAVAILABLE and not is_from_howbelet:
         return unreachable(node, address, error.details() or "no connection")
     return error_of_call(error, f"the howbelet of node {node.metadata.name!r}")
-
-
-async def _first_request(requests: AsyncIterator[T], caller: Identity, action: str) -> T | None:
-    """Raises ForbiddenError, but reads first: a caller that is still writing would not get the error."""
-    first = await anext(aiter(requests), None)
-    authorize_pod_access(caller, action)
-    return first
 
 
 async def _with_first(first: T, others: AsyncIterator[T]) -> AsyncIterator[T]:

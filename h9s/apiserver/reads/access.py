@@ -1,0 +1,126 @@
+"""What every read passes first: finding its kind, and the caller's permission for it and its past."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from h9s._pb import api_pb2, config_pb2, core_pb2
+from h9s.api.fields import FieldSelector
+from h9s.api.kinds import Kind, is_custom_group, kind_by, kind_of
+from h9s.api.objects import object_key
+from h9s.apiserver.audit.log import AuditLog
+from h9s.apiserver.auth import authorization
+from h9s.apiserver.auth.attributes import ANY, OWN_GROUP, Attributes
+from h9s.apiserver.auth.authorizer import Authorizer
+from h9s.errors import CompactedError
+from h9s.pki import ROLE_USER, Identity
+from h9s.store.protocol import Store
+
+_SECRET = kind_of(config_pb2.Secret)
+_NAMESPACE = kind_of(core_pb2.Namespace)
+
+
+@dataclass(slots=True)
+class Read:
+    """A read that is allowed."""
+
+    caller: Identity
+    #: `get`, `list` or `watch`.
+    verb: str
+    key: api_pb2.ObjectKey
+    #: None: all kinds.
+    kind: Kind | None
+    #: The name that a field selector asks for.
+    selected: str
+    #: Whether it goes beyond the recent revisions, which lists and watches need.
+    is_history: bool
+
+    @property
+    def attributes(self) -> Attributes:
+        """The read in Kubernetes' terms."""
+        if self.kind is None:
+            return Attributes(self.verb, ANY, ANY)
+        return Attributes.of_kind(self.verb, self.kind, self.key.namespace, self.key.name or self.selected)
+
+
+class ReadAccess:
+    """Authorizes and audits the reads of one replica."""
+
+    def __init__(self, store: Store, *, authorizer: Authorizer, audit: AuditLog) -> None:
+        self._store = store
+        self._authorizer = authorizer
+        self._audit = audit
+
+    async def begin(
+        self,
+        caller: Identity,
+        verb: str,
+        key: api_pb2.ObjectKey,
+        *,
+        fields: str = "",
+        is_history: bool = False,
+        timeout: float,
+    ) -> Read:
+        """Raises ForbiddenError, and InvalidError for an unknown kind or a bad field selector."""
+        is_custom = is_custom_group(key.group)
+        kind = kind_by(key.group, key.kind) if (key.kind or verb == "get") and not is_custom else None
+        read = Read(caller, verb, key, kind, _selected_name(fields), is_history)
+
+        def decide() -> None:
+            if is_custom:
+                read.kind = self._authorizer.definitions.kind(key.group, key.kind)
+            self.authorize(read)
+
+        await self._authorizer.confirmed(caller, decide, timeout=timeout)
+        return read
+
+    def authorize(self, read: Read) -> None:
+        """Raise ForbiddenError unless the caller has the permission, or still has it."""
+        caller = read.caller
+        self._authorizer.authorize_read(caller, read.verb, read.kind, read.key, selected=read.selected)
+        if caller.role != ROLE_USER:
+            authorization.authorize_history(caller, read.kind, asked=read.is_history)
+        elif read.is_history and caller.request is None:
+            self._authorizer.authorize(caller, _history_of(read))
+
+    def oldest_revision(self, read: Read) -> int:
+        """The oldest revision that the caller may see.
+
+        A user without the permission for the history sees the recent revisions, as in Kubernetes. One whose
+        permission is for a namespace does not see an earlier namespace of that name.
+        """
+        caller, attributes = read.caller, read.attributes
+        if caller.role != ROLE_USER:
+            return 0
+        oldest = 0
+        if not self._authorizer.allows(caller, _history_of(read)):
+            oldest = self._store.oldest_recent_revision
+        if attributes.namespace and not self._authorizer.allows(caller, attributes._replace(namespace="")):
+            namespace = self._store.view().get(object_key(_NAMESPACE, "", attributes.namespace))
+            oldest = max(oldest, self._store.revision if namespace is None else namespace.create_revision - 1)
+        return oldest
+
+    def require_visible(self, read: Read, revision: int) -> None:
+        """Raise CompactedError if the revision is older than those that the caller may see."""
+        if revision < (oldest := self.oldest_revision(read)):
+            raise CompactedError(
+                f"revision {revision} is too old: the permissions of {read.caller.name!r} reach back to {oldest}"
+            )
+
+    def record(self, read: Read, *, metadata_only: bool = False) -> None:
+        """Write the read to the audit log if it can show Secrets."""
+        if read.kind is _SECRET or (read.kind is None and _SECRET not in authorization.hidden_kinds(read.caller)):
+            self._audit.record(
+                read.caller, read.attributes, history=read.is_history, metadataOnly=metadata_only
+            )
+
+
+def _history_of(read: Read) -> Attributes:
+    return Attributes("get", OWN_GROUP, "history", namespace=read.attributes.namespace)
+
+
+def _selected_name(fields: str) -> str:
+    if "metadata.name" not in fields:
+        return ""
+    requirements = FieldSelector.parse(fields).requirements
+    return next((each.value for each in requirements if each.equal and each.path == "metadata.name"), "")
