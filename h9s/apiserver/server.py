@@ -233,6 +233,8 @@ class ApiServer:
         service = JoinService(
             self._store,
             identity=self._identity,
+            authorizer=self._authorizer,
+            audit=self._audit,
             api_addresses=[replica.api_address for replica in self._settings.replicas],
             cluster_id=self._settings.cluster_id,
             clock=self._clock,
@@ -257,6 +259,8 @@ class ApiServer:
         authenticator = Authenticator()
         common = CommonArguments(
             authenticator=authenticator,
+            authorizer=self._authorizer,
+            audit=self._audit,
             clock=self._clock,
             request_timeout=timings.request_timeout_ms / 1000,
         )

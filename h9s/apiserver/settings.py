@@ -18,12 +18,10 @@ from h9s.api import validation
 from h9s.api.cluster_network import NAME
 from h9s.api.defaults import set_defaults
 from h9s.api.manifests import json_mapping
+from h9s.apiserver.data.data_dir import AUDIT
 from h9s.errors import UsageError
 from h9s.raft.settings import HistorySettings
 from h9s.yaml_files import read_yaml
-
-#: The audit log's folder in the data folder.
-AUDIT = "audit"
 
 
 @dataclass(frozen=True)

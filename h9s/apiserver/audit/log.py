@@ -7,9 +7,11 @@ refusals, because others may quote values.
 from __future__ import annotations
 
 import asyncio
+import itertools
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import NoReturn, Protocol
+from urllib.parse import unquote
 
 import orjson
 from google.protobuf.any_pb2 import Any as PbAny
@@ -18,7 +20,7 @@ from h9s._pb import api_pb2, config_pb2
 from h9s.api.kinds import CustomKind, kind_of
 from h9s.api.objects import from_any
 from h9s.apiserver.audit.files import RotatingWriter
-from h9s.apiserver.auth.attributes import Attributes
+from h9s.apiserver.auth.attributes import Attributes, MissingPermissionError
 from h9s.apiserver.auth.authorizer import operation_attributes
 from h9s.apiserver.commit.targets import target_of
 from h9s.apiserver.definitions import Definitions
@@ -29,6 +31,8 @@ from h9s.pki import Identity
 
 #: Of each text in a line: callers choose them.
 _MAX_LENGTH = 512
+_MAX_ANNOTATIONS = 32
+_MAX_ANNOTATION_LENGTH = 2048
 #: Of a commit that has failed, and so may have any number of operations.
 _MAX_FAILED_OPERATIONS = 1000
 _OPTIONS = orjson.OPT_APPEND_NEWLINE | orjson.OPT_UTC_Z
@@ -78,15 +82,32 @@ class AuditLog:
         if self._writer is not None:
             self._writer.append(_encode(self._line(caller, error, details), attributes))
 
+    def record_refusal(self, caller: Identity | None, error: H9sError, *, method: str, peer: str) -> None:
+        """A call that was forbidden, or whose caller is not authenticated. `peer`: as gRPC names it."""
+        attributes = error.attributes if isinstance(error, MissingPermissionError) else None
+        source = "" if caller is not None and caller.source else address_of_peer(peer)
+        self.record(caller, attributes, error, method=method, source=source)
+
     def record_commit(
-        self, caller: Identity, request: api_pb2.CommitRequest, result: _Committed | H9sError
+        self,
+        caller: Identity,
+        request: api_pb2.CommitRequest,
+        result: _Committed | H9sError,
+        annotations: Mapping[str, str] | None = None,
     ) -> None:
-        """A line for each operation of a commit; for only the one that has failed, if there is one."""
+        """A line for each operation of a commit; for only the one that has failed, if there is one.
+
+        `annotations`: what admission policies and webhooks add to the log.
+        """
         if self._writer is None or isinstance(result, NotLeaderError):
             return
         operations = request.operations
+        notes = annotations and {
+            key[:_MAX_LENGTH]: value[:_MAX_ANNOTATION_LENGTH]
+            for key, value in itertools.islice(annotations.items(), _MAX_ANNOTATIONS)
+        }
         if isinstance(result, H9sError):
-            line = self._line(caller, result, {"dryRun": request.dry_run})
+            line = self._line(caller, result, {"dryRun": request.dry_run, "annotations": notes})
             # After a timeout or the loss of the leadership, all may have been carried out.
             first = result.operation or 0
             count = 1 if result.operation is not None or not result.retriable else _MAX_FAILED_OPERATIONS
@@ -94,7 +115,7 @@ class AuditLog:
                 self._writer.append(_encode(line, self._attributes(operation, None)))
             return
         details = {"revision": result.revision, "dryRun": request.dry_run, "replayed": result.replayed}
-        line = self._line(caller, None, details)
+        line = self._line(caller, None, {**details, "annotations": notes} if notes else details)
         for operation, stored in zip(operations, result.results, strict=False):
             if operation.verb != api_pb2.Operation.CHECK or operation.key.kind == _SECRET.kind:
                 self._writer.append(_encode(line, self._attributes(operation, stored)))
@@ -128,6 +149,11 @@ class AuditLog:
     def _describe_loss(self, count: int) -> bytes:
         time = datetime.fromtimestamp(self._clock.wall(), UTC)
         return orjson.dumps({"time": time, "lostLines": count}, option=_OPTIONS)
+
+
+def address_of_peer(peer: str) -> str:
+    """`10.0.0.7:51234` for gRPC's `ipv4:10.0.0.7:51234`."""
+    return unquote(peer.partition(":")[2])
 
 
 def _add_caller(line: _Line, caller: Identity) -> None:

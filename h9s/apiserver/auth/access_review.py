@@ -75,7 +75,9 @@ def rules_of(caller: Identity, namespace: str, view: View) -> list[PolicyRule]:
             access = Attributes.of_kind(ANY, kind, namespace, "", subresource)
             verbs = ("get", "update", "patch") if subresource else _VERBS
             if allowed := [verb for verb in verbs if _is_allowed(caller, verb, kind, access, view)]:
-                rules.append(PolicyRule(verbs=allowed, api_groups=[kind.group], resources=[access.full_resource]))
+                rules.append(
+                    PolicyRule(verbs=allowed, api_groups=[kind.group], resources=[access.full_resource])
+                )
     return rules
 
 

@@ -14,8 +14,16 @@ from h9s.api.kinds import RBAC_GROUP, ApiObject, CustomKind, Kind, is_unknown_ki
 from h9s.api.objects import decode, object_key
 from h9s.api.upgrades import NAMESPACE, is_upgrade_order
 from h9s.apiserver.admission.node_restriction import restrict_node
+from h9s.apiserver.admission.policies.params import NAMING_PARAMS, needed_to_write
 from h9s.apiserver.auth import access_review, authorization, gateway_requests
-from h9s.apiserver.auth.attributes import ANY, OWN_GROUP, Attributes, MissingPermissionError, forbidden, refusal
+from h9s.apiserver.auth.attributes import (
+    ANY,
+    OWN_GROUP,
+    Attributes,
+    MissingPermissionError,
+    forbidden,
+    refusal,
+)
 from h9s.apiserver.auth.authorization import is_through_gateway
 from h9s.apiserver.auth.escalation import EVERYTHING, GRANTING, ReadObject, has_same_effect, refuse_escalation
 from h9s.apiserver.auth.methods import METHODS
@@ -140,7 +148,9 @@ class Authorizer:
         else:
             self.authorize(caller, Attributes.of_kind(verb, kind, key.namespace, key.name or selected))
 
-    def authorize_pod_access(self, caller: Identity, subresource: str, namespace: str, name: str) -> Attributes:
+    def authorize_pod_access(
+        self, caller: Identity, subresource: str, namespace: str, name: str
+    ) -> Attributes:
         """`log`, `exec`, `attach` or `portforward` of a pod. Returns what was allowed."""
         verb = "get" if subresource == "log" else "create"
         attributes = Attributes(verb, "", "pods", subresource, namespace, name)
@@ -234,6 +244,11 @@ class Authorizer:
         elif isinstance(new, GRANTING) and MASTERS not in caller.groups:
             held = self.grants(caller, new.metadata.namespace if kind.namespaced else "")
             refuse_escalation(caller, held, new, old, read=read or self._read)
+        elif type(new) in NAMING_PARAMS and new is not None:
+            # A policy can show its parameters in its messages.
+            needed = needed_to_write(new, old, self._store.view(), self.definitions.custom_kinds())
+            if needed is not None:
+                self._require(caller, needed)
         # A gateway makes the object from the subresource itself.
         is_limited = operation.subresource and operation.verb == _Op.UPDATE and caller.request is None
         if is_limited and new is not None and old is not None:

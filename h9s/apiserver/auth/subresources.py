@@ -7,6 +7,8 @@ from typing import Any
 
 from h9s._pb import extensions_pb2
 from h9s.api.custom_kinds import version_of
+from h9s.api.custom_resources.scale import only_replicas_differ
+from h9s.api.custom_resources.versions import in_version, needs_webhook
 from h9s.api.kinds import ApiObject, CustomKind, Kind
 from h9s.errors import InvalidError
 
@@ -39,9 +41,18 @@ def _only_scales(
 ) -> bool:
     definition = kind.definition if isinstance(kind, CustomKind) else None
     version = definition and version_of(definition, new.api_version)
-    if subresource != "scale" or version is None or not version.subresources.HasField("scale"):
+    if (
+        subresource != "scale"
+        or definition is None
+        or version is None
+        or not version.subresources.HasField("scale")
+    ):
         raise _unknown(kind, subresource)
-    return new.content == old.content
+    if needs_webhook(definition, old, new.api_version):
+        raise InvalidError(f"scale this {kind.kind} in the version in which it is stored: {old.api_version}")
+    # Clients see an object with the defaults of today.
+    shown = in_version(definition, old, new.api_version)
+    return any(only_replicas_differ(version, new, each) for each in (old, shown))
 
 
 def _spec_without(obj: Any, field: str) -> object:

@@ -21,6 +21,8 @@ from h9s.errors import UsageError
 FILE_NAME = "identity.yaml"
 #: The folder for replaced data, one subfolder for each time. h9s never reads or deletes it.
 SET_ASIDE = "set-aside"
+#: The folder of the audit log, unless the configuration names another.
+AUDIT = "audit"
 
 
 class DataIdentity(NamedTuple):
@@ -147,12 +149,12 @@ def locked(data_dir: Path) -> Iterator[None]:
 
 
 def set_aside(data_dir: Path, *, name: str, but: str = "") -> Path:
-    """Move everything but the identity and `but` to a subfolder, and return that. Raises UsageError."""
+    """Move all but the identity, the audit log and `but` to a subfolder; return that. Raises UsageError."""
     target = data_dir / SET_ASIDE / name
     try:
         target.mkdir(parents=True, exist_ok=True)
         for path in sorted(data_dir.iterdir()):
-            if path.name not in (FILE_NAME, SET_ASIDE, but):
+            if path.name not in (FILE_NAME, SET_ASIDE, AUDIT, but):
                 path.rename(target / path.name)
         sync_folder(target)
         sync_folder(target.parent)

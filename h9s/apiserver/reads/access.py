@@ -104,12 +104,14 @@ class ReadAccess:
         """Raise CompactedError if the revision is older than those that the caller may see."""
         if revision < (oldest := self.oldest_revision(read)):
             raise CompactedError(
-                f"revision {revision} is too old: the permissions of {read.caller.name!r} reach back to {oldest}"
+                f"revision {revision} is too old: user {read.caller.name!r} may read from {oldest} on"
             )
 
     def record(self, read: Read, *, metadata_only: bool = False) -> None:
         """Write the read to the audit log if it can show Secrets."""
-        if read.kind is _SECRET or (read.kind is None and _SECRET not in authorization.hidden_kinds(read.caller)):
+        if read.kind is _SECRET or (
+            read.kind is None and _SECRET not in authorization.hidden_kinds(read.caller)
+        ):
             self._audit.record(
                 read.caller, read.attributes, history=read.is_history, metadataOnly=metadata_only
             )

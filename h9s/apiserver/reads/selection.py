@@ -14,8 +14,8 @@ from h9s.api.kinds import EXTENSIONS_LEVEL, KINDS, ApiObject, CustomKind, Kind, 
 from h9s.api.labels import Selector
 from h9s.api.objects import collection_prefix, decode, encode, object_key, parse_key
 from h9s.apiserver.auth.authorization import hidden_kinds, may_read_custom_objects, sees_only_metadata
-from h9s.apiserver.reads.metadata_only import metadata_only as metadata_only_of
 from h9s.apiserver.errors import require_scope
+from h9s.apiserver.reads.metadata_only import metadata_only as metadata_only_of
 from h9s.errors import InvalidError
 from h9s.pki import Identity
 from h9s.store.model import KeyRange, KeyValue
@@ -52,7 +52,16 @@ class Selection:
     kind, if it is one; a watch ends with its definition.
     """
 
-    __slots__ = ("_hidden", "_hides_custom", "custom_kind", "exact", "metadata_only", "node_name", "prefix", "selects")
+    __slots__ = (
+        "_hidden",
+        "_hides_custom",
+        "custom_kind",
+        "exact",
+        "metadata_only",
+        "node_name",
+        "prefix",
+        "selects",
+    )
 
     def __init__(
         self,

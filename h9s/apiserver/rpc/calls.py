@@ -1,4 +1,4 @@
-"""The decorator of all gRPC methods: authenticates the caller, maps errors to statuses, and measures latency.
+"""The decorator of all gRPC methods: checks the caller, maps errors to statuses, and measures latency.
 
 It takes a fifth of the time of a gRPC interceptor, and gives the handlers the caller's identity as an
 argument.
@@ -13,14 +13,19 @@ from typing import Any, Concatenate, Protocol, TypedDict, TypeVar, Unpack
 import grpc.aio
 
 from h9s.apiserver import metrics
-from h9s.apiserver.auth.authorization import authorize_method
+from h9s.apiserver.audit.log import AuditLog
+from h9s.apiserver.auth.attributes import Attributes
+from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.errors import as_h9s_error
 from h9s.apiserver.rpc.error_mapping import abort
 from h9s.clock import Clock
-from h9s.errors import H9sError
-from h9s.pki import Identity
+from h9s.errors import ForbiddenError, H9sError, UnauthenticatedError
+from h9s.pki import ROLE_USER, Identity
 
 ServicerContext = grpc.aio.ServicerContext[Any, Any]
+
+#: The committer writes the outcome of these methods to the audit log.
+_COMMITTING = frozenset({"Commit", "Evict"})
 
 
 class CallAuthenticator(Protocol):
@@ -35,6 +40,8 @@ class CommonArguments(TypedDict):
     """The keyword arguments that all services take."""
 
     authenticator: CallAuthenticator
+    authorizer: Authorizer
+    audit: AuditLog
     clock: Clock
     #: In seconds, for calls without a deadline.
     request_timeout: float
@@ -45,6 +52,8 @@ class Service:
 
     def __init__(self, **common: Unpack[CommonArguments]) -> None:
         self.authenticator = common["authenticator"]
+        self.authorizer = common["authorizer"]
+        self.audit = common["audit"]
         self.clock = common["clock"]
         self.request_timeout = common["request_timeout"]
 
@@ -52,6 +61,11 @@ class Service:
         """How many seconds the call may take."""
         remaining = context.time_remaining()
         return self.request_timeout if remaining is None else remaining
+
+    async def authorize(self, caller: Identity, attributes: Attributes, context: ServicerContext) -> None:
+        """Raise ForbiddenError if the caller lacks the permission, also behind a read barrier."""
+        decide = functools.partial(self.authorizer.authorize, caller, attributes)
+        await self.authorizer.confirmed(caller, decide, timeout=self.timeout(context))
 
 
 S = TypeVar("S", bound=Service)
@@ -74,15 +88,23 @@ def grpc_method(handler: _Handler[S, Request, Response]) -> _Served[S, Response]
     async def call(self: S, request: Request, context: ServicerContext) -> Response:
         clock = self.clock
         start = clock.monotonic()
+        caller, is_recorded = None, False
         try:
             caller = self.authenticator.identify(context)
-            authorize_method(caller, method)
+            if caller.role == ROLE_USER:
+                decide = functools.partial(self.authorizer.authorize_method, caller, method)
+                await self.authorizer.confirmed(caller, decide, timeout=self.timeout(context))
+            else:
+                self.authorizer.authorize_method(caller, method)
+            is_recorded = method in _COMMITTING
             response = await handler(self, request, caller, context)
         except Exception as error:  # noqa: BLE001  the caller gets an answer, whatever it is
             failure = as_h9s_error(error, doing=method)
         else:
             observe_ok(clock.monotonic() - start)
             return response
+        if not is_recorded and isinstance(failure, ForbiddenError | UnauthenticatedError):
+            self.audit.record_refusal(caller, failure, method=method, peer=context.peer())
         _observe_failure(method, failure, clock.monotonic() - start)
         return await abort(context, failure)
 

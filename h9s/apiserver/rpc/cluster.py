@@ -17,7 +17,6 @@ from h9s._pb import api_pb2, backup_pb2, cluster_pb2, cluster_pb2_grpc
 from h9s.api.backup_file import FORMAT_VERSION
 from h9s.api.kinds import kind_of
 from h9s.api.objects import collection_prefix, object_key, to_any
-from h9s.apiserver.auth.access_review import denial_of
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authentication import SYSTEM, author_of, certificate_of
 from h9s.apiserver.auth.authorization import (
@@ -31,7 +30,6 @@ from h9s.apiserver.auth.methods import METHODS
 from h9s.apiserver.auth.server_certificate import ServerIdentity
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import NODE
-from h9s.apiserver.definitions import Definitions
 from h9s.apiserver.reads.watch_hub import WatchHub
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
 from h9s.apiserver.rpc.join import MAX_TTL_SECONDS, is_expired

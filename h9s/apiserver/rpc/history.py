@@ -9,7 +9,6 @@ from collections.abc import Iterator, Sequence
 from typing import Unpack
 
 from h9s._pb import api_pb2, history_pb2, history_pb2_grpc
-from h9s.api.kinds import kind_by
 from h9s.api.objects import parse_key
 from h9s.apiserver.auth.authorization import forbidden
 from h9s.apiserver.reads.access import ReadAccess

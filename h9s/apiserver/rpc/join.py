@@ -22,6 +22,9 @@ from h9s.api.components import HOWBELET_RESTARTING, READY
 from h9s.api.kinds import kind_of
 from h9s.api.objects import object_key
 from h9s.apiserver import errors
+from h9s.apiserver.audit.log import AuditLog, address_of_peer
+from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
+from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.auth.server_certificate import ServerIdentity
 from h9s.apiserver.commit import object_metadata
 from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method
@@ -62,13 +65,21 @@ class JoinService(Service, cluster_pb2_grpc.JoinServicer):
         identity: ServerIdentity,
         api_addresses: Sequence[str],
         cluster_id: str,
+        authorizer: Authorizer,
+        audit: AuditLog,
         clock: Clock,
         request_timeout: float,
         join_tokens: Path | None = None,
         secret_keys: Path | None = None,
     ) -> None:
         """`join_tokens`, `secret_keys`: the files; None: there are none."""
-        super().__init__(authenticator=AnonymousAuthenticator(), clock=clock, request_timeout=request_timeout)
+        super().__init__(
+            authenticator=AnonymousAuthenticator(),
+            authorizer=authorizer,
+            audit=audit,
+            clock=clock,
+            request_timeout=request_timeout,
+        )
         self._store = store
         self._identity = identity
         self._api_addresses = tuple(api_addresses)
@@ -113,6 +124,7 @@ class JoinService(Service, cluster_pb2_grpc.JoinServicer):
         require_not_ready(self._store.view(), request.name)
         pki = self._identity.current
         logger.info("server %s joins", request.name)
+        self._record("JoinServer", request.name, context)
         return cluster_pb2.JoinServerResponse(
             cluster_id=self._cluster_id,
             trusted_ca_pem=pki.ca.certificate,
@@ -151,12 +163,19 @@ class JoinService(Service, cluster_pb2_grpc.JoinServicer):
             clock=self.clock,
         )
         logger.info("node %s joins with token %s", request.node_name, request.token_id)
+        self._record("Join", request.node_name, context, joinToken=request.token_id)
         return cluster_pb2.JoinResponse(
             certificate_pem=certificate,
             ca_pem=pki.authority,
             trusted_ca_pem=pki.ca.certificate,
             api_addresses=self._current_api_addresses(),
             cluster_id=self._cluster_id,
+        )
+
+    def _record(self, method: str, name: str, context: ServicerContext, **details: str) -> None:
+        issued = Attributes("create", OWN_GROUP, "certificates", name=name)
+        self.audit.record(
+            None, issued, None, method=method, source=address_of_peer(context.peer()), **details
         )
 
     def _require_tokens(self) -> JoinTokenFile:

@@ -74,7 +74,9 @@ class MetricsService(Service, api_pb2_grpc.MetricsServicer):
             authorize_pod_access(caller, "measure")
             return True, True
         pods = Attributes("list", METRICS_GROUP, "pods", namespace=request.namespace)
-        nodes = Attributes("get" if request.node_name else "list", METRICS_GROUP, "nodes", name=request.node_name)
+        nodes = Attributes(
+            "get" if request.node_name else "list", METRICS_GROUP, "nodes", name=request.node_name
+        )
         sees_pods, sees_nodes = (self.authorizer.allows_call(caller, each) for each in (pods, nodes))
         if not sees_pods and not sees_nodes:
             self.authorizer.authorize(caller, nodes if request.node_name else pods)

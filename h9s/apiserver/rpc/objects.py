@@ -7,14 +7,13 @@ from functools import partial
 from typing import Unpack
 
 from h9s._pb import api_pb2, api_pb2_grpc
-from h9s.api.kinds import kind_by
 from h9s.api.objects import object_key
 from h9s.apiserver import metrics
 from h9s.apiserver.auth.authorization import (
     authorize_history,
-    sees_only_metadata,
     authorize_reference,
     needs_reference,
+    sees_only_metadata,
 )
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.errors import not_found, require_scope
@@ -58,7 +57,9 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
     ) -> api_pb2.GetResponse:
         """One object. Raises NotFoundError."""
         key = request.key
-        read = await self._begin(caller, "get", key, context, is_history=bool(request.revision or request.at_ms))
+        read = await self._begin(
+            caller, "get", key, context, is_history=bool(request.revision or request.at_ms)
+        )
         kind = read.kind
         assert kind is not None
         require_scope(kind, key.namespace)
@@ -114,7 +115,9 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
     ) -> None:
         """The changes of a collection, until the caller ends it. Raises CompactedError."""
         key = request.key
-        read = await self._begin(caller, "watch", key, context, fields=request.field_selector, is_history=False)
+        read = await self._begin(
+            caller, "watch", key, context, fields=request.field_selector, is_history=False
+        )
         selection = self._select(request, read)
         self._store.require_current()
         if request.HasField("after_revision"):
@@ -218,7 +221,9 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         is_history: bool,
     ) -> Read:
         timeout = self.timeout(context)
-        return await self._access.begin(caller, verb, key, fields=fields, is_history=is_history, timeout=timeout)
+        return await self._access.begin(
+            caller, verb, key, fields=fields, is_history=is_history, timeout=timeout
+        )
 
     def _select(self, request: api_pb2.ListRequest | api_pb2.WatchRequest, read: Read) -> Selection:
         return select(

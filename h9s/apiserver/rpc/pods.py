@@ -125,7 +125,9 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         """What a howbelet says about itself. Raises RefusedError if it does not answer: callers would take
         UnavailableError for a fault of this replica."""
         if caller.role == ROLE_USER:
-            await self.authorize(caller, Attributes("get", "", "nodes", "proxy", "", request.node_name), context)
+            await self.authorize(
+                caller, Attributes("get", "", "nodes", "proxy", "", request.node_name), context
+            )
         else:
             authorize_pod_access(caller, "ask nodes about their")
         found = (await self._view(context)).get(object_key(NODE, "", request.node_name))

@@ -6,13 +6,17 @@ import base64
 import pytest
 
 from h9s._pb import api_pb2, config_pb2, core_pb2, log_pb2
+from h9s.api.kinds import kind_by
+from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.reads import listing
 from h9s.apiserver.reads.listing import ContinueToken, PagedListViews, fill_page
 from h9s.apiserver.reads.selection import ObjectCache, select
 from h9s.client.operations import create, delete, key_of
+from h9s.clock import SystemClock
 from h9s.errors import CompactedError, ForbiddenError, HistoryNotHeldError, InvalidError
 from h9s.store.model import KeyRange
 from h9s.store.sorted_keys import SortedKeys
+from h9s.testing.memory_store import MemoryStore
 from tests.unit.apiserver.support import (
     ADMIN,
     NODE_1,
@@ -236,7 +240,9 @@ class TestSelections:
         key = api_pb2.ObjectKey(group="h9s.io", kind="JoinToken")
         assert selection(key).covers("/h9s.io/JoinToken//abc")
         with pytest.raises(ForbiddenError, match="may not read jointokens"):
-            selection(key, caller=OPERATOR)
+            Authorizer(MemoryStore(clock=SystemClock())).authorize_read(
+                OPERATOR, "list", kind_by(key.group, key.kind), key
+            )
 
 
 @virtual
