@@ -148,7 +148,7 @@ async def test_whoever_reads_everything_does_not_get_them():
             assert "Pod" in kinds
             assert not kinds & {"Secret", "ConfigMap", "JoinToken"}
             key = api_pb2.ObjectKey(kind="Secret", namespace="default", name="own")
-            with pytest.raises(grpc.aio.AioRpcError, match="may not read secrets"):
+            with pytest.raises(grpc.aio.AioRpcError, match="may not read old versions of secrets"):
                 await stub.Revisions(history_pb2.RevisionsRequest(key=key, partial_ok=True))
 
 
