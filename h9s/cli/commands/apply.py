@@ -62,7 +62,6 @@ def COMMAND(
     Fields that a manifest does not mention stay as they are: applying a Deployment without `replicas` keeps
     what `scale` has set. Fields that were applied before, or written by `rollout undo` or `replace`, are
     removed if the manifest does not have them. With -l, only manifests with these labels are applied.
-    CustomResourceDefinitions that come with their objects are written first, and stay if the rest fails.
 
     \b
     howbectl apply -f web.yaml

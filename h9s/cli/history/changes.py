@@ -8,12 +8,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from h9s.api.kinds import ApiObject, custom_kind, is_custom_group, kind_by
+from h9s.api.kinds import ApiObject
 from h9s.api.manifests.codec import to_dict
 from h9s.api.names import LAST_APPLIED
 from h9s.cli.history.revisions import format_time
-from h9s.cli.printers.objects import without_managed_fields
-from h9s.cli.resources.targets import resource_name
+from h9s.cli.printers.objects import key_name, without_managed_fields
 
 if TYPE_CHECKING:
     from h9s.client.history import ObjectChange
@@ -51,17 +50,6 @@ def changed_fields(change: ObjectChange) -> list[FieldChange]:
     return field_changes(change.before, change.after)
 
 
-def object_name_of(change: ObjectChange) -> str:
-    """Return `deployment.apps/web`."""
-    key = change.key
-    kind = (
-        custom_kind(key.group, "", key.kind, "", False)
-        if is_custom_group(key.group)
-        else kind_by(key.group, key.kind)
-    )
-    return f"{resource_name(kind)}/{change.key.name}"
-
-
 def change_author(change: ObjectChange) -> str:
     """Return who made the change, if that was recorded."""
     return change.author or "<unknown>"
@@ -78,7 +66,7 @@ def difference_headline(change: ObjectChange, *, now: float) -> str:
     namespace = f" in {change.key.namespace}" if change.key.namespace else ""
     verb = change_verb(change)
     last = f"revision {change.revision}, {format_time(change.time, now=now)}, {change_author(change)}"
-    return f"{_SIGNS.get(verb, '~')} {object_name_of(change)}{namespace}  {verb}  ({last})"
+    return f"{_SIGNS.get(verb, '~')} {key_name(change.key)}{namespace}  {verb}  ({last})"
 
 
 def change_to_dict(change: ObjectChange, *, managed_fields: bool = False) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 import click
 
+from h9s._pb import api_pb2
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.cli.printers.tables import printable
 from h9s.cli.resources.targets import resource_name
@@ -18,6 +19,11 @@ _DRY_RUN_REMARKS = {"none": "", "client": " (dry run)", "server": " (server dry 
 def object_name(message: ApiObject) -> str:
     """Return `pod/web` or `deployment.apps/web`."""
     return f"{resource_name(kind_of(message))}/{message.metadata.name}"
+
+
+def key_name(key: api_pb2.ObjectKey) -> str:
+    """Return `object_name` for a key."""
+    return f"{key.kind.lower()}{'.' if key.group else ''}{key.group}/{key.name}"
 
 
 def without_managed_fields(message: ApiObject) -> ApiObject:

@@ -9,10 +9,9 @@ from typing import TYPE_CHECKING, NamedTuple
 import click
 
 from h9s._pb import api_pb2
-from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s.api.manifests.unsupported_fields import WHOLE_KIND
 from h9s.api.objects import from_any, kind_of_any
-from h9s.cli.printers.objects import object_name, print_warning
+from h9s.cli.printers.objects import key_name, object_name, print_warning
 from h9s.errors import H9sError, TimeoutExpiredError, TooLargeError
 
 if TYPE_CHECKING:
@@ -45,8 +44,15 @@ async def commit(
             f"{error.message}; the change may have been made: check before you repeat it"
         ) from error
     for warning in response.warnings:
-        about = object_name(from_any(operations[warning.operation].object))
-        if warning.path == WHOLE_KIND:
+        operation = operations[warning.operation]
+        about = (
+            object_name(from_any(operation.object))
+            if operation.HasField("object")
+            else key_name(operation.key)
+        )
+        if not warning.path:
+            print_warning(f"{about}: {warning.message}")
+        elif warning.path == WHOLE_KIND:
             print_warning(f"{about} {warning.message}")
         else:
             print_warning(f"{about}: {warning.path} has no effect: {warning.message}")
@@ -63,34 +69,21 @@ async def commit_in_batches(
 ) -> AsyncGenerator[Batch, None]:
     """Commit all operations in order, in as few transactions as possible; yield each result at once.
 
-    Definitions must come first. If their objects follow, these get another transaction. Tells the user if
-    there are too many operations for one, unless `quiet`. If a transaction fails, the earlier ones stay, and
+    Tells the user if there are several transactions, unless `quiet`. If one fails, the earlier ones stay, and
     the error's message says how many operations they had.
     """
-    definitions = [each for each in operations if each.object.type_url.endswith(_DEFINITION)]
-    kinds = _defined_kinds(definitions)
-    first = len(definitions) if kinds and any(_kind(each) in kinds for each in operations) else 0
-    groups = [group for group in (operations[:first], operations[first:]) if group]
-    waiting = deque(part for group in groups for part in _split_into_batches(group))
-    # A dry run does not store the definitions, so the cluster would judge their objects without them.
-    unchecked = kinds if dry_run and first else set()
-    if unchecked:
-        print_warning("a dry run cannot check objects whose definition is created or changed with them")
+    waiting = deque(_split_into_batches(operations) if operations else ())
     done = 0
     while waiting:
         part = waiting.popleft()
-        if len(part) < len(groups[0] if done < first else groups[-1]) and not quiet:
+        if len(part) < len(operations) and not quiet:
             count = len(operations)
             click.echo(f"{count} objects are too many for one transaction: using several", err=True)
             quiet = True
-        # A dry run stores nothing, so later batches need the namespaces of the earlier ones again.
-        namespaces = [each for each in operations[:done] if _is_namespace(each)] if dry_run else []
-        skipped = [bool(unchecked) and _kind(each) in unchecked for each in part]
-        sent = [each for each, skip in zip(part, skipped, strict=True) if not skip]
-        response = api_pb2.CommitResponse()
+        # A dry run stores nothing, so later batches need some of the earlier operations again.
+        needed = _prerequisites(operations[:done], part) if dry_run and done else []
         try:
-            if sent:
-                response = await commit(client, [*namespaces, *sent], dry_run=dry_run, strict=strict)
+            response = await commit(client, [*needed, *part], dry_run=dry_run, strict=strict)
         except TooLargeError:
             half = len(part) // 2
             if not half:
@@ -101,19 +94,21 @@ async def commit_in_batches(
             if done and not dry_run:
                 error.message += f" (of {len(operations)} objects, the first {done} were written before that)"
             raise
-        stored = iter(response.objects[len(namespaces) :])
-        yield Batch(done, [api_pb2.Object() if skip else next(stored) for skip in skipped])
+        yield Batch(done, response.objects[len(needed) :])
         done += len(part)
 
 
-def _defined_kinds(definitions: Sequence[api_pb2.Operation]) -> set[tuple[str, str]]:
-    specs = [CustomResourceDefinition.FromString(each.object.value).spec for each in definitions]
-    return {(spec.group, spec.names.kind) for spec in specs}
-
-
-def _kind(operation: api_pb2.Operation) -> tuple[str, str]:
-    kind = kind_of_any(operation.object) if operation.HasField("object") else operation.key
-    return kind.group, kind.kind
+def _prerequisites(
+    earlier: Sequence[api_pb2.Operation], part: Sequence[api_pb2.Operation]
+) -> list[api_pb2.Operation]:
+    """Return the operations that write namespaces, and the definitions of the kinds in `part`."""
+    kinds = {kind_of_any(each.object).resource for each in part if each.HasField("object")}
+    return [
+        each
+        for each in earlier
+        if each.object.type_url.endswith(_NAMESPACE)
+        or (each.object.type_url.endswith(_DEFINITION) and from_any(each.object).metadata.name in kinds)
+    ]
 
 
 def _split_into_batches(operations: Sequence[api_pb2.Operation]) -> list[Sequence[api_pb2.Operation]]:
@@ -126,7 +121,3 @@ def _split_into_batches(operations: Sequence[api_pb2.Operation]) -> list[Sequenc
             start, size = index, 0
         size += own
     return [*parts, operations[start:]]
-
-
-def _is_namespace(operation: api_pb2.Operation) -> bool:
-    return operation.HasField("object") and operation.object.type_url.endswith(_NAMESPACE)

@@ -229,6 +229,6 @@ def equal_except_revision(one: ApiObject, other: ApiObject) -> bool:
 
 
 def creation_order(message: ApiObject) -> tuple[bool, bool]:
-    """Sort key: definitions come first. Then come cluster-scoped objects such as Namespaces, so that one
-    transaction can create them and the objects in them."""
+    """Sort key: definitions come first, then cluster-scoped objects such as Namespaces, so that one
+    transaction can create them and their objects."""
     return not isinstance(message, CustomResourceDefinition), kind_of(message).namespaced
