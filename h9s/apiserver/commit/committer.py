@@ -255,12 +255,16 @@ class Committer:
             return
         prepared: Prepared | H9sError | None
         try:
-            prepared = run_steps(self._build_steps(commit))
+            prepared = self.build(commit)
         except AnswerPendingError:
             prepared = None
         except Exception as error:  # noqa: BLE001  the caller gets an answer, whatever it is
             prepared = as_h9s_error(error, doing="building a transaction")
         self._on_prepared(commit, prepared)
+
+    def build(self, commit: _PendingCommit) -> Prepared:
+        """The transaction of a commit, for the state that is applied now. Raises AnswerPendingError."""
+        return run_steps(self._build_steps(commit))
 
     async def _build_large(self, commit: _PendingCommit) -> Prepared | None:
         """Build with pauses for the rest of the event loop. None: calls have to be made first."""

@@ -18,9 +18,9 @@ async def with_quota(monkeypatch, pods):
     built = []
     build = cluster.committer.build
 
-    def recorded(request, caller, seed):
-        built.append(seed)
-        return build(request, caller, seed)
+    def recorded(commit):
+        built.append(commit.seed)
+        return build(commit)
 
     monkeypatch.setattr(cluster.committer, "build", recorded)
     return cluster, built

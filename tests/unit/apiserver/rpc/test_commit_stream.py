@@ -156,9 +156,9 @@ async def test_a_message_of_very_many_commits_lets_others_have_their_turn(monkey
     cluster, stream = await Cluster.with_default_namespace(), Stream()
     decide, decided, seen = cluster.committer.build, [], set()
 
-    def counted(request, caller, seed):
-        decided.append(request)
-        return decide(request, caller, seed)
+    def counted(commit):
+        decided.append(commit.request)
+        return decide(commit)
 
     async def look():
         while len(decided) < 100:

@@ -1,0 +1,99 @@
+"""A committer with custom kinds, whose webhooks are functions of the test."""
+
+import random
+from typing import Any, cast
+
+from h9s.api.custom_kinds import content_of
+from h9s.api.kinds import custom_kind
+from h9s.api.kubernetes.documents import from_document
+from h9s.api.manifests.codec import from_dict
+from h9s.apiserver.commit.committer import Committer
+from h9s.apiserver.commit.extensions import Extensions
+from h9s.apiserver.definitions import Definitions
+from h9s.apiserver.worker_processes import InlineWorkers
+from tests.unit.apiserver.support import Cluster
+
+
+class Webhooks:
+    """In place of DynamicAdmission and Converter. `mutating` and `validating` get each request of `kind`."""
+
+    def __init__(self) -> None:
+        self.kind = ""
+        self.mutating: Any = None
+        self.validating: Any = None
+        self.converting: Any = None
+
+    def is_configured(self):
+        return bool(self.kind)
+
+    def matches(self, kind, *_):
+        is_meant = kind.kind == self.kind
+        return is_meant and self.mutating is not None, is_meant and self.validating is not None
+
+    async def mutate(self, request):
+        await self.mutating(request)
+        return request.object, []
+
+    async def validate(self, request):
+        return await self.validating(request) or []
+
+    async def convert(self, _definition, objects, api_version):
+        return [self.converting(each, api_version) for each in objects]
+
+
+async def extended_cluster() -> tuple[Cluster, Webhooks]:
+    cluster, webhooks = await Cluster.with_default_namespace(), Webhooks()
+    fake = cast("Any", webhooks)
+    extensions = Extensions(Definitions(cluster.store), InlineWorkers(), fake, fake)
+    cluster.committer = Committer(
+        cluster.store, clock=cluster.clock, rng=random.Random(1), extensions=extensions
+    )
+    return cluster, webhooks
+
+
+def version(name="v1", *, storage=True, **properties):
+    spec = {"size": {"type": "integer", "maximum": 10, "default": 1}, **properties}
+    parts = {
+        "spec": {"type": "object", "properties": spec},
+        "status": {"type": "object", "properties": {"ready": {"type": "boolean"}}},
+    }
+    schema = {"openAPIV3Schema": {"type": "object", "properties": parts}}
+    return {
+        "name": name,
+        "served": True,
+        "storage": storage,
+        "schema": schema,
+        "subresources": {"status": {}},
+    }
+
+
+def definition(*versions, plural="widgets", **spec) -> Any:
+    names = {"plural": plural, "kind": "Widget"}
+    return from_dict(
+        {
+            "apiVersion": "apiextensions.k8s.io/v1",
+            "kind": "CustomResourceDefinition",
+            "metadata": {"name": f"{plural}.example.com"},
+            "spec": {
+                "group": "example.com",
+                "scope": "Namespaced",
+                "names": names,
+                "versions": list(versions or [version()]),
+                **spec,
+            },
+        }
+    )
+
+
+def widget(name="a", api_version="example.com/v1", **content) -> Any:
+    document = {
+        "apiVersion": api_version,
+        "kind": "Widget",
+        "metadata": {"name": name, "namespace": "default"},
+    }
+    kind = custom_kind("example.com", api_version.partition("/")[2], "Widget", "widgets", True)
+    return from_document({**document, **content}, kind).message
+
+
+def spec_of(obj):
+    return content_of(obj)["spec"]
