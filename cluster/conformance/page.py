@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import groupby
 
-from cluster.conformance.results import Result, Verdict, missing_feature
+from cluster.conformance.results import Result, Verdict
 from cluster.conformance.suite import HOW_TO_BUILD
 
 _NO_RESULT = Result(Verdict.NOT_YET, "not run so far")
@@ -51,12 +51,6 @@ def updated_page(previous: str, tests: Sequence[str], results: Mapping[str, Resu
     areas = {area: list(group) for area, group in groupby(merged, key=lambda test: _title(test)[0])}
     lines = [_HEAD, "| tests | number | passes | not yet | never |", "|---|--:|--:|--:|--:|"]
     lines.append(_totals("**all**", merged.values()))
-    lines.append(
-        _totals(
-            "**those that need no tokens, custom resources, webhooks or aggregation**",
-            (result for test, result in merged.items() if not missing_feature(test)),
-        )
-    )
     lines += [_totals(area, (merged[test] for test in group)) for area, group in areas.items()]
     lines += ["", *runs, "", _USAGE]
     for area, group in areas.items():

@@ -28,20 +28,13 @@ PASSED = Result(Verdict.PASSES)
 _TIMED_OUT = (124, 137, -9)
 _REASON_LENGTH = 200
 
-#: The parts of access control and API extension that h9s lacks, by a part of the test's name.
-_MISSING_FEATURES = {
-    "] AdmissionWebhook ": "webhooks",
-    "] Aggregator ": "aggregation",
-    "] CustomResource": "custom resources",
-    "ServiceAccounts should allow opting out of API token automount": "tokens",
-    "ServiceAccounts should mount ": "tokens",
-    # They wait for the token of their namespace's default service account, whatever the options say.
-    "Namespaces [Serial] should ensure that all ": "tokens",
-    # Its server, `agnhost nettest`, exits if its pod has no token.
-    "PreStop should call prestop when killing a pod": "tokens",
-}
-#: Other tests that cannot pass.
+#: Tests that cannot pass, by a part of their name.
 _NOT_RUN = {
+    "Namespaces [Serial] should ensure that all ": Result(
+        Verdict.NEVER,
+        "not run: it waits for a Secret with the token of the default ServiceAccount, which Kubernetes has not "
+        "made since 1.24 either",
+    ),
     "] Certificates API ": Result(Verdict.NOT_YET, "not run: needs the kind CertificateSigningRequest"),
     "PreemptionExecutionPath": Result(Verdict.NOT_YET, "not run: needs preemption"),
     "SchedulerPreemption [Serial] validates": Result(Verdict.NOT_YET, "not run: needs preemption"),
@@ -59,15 +52,8 @@ _KNOWN_FAILURES = (
 )
 
 
-def missing_feature(test: str) -> str:
-    """Return which of tokens, custom resources, webhooks and aggregation a test needs; "" if none."""
-    return next((feature for part, feature in _MISSING_FEATURES.items() if part in test), "")
-
-
 def result_without_running(test: str) -> Result | None:
     """Return why a test cannot pass; None if it has to run."""
-    if feature := missing_feature(test):
-        return Result(Verdict.NOT_YET, f"not run: needs {feature}")
     return next((result for part, result in _NOT_RUN.items() if part in test), None)
 
 

@@ -462,7 +462,8 @@ class Committer:
         else:
             metrics.COMMITS_OK.inc()
         if self._audit is not None:
-            self._audit.record_commit(commit.caller, commit.request, result)
+            annotations = None if commit.calls is None else commit.calls.annotations
+            self._audit.record_commit(commit.caller, commit.request, result, annotations)
         self._remove(commit)
         for _, on_done in commit.waiters:
             on_done(result)

@@ -37,6 +37,8 @@ class DeferredCalls:
     def __init__(self, *, now: Timestamp, seed: int) -> None:
         self.now = now
         self.rng = random.Random(seed)
+        #: What webhooks and policies want in the audit log.
+        self.annotations: dict[str, str] = {}
         self._seed = seed
         self._answers: dict[Hashable, Any] = {}
         self._pending: dict[Hashable, Callable[[], Awaitable[Any]]] = {}

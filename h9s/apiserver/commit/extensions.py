@@ -141,6 +141,7 @@ class AdmissionCalls:
             dry_run=self._dry_run,
             options=options_of(operation),
             namespace_object=self._namespace(namespace, index),
+            annotations={} if self._calls is None else self._calls.annotations,
         )
 
     def _namespace(self, name: str, index: int) -> core_pb2.Namespace | None:

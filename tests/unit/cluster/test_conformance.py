@@ -60,7 +60,10 @@ def test_a_known_failure_excuses_no_other_one():
 
 
 def test_tests_of_missing_features_do_not_run():
-    assert result_without_running(WEBHOOK) == Result(Verdict.NOT_YET, "not run: needs webhooks")
+    assert result_without_running("[sig-scheduling] SchedulerPreemption [Serial] validates it") == Result(
+        Verdict.NOT_YET, "not run: needs preemption"
+    )
+    assert result_without_running(WEBHOOK) is None
     assert result_without_running(DNS) is None
 
 
@@ -70,7 +73,6 @@ def test_a_focused_run_changes_only_its_rows_and_says_so():
     second = updated_page(first, TESTS, {JOB: PASSED}, run="Tuesday")
     assert [line for line in second.splitlines() if line not in first.splitlines()] == [
         "| **all** | 3 | 1 | 2 | 0 |",
-        "| **those that need no tokens, custom resources, webhooks or aggregation** | 2 | 1 | 1 | 0 |",
         "| sig-apps | 1 | 1 | 0 | 0 |",
         "- Focused run, which updated only its own rows: 1 of the tests, Tuesday.",
         "| Job should delete a job | passes |  |",
