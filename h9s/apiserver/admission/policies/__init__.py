@@ -1,5 +1,5 @@
 """ValidatingAdmissionPolicies and MutatingAdmissionPolicies, and the match conditions of webhooks.
 
-`dispatcher` finds the policies, bindings and parameters for a request. Their expressions run in worker
+`dispatcher` runs what `bindings` and `params` find for a request. Expressions run in worker
 processes: `evaluation` sends the jobs, and `expressions` and `mutations` are what a worker does.
 """

@@ -2,60 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
-from typing import Any, Generic, NamedTuple, TypeVar
+from collections.abc import AsyncIterator
+from typing import Any, NamedTuple
 
 import orjson
 
 from h9s._pb import admission_policies_pb2 as pb
 from h9s.api.kinds import CustomKind, Kind
-from h9s.apiserver.admission.dynamic.matching import matching_version, may_match, selectors_match
 from h9s.apiserver.admission.dynamic.reinvocation import Invocations
 from h9s.apiserver.admission.dynamic.request import AdmissionRequest
 from h9s.apiserver.admission.dynamic.reviews import Reviews
 from h9s.apiserver.admission.policies import jobs
+from h9s.apiserver.admission.policies.bindings import Binding, BoundPolicies, Policy, version_to_show
 from h9s.apiserver.admission.policies.evaluation import Evaluator, Review
 from h9s.apiserver.admission.policies.jobs import Failure
 from h9s.apiserver.admission.policies.params import find_params, kind_of_params
 from h9s.apiserver.auth.attributes import Attributes, forbidden
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.secret_encryption import SecretEncryption
-from h9s.apiserver.stored_objects import DecodedObjects
 from h9s.apiserver.worker_processes import Workers
 from h9s.errors import AdmissionError, FieldFault, InvalidError, TooLargeError
-from h9s.store.protocol import Store, View
-
-P = TypeVar("P", pb.ValidatingAdmissionPolicy, pb.MutatingAdmissionPolicy)
-B = TypeVar("B", pb.ValidatingAdmissionPolicyBinding, pb.MutatingAdmissionPolicyBinding)
-_Policy = pb.ValidatingAdmissionPolicy | pb.MutatingAdmissionPolicy
-_Binding = pb.ValidatingAdmissionPolicyBinding | pb.MutatingAdmissionPolicyBinding
+from h9s.store.protocol import Store
 
 FAILURES_ANNOTATION = "validation.policy.admission.k8s.io/validation_failure"
 _MAX_AUDITED_FAILURES = 50
 _CODES = {"Unauthorized": 401, "Forbidden": 403, "RequestEntityTooLarge": 413, "Invalid": 422}
-
-
-class _BoundPolicies(Generic[P, B]):
-    """The stored policies of one kind, with their bindings."""
-
-    def __init__(self, policy: type[P], binding: type[B]) -> None:
-        self._policies: DecodedObjects[P] = DecodedObjects(policy)
-        self._bindings: DecodedObjects[B] = DecodedObjects(binding)
-        self._sources: tuple[object, object] = (None, None)
-        self._pairs: list[tuple[P, B]] = []
-
-    def at(self, view: View) -> list[tuple[P, B]]:
-        """In the order of their names."""
-        policies, bindings = self._policies.at(view), self._bindings.at(view)
-        if policies is not self._sources[0] or bindings is not self._sources[1]:
-            by_name = {policy.metadata.name: policy for policy in policies}
-            self._sources = (policies, bindings)
-            self._pairs = [
-                (by_name[binding.spec.policy_name], binding)
-                for binding in sorted(bindings, key=lambda binding: binding.spec.policy_name)
-                if binding.spec.policy_name in by_name
-            ]
-        return self._pairs
 
 
 class _Params(NamedTuple):
@@ -80,8 +51,8 @@ class Policies:
         self._encryption = encryption
         self._evaluator = Evaluator(workers=workers, authorizer=authorizer)
         self._definitions = authorizer.definitions
-        self._mutating = _BoundPolicies(pb.MutatingAdmissionPolicy, pb.MutatingAdmissionPolicyBinding)
-        self._validating = _BoundPolicies(pb.ValidatingAdmissionPolicy, pb.ValidatingAdmissionPolicyBinding)
+        self._mutating = BoundPolicies(pb.MutatingAdmissionPolicy, pb.MutatingAdmissionPolicyBinding)
+        self._validating = BoundPolicies(pb.ValidatingAdmissionPolicy, pb.ValidatingAdmissionPolicyBinding)
 
     def is_configured(self) -> bool:
         """Whether any policy has a binding."""
@@ -90,20 +61,20 @@ class Policies:
 
     def matches(self, kind: Kind, operation: str, subresource: str) -> tuple[bool, bool]:
         """Whether a mutating policy, and whether a validating one, may match such a request."""
-
-        def any_may_match(pairs: Iterable[tuple[_Policy, _Binding]]) -> bool:
-            rules = (policy.spec.match_constraints.resource_rules for policy, _ in pairs)
-            return any(may_match(one, kind, operation, subresource) for one in rules)
-
         view = self._store.view()
-        return any_may_match(self._mutating.at(view)), any_may_match(self._validating.at(view))
+        return (
+            bool(self._mutating.candidates(view, kind, operation, subresource)),
+            bool(self._validating.candidates(view, kind, operation, subresource)),
+        )
 
     async def mutate(self, request: AdmissionRequest, invocations: Invocations) -> AdmissionRequest:
         """The request with the mutated object. Raises AdmissionError."""
         if request.object is None:
             return request
-        for policy, binding in self._mutating.at(self._store.view()):
-            if version := _matching_version(policy, binding, request):
+        for policy, binding in self._mutating.candidates(
+            self._store.view(), request.kind, request.operation, request.subresource
+        ):
+            if version := version_to_show(policy, binding, request):
                 async for params in self._params(policy, binding, request):
                     key = f"policy/{policy.metadata.name}/{binding.metadata.name}/{params.name}"
                     if invocations.is_due(key, request):
@@ -117,10 +88,12 @@ class Policies:
         """The warnings. Adds to the request's audit annotations. Raises AdmissionError."""
         findings = _Findings(request)
         try:
-            for policy, binding in self._validating.at(self._store.view()):
+            for policy, binding in self._validating.candidates(
+                self._store.view(), request.kind, request.operation, request.subresource
+            ):
                 if not findings.may_grow(policy, binding):
                     continue
-                if version := _matching_version(policy, binding, request):
+                if version := version_to_show(policy, binding, request):
                     async for params in self._params(policy, binding, request):
                         review = await self._review(request, version, params)
                         spec = policy.spec.SerializeToString()
@@ -138,7 +111,7 @@ class Policies:
         self,
         request: AdmissionRequest,
         policy: pb.MutatingAdmissionPolicy,
-        binding: _Binding,
+        binding: Binding,
         version: str,
         params: _Params,
     ) -> AdmissionRequest:
@@ -165,7 +138,7 @@ class Policies:
         return request
 
     async def _params(
-        self, policy: _Policy, binding: _Binding, request: AdmissionRequest
+        self, policy: Policy, binding: Binding, request: AdmissionRequest
     ) -> AsyncIterator[_Params]:
         if not policy.spec.HasField("param_kind") or not binding.spec.HasField("param_ref"):
             yield _Params()
@@ -246,45 +219,21 @@ class _Findings:
             self._request.annotations[FAILURES_ANNOTATION] = orjson.dumps(self._audited).decode()
 
 
-def _matching_version(policy: _Policy, binding: _Binding, request: AdmissionRequest) -> str | None:
-    """The version in which the policy sees the request; None unless both policy and binding match it."""
-    constraints, resources = policy.spec.match_constraints, binding.spec.match_resources
-    version = _by_rules(constraints.resource_rules, constraints, request)
-    if version is None or (
-        resources.resource_rules and not _by_rules(resources.resource_rules, resources, request)
-    ):
-        return None
-    for match in (constraints, resources):
-        if _by_rules(match.exclude_resource_rules, match, request):
-            return None
-        if not selectors_match(match.namespace_selector, match.object_selector, request):
-            return None
-    return version
-
-
-def _by_rules(
-    rules: Iterable[pb.NamedRuleWithOperations], match: pb.MatchResources, request: AdmissionRequest
-) -> str | None:
-    return matching_version(rules, request, equivalent=match.match_policy != "Exact")
-
-
-def _queue(policy: _Policy) -> str:
+def _queue(policy: Policy) -> str:
     return f"{policy.DESCRIPTOR.name}/{policy.metadata.name}"
 
 
-def _names(policy: _Policy, binding: _Binding) -> str:
+def _names(policy: Policy, binding: Binding) -> str:
     return f"{policy.DESCRIPTOR.name} '{policy.metadata.name}' with binding '{binding.metadata.name}'"
 
 
-def _fail(policy: _Policy, binding: _Binding, request: AdmissionRequest, message: str) -> None:
+def _fail(policy: Policy, binding: Binding, request: AdmissionRequest, message: str) -> None:
     """An error refuses the request, unless the policy says to ignore it."""
     if policy.spec.failure_policy != "Ignore":
         raise _refusal(policy, binding, request, Failure(message))
 
 
-def _refusal(
-    policy: _Policy, binding: _Binding, request: AdmissionRequest, failure: Failure
-) -> AdmissionError:
+def _refusal(policy: Policy, binding: Binding, request: AdmissionRequest, failure: Failure) -> AdmissionError:
     cause, reason = (
         f"{_names(policy, binding)} denied request: {failure.message}",
         failure.reason or "Invalid",
