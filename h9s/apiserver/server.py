@@ -57,6 +57,7 @@ from h9s.apiserver.settings import Settings
 from h9s.apiserver.system_objects.address_repair import AddressRepair
 from h9s.apiserver.system_objects.bootstrap import create_system_objects
 from h9s.apiserver.system_objects.gateway_monitor import GatewayMonitor
+from h9s.apiserver.system_objects.roles import SystemRoles
 from h9s.apiserver.system_objects.services import SystemServices
 from h9s.apiserver.webhooks.client import WebhookClient
 from h9s.apiserver.webhooks.conversion import Converter
@@ -305,4 +306,8 @@ class ApiServer:
 
     async def _keep_system_objects(self) -> None:
         await create_system_objects(self._store, self._committer, network=self._settings.network)
-        await SystemServices(self._store, self._committer, self._gateways).run()
+        roles = SystemRoles(self._store, self._committer)
+        await roles.check()
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(roles.run(), name="system-roles")
+            await SystemServices(self._store, self._committer, self._gateways).run()

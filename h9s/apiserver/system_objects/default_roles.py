@@ -51,7 +51,10 @@ _PUBLIC_PATHS = "/healthz /livez /readyz /version /version/"
 def default_objects() -> list[DefaultObject]:
     """New messages of all of them. The aggregated roles have no rules yet."""
     reader = Role(rules=[_rule(_READ, "", "configmaps", names=["extension-apiserver-authentication"])])
-    reader.metadata.namespace, reader.metadata.name = "kube-system", "extension-apiserver-authentication-reader"
+    reader.metadata.namespace, reader.metadata.name = (
+        "kube-system",
+        "extension-apiserver-authentication-reader",
+    )
     objects: list[DefaultObject] = [*_roles_for_people(), *_roles_for_programs(), reader]
     for role, groups in (
         ("cluster-admin", [MASTERS]),
@@ -83,7 +86,11 @@ def _roles_for_people() -> Iterator[ClusterRole]:
     yield _role(
         "system:aggregate-to-edit",
         *(_rule(_WRITE, group, resources) for group, resources in _WORKLOADS.items()),
-        _rule(f"{_READ} {_WRITE}", "", "pods/attach pods/exec pods/portforward pods/proxy secrets services/proxy"),
+        _rule(
+            f"{_READ} {_WRITE}",
+            "",
+            "pods/attach pods/exec pods/portforward pods/proxy secrets services/proxy",
+        ),
         _rule("create", "", "pods/eviction serviceaccounts/token"),
         _rule("impersonate", "", "serviceaccounts"),
         _rule(f"{_READ} {_WRITE}", "coordination.k8s.io", "leases"),
@@ -105,14 +112,12 @@ def _roles_for_programs() -> Iterator[ClusterRole]:
         _rule("create", "authentication.k8s.io", "selfsubjectreviews"),
         _rule("get", OWN_GROUP, "clusterstatus"),
     )
-    yield _role(
-        "system:discovery", _paths(f"/api /api/* /apis /apis/* /openapi /openapi/* {_PUBLIC_PATHS}")
-    )
+    yield _role("system:discovery", _paths(f"/api /api/* /apis /apis/* /openapi /openapi/* {_PUBLIC_PATHS}"))
     yield _role("system:public-info-viewer", _paths(_PUBLIC_PATHS))
     yield _role("system:monitoring", _paths("/healthz /healthz/* /livez /livez/* /metrics /readyz /readyz/*"))
     yield _role(
         "system:service-account-issuer-discovery",
-        _paths("/.well-known/openid-configuration /.well-known/openid-configuration/ /openid/v1/jwks /openid/v1/jwks/"),
+        _paths("/.well-known/openid-configuration /openid/v1/jwks"),
     )
     yield _role(
         "system:auth-delegator",
@@ -134,7 +139,9 @@ def _label(role: str) -> str:
 
 
 def _rule(verbs: str, group: str, resources: str, *, names: Sequence[str] = ()) -> PolicyRule:
-    return PolicyRule(verbs=verbs.split(), api_groups=[group], resources=resources.split(), resource_names=names)
+    return PolicyRule(
+        verbs=verbs.split(), api_groups=[group], resources=resources.split(), resource_names=names
+    )
 
 
 def _paths(paths: str) -> PolicyRule:

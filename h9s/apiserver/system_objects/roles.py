@@ -26,7 +26,7 @@ from h9s.apiserver.system_objects.default_roles import (
     default_objects,
 )
 from h9s.client import operations
-from h9s.errors import ConflictError, H9sError
+from h9s.errors import ConflictError, H9sError, TooLargeError
 from h9s.periods import sleep_until_next
 from h9s.store.model import KeyValue
 from h9s.store.protocol import Store, View
@@ -62,7 +62,9 @@ class SystemRoles:
         leadership = self._store.leadership()
         if not leadership.ready or self._store.cluster_level() < EXTENSIONS_LEVEL:
             return
-        if leadership.term != self._restored_term and await self._commit(list(_restorations(self._store.view()))):
+        if leadership.term != self._restored_term and await self._commit(
+            list(_restorations(self._store.view()))
+        ):
             self._restored_term = leadership.term
         stored = self._store.view().group(f"{CLUSTER_ROLE.key_prefix}/")
         if stored is not self._aggregated:
@@ -71,7 +73,7 @@ class SystemRoles:
             self._aggregated = stored if all(done) else None
 
     async def _commit(self, due: Sequence[api_pb2.Operation]) -> bool:
-        """Returns whether it is done."""
+        """Returns whether it is done, or can never be."""
         try:
             if due:
                 request = api_pb2.CommitRequest(operations=due)
@@ -82,7 +84,7 @@ class SystemRoles:
             if error.message != self._last_warning:
                 self._last_warning = error.message
                 logger.warning("cannot write the default or aggregated roles: %s", error.message)
-            return False
+            return isinstance(error, TooLargeError)
         return True
 
 
@@ -122,7 +124,9 @@ async def _outdated(stored: Mapping[str, KeyValue]) -> AsyncIterator[ClusterRole
         if not count % _SLICE:
             await asyncio.sleep(0)
     selected = {
-        name: await _selected_by(role, roles) for name, role in roles.items() if role.HasField("aggregation_rule")
+        name: await _selected_by(role, roles)
+        for name, role in roles.items()
+        if role.HasField("aggregation_rule")
     }
     for name in selected:
         rules = await _rules_of(_parts_of(name, selected), roles)
