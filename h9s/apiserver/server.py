@@ -22,6 +22,8 @@ from h9s._pb import (
     api_pb2_grpc,
     cluster_pb2,
     cluster_pb2_grpc,
+    extensions_pb2,
+    extensions_pb2_grpc,
     history_pb2,
     history_pb2_grpc,
     network_pb2,
@@ -43,6 +45,7 @@ from h9s.apiserver.nodes.proxy_monitor import ProxyMonitor
 from h9s.apiserver.reads.watch_hub import WatchHub
 from h9s.apiserver.rpc.calls import CommonArguments
 from h9s.apiserver.rpc.cluster import ClusterService
+from h9s.apiserver.rpc.custom_resources import CustomResourcesService
 from h9s.apiserver.rpc.history import HistoryService
 from h9s.apiserver.rpc.join import JoinService
 from h9s.apiserver.rpc.listeners import Listeners
@@ -94,6 +97,7 @@ _CLUSTER = cluster_pb2.DESCRIPTOR.services_by_name
 SERVICES = (
     *(service.full_name for service in (*_API.values(), *_HISTORY.values(), *_NETWORK.values())),
     *(_CLUSTER[name].full_name for name in ("Cluster", "Members")),
+    extensions_pb2.DESCRIPTOR.services_by_name["CustomResources"].full_name,
 )
 _REFLECTED = (
     *SERVICES,
@@ -275,8 +279,9 @@ class ApiServer:
             interval_ms=timings.node_heartbeat_ms,
             **common,
         )
-        pods = PodsService(self._store, channels=self._channels, **common)
+        pods = PodsService(self._store, channels=self._channels, admission=self._admission, **common)
         usage = MetricsService(self._store, channels=self._channels, **common)
+        custom_resources = CustomResourcesService(self._store, converter=self._converter, **common)
         history = HistoryService(self._store, encryption=self._encryption, **common)
         cluster = ClusterService(
             self._store,
@@ -299,6 +304,7 @@ class ApiServer:
             (api_pb2_grpc.add_MetricsServicer_to_server, usage),
             (api_pb2_grpc.add_EvictionsServicer_to_server, EvictionsService(self._committer, **common)),
             (network_pb2_grpc.add_ProxiesServicer_to_server, ProxiesService(self.proxies, **common)),
+            (extensions_pb2_grpc.add_CustomResourcesServicer_to_server, custom_resources),
             (history_pb2_grpc.add_HistoryServicer_to_server, history),
             (cluster_pb2_grpc.add_ClusterServicer_to_server, cluster),
             (health_pb2_grpc.add_HealthServicer_to_server, self._health.servicer),

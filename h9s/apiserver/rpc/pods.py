@@ -12,6 +12,7 @@ import grpc.aio
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
 from h9s.api import pods
 from h9s.api.objects import object_key
+from h9s.apiserver.admission.dynamic.dispatcher import DynamicAdmission
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorization import authorize_pod_access
 from h9s.apiserver.commit.committer import Committer
@@ -35,11 +36,17 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
     """Forwards streams between the caller and the howbelet."""
 
     def __init__(
-        self, store: Store, *, channels: HowbeletChannels, **common: Unpack[CommonArguments]
+        self,
+        store: Store,
+        *,
+        channels: HowbeletChannels,
+        admission: DynamicAdmission,
+        **common: Unpack[CommonArguments],
     ) -> None:
         super().__init__(**common)
         self._store = store
         self._channels = channels
+        self._admission = admission
 
     @grpc_method
     async def Logs(  # type: ignore[override]  # grpc.aio also takes coroutines that write
@@ -67,6 +74,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         view = await self._view(context)
         pod = _pod(view, first.start.namespace, first.start.pod)
         first.start.container = choose_container(pod, first.start.container)
+        await self._admit(caller, "exec", first.start)
         require_running(pod, first.start.container)
         if first.start.dry_run:
             _node(view, pod)
@@ -86,6 +94,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         view = await self._view(context)
         pod = _pod(view, first.start.namespace, first.start.pod)
         first.start.container = choose_container(pod, first.start.container)
+        await self._admit(caller, "attach", first.start)
         require = require_started if first.start.logs else require_running
         require(pod, first.start.container)
         if first.start.dry_run:
@@ -110,6 +119,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
             raise InvalidError(f"{first.start.port} is no port: there are 1 to {_MAX_PORT}")
         view = await self._view(context)
         pod = _pod(view, first.start.namespace, first.start.pod)
+        await self._admit(caller, "portforward", first.start)
         if pods.is_terminal(pod):
             raise RefusedError(f"pod {pod.metadata.name!r} has ended ({pod.status.phase})")
         if first.start.dry_run:
@@ -159,6 +169,23 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
     ) -> Attributes:
         decide = partial(self.authorizer.authorize_pod_access, caller, subresource, namespace, name)
         return await self.authorizer.confirmed(caller, decide, timeout=self.timeout(context))
+
+    async def _admit(
+        self,
+        caller: Identity,
+        subresource: str,
+        start: api_pb2.ExecRequest.Start | api_pb2.PortForwardRequest.Start,
+    ) -> None:
+        """Raises AdmissionError if a webhook or policy is against the connection."""
+        options: dict[str, object]
+        if isinstance(start, api_pb2.PortForwardRequest.Start):
+            options = {"ports": [start.port] if start.port else []}
+        else:
+            streams = {"stdin": start.stdin, "stdout": True, "stderr": not start.tty, "tty": start.tty}
+            options = {"container": start.container, "command": list(start.command), **streams}
+        await self._admission.connect(
+            caller, start.namespace, start.pod, subresource, options, dry_run=start.dry_run
+        )
 
     async def _view(self, context: ServicerContext) -> View:
         await self._store.read_barrier(timeout=min(self.request_timeout, self.timeout(context)))
