@@ -22,6 +22,8 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class ValidatingAdmissionPolicy(_message.Message):
+    """Checks requests with CEL expressions. It acts only through a binding."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     METADATA_FIELD_NUMBER: _builtins.int
@@ -94,6 +96,8 @@ Global___ValidatingAdmissionPolicySpec: _TypeAlias = ValidatingAdmissionPolicySp
 
 @_typing.final
 class ValidatingAdmissionPolicyStatus(_message.Message):
+    """h9s does not fill it in."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     OBSERVED_GENERATION_FIELD_NUMBER: _builtins.int
@@ -163,6 +167,8 @@ Global___ExpressionWarning: _TypeAlias = ExpressionWarning  # noqa: Y015
 
 @_typing.final
 class ValidatingAdmissionPolicyBinding(_message.Message):
+    """Puts a policy into effect, and says what happens to requests that fail it."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     METADATA_FIELD_NUMBER: _builtins.int
@@ -220,6 +226,8 @@ Global___ValidatingAdmissionPolicyBindingSpec: _TypeAlias = ValidatingAdmissionP
 
 @_typing.final
 class MutatingAdmissionPolicy(_message.Message):
+    """Changes objects with CEL expressions. It acts only through a binding."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     METADATA_FIELD_NUMBER: _builtins.int
@@ -287,6 +295,8 @@ Global___MutatingAdmissionPolicySpec: _TypeAlias = MutatingAdmissionPolicySpec  
 
 @_typing.final
 class MutatingAdmissionPolicyBinding(_message.Message):
+    """Puts a policy into effect."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     METADATA_FIELD_NUMBER: _builtins.int
@@ -338,6 +348,8 @@ Global___MutatingAdmissionPolicyBindingSpec: _TypeAlias = MutatingAdmissionPolic
 
 @_typing.final
 class ParamKind(_message.Message):
+    """The kind of the objects that expressions see as `params`."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     API_VERSION_FIELD_NUMBER: _builtins.int
@@ -360,6 +372,8 @@ Global___ParamKind: _TypeAlias = ParamKind  # noqa: Y015
 
 @_typing.final
 class ParamRef(_message.Message):
+    """Selects the parameters by name or by labels; without a namespace, in that of the request."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     NAME_FIELD_NUMBER: _builtins.int
@@ -467,6 +481,8 @@ Global___NamedRuleWithOperations: _TypeAlias = NamedRuleWithOperations  # noqa: 
 
 @_typing.final
 class Variable(_message.Message):
+    """An expression that later ones can use as `variables.NAME`."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     NAME_FIELD_NUMBER: _builtins.int
@@ -489,6 +505,8 @@ Global___Variable: _TypeAlias = Variable  # noqa: Y015
 
 @_typing.final
 class Validation(_message.Message):
+    """An expression that must be true."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     EXPRESSION_FIELD_NUMBER: _builtins.int
@@ -518,6 +536,8 @@ Global___Validation: _TypeAlias = Validation  # noqa: Y015
 
 @_typing.final
 class AuditAnnotation(_message.Message):
+    """A string for the audit log, or null."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     KEY_FIELD_NUMBER: _builtins.int
@@ -568,6 +588,8 @@ Global___PolicyMutation: _TypeAlias = PolicyMutation  # noqa: Y015
 
 @_typing.final
 class ApplyConfiguration(_message.Message):
+    """An expression that gives an `Object{...}`, which is merged into the object."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     EXPRESSION_FIELD_NUMBER: _builtins.int
@@ -587,6 +609,8 @@ Global___ApplyConfiguration: _TypeAlias = ApplyConfiguration  # noqa: Y015
 
 @_typing.final
 class JSONPatch(_message.Message):
+    """An expression that gives a list of `JSONPatch{op, path, from, value}`."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     EXPRESSION_FIELD_NUMBER: _builtins.int
