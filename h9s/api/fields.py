@@ -122,8 +122,14 @@ def _text(value: object) -> str:
 
 
 def _content_text(message: extensions_pb2.CustomObject, path: str) -> str:
-    value = value_at(content_of(message), field_names(path))
+    value = value_at(_parsed(message.content), field_names(path))
     return _text(value) if isinstance(value, str | int) else ""
+
+
+@lru_cache(maxsize=1)
+def _parsed(content: bytes) -> object:
+    """The requirements of a selector share it."""
+    return content_of(extensions_pb2.CustomObject(content=content))
 
 
 def _selectable_paths(kind: CustomKind) -> tuple[str, ...]:

@@ -245,7 +245,7 @@ def _parse_step(text: str, position: int) -> tuple[_Step, int]:
 def _parse_filter(text: str, position: int) -> tuple[_Filter, int]:
     while text.startswith(" ", position):
         position += 1
-    if not text.startswith("@", position):
+    if not text.startswith(("@", "."), position):
         raise _syntax_error(text)
     path, position = _parse_path(text, position)
     compare, value = None, None

@@ -21,7 +21,7 @@ from h9s.errors import FieldFault, InvalidError
 
 #: Of objects and lists in each other.
 MAX_DEPTH = 64
-_CHEAP_SCHEMA_BYTES = 32 * 1024
+_CHEAP_SCHEMA_BYTES = 16 * 1024
 _CHEAP_CONTENT_BYTES = 4 * 1024
 #: Rules rely on types, required fields and limits of size.
 _BLOCK_RULES = (REQUIRED, "Too long", "Too many", "Unsupported value")

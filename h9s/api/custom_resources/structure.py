@@ -65,8 +65,6 @@ def node_faults(node: Node, schema: Schema, path: str) -> _Faults:
         yield FieldFault(f"{path}.type", message)
     elif not (schema.type or schema.int_or_string or schema.preserves_unknown):
         yield FieldFault(f"{path}.type", "Required value: must not be empty for specified fields and items")
-    if schema.int_or_string and schema.type:
-        yield FieldFault(f"{path}.type", "Forbidden: must be empty if x-kubernetes-int-or-string is true")
     if schema.type == "array" and schema.items is None:
         yield FieldFault(f"{path}.items", "Required value: must be specified")
     if schema.properties and schema.values and node["additionalProperties"] is not True:
