@@ -39,6 +39,9 @@ ROLE_NODE = "h9s:node"
 ROLE_GATEWAY = "h9s:gateway"
 #: Has no rights of its own, only those that role bindings give: users and service accounts.
 ROLE_USER = "h9s:user"
+#: The certificate with which gateways name users to the services of APIServices. Apiservers refuse it.
+ROLE_FRONT_PROXY = "h9s:front-proxy"
+FRONT_PROXY_NAME = "system:front-proxy"
 
 #: Under these, every gateway is reached from its own machine and from pods.
 _GATEWAY_HOSTS = (
@@ -48,6 +51,7 @@ _GATEWAY_HOSTS = (
 
 #: The validity of a certificate begins this long before it is created, because clocks differ.
 BACKDATE_SECONDS = 600.0
+DAY_SECONDS = 86_400
 _SYSTEM_CLOCK = SystemClock()
 
 
@@ -117,6 +121,8 @@ class Identity:
     gateway: str = field(default="", compare=False, repr=False)
     #: Who really calls, if this user is impersonated.
     impersonator: Identity | None = field(default=None, compare=False, repr=False)
+    #: The permissions that the impersonator needs for that, as the fields of `Attributes`.
+    impersonation: tuple[tuple[str, ...], ...] = field(default=(), compare=False, repr=False)
     #: What ends a user's credential. None for the fixed roles.
     validity: Validity | None = field(default=None, compare=False, repr=False)
 
@@ -230,17 +236,19 @@ def sign_csr(
     *,
     common_name: str,
     organization: str,
+    uid: str = "",
     dns_names: Sequence[str] = (),
     ip_addresses: Sequence[str] = (),
     client: bool = True,
     server: bool = False,
-    days: int = 365,
+    days: float = 365,
     clock: Clock = _SYSTEM_CLOCK,
 ) -> bytes:
     """A certificate (PEM) for the public key of the request.
 
-    Only the key is taken from the request; the caller sets names and usages. Raises InvalidError if the
-    request is malformed or not signed by its own key, or if the key is not ECDSA P-256.
+    Only the key is taken from the request; the caller sets names and usages. `uid`: of the User.
+    Raises InvalidError if the request is malformed or not signed by its own key, or if the key is not ECDSA
+    P-256.
     """
     public_key = _requested_key(request_pem)
     ca_certificate = x509.load_pem_x509_certificate(ca.certificate)
@@ -251,13 +259,14 @@ def sign_csr(
         [
             x509.NameAttribute(NameOID.ORGANIZATION_NAME, organization),
             x509.NameAttribute(NameOID.COMMON_NAME, common_name),
+            *([x509.NameAttribute(NameOID.USER_ID, uid)] if uid else ()),
         ]
     )
     uses = [ExtendedKeyUsageOID.CLIENT_AUTH] * client + [ExtendedKeyUsageOID.SERVER_AUTH] * server
+    # A user's certificate begins now, so that it tells its own lifetime.
+    authority = None if uid else ca_certificate
     builder = (
-        _builder(
-            subject, ca_certificate.subject, public_key, days=days, clock=clock, authority=ca_certificate
-        )
+        _builder(subject, ca_certificate.subject, public_key, days=days, clock=clock, authority=authority)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(ca=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(uses), critical=False)
@@ -278,15 +287,20 @@ def renew_csr(
     request_pem: bytes,
     *,
     present: bytes,
-    days: int = 365,
+    days: float = 365,
     clock: Clock = _SYSTEM_CLOCK,
 ) -> bytes:
-    """A certificate (PEM) for the key of the request, with the names and usages of the certificate `present`.
+    """A certificate (PEM) for the key of the request, with the names and usages of the certificate `present`;
+    that of a user also with its lifetime.
 
     The caller must check that its holder may renew it. Raises InvalidError.
     """
     identity = Identity.of_certificate(present)
-    extensions = x509.load_pem_x509_certificate(present).extensions
+    certificate = x509.load_pem_x509_certificate(present)
+    extensions = certificate.extensions
+    if identity.uid:
+        validity = certificate.not_valid_after_utc - certificate.not_valid_before_utc
+        days = (validity.total_seconds() - BACKDATE_SECONDS) / DAY_SECONDS
     dns_names: list[str] = []
     ip_addresses: list[str] = []
     uses = [ExtendedKeyUsageOID.CLIENT_AUTH]
@@ -305,6 +319,7 @@ def renew_csr(
         request_pem,
         common_name=identity.name,
         organization=identity.role,
+        uid=identity.uid,
         dns_names=dns_names,
         ip_addresses=ip_addresses,
         client=ExtendedKeyUsageOID.CLIENT_AUTH in uses,
@@ -402,7 +417,7 @@ def _builder(
     issuer: x509.Name,
     public_key: ec.EllipticCurvePublicKey,
     *,
-    days: int,
+    days: float,
     clock: Clock,
     authority: x509.Certificate | None = None,
 ) -> x509.CertificateBuilder:
@@ -420,7 +435,7 @@ def _builder(
         .public_key(public_key)
         .serial_number(x509.random_serial_number())
         .not_valid_before(begin)
-        .not_valid_after(now + datetime.timedelta(days=days))
+        .not_valid_after(now + datetime.timedelta(seconds=round(days * DAY_SECONDS)))
     )
 
 

@@ -28,7 +28,7 @@ from h9s._pb import meta_pb2 as h9s_dot_v1_dot_meta__pb2
 from h9s._pb import rbac_pb2 as h9s_dot_v1_dot_rbac__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13h9s/v1/access.proto\x12\x06h9s.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17h9s/v1/extensions.proto\x1a\x11h9s/v1/meta.proto\x1a\x11h9s/v1/rbac.proto\"L\n\x04User\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12\x1e\n\x04spec\x18\x02 \x01(\x0b\x32\x10.h9s.v1.UserSpec\"\x1a\n\x08UserSpec\x12\x0e\n\x06groups\x18\x01 \x03(\t\"[\n\x08UserInfo\x12\x10\n\x08username\x18\x01 \x01(\t\x12\x0b\n\x03uid\x18\x02 \x01(\t\x12\x0e\n\x06groups\x18\x03 \x03(\t\x12 \n\x05\x65xtra\x18\x04 \x03(\x0b\x32\x11.h9s.v1.UserExtra\"(\n\tUserExtra\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0e\n\x06values\x18\x02 \x03(\t\"\xc5\x01\n\x0bRequestInfo\x12\x0c\n\x04verb\x18\x01 \x01(\t\x12\x11\n\tapi_group\x18\x02 \x01(\t\x12\x13\n\x0b\x61pi_version\x18\x03 \x01(\t\x12\x10\n\x08resource\x18\x04 \x01(\t\x12\x13\n\x0bsubresource\x18\x05 \x01(\t\x12\x11\n\tnamespace\x18\x06 \x01(\t\x12\x0c\n\x04name\x18\x07 \x01(\t\x12\x0c\n\x04path\x18\x08 \x01(\t\x12\x16\n\x0esource_address\x18\t \x01(\t\x12\x12\n\nuser_agent\x18\n \x01(\t\"\x91\x01\n\nDelegation\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\t\x12\r\n\x05token\x18\x04 \x01(\t\x12%\n\x0bimpersonate\x18\x05 \x01(\x0b\x32\x10.h9s.v1.UserInfo\x12$\n\x07request\x18\x06 \x01(\x0b\x32\x13.h9s.v1.RequestInfo\"\x11\n\x0fIdentifyRequest\"l\n\x17IssueCertificateRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\'\n\x1f\x63\x65rtificate_signing_request_pem\x18\x02 \x01(\x0c\x12\x1a\n\x12\x65xpiration_seconds\x18\x03 \x01(\x03\"L\n!IssueFrontProxyCertificateRequest\x12\'\n\x1f\x63\x65rtificate_signing_request_pem\x18\x01 \x01(\x0c\"{\n\x18IssueCertificateResponse\x12\x17\n\x0f\x63\x65rtificate_pem\x18\x01 \x01(\x0c\x12\x16\n\x0etrusted_ca_pem\x18\x02 \x01(\x0c\x12.\n\nexpires_at\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\x8f\x01\n\x12\x43reateTokenRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x11\n\taudiences\x18\x03 \x03(\t\x12\x1a\n\x12\x65xpiration_seconds\x18\x04 \x01(\x03\x12)\n\x0c\x62ound_object\x18\x05 \x01(\x0b\x32\x13.h9s.v1.BoundObject\"6\n\x0b\x42oundObject\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\t\"\xae\x01\n\x13\x43reateTokenResponse\x12\r\n\x05token\x18\x01 \x01(\t\x12.\n\nexpires_at\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x11\n\taudiences\x18\x03 \x03(\t\x12\x1a\n\x12\x65xpiration_seconds\x18\x04 \x01(\x03\x12)\n\x0c\x62ound_object\x18\x05 \x01(\x0b\x32\x13.h9s.v1.BoundObject\"6\n\x12ReviewTokenRequest\x12\r\n\x05token\x18\x01 \x01(\t\x12\x11\n\taudiences\x18\x02 \x03(\t\"W\n\x13ReviewTokenResponse\x12\x1e\n\x04user\x18\x01 \x01(\x0b\x32\x10.h9s.v1.UserInfo\x12\x11\n\taudiences\x18\x02 \x03(\t\x12\r\n\x05\x65rror\x18\x03 \x01(\t\"\x12\n\x10TokenKeysRequest\")\n\x11TokenKeysResponse\x12\x14\n\x0ckey_set_json\x18\x01 \x01(\x0c\"i\n\x13ReviewAccessRequest\x12#\n\x06\x61\x63\x63\x65ss\x18\x01 \x01(\x0b\x32\x13.h9s.v1.RequestInfo\x12\x1e\n\x04user\x18\x02 \x01(\x0b\x32\x10.h9s.v1.UserInfo\x12\r\n\x05local\x18\x03 \x01(\x08\"7\n\x14ReviewAccessResponse\x12\x0f\n\x07\x61llowed\x18\x01 \x01(\x08\x12\x0e\n\x06reason\x18\x02 \x01(\t\"\'\n\x12ReviewRulesRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\"L\n\x13ReviewRulesResponse\x12!\n\x05rules\x18\x01 \x03(\x0b\x32\x12.h9s.v1.PolicyRule\x12\x12\n\nincomplete\x18\x02 \x01(\x08\"\'\n\x0f\x44iscoverRequest\x12\x14\n\x0cwith_schemas\x18\x01 \x03(\t\"I\n\x10\x44iscoverResponse\x12\x35\n\x0b\x64\x65\x66initions\x18\x01 \x03(\x0b\x32 .h9s.v1.CustomResourceDefinition2\xa5\x05\n\x06\x41\x63\x63\x65ss\x12\x35\n\x08Identify\x12\x17.h9s.v1.IdentifyRequest\x1a\x10.h9s.v1.UserInfo\x12U\n\x10IssueCertificate\x12\x1f.h9s.v1.IssueCertificateRequest\x1a .h9s.v1.IssueCertificateResponse\x12\x46\n\x0b\x43reateToken\x12\x1a.h9s.v1.CreateTokenRequest\x1a\x1b.h9s.v1.CreateTokenResponse\x12\x46\n\x0bReviewToken\x12\x1a.h9s.v1.ReviewTokenRequest\x1a\x1b.h9s.v1.ReviewTokenResponse\x12@\n\tTokenKeys\x12\x18.h9s.v1.TokenKeysRequest\x1a\x19.h9s.v1.TokenKeysResponse\x12I\n\x0cReviewAccess\x12\x1b.h9s.v1.ReviewAccessRequest\x1a\x1c.h9s.v1.ReviewAccessResponse\x12\x46\n\x0bReviewRules\x12\x1a.h9s.v1.ReviewRulesRequest\x1a\x1b.h9s.v1.ReviewRulesResponse\x12=\n\x08\x44iscover\x12\x17.h9s.v1.DiscoverRequest\x1a\x18.h9s.v1.DiscoverResponse\x12i\n\x1aIssueFrontProxyCertificate\x12).h9s.v1.IssueFrontProxyCertificateRequest\x1a .h9s.v1.IssueCertificateResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13h9s/v1/access.proto\x12\x06h9s.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17h9s/v1/extensions.proto\x1a\x11h9s/v1/meta.proto\x1a\x11h9s/v1/rbac.proto\"L\n\x04User\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12\x1e\n\x04spec\x18\x02 \x01(\x0b\x32\x10.h9s.v1.UserSpec\"\x1a\n\x08UserSpec\x12\x0e\n\x06groups\x18\x01 \x03(\t\"[\n\x08UserInfo\x12\x10\n\x08username\x18\x01 \x01(\t\x12\x0b\n\x03uid\x18\x02 \x01(\t\x12\x0e\n\x06groups\x18\x03 \x03(\t\x12 \n\x05\x65xtra\x18\x04 \x03(\x0b\x32\x11.h9s.v1.UserExtra\"(\n\tUserExtra\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0e\n\x06values\x18\x02 \x03(\t\"\xc5\x01\n\x0bRequestInfo\x12\x0c\n\x04verb\x18\x01 \x01(\t\x12\x11\n\tapi_group\x18\x02 \x01(\t\x12\x13\n\x0b\x61pi_version\x18\x03 \x01(\t\x12\x10\n\x08resource\x18\x04 \x01(\t\x12\x13\n\x0bsubresource\x18\x05 \x01(\t\x12\x11\n\tnamespace\x18\x06 \x01(\t\x12\x0c\n\x04name\x18\x07 \x01(\t\x12\x0c\n\x04path\x18\x08 \x01(\t\x12\x16\n\x0esource_address\x18\t \x01(\t\x12\x12\n\nuser_agent\x18\n \x01(\t\"\xad\x01\n\nDelegation\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\t\x12\r\n\x05token\x18\x04 \x01(\t\x12%\n\x0bimpersonate\x18\x05 \x01(\x0b\x32\x10.h9s.v1.UserInfo\x12$\n\x07request\x18\x06 \x01(\x0b\x32\x13.h9s.v1.RequestInfo\x12\x1a\n\x12\x65xpires_at_seconds\x18\x07 \x01(\x03\"\x11\n\x0fIdentifyRequest\"l\n\x17IssueCertificateRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\'\n\x1f\x63\x65rtificate_signing_request_pem\x18\x02 \x01(\x0c\x12\x1a\n\x12\x65xpiration_seconds\x18\x03 \x01(\x03\"L\n!IssueFrontProxyCertificateRequest\x12\'\n\x1f\x63\x65rtificate_signing_request_pem\x18\x01 \x01(\x0c\"{\n\x18IssueCertificateResponse\x12\x17\n\x0f\x63\x65rtificate_pem\x18\x01 \x01(\x0c\x12\x16\n\x0etrusted_ca_pem\x18\x02 \x01(\x0c\x12.\n\nexpires_at\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\x8f\x01\n\x12\x43reateTokenRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x11\n\taudiences\x18\x03 \x03(\t\x12\x1a\n\x12\x65xpiration_seconds\x18\x04 \x01(\x03\x12)\n\x0c\x62ound_object\x18\x05 \x01(\x0b\x32\x13.h9s.v1.BoundObject\"6\n\x0b\x42oundObject\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\t\"\xae\x01\n\x13\x43reateTokenResponse\x12\r\n\x05token\x18\x01 \x01(\t\x12.\n\nexpires_at\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x11\n\taudiences\x18\x03 \x03(\t\x12\x1a\n\x12\x65xpiration_seconds\x18\x04 \x01(\x03\x12)\n\x0c\x62ound_object\x18\x05 \x01(\x0b\x32\x13.h9s.v1.BoundObject\"6\n\x12ReviewTokenRequest\x12\r\n\x05token\x18\x01 \x01(\t\x12\x11\n\taudiences\x18\x02 \x03(\t\"W\n\x13ReviewTokenResponse\x12\x1e\n\x04user\x18\x01 \x01(\x0b\x32\x10.h9s.v1.UserInfo\x12\x11\n\taudiences\x18\x02 \x03(\t\x12\r\n\x05\x65rror\x18\x03 \x01(\t\"\x12\n\x10TokenKeysRequest\")\n\x11TokenKeysResponse\x12\x14\n\x0ckey_set_json\x18\x01 \x01(\x0c\"i\n\x13ReviewAccessRequest\x12#\n\x06\x61\x63\x63\x65ss\x18\x01 \x01(\x0b\x32\x13.h9s.v1.RequestInfo\x12\x1e\n\x04user\x18\x02 \x01(\x0b\x32\x10.h9s.v1.UserInfo\x12\r\n\x05local\x18\x03 \x01(\x08\"7\n\x14ReviewAccessResponse\x12\x0f\n\x07\x61llowed\x18\x01 \x01(\x08\x12\x0e\n\x06reason\x18\x02 \x01(\t\"\'\n\x12ReviewRulesRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\"L\n\x13ReviewRulesResponse\x12!\n\x05rules\x18\x01 \x03(\x0b\x32\x12.h9s.v1.PolicyRule\x12\x12\n\nincomplete\x18\x02 \x01(\x08\"\'\n\x0f\x44iscoverRequest\x12\x14\n\x0cwith_schemas\x18\x01 \x03(\t\"I\n\x10\x44iscoverResponse\x12\x35\n\x0b\x64\x65\x66initions\x18\x01 \x03(\x0b\x32 .h9s.v1.CustomResourceDefinition2\xa5\x05\n\x06\x41\x63\x63\x65ss\x12\x35\n\x08Identify\x12\x17.h9s.v1.IdentifyRequest\x1a\x10.h9s.v1.UserInfo\x12U\n\x10IssueCertificate\x12\x1f.h9s.v1.IssueCertificateRequest\x1a .h9s.v1.IssueCertificateResponse\x12\x46\n\x0b\x43reateToken\x12\x1a.h9s.v1.CreateTokenRequest\x1a\x1b.h9s.v1.CreateTokenResponse\x12\x46\n\x0bReviewToken\x12\x1a.h9s.v1.ReviewTokenRequest\x1a\x1b.h9s.v1.ReviewTokenResponse\x12@\n\tTokenKeys\x12\x18.h9s.v1.TokenKeysRequest\x1a\x19.h9s.v1.TokenKeysResponse\x12I\n\x0cReviewAccess\x12\x1b.h9s.v1.ReviewAccessRequest\x1a\x1c.h9s.v1.ReviewAccessResponse\x12\x46\n\x0bReviewRules\x12\x1a.h9s.v1.ReviewRulesRequest\x1a\x1b.h9s.v1.ReviewRulesResponse\x12=\n\x08\x44iscover\x12\x17.h9s.v1.DiscoverRequest\x1a\x18.h9s.v1.DiscoverResponse\x12i\n\x1aIssueFrontProxyCertificate\x12).h9s.v1.IssueFrontProxyCertificateRequest\x1a .h9s.v1.IssueCertificateResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -46,41 +46,41 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_REQUESTINFO']._serialized_start=369
   _globals['_REQUESTINFO']._serialized_end=566
   _globals['_DELEGATION']._serialized_start=569
-  _globals['_DELEGATION']._serialized_end=714
-  _globals['_IDENTIFYREQUEST']._serialized_start=716
-  _globals['_IDENTIFYREQUEST']._serialized_end=733
-  _globals['_ISSUECERTIFICATEREQUEST']._serialized_start=735
-  _globals['_ISSUECERTIFICATEREQUEST']._serialized_end=843
-  _globals['_ISSUEFRONTPROXYCERTIFICATEREQUEST']._serialized_start=845
-  _globals['_ISSUEFRONTPROXYCERTIFICATEREQUEST']._serialized_end=921
-  _globals['_ISSUECERTIFICATERESPONSE']._serialized_start=923
-  _globals['_ISSUECERTIFICATERESPONSE']._serialized_end=1046
-  _globals['_CREATETOKENREQUEST']._serialized_start=1049
-  _globals['_CREATETOKENREQUEST']._serialized_end=1192
-  _globals['_BOUNDOBJECT']._serialized_start=1194
-  _globals['_BOUNDOBJECT']._serialized_end=1248
-  _globals['_CREATETOKENRESPONSE']._serialized_start=1251
-  _globals['_CREATETOKENRESPONSE']._serialized_end=1425
-  _globals['_REVIEWTOKENREQUEST']._serialized_start=1427
-  _globals['_REVIEWTOKENREQUEST']._serialized_end=1481
-  _globals['_REVIEWTOKENRESPONSE']._serialized_start=1483
-  _globals['_REVIEWTOKENRESPONSE']._serialized_end=1570
-  _globals['_TOKENKEYSREQUEST']._serialized_start=1572
-  _globals['_TOKENKEYSREQUEST']._serialized_end=1590
-  _globals['_TOKENKEYSRESPONSE']._serialized_start=1592
-  _globals['_TOKENKEYSRESPONSE']._serialized_end=1633
-  _globals['_REVIEWACCESSREQUEST']._serialized_start=1635
-  _globals['_REVIEWACCESSREQUEST']._serialized_end=1740
-  _globals['_REVIEWACCESSRESPONSE']._serialized_start=1742
-  _globals['_REVIEWACCESSRESPONSE']._serialized_end=1797
-  _globals['_REVIEWRULESREQUEST']._serialized_start=1799
-  _globals['_REVIEWRULESREQUEST']._serialized_end=1838
-  _globals['_REVIEWRULESRESPONSE']._serialized_start=1840
-  _globals['_REVIEWRULESRESPONSE']._serialized_end=1916
-  _globals['_DISCOVERREQUEST']._serialized_start=1918
-  _globals['_DISCOVERREQUEST']._serialized_end=1957
-  _globals['_DISCOVERRESPONSE']._serialized_start=1959
-  _globals['_DISCOVERRESPONSE']._serialized_end=2032
-  _globals['_ACCESS']._serialized_start=2035
-  _globals['_ACCESS']._serialized_end=2712
+  _globals['_DELEGATION']._serialized_end=742
+  _globals['_IDENTIFYREQUEST']._serialized_start=744
+  _globals['_IDENTIFYREQUEST']._serialized_end=761
+  _globals['_ISSUECERTIFICATEREQUEST']._serialized_start=763
+  _globals['_ISSUECERTIFICATEREQUEST']._serialized_end=871
+  _globals['_ISSUEFRONTPROXYCERTIFICATEREQUEST']._serialized_start=873
+  _globals['_ISSUEFRONTPROXYCERTIFICATEREQUEST']._serialized_end=949
+  _globals['_ISSUECERTIFICATERESPONSE']._serialized_start=951
+  _globals['_ISSUECERTIFICATERESPONSE']._serialized_end=1074
+  _globals['_CREATETOKENREQUEST']._serialized_start=1077
+  _globals['_CREATETOKENREQUEST']._serialized_end=1220
+  _globals['_BOUNDOBJECT']._serialized_start=1222
+  _globals['_BOUNDOBJECT']._serialized_end=1276
+  _globals['_CREATETOKENRESPONSE']._serialized_start=1279
+  _globals['_CREATETOKENRESPONSE']._serialized_end=1453
+  _globals['_REVIEWTOKENREQUEST']._serialized_start=1455
+  _globals['_REVIEWTOKENREQUEST']._serialized_end=1509
+  _globals['_REVIEWTOKENRESPONSE']._serialized_start=1511
+  _globals['_REVIEWTOKENRESPONSE']._serialized_end=1598
+  _globals['_TOKENKEYSREQUEST']._serialized_start=1600
+  _globals['_TOKENKEYSREQUEST']._serialized_end=1618
+  _globals['_TOKENKEYSRESPONSE']._serialized_start=1620
+  _globals['_TOKENKEYSRESPONSE']._serialized_end=1661
+  _globals['_REVIEWACCESSREQUEST']._serialized_start=1663
+  _globals['_REVIEWACCESSREQUEST']._serialized_end=1768
+  _globals['_REVIEWACCESSRESPONSE']._serialized_start=1770
+  _globals['_REVIEWACCESSRESPONSE']._serialized_end=1825
+  _globals['_REVIEWRULESREQUEST']._serialized_start=1827
+  _globals['_REVIEWRULESREQUEST']._serialized_end=1866
+  _globals['_REVIEWRULESRESPONSE']._serialized_start=1868
+  _globals['_REVIEWRULESRESPONSE']._serialized_end=1944
+  _globals['_DISCOVERREQUEST']._serialized_start=1946
+  _globals['_DISCOVERREQUEST']._serialized_end=1985
+  _globals['_DISCOVERRESPONSE']._serialized_start=1987
+  _globals['_DISCOVERRESPONSE']._serialized_end=2060
+  _globals['_ACCESS']._serialized_start=2063
+  _globals['_ACCESS']._serialized_end=2740
 # @@protoc_insertion_point(module_scope)

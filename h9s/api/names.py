@@ -121,3 +121,11 @@ def env_name_fault(text: str) -> str:
     if _ENV_NAME.fullmatch(text):
         return ""
     return f"{text!r} is not a valid environment variable name: printable ASCII characters other than '='"
+
+
+def user_name_fault(name: str) -> str:
+    """Why no User can have this name; "" if one can. Names with a colon are left to the system."""
+    # A certificate's common name has at most 64 characters.
+    if re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9@._+-]{0,63}", name):
+        return ""
+    return "must have at most 64 letters, digits and characters of @._+-, and begin with a letter or digit"

@@ -18,6 +18,8 @@ from grpc_health.v1.health import SERVICE_NAME
 from grpc_reflection.v1alpha import reflection
 
 from h9s._pb import (
+    access_pb2,
+    access_pb2_grpc,
     api_pb2,
     api_pb2_grpc,
     cluster_pb2,
@@ -33,7 +35,10 @@ from h9s.apiserver.admission.dynamic.dispatcher import DynamicAdmission
 from h9s.apiserver.audit.log import AuditLog
 from h9s.apiserver.auth.authentication import Authenticator
 from h9s.apiserver.auth.authorizer import Authorizer
+from h9s.apiserver.auth.credentials import Credentials
 from h9s.apiserver.auth.server_certificate import Pki, ServerIdentity
+from h9s.apiserver.auth.tokens import Tokens
+from h9s.apiserver.auth.users import Users
 from h9s.apiserver.commit.committer import Committer, PipelinedStore
 from h9s.apiserver.commit.extensions import Extensions
 from h9s.apiserver.health import Health
@@ -43,6 +48,7 @@ from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels, HowbeletProb
 from h9s.apiserver.nodes.node_monitor import NodeMonitor
 from h9s.apiserver.nodes.proxy_monitor import ProxyMonitor
 from h9s.apiserver.reads.watch_hub import WatchHub
+from h9s.apiserver.rpc.access import AccessService
 from h9s.apiserver.rpc.calls import CommonArguments
 from h9s.apiserver.rpc.cluster import ClusterService
 from h9s.apiserver.rpc.custom_resources import CustomResourcesService
@@ -95,6 +101,7 @@ _NETWORK = network_pb2.DESCRIPTOR.services_by_name
 _CLUSTER = cluster_pb2.DESCRIPTOR.services_by_name
 #: What an apiserver serves on its API port.
 SERVICES = (
+    access_pb2.DESCRIPTOR.services_by_name["Access"].full_name,
     *(service.full_name for service in (*_API.values(), *_HISTORY.values(), *_NETWORK.values())),
     *(_CLUSTER[name].full_name for name in ("Cluster", "Members")),
     extensions_pb2.DESCRIPTOR.services_by_name["CustomResources"].full_name,
@@ -261,7 +268,11 @@ class ApiServer:
     def _services(self) -> list[tuple[Callable[[Any, grpc.aio.Server], None], object]]:
         """The services, each with the function that adds it to a server."""
         timings = self._settings.timings
-        authenticator = Authenticator()
+        tokens = Tokens(lambda: self._identity.current.ca, clock=self._clock)
+        users = Users(self._store, encryption=self._encryption, clock=self._clock)
+        authenticator = Authenticator(
+            users=users, tokens=tokens, authorizer=self._authorizer, clock=self._clock
+        )
         common = CommonArguments(
             authenticator=authenticator,
             authorizer=self._authorizer,
@@ -290,13 +301,23 @@ class ApiServer:
             gateways=self._gateways,
             cluster_id=self._settings.cluster_id,
             identity=self._identity,
-            callers=authenticator.newest,
+            callers=authenticator.holders.newest,
             join_addresses=[r.join_address for r in self._settings.replicas if r.join_address],
             rng=self._rng,
             **common,
         )
         members = MembersService(self._store, administration=self._administration, **common)
+        credentials = Credentials(
+            self._store,
+            identity=self._identity,
+            tokens=tokens,
+            authorizer=self._authorizer,
+            encryption=self._encryption,
+            clock=self._clock,
+        )
+        access = AccessService(self._store, credentials=credentials, tokens=tokens, users=users, **common)
         return [
+            (access_pb2_grpc.add_AccessServicer_to_server, access),
             (cluster_pb2_grpc.add_MembersServicer_to_server, members),
             (api_pb2_grpc.add_ObjectsServicer_to_server, objects),
             (api_pb2_grpc.add_NodesServicer_to_server, nodes),

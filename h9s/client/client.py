@@ -229,16 +229,17 @@ class Client:
             await responses.aclose()
 
     async def watch_kinds(
-        self, classes: Iterable[ClassOrKind[ApiObject]], *, after_revision: int
+        self, classes: Iterable[ClassOrKind[ApiObject]], *, after_revision: int, custom_objects: bool = False
     ) -> AsyncGenerator[WatchBatch[ApiObject], None]:
         """Changes of several kinds, in all namespaces, in one sequence: the changes of one transaction come
-        in one batch whatever their kinds. Everything else is as in `watch`."""
+        in one batch whatever their kinds. `custom_objects`: also those of all custom kinds. Everything
+        else is as in `watch`."""
         kinds = {kind_of(cls) for cls in classes}
         every_kind = api_pb2.ObjectKey(feature_level=ALL_KINDS_LEVEL)
         responses = watch(self._calls, api_pb2.WatchRequest(key=every_kind, after_revision=after_revision))
         try:
             async for response in responses:
-                yield decode_mixed_batch(kinds, response)
+                yield decode_mixed_batch(kinds, response, custom_objects=custom_objects)
         finally:
             await responses.aclose()
 

@@ -195,7 +195,7 @@ class GrpcTransport:
 
     def duplex(self, server: str, method: Method[Q, R], *, metadata: Metadata = ()) -> Duplex[Q, R]:
         call = self._callable(server, method, "stream_stream")(metadata=metadata)
-        return _GrpcDuplex(call, server, self._translated)
+        return GrpcDuplex(call, server, self._translated)
 
     def use(self, config: ClientConfig) -> None:
         """Use this certificate and trust these CAs from the next call on. Calls in progress continue."""
@@ -252,7 +252,9 @@ class GrpcTransport:
         return found
 
 
-class _GrpcDuplex(Generic[Q, R]):
+class GrpcDuplex(Generic[Q, R]):
+    """A gRPC call as a `Duplex`."""
+
     def __init__(
         self,
         call: grpc.aio.StreamStreamCall[Q, R],

@@ -12,6 +12,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from h9s._pb import (
+    access_pb2,
     admission_policies_pb2,
     apps_pb2,
     autoscaling_pb2,
@@ -45,6 +46,7 @@ from h9s.api.validation import (
     scaling,
     services,
     storage,
+    users,
     webhooks,
     workloads,
 )
@@ -333,6 +335,7 @@ _RULES: dict[type[ApiObject], Rules] = {
     admission_policies_pb2.ValidatingAdmissionPolicyBinding: Rules(
         spec=admission_policies.validating_binding_faults
     ),
+    access_pb2.User: Rules(spec=users.user_faults),
     cluster_pb2.JoinToken: Rules(spec=_join_token_faults),
     network_pb2.ClusterNetwork: Rules(
         spec=cluster_network.cluster_network_faults,

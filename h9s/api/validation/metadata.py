@@ -16,6 +16,7 @@ REQUIRED = "required"
 
 #: Kinds whose names are not DNS subdomains. An Event is named after its object, which may be a role.
 _NAME_RULES = {
+    "User": names.user_name_fault,
     **dict.fromkeys(("Namespace", "Service"), names.dns_label_fault),
     **dict.fromkeys(
         ("Role", "ClusterRole", "RoleBinding", "ClusterRoleBinding", "Event"), names.path_segment_fault

@@ -1,26 +1,53 @@
-"""Identifies callers by the client certificate that TLS has verified, or as the user that a gateway names."""
+"""Who makes a call: the owner of the client certificate that TLS has verified, or the user of its
+Delegation."""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
-from typing import Any
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any
+from urllib.parse import unquote
 
 import grpc.aio
+from google.protobuf.message import DecodeError
 
+from h9s._pb.access_pb2 import Delegation, UserInfo
+from h9s.apiserver.auth.attributes import Attributes
+from h9s.apiserver.auth.impersonation import impersonated, permissions_for
+from h9s.apiserver.auth.tokens import Tokens
+from h9s.apiserver.auth.users import Users
 from h9s.certificates import CertificateInfo
-from h9s.client.transport import USER_NAME_KEY, USER_ROLE_KEY
+from h9s.client.transport import DELEGATION_KEY, USER_NAME_KEY, USER_ROLE_KEY
 from h9s.clock import Clock, SystemClock
 from h9s.errors import ForbiddenError, InvalidError, UnauthenticatedError
-from h9s.pki import ROLE_ADMIN, ROLE_COMPONENT, ROLE_GATEWAY, ROLE_NODE, ROLE_REPLICA, Identity
+from h9s.pki import (
+    ROLE_ADMIN,
+    ROLE_COMPONENT,
+    ROLE_GATEWAY,
+    ROLE_NODE,
+    ROLE_REPLICA,
+    ROLE_USER,
+    Identity,
+    Validity,
+)
 
-ROLES = (ROLE_ADMIN, ROLE_REPLICA, ROLE_COMPONENT, ROLE_NODE, ROLE_GATEWAY)
-#: The roles of people and their programs. A gateway may ask only for these.
-USER_ROLES = (ROLE_ADMIN,)
+if TYPE_CHECKING:
+    from h9s.apiserver.auth.authorizer import Authorizer
+
+ROLES = (ROLE_ADMIN, ROLE_REPLICA, ROLE_COMPONENT, ROLE_NODE, ROLE_GATEWAY, ROLE_USER)
+#: The roles of people and their programs. A gateway may ask only for these, and only they impersonate.
+USER_ROLES = (ROLE_ADMIN, ROLE_USER)
 
 #: The identity of the apiserver's own writes. Certificates cannot have this role, so no caller can.
 SYSTEM = Identity(name="h9s-apiserver", role="h9s:system")
 
+_Context = grpc.aio.ServicerContext[Any, Any]
+
+_KEYS = (DELEGATION_KEY, USER_NAME_KEY, USER_ROLE_KEY)
 _MAX_CACHED = 4096
+_BARRIER_SECONDS = 5.0
 _SYSTEM_CLOCK = SystemClock()
 
 
@@ -29,34 +56,30 @@ def author_of(caller: Identity) -> str:
     return f"{caller.role.removeprefix('h9s:')}/{caller.name}"
 
 
-class Authenticator:
+class CertificateHolders:
     """Reads identities from certificates, and caches them because parsing is slow."""
 
     def __init__(self, clock: Clock = _SYSTEM_CLOCK) -> None:
-        self._known: dict[bytes, Identity] = {}
+        self._known: dict[tuple[bytes, str], Identity] = {}
+        self._certificates: dict[bytes, Identity] = {}
         self._clock = clock
         #: The newest certificate of each caller, and when it was first used.
         self.newest: dict[Identity, tuple[CertificateInfo, float]] = {}
 
-    def identify(self, context: grpc.aio.ServicerContext[Any, Any]) -> Identity:
-        """For whom the call is made. Raises UnauthenticatedError, and ForbiddenError if the caller may not
-        ask for the user that it names."""
-        caller = self.identify_certificate(certificate_of(context))
-        user = _named_user(context.invocation_metadata() or ())
-        if user is None:
-            return caller
-        if caller.role != ROLE_GATEWAY:
-            raise ForbiddenError(f"{caller.role} {caller.name!r} may not ask for others: it is no gateway")
-        if user.role not in USER_ROLES:
-            raise ForbiddenError(
-                f"{user.role} {user.name!r} may not use a gateway: gateways ask only for people and their "
-                "programs"
-            )
-        return user
+    def identify(self, context: _Context) -> Identity:
+        """Who is at the other end of the connection, and where. Raises UnauthenticatedError."""
+        key = certificate_pem, peer = certificate_of(context), context.peer()
+        known = self._known.get(key)
+        if known is None:
+            # From `ipv4:10.0.0.1:1234` or `ipv6:%5B::1%5D:1234`.
+            source = unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")
+            known = replace(self.identify_certificate(certificate_pem), source=source)
+            _remember(self._known, key, known)
+        return known
 
     def identify_certificate(self, certificate_pem: bytes) -> Identity:
         """The identity of a verified certificate. Raises UnauthenticatedError."""
-        known = self._known.get(certificate_pem)
+        known = self._certificates.get(certificate_pem)
         if known is not None:
             return known
         try:
@@ -67,33 +90,143 @@ class Authenticator:
             raise UnauthenticatedError(
                 f"the client certificate's organization is {identity.role!r}; known are {', '.join(ROLES)}"
             )
-        if len(self._known) >= _MAX_CACHED:
-            self._known.pop(next(iter(self._known)))
-        self._known[certificate_pem] = identity
-        self.newest.pop(identity, None)
-        if len(self.newest) >= _MAX_CACHED:
-            self.newest.pop(next(iter(self.newest)))
-        self.newest[identity] = CertificateInfo.of(certificate_pem), self._clock.wall()
+        info = CertificateInfo.of(certificate_pem)
+        if identity.role == ROLE_USER:
+            identity = _user(identity.name, identity.uid, expires_at=info.not_after)
+        _remember(self._certificates, certificate_pem, identity)
+        _remember(self.newest, identity, (info, self._clock.wall()))
         return identity
 
 
-def _named_user(metadata: Iterable[Any]) -> Identity | None:
-    """The user in a call's metadata, if there is one. Raises UnauthenticatedError."""
-    found = sorted((key, value) for key, value in metadata if key in (USER_NAME_KEY, USER_ROLE_KEY))
-    if not found:
-        return None
-    if [key for key, _ in found] != [USER_NAME_KEY, USER_ROLE_KEY] or not all(value for _, value in found):
-        raise UnauthenticatedError(f"a call for a user needs one {USER_NAME_KEY} and one {USER_ROLE_KEY}")
-    try:
-        name, role = (value.decode() for _, value in found)
-    except UnicodeDecodeError as error:
-        raise UnauthenticatedError("the user's name or role is not UTF-8") from error
-    return Identity(name=name, role=role)
+class Authenticator:
+    """Identifies the callers of one replica. It waits for nothing unless the caller is a user."""
+
+    def __init__(self, *, users: Users, tokens: Tokens, authorizer: Authorizer, clock: Clock) -> None:
+        self.holders = CertificateHolders(clock)
+        self._users = users
+        self._tokens = tokens
+        self._authorizer = authorizer
+
+    async def authenticate(self, context: _Context) -> Identity:
+        """For whom the call is made.
+
+        Raises UnauthenticatedError; ForbiddenError if the caller may not ask for the user that it names;
+        UnavailableError or TimeoutExpiredError if this replica cannot tell whether a user is revoked.
+        """
+        caller = self.holders.identify(context)
+        delegation = _delegation_of(context.invocation_metadata() or ())
+        if delegation is not None and (caller.role == ROLE_GATEWAY or not _only_impersonates(delegation)):
+            caller = self._named_by(caller, delegation)
+        if caller.validity is not None:
+            caller = await self._users.admit(caller)
+        if delegation is not None and delegation.HasField("impersonate"):
+            caller = await self._impersonate(caller, delegation.impersonate)
+        return caller
+
+    async def renewed(self, caller: Identity) -> Identity:
+        """The caller of an open stream, authenticated anew. Raises as `authenticate` does."""
+        if caller.impersonator is not None:
+            caller = replace(caller, impersonator=await self.renewed(caller.impersonator))
+            self._require_impersonation(caller)
+        return caller if caller.validity is None else await self._users.admit(caller)
+
+    async def confirm(self, caller: Identity) -> None:
+        """`require_valid`, by a state that is at most half a second old."""
+        await self._users.confirm(caller)
+        self._require_impersonation(caller)
+
+    def require_valid(self, caller: Identity) -> None:
+        """Raise the reason if a call that has begun must end: its user is revoked, the credential has
+        expired, or the impersonation is not allowed any more."""
+        self._users.require_valid(caller)
+        self._require_impersonation(caller)
+
+    def _named_by(self, gateway: Identity, delegation: Delegation) -> Identity:
+        """The user for whom a gateway calls."""
+        if gateway.role != ROLE_GATEWAY:
+            raise _no_gateway(gateway)
+        name, role = delegation.name, delegation.role
+        request = delegation.request if delegation.HasField("request") else None
+        source = delegation.request.source_address or gateway.source
+        if bool(delegation.token) == bool(name):
+            raise UnauthenticatedError("a call for a user needs either its name or a token")
+        if delegation.token:
+            user = self._tokens.verify(delegation.token).user
+        elif role == ROLE_ADMIN:
+            return Identity(name=name, role=role, request=request, source=source, gateway=gateway.name)
+        elif role == ROLE_USER:
+            user = _user(name, delegation.uid, expires_at=delegation.expires_at_seconds or math.inf)
+        else:
+            raise ForbiddenError(
+                f"{role} {name!r} may not use a gateway: gateways ask only for people and their programs"
+            )
+        return replace(user, request=request, source=source, gateway=gateway.name)
+
+    async def _impersonate(self, caller: Identity, wanted: UserInfo) -> Identity:
+        if caller.role not in USER_ROLES:
+            raise ForbiddenError(f"{caller.role} {caller.name!r} may not impersonate")
+        user = replace(
+            impersonated(wanted),
+            request=caller.request,
+            source=caller.source,
+            gateway=caller.gateway,
+            impersonator=caller,
+            impersonation=tuple(permissions_for(wanted)),
+        )
+        decide = partial(self._require_impersonation, user)
+        await self._authorizer.confirmed(caller, decide, timeout=_BARRIER_SECONDS)
+        return user
+
+    def _require_impersonation(self, user: Identity) -> None:
+        real = user.impersonator
+        if real is not None and real.role != ROLE_ADMIN:
+            for permission in user.impersonation:
+                if denial := self._authorizer.denial(real, Attributes(*permission)):
+                    raise ForbiddenError(denial)
 
 
-def certificate_of(context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
+def certificate_of(context: _Context) -> bytes:
     """The client certificate of a call, in PEM. Raises UnauthenticatedError."""
     certificates: Iterable[bytes] = context.auth_context().get("x509_pem_cert", ())
     for certificate_pem in certificates:
         return certificate_pem
     raise UnauthenticatedError("the call came without a client certificate")
+
+
+def _user(name: str, uid: str, *, expires_at: float) -> Identity:
+    validity = Validity(expires_at=expires_at, objects=(("User", "", name, uid),))
+    return Identity(name=name, role=ROLE_USER, uid=uid, validity=validity)
+
+
+def _no_gateway(caller: Identity) -> ForbiddenError:
+    return ForbiddenError(f"{caller.role} {caller.name!r} may not ask for others: it is no gateway")
+
+
+def _only_impersonates(delegation: Delegation) -> bool:
+    return [field.name for field, _ in delegation.ListFields()] == ["impersonate"]
+
+
+def _delegation_of(metadata: Iterable[Any]) -> Delegation | None:
+    """The Delegation in a call's metadata, or the user that a gateway of the previous version names. Raises
+    UnauthenticatedError."""
+    found = sorted((key, value) for key, value in metadata if key in _KEYS)
+    if not found:
+        return None
+    keys = tuple(key for key, _ in found)
+    try:
+        if keys.count(DELEGATION_KEY) == 1:
+            return Delegation.FromString(found[0][1])
+        if keys == (USER_NAME_KEY, USER_ROLE_KEY) and all(value for _, value in found):
+            return Delegation(name=found[0][1].decode(), role=found[1][1].decode())
+    except (DecodeError, UnicodeDecodeError) as error:
+        raise UnauthenticatedError("the user in the call's metadata cannot be decoded") from error
+    raise UnauthenticatedError(
+        f"a call for a user needs one {DELEGATION_KEY}, or one {USER_NAME_KEY} and one {USER_ROLE_KEY}"
+    )
+
+
+def _remember(cache: dict[Any, Any], key: object, value: object) -> None:
+    cache.pop(key, None)
+    if len(cache) >= _MAX_CACHED:
+        del cache[next(iter(cache))]
+    cache[key] = value

@@ -83,7 +83,7 @@ def authorize_announcement(caller: Identity) -> None:
 
 def authorize_renewal(caller: Identity, holder: Identity) -> None:
     """RenewCertificate, with the certificate of `holder`."""
-    if caller != holder:
+    if caller.gateway or caller.impersonator or (caller.name, caller.role) != (holder.name, holder.role):
         raise forbidden(holder, "renew a certificate on behalf of a user")
 
 

@@ -33,7 +33,7 @@ METHODS = {
     **dict.fromkeys(
         (
             "Identify",
-            "IssueCertificate",
+            "TokenKeys",
             "CreateToken",
             "ReviewToken",
             "ReviewAccess",
@@ -42,6 +42,7 @@ METHODS = {
         ),
         Method(),
     ),
+    "IssueCertificate": Method(through_gateways=False),
     "IssueFrontProxyCertificate": Method(for_gateways=True, through_gateways=False),
     "Status": Method(_own("get", "clusterstatus"), for_gateways=True),
     "Backup": Method(_own("create", "backups"), through_gateways=False),

@@ -15,7 +15,7 @@ from h9s._pb import rbac_pb2
 from h9s.api.kinds import RBAC_GROUP, Kind, kind_of
 from h9s.apiserver.auth.attributes import quoted
 from h9s.apiserver.auth.rules import Grants, Rule
-from h9s.apiserver.auth.user_info import AUTHENTICATED
+from h9s.apiserver.auth.user_info import with_implied_groups
 from h9s.errors import UnavailableError
 from h9s.pki import Identity
 from h9s.store.model import KeyValue
@@ -119,7 +119,10 @@ class _Bindings(_Collection):
 
     def roles_of(self, user: Identity) -> Iterator[_RoleRef]:
         """The roles that are bound to the user or its groups, each once."""
-        subjects = [("User", user.name), *(("Group", group) for group in (*user.groups, AUTHENTICATED))]
+        subjects = [
+            ("User", user.name),
+            *(("Group", group) for group in with_implied_groups(user.name, user.groups)),
+        ]
         roles = itertools.chain.from_iterable(self._roles.get(each, {}).values() for each in subjects)
         return iter(dict.fromkeys(roles))
 

@@ -9,6 +9,12 @@ AUTHENTICATED = "system:authenticated"
 MASTERS = "system:masters"
 
 
+def with_implied_groups(name: str, groups: tuple[str, ...]) -> tuple[str, ...]:
+    """Everybody is authenticated but the anonymous user, whom reviews and impersonation can name."""
+    is_anonymous = name == "system:anonymous" or "system:unauthenticated" in groups
+    return groups if is_anonymous else (*groups, AUTHENTICATED)
+
+
 def user_info(caller: Identity) -> UserInfo:
     """The caller's user name and groups."""
     if caller.role == ROLE_USER:
@@ -22,6 +28,6 @@ def user_info(caller: Identity) -> UserInfo:
     return UserInfo(
         username=name,
         uid=caller.uid,
-        groups=dict.fromkeys((*groups, AUTHENTICATED)),
+        groups=dict.fromkeys(with_implied_groups(name, groups)),
         extra=(UserExtra(key=key, values=values) for key, values in caller.extra),
     )

@@ -12,12 +12,14 @@ from typing import Any, Concatenate, Protocol, TypedDict, TypeVar, Unpack
 
 import grpc.aio
 
+from h9s._pb import api_pb2, cluster_pb2
 from h9s.apiserver import metrics
 from h9s.apiserver.audit.log import AuditLog
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.errors import as_h9s_error
 from h9s.apiserver.rpc.error_mapping import abort
+from h9s.apiserver.rpc.user_streams import Validator, serve_while_valid
 from h9s.clock import Clock
 from h9s.errors import ForbiddenError, H9sError, UnauthenticatedError
 from h9s.pki import ROLE_USER, Identity
@@ -26,13 +28,25 @@ ServicerContext = grpc.aio.ServicerContext[Any, Any]
 
 #: The committer writes the outcome of these methods to the audit log.
 _COMMITTING = frozenset({"Commit", "Evict"})
+#: These end when their user is revoked. A CommitStream authenticates each Commit instead.
+_STREAMS = frozenset(
+    method.name
+    for file in (api_pb2, cluster_pb2)
+    for service in file.DESCRIPTOR.services_by_name.values()
+    for method in service.methods
+    if method.server_streaming
+) - {"CommitStream"}
 
 
-class CallAuthenticator(Protocol):
+class CallAuthenticator(Validator, Protocol):
     """Identifies callers."""
 
-    def identify(self, context: ServicerContext) -> Identity:
-        """Raises UnauthenticatedError, ForbiddenError."""
+    async def authenticate(self, context: ServicerContext) -> Identity:
+        """For whom the call is made. Raises UnauthenticatedError, ForbiddenError."""
+        ...
+
+    async def renewed(self, caller: Identity) -> Identity:
+        """The caller of an open stream, authenticated anew. Raises as `authenticate` does."""
         ...
 
 
@@ -90,14 +104,20 @@ def grpc_method(handler: _Handler[S, Request, Response]) -> _Served[S, Response]
         start = clock.monotonic()
         caller, is_recorded = None, False
         try:
-            caller = self.authenticator.identify(context)
+            caller = await self.authenticator.authenticate(context)
             if caller.role == ROLE_USER:
                 decide = functools.partial(self.authorizer.authorize_method, caller, method)
                 await self.authorizer.confirmed(caller, decide, timeout=self.timeout(context))
             else:
                 self.authorizer.authorize_method(caller, method)
             is_recorded = method in _COMMITTING
-            response = await handler(self, request, caller, context)
+            if caller.role == ROLE_USER and method in _STREAMS:
+                serve = functools.partial(handler, self)
+                response = await serve_while_valid(
+                    serve, request, caller, context, validator=self.authenticator
+                )
+            else:
+                response = await handler(self, request, caller, context)
         except Exception as error:  # noqa: BLE001  the caller gets an answer, whatever it is
             failure = as_h9s_error(error, doing=method)
         else:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import replace
 from functools import partial
 
 from h9s._pb import api_pb2
@@ -16,7 +17,7 @@ from h9s.apiserver import metrics
 from h9s.apiserver.commit.committer import Committed, Committer
 from h9s.apiserver.rpc.error_mapping import detail_of
 from h9s.errors import H9sError
-from h9s.pki import Identity
+from h9s.pki import ROLE_USER, Identity
 
 #: With more unanswered Commits than this, no more are read: the client must wait.
 MAX_UNANSWERED = 8192
@@ -34,15 +35,26 @@ _COMMIT = "Commit"
 _observe_ok = metrics.REQUEST_SECONDS.labels(_COMMIT, "OK").observe
 
 Write = Callable[[api_pb2.CommitStreamResponse], Awaitable[None]]
+#: Checks the user of one Commit, and returns it as it is now. Raises H9sError.
+Authenticate = Callable[[Identity], Awaitable[Identity]]
 
 
 class CommitStreamSession:
     """One stream. Every Commit that was read is carried out, even if the stream breaks."""
 
-    def __init__(self, committer: Committer, caller: Identity, *, timeout: float) -> None:
+    def __init__(
+        self,
+        committer: Committer,
+        caller: Identity,
+        *,
+        timeout: float,
+        authenticate: Authenticate | None = None,
+    ) -> None:
+        """`authenticate`: is asked for each Commit of a user."""
         self._committer = committer
         self._caller = caller
         self._timeout = timeout
+        self._authenticate = authenticate if caller.role == ROLE_USER else None
         #: Commits that were read and whose answers are not written yet.
         self._unanswered = 0
         self._responses: deque[api_pb2.CommitStreamResponse] = deque()
@@ -77,7 +89,7 @@ class CommitStreamSession:
                 if start:
                     await asyncio.sleep(0)
                 for item in request.items[start : start + _SLICE]:
-                    self._submit(item)
+                    await self._submit(item)
                 self._committer.store.flush()
                 while self._unanswered > MAX_UNANSWERED or len(self._responses) > _MAX_MESSAGES:
                     self._can_read.clear()
@@ -90,12 +102,21 @@ class CommitStreamSession:
             reading.exception()
         self._progress.set()
 
-    def _submit(self, item: api_pb2.CommitStreamRequest.Item) -> None:
+    async def _submit(self, item: api_pb2.CommitStreamRequest.Item) -> None:
         self._unanswered += 1
         if self._keepalive is None:
             self._schedule_keepalive()
         on_done = partial(self._on_done, item.tag, self._committer.clock.monotonic())
-        self._committer.submit(item.commit, self._caller, timeout=self._timeout, on_done=on_done)
+        caller = self._caller
+        if caller.gateway and item.HasField("request"):
+            caller = replace(caller, request=item.request, source=item.request.source_address)
+        if self._authenticate is not None:
+            try:
+                caller = await self._authenticate(caller)
+            except H9sError as error:
+                on_done(error)
+                return
+        self._committer.submit(item.commit, caller, timeout=self._timeout, on_done=on_done)
 
     def _schedule_keepalive(self) -> None:
         self._keepalive = asyncio.get_running_loop().call_later(_KEEPALIVE_SECONDS, self._send_keepalive)

@@ -50,9 +50,19 @@ _ANONYMOUS = Identity(name="", role="h9s:joining")
 class AnonymousAuthenticator:
     """Callers have no certificate: all get the same identity, which has no rights."""
 
-    def identify(self, _context: ServicerContext) -> Identity:
+    async def authenticate(self, _context: ServicerContext) -> Identity:
         """The anonymous identity."""
         return _ANONYMOUS
+
+    async def renewed(self, caller: Identity) -> Identity:
+        """It never changes."""
+        return caller
+
+    async def confirm(self, _caller: Identity) -> None:
+        """It never ends."""
+
+    def require_valid(self, _caller: Identity) -> None:
+        """It never ends."""
 
 
 class JoinService(Service, cluster_pb2_grpc.JoinServicer):

@@ -24,7 +24,14 @@ from h9s.apiserver.reads.watch_hub import CurrentVersionFilter, WatchHub
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
 from h9s.apiserver.rpc.commit_stream import CommitStreamSession
 from h9s.apiserver.secret_encryption import SecretEncryption
-from h9s.errors import FutureRevisionError, InvalidError, TimeoutExpiredError, UnavailableError
+from h9s.errors import (
+    ForbiddenError,
+    FutureRevisionError,
+    InvalidError,
+    TimeoutExpiredError,
+    UnauthenticatedError,
+    UnavailableError,
+)
 from h9s.pki import ROLE_USER, Identity
 from h9s.store.model import KeyRange
 from h9s.store.protocol import Store, View
@@ -168,7 +175,20 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         context: ServicerContext,
     ) -> None:
         """Many independent transactions. Leader only."""
-        session = CommitStreamSession(self._committer, caller, timeout=self.request_timeout)
+
+        async def authenticate(user: Identity) -> Identity:
+            try:
+                user = await self.authenticator.renewed(user)
+                decide = partial(self.authorizer.authorize_method, user, "Commit")
+                await self.authorizer.confirmed(user, decide, timeout=self.request_timeout)
+            except (ForbiddenError, UnauthenticatedError) as error:
+                self.audit.record_refusal(user, error, method="Commit", peer=context.peer())
+                raise
+            return user
+
+        session = CommitStreamSession(
+            self._committer, caller, timeout=self.request_timeout, authenticate=authenticate
+        )
         await session.run(requests, context.write)
 
     async def _revision(

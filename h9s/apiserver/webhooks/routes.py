@@ -14,7 +14,7 @@ from h9s.api.kinds import M, kind_of
 from h9s.api.objects import decode, object_key
 from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels, address_of
 from h9s.client.grpc_errors import translate
-from h9s.client.grpc_transport import _GrpcDuplex
+from h9s.client.grpc_transport import GrpcDuplex
 from h9s.client.http.endpoints import Endpoint, ready_endpoints, server_name
 from h9s.client.http.streams import Connection, PodConnection, SocketConnection
 from h9s.clock import Clock
@@ -73,7 +73,7 @@ class Routes:
         node = pod and self._get(core_pb2.Node, "", pod.spec.node_name)
         if node is None:
             raise UnavailableError(f'pod "{endpoint.pod}" is not on a node')
-        call = _GrpcDuplex[api_pb2.PortForwardRequest, api_pb2.PortForwardResponse](
+        call = GrpcDuplex[api_pb2.PortForwardRequest, api_pb2.PortForwardResponse](
             api_pb2_grpc.PodsStub(self._channels.to(address_of(node))).PortForward(),
             f"the howbelet of node {node.metadata.name!r}",
             partial(translate, config=self._channels.config, clock=self._clock),

@@ -9,7 +9,7 @@ import pytest
 
 from h9s import pki
 from h9s._pb import api_pb2, api_pb2_grpc
-from h9s.apiserver.auth.authentication import Authenticator
+from h9s.apiserver.auth.authentication import CertificateHolders
 from h9s.client import operations
 from h9s.client.grpc_errors import error_of_call
 from h9s.errors import ForbiddenError, InvalidError, NotFoundError, RefusedError, UnavailableError
@@ -27,7 +27,7 @@ class FakeHowbelet(api_pb2_grpc.PodsServicer):
         self.cancelled = False
 
     async def Logs(self, request, context):
-        self.callers.append(Authenticator().identify(context))
+        self.callers.append(CertificateHolders().identify(context))
         self.requests.append(request)
         if request.previous:
             detail = api_pb2.ErrorDetail(reason="NotFound", message="there was no previous run")

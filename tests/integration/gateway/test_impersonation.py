@@ -83,7 +83,7 @@ async def test_reads_and_watches_are_the_users_and_closing_leaves_the_channels_o
     ) as watch:
         while not (await anext(watch)).events:
             pass
-    with pytest.raises(ForbiddenError, match="may not call Get except on behalf of a user"):
+    with pytest.raises(ForbiddenError, match="may not read configmaps except on behalf of a user"):
         await own.get(config_pb2.ConfigMap, "a")
 
 
@@ -119,7 +119,15 @@ async def test_by_itself_a_gateway_may_call_only_what_it_needs(apiserver):
                     if error.code() is grpc.StatusCode.PERMISSION_DENIED:
                         continue
                 allowed.add(method.name)
-    assert allowed == {"Status", "Certificates", "RenewCertificate", "AnnounceGateway"}
+    assert allowed == {
+        # An empty key is invalid. Gateways read only definitions and APIServices.
+        "Get",
+        "Status",
+        "Certificates",
+        "RenewCertificate",
+        "AnnounceGateway",
+        "IssueFrontProxyCertificate",
+    }
 
 
 async def test_a_gateway_renews_only_its_own_certificate(own):

@@ -8,7 +8,7 @@ from h9s import pki
 from h9s._pb import api_pb2, apps_pb2, cluster_pb2, config_pb2, coordination_pb2, core_pb2, volumes_pb2
 from h9s.api import storage
 from h9s.api.kinds import KINDS, kind_of
-from h9s.apiserver.auth.authentication import Authenticator
+from h9s.apiserver.auth.authentication import CertificateHolders
 from h9s.apiserver.auth.authorization import (
     authorize_heartbeat,
     authorize_join_tokens,
@@ -198,7 +198,7 @@ class TestIdentities:
         return pki.issue(pki.create_ca("test"), common_name=name, organization=role).certificate
 
     def test_name_and_role_are_the_certificates(self):
-        authenticator = Authenticator()
+        authenticator = CertificateHolders()
         certificate = self.certificate("n1", pki.ROLE_NODE)
         assert authenticator.identify_certificate(certificate) == pki.Identity("n1", pki.ROLE_NODE)
         assert authenticator.identify_certificate(certificate) == pki.Identity("n1", pki.ROLE_NODE)
@@ -206,11 +206,11 @@ class TestIdentities:
     def test_an_unknown_role_is_nobody(self):
         for role in ("h9s:system", "somebody"):
             with pytest.raises(UnauthenticatedError, match=role):
-                Authenticator().identify_certificate(self.certificate("x", role))
+                CertificateHolders().identify_certificate(self.certificate("x", role))
 
     def test_something_else_is_no_certificate(self):
         with pytest.raises(UnauthenticatedError):
-            Authenticator().identify_certificate(b"not a certificate")
+            CertificateHolders().identify_certificate(b"not a certificate")
 
     def test_a_call_without_one_is_refused(self):
         class Context:
@@ -218,7 +218,7 @@ class TestIdentities:
                 return {}
 
         with pytest.raises(UnauthenticatedError, match="without a client certificate"):
-            Authenticator().identify(cast("Any", Context()))
+            CertificateHolders().identify(cast("Any", Context()))
 
 
 def test_only_administrators_order_upgrades_and_every_node_reads_them():

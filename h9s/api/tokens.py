@@ -1,0 +1,12 @@
+"""What those who sign tokens and those who ask for them agree on."""
+
+from __future__ import annotations
+
+#: The claim `iss`, and the audience that stands for the cluster's API.
+ISSUER = "https://kubernetes.default.svc.cluster.local"
+#: Lifetimes, in seconds, as in Kubernetes.
+MIN_SECONDS = 600
+DEFAULT_SECONDS = 3600
+MAX_SECONDS = 2**32
+#: No token of a cluster is longer. It has to fit into the metadata of a gRPC call.
+MAX_TOKEN_BYTES = 4096

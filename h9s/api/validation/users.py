@@ -1,0 +1,31 @@
+"""Rules for Users."""
+
+from __future__ import annotations
+
+import re
+
+from h9s._pb import access_pb2
+from h9s.api.validation.fields import fault
+from h9s.api.validation.metadata import Faults
+
+_GROUP = re.compile(r"[!-~]([ -~]{0,126}[!-~])?")
+_RESERVED = ("system:", "h9s:")
+_MASTERS = "system:masters"
+_MAX_GROUPS = 64
+
+
+def user_faults(user: access_pb2.User) -> Faults:
+    """Faults of a User's groups."""
+    groups = user.spec.groups
+    if len(groups) > _MAX_GROUPS:
+        return fault("spec.groups", f"must have at most {_MAX_GROUPS} items")
+    faults: Faults = []
+    for index, group in enumerate(groups):
+        path = f"spec.groups[{index}]"
+        if not _GROUP.fullmatch(group):
+            faults += fault(path, "must have 1 to 128 printable ASCII characters, and no space at its ends")
+        elif group.startswith(_RESERVED) and group != _MASTERS:
+            faults += fault(path, f"{group!r} is reserved: of system: and h9s:, only {_MASTERS} can be given")
+        elif group in groups[:index]:
+            faults += fault(path, f"{group!r} is given twice")
+    return faults

@@ -1,0 +1,218 @@
+"""Issues tokens, and the certificates of users, to those who may have them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, cast
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb import access_pb2, core_pb2
+from h9s.api.kinds import ApiObject
+from h9s.api.objects import decode, object_key
+from h9s.api.tokens import DEFAULT_SECONDS, ISSUER, MAX_SECONDS, MIN_SECONDS
+from h9s.apiserver.auth.attributes import Attributes
+from h9s.apiserver.auth.authorization import forbidden
+from h9s.apiserver.auth.impersonation import permissions_for
+from h9s.apiserver.auth.server_certificate import ServerIdentity
+from h9s.apiserver.auth.tokens import Tokens
+from h9s.apiserver.auth.users import KINDS
+from h9s.apiserver.errors import not_found, uid_conflict
+from h9s.apiserver.secret_encryption import SecretEncryption
+from h9s.certificates import CertificateInfo
+from h9s.clock import Clock
+from h9s.errors import FieldFault, ForbiddenError, InvalidError, NotFoundError
+from h9s.pki import (
+    DAY_SECONDS,
+    FRONT_PROXY_NAME,
+    ROLE_ADMIN,
+    ROLE_FRONT_PROXY,
+    ROLE_GATEWAY,
+    ROLE_NODE,
+    ROLE_USER,
+    Identity,
+    sign_csr,
+)
+from h9s.store.protocol import Store
+
+if TYPE_CHECKING:
+    from h9s.apiserver.auth.authorizer import Authorizer
+
+_CERTIFICATE_SECONDS = 365 * DAY_SECONDS
+_MAX_CERTIFICATE_SECONDS = 3650 * DAY_SECONDS
+_FRONT_PROXY_SECONDS = DAY_SECONDS
+
+
+class Credentials:
+    """Decides by what this replica has applied, and stores nothing. Methods raise ForbiddenError,
+    NotFoundError, InvalidError."""
+
+    def __init__(
+        self,
+        store: Store,
+        *,
+        identity: ServerIdentity,
+        tokens: Tokens,
+        authorizer: Authorizer,
+        encryption: SecretEncryption,
+        clock: Clock,
+    ) -> None:
+        self._store = store
+        self._identity = identity
+        self._tokens = tokens
+        self._authorizer = authorizer
+        self._encryption = encryption
+        self._clock = clock
+
+    def certificate(
+        self, caller: Identity, request: access_pb2.IssueCertificateRequest
+    ) -> access_pb2.IssueCertificateResponse:
+        """A certificate that names the User and its uid."""
+        user = self._user(caller, certificate_attributes(request))
+        seconds = _lifetime(request.expiration_seconds, _CERTIFICATE_SECONDS, _MAX_CERTIFICATE_SECONDS)
+        holder = Identity(name=request.user, role=ROLE_USER, uid=user.metadata.uid)
+        return self._sign(request.certificate_signing_request_pem, holder, seconds)
+
+    def front_proxy_certificate(self, caller: Identity, csr: bytes) -> access_pb2.IssueCertificateResponse:
+        """A certificate for a gateway, with a name that no user and no node can have."""
+        if caller.role != ROLE_GATEWAY:
+            raise forbidden(caller, "have the certificate of the front proxy")
+        return self._sign(csr, Identity(name=FRONT_PROXY_NAME, role=ROLE_FRONT_PROXY), _FRONT_PROXY_SECONDS)
+
+    def token(
+        self, caller: Identity, request: access_pb2.CreateTokenRequest
+    ) -> access_pb2.CreateTokenResponse:
+        """A token for a ServiceAccount or User. Also raises ConflictError."""
+        attributes = token_attributes(request)
+        others: list[ApiObject] = []
+        if not request.namespace:
+            owner: ApiObject = self._user(caller, attributes)
+            if request.HasField("bound_object"):
+                raise _invalid("spec.boundObjectRef", "only the tokens of ServiceAccounts can be bound")
+        else:
+            if caller.role == ROLE_NODE:
+                self._authorize_node(caller, request)
+            else:
+                self._authorize(caller, attributes)
+            owner = self._get("ServiceAccount", request.namespace, request.name)
+            if request.HasField("bound_object"):
+                others = self._bound_objects(request)
+        seconds = _lifetime(request.expiration_seconds, DEFAULT_SECONDS, MAX_SECONDS)
+        audiences = list(request.audiences) or [ISSUER]
+        token, expires_at = self._tokens.sign(owner, others, audiences=audiences, seconds=seconds)
+        response = access_pb2.CreateTokenResponse(
+            token=token,
+            expires_at=Timestamp(seconds=expires_at),
+            audiences=audiences,
+            expiration_seconds=seconds,
+        )
+        if others:
+            response.bound_object.CopyFrom(request.bound_object)
+            response.bound_object.uid = others[0].metadata.uid
+        return response
+
+    def _sign(self, csr: bytes, holder: Identity, seconds: int) -> access_pb2.IssueCertificateResponse:
+        ca = self._identity.current.ca
+        certificate = sign_csr(
+            ca,
+            csr,
+            common_name=holder.name,
+            organization=holder.role,
+            uid=holder.uid,
+            days=seconds / DAY_SECONDS,
+            clock=self._clock,
+        )
+        return access_pb2.IssueCertificateResponse(
+            certificate_pem=certificate,
+            trusted_ca_pem=ca.certificate,
+            expires_at=Timestamp(seconds=int(CertificateInfo.of(certificate).not_after)),
+        )
+
+    def _user(self, caller: Identity, attributes: Attributes) -> access_pb2.User:
+        """The User. Whoever gets its credential acts as it, and so needs the permission to impersonate it."""
+        self._authorize(caller, attributes)
+        user = cast("access_pb2.User", self._get("User", "", attributes.name))
+        if caller.role == ROLE_USER and (caller.name, caller.uid) != (attributes.name, user.metadata.uid):
+            for needed in permissions_for(
+                access_pb2.UserInfo(username=attributes.name, groups=user.spec.groups)
+            ):
+                if denial := self._authorizer.denial(caller, needed):
+                    raise ForbiddenError(denial)
+        return user
+
+    def _authorize(self, caller: Identity, attributes: Attributes) -> None:
+        if caller.role == ROLE_USER:
+            self._authorizer.authorize(caller, attributes)
+        elif caller.role != ROLE_ADMIN:
+            raise forbidden(caller, f"create {attributes.full_resource}")
+
+    def _authorize_node(self, node: Identity, request: access_pb2.CreateTokenRequest) -> None:
+        """A node gets the tokens that the volumes of its pods ask for."""
+        bound = request.bound_object
+        if bound.kind != "Pod" or not bound.uid:
+            raise forbidden(node, "have a token that is not bound to the name and uid of a pod")
+        try:
+            pod = cast("core_pb2.Pod", self._get("Pod", request.namespace, bound.name))
+        except NotFoundError:
+            pod = core_pb2.Pod()
+        if pod.spec.node_name != node.name or _account_of(pod) != request.name:
+            raise forbidden(node, f"have a token of {request.name!r}: it has no such pod with this account")
+        declared = {
+            source.service_account_token.audience
+            for volume in pod.spec.volumes
+            for source in volume.projected.sources
+        }
+        if others := {*request.audiences} - {*declared, ISSUER}:
+            raise forbidden(node, f"have a token for {min(others)!r}: no volume of the pod has this audience")
+
+    def _bound_objects(self, request: access_pb2.CreateTokenRequest) -> list[ApiObject]:
+        """The bound object; after a pod, its node."""
+        bound = request.bound_object
+        if bound.kind not in ("Pod", "Secret", "Node"):
+            raise _invalid("spec.boundObjectRef.kind", "a token can be bound to a Pod, a Secret or a Node")
+        obj = self._get(bound.kind, "" if bound.kind == "Node" else request.namespace, bound.name)
+        if bound.uid and bound.uid != obj.metadata.uid:
+            raise uid_conflict(KINDS[bound.kind], obj, bound.uid)
+        if not isinstance(obj, core_pb2.Pod):
+            return [obj]
+        if _account_of(obj) != request.name:
+            raise _invalid("spec.boundObjectRef.name", f"the pod has the ServiceAccount {_account_of(obj)!r}")
+        if not obj.spec.node_name:
+            return [obj]
+        try:
+            return [obj, self._get("Node", "", obj.spec.node_name)]
+        except NotFoundError:
+            return [obj, core_pb2.Node(metadata={"name": obj.spec.node_name})]
+
+    def _get(self, kind: str, namespace: str, name: str) -> ApiObject:
+        found = self._encryption.view(self._store.view()).get(object_key(KINDS[kind], namespace, name))
+        if found is None:
+            raise not_found(KINDS[kind], namespace, name)
+        return decode(KINDS[kind], found.value, found.mod_revision)
+
+
+def certificate_attributes(request: access_pb2.IssueCertificateRequest) -> Attributes:
+    """The request in Kubernetes' terms."""
+    return Attributes.of_kind("create", KINDS["User"], "", request.user, "certificate")
+
+
+def token_attributes(request: access_pb2.CreateTokenRequest) -> Attributes:
+    """The request in Kubernetes' terms."""
+    kind = KINDS["ServiceAccount" if request.namespace else "User"]
+    return Attributes.of_kind("create", kind, request.namespace, request.name, "token")
+
+
+def _account_of(pod: core_pb2.Pod) -> str:
+    return pod.spec.service_account_name or "default"
+
+
+def _lifetime(seconds: int, default: int, most: int) -> int:
+    if seconds and seconds < MIN_SECONDS:
+        raise _invalid("spec.expirationSeconds", "may not specify a duration less than 10 minutes")
+    if seconds > most:
+        raise _invalid("spec.expirationSeconds", f"may not specify a duration of more than {most} seconds")
+    return seconds or default
+
+
+def _invalid(path: str, message: str) -> InvalidError:
+    fault = FieldFault(path, message)
+    return InvalidError(str(fault), faults=[fault])

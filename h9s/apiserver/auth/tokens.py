@@ -1,0 +1,196 @@
+"""Tokens: JWTs with Kubernetes' claims, signed with the key of the cluster's CA.
+
+Every replica has that key, so tokens are stored nowhere. All trusted CAs verify them, so they outlive the
+change to another CA until the old one is removed.
+"""
+
+from __future__ import annotations
+
+import json
+import uuid
+from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property
+from typing import Any, NamedTuple
+
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.tokens import ISSUER, MAX_TOKEN_BYTES
+from h9s.certificates import date_of
+from h9s.clock import Clock
+from h9s.errors import InvalidError, UnauthenticatedError
+from h9s.pki import BACKDATE_SECONDS, ROLE_USER, Credential, Identity, Validity
+
+SERVICE_ACCOUNT_PREFIX = "system:serviceaccount:"
+
+_ALGORITHM = "ES256"
+_CLAIM, _OWN_CLAIM = "kubernetes.io", "h9s.io"
+_EXTRA = "authentication.kubernetes.io/"
+#: In this order, because the token of a pod also names its node, without being bound to it.
+_BOUND_KINDS = ("Pod", "Secret", "Node")
+_MAX_CACHED = 16_384
+#: Times and audiences are checked at each use, the signature only once.
+_ONLY_SIGNATURE = {"verify_exp": False, "verify_nbf": False, "verify_iat": False, "verify_aud": False}
+
+
+class Token(NamedTuple):
+    """What a token says. `Users.require_valid` tells whether it still holds."""
+
+    user: Identity
+    audiences: tuple[str, ...]
+    not_before: float
+
+
+class Tokens:
+    """Signs and verifies. `ca` returns the trusted CAs, and the key of the first one."""
+
+    def __init__(self, ca: Callable[[], Credential], *, clock: Clock) -> None:
+        self._ca = ca
+        self._clock = clock
+        self._keys = _Keys(ca())
+
+    def sign(
+        self, owner: ApiObject, others: Sequence[ApiObject], *, audiences: Sequence[str], seconds: int
+    ) -> tuple[str, int]:
+        """A token for a User or ServiceAccount, and when it expires. `others`: the object that it is bound
+        to, and a pod's node. Raises InvalidError if it would be too long."""
+        # Not at the top: a cluster without tokens starts faster.
+        import jwt
+
+        now, keys = int(self._clock.wall()), self._current()
+        claims = {
+            **_subject_claims(owner, others),
+            "aud": list(audiences),
+            "exp": now + seconds,
+            "iat": now,
+            "iss": ISSUER,
+            "jti": str(uuid.uuid4()),
+            "nbf": now,
+        }
+        token = jwt.encode(claims, keys.private, _ALGORITHM, {"kid": _key_id(keys.private.public_key())})
+        if len(token) > MAX_TOKEN_BYTES:
+            raise InvalidError(
+                f"the token would have more than {MAX_TOKEN_BYTES} bytes: give fewer audiences"
+            )
+        return token, now + seconds
+
+    def verify(self, text: str, audiences: Sequence[str] = (ISSUER,)) -> Token:
+        """The content of a token of this cluster for one of the audiences. Raises UnauthenticatedError,
+        whose message has no part of the token."""
+        keys = self._current()
+        token = keys.verified.get(text)
+        if token is None:
+            token = _token_of(_verified_claims(text, keys.public))
+            if len(keys.verified) >= _MAX_CACHED:
+                del keys.verified[next(iter(keys.verified))]
+            keys.verified[text] = token
+        if token.not_before > self._clock.wall() + BACKDATE_SECONDS:
+            raise UnauthenticatedError(
+                f"the token is not valid before {date_of(token.not_before)}: "
+                "are the clocks of the apiservers right?"
+            )
+        if not any(audience in token.audiences for audience in audiences):
+            raise UnauthenticatedError(
+                f"the token is for the audiences {list(token.audiences)}, not for {list(audiences)}"
+            )
+        return token
+
+    def key_set(self) -> bytes:
+        """The keys that verify tokens, as a JSON Web Key Set."""
+        from jwt.algorithms import ECAlgorithm
+
+        keys = [
+            {"use": "sig", "kid": key_id, "alg": _ALGORITHM, **ECAlgorithm.to_jwk(key, as_dict=True)}
+            for key_id, key in self._current().public.items()
+        ]
+        return json.dumps({"keys": keys}).encode()
+
+    def _current(self) -> _Keys:
+        if self._ca() is not self._keys.ca:
+            self._keys = _Keys(self._ca())
+        return self._keys
+
+
+class _Keys:
+    """The keys of one state of the CAs, and the tokens that they have verified."""
+
+    def __init__(self, ca: Credential) -> None:
+        self.ca = ca
+        self.verified: dict[str, Token] = {}
+
+    @cached_property
+    def private(self) -> ec.EllipticCurvePrivateKey:
+        key = serialization.load_pem_private_key(self.ca.key, password=None)
+        if not isinstance(key, ec.EllipticCurvePrivateKey):
+            raise InvalidError("the CA's key is not an ECDSA key")
+        return key
+
+    @cached_property
+    def public(self) -> dict[str, ec.EllipticCurvePublicKey]:
+        keys = (each.public_key() for each in x509.load_pem_x509_certificates(self.ca.certificate))
+        return {_key_id(key): key for key in keys if isinstance(key, ec.EllipticCurvePublicKey)}
+
+
+def service_account_groups(namespace: str) -> tuple[str, ...]:
+    """The groups of every ServiceAccount in a namespace."""
+    return "system:serviceaccounts", f"system:serviceaccounts:{namespace}"
+
+
+def _key_id(key: ec.EllipticCurvePublicKey) -> str:
+    return x509.SubjectKeyIdentifier.from_public_key(key).digest.hex()
+
+
+def _subject_claims(owner: ApiObject, others: Sequence[ApiObject]) -> dict[str, Any]:
+    objects = {
+        kind_of(each).kind.lower(): {"name": each.metadata.name, "uid": each.metadata.uid}
+        for each in (owner, *others)
+    }
+    namespace, name = owner.metadata.namespace, owner.metadata.name
+    if not namespace:
+        return {"sub": name, _OWN_CLAIM: objects}
+    return {"sub": f"{SERVICE_ACCOUNT_PREFIX}{namespace}:{name}", _CLAIM: {"namespace": namespace, **objects}}
+
+
+def _verified_claims(text: str, keys: Mapping[str, ec.EllipticCurvePublicKey]) -> dict[str, Any]:
+    import jwt
+
+    if len(text) > MAX_TOKEN_BYTES:
+        raise UnauthenticatedError(f"the token is longer than {MAX_TOKEN_BYTES} bytes")
+    try:
+        key = keys.get(jwt.get_unverified_header(text).get("kid", ""))
+        if key is None:
+            raise UnauthenticatedError("the token is of another cluster, or of a CA that has been removed")
+        return jwt.decode(text, key, [_ALGORITHM], _ONLY_SIGNATURE, issuer=ISSUER)  # type: ignore[arg-type]
+    except (jwt.InvalidSignatureError, jwt.InvalidAlgorithmError):
+        raise UnauthenticatedError("the token's signature is wrong") from None
+    except (jwt.InvalidTokenError, ValueError, RecursionError):
+        raise UnauthenticatedError("the token is malformed: copy it whole") from None
+
+
+def _token_of(claims: Mapping[str, Any]) -> Token:
+    extra = {"credential-id": f"JTI={claims['jti']}"}
+    groups: tuple[str, ...] = ()
+    if _OWN_CLAIM in claims:
+        owner = claims[_OWN_CLAIM]["user"]
+        objects = [("User", "", owner["name"], owner["uid"])]
+    else:
+        own = claims[_CLAIM]
+        namespace, owner = own["namespace"], own["serviceaccount"]
+        groups = service_account_groups(namespace)
+        objects = [("ServiceAccount", namespace, owner["name"], owner["uid"])]
+        if kind := next((kind for kind in _BOUND_KINDS if kind.lower() in own), ""):
+            bound = own[kind.lower()]
+            objects.append((kind, "" if kind == "Node" else namespace, bound["name"], bound["uid"]))
+        for name in ("node", "pod"):
+            extra |= {f"{name}-{key}": value for key, value in own.get(name, {}).items() if value}
+    user = Identity(
+        name=claims["sub"],
+        role=ROLE_USER,
+        uid=owner["uid"],
+        groups=groups,
+        extra=tuple((_EXTRA + key, (value,)) for key, value in extra.items()),
+        validity=Validity(expires_at=claims["exp"], objects=tuple(objects)),
+    )
+    return Token(user, tuple(claims["aud"]), claims["nbf"])

@@ -1,0 +1,139 @@
+"""Whether the certificate or token of a user still holds: it has not expired, and its objects exist.
+
+A replica that is cut off would not learn of a revocation. So it serves users only with a state that a
+majority has confirmed within the last half second. Without users it asks for no confirmation.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+from typing import NamedTuple
+
+from h9s._pb import access_pb2, config_pb2, core_pb2
+from h9s.api.kinds import kind_of
+from h9s.api.objects import decode, object_key
+from h9s.apiserver.secret_encryption import SecretEncryption
+from h9s.certificates import date_of
+from h9s.clock import Clock
+from h9s.errors import UnauthenticatedError, UnavailableError
+from h9s.pki import Identity
+from h9s.store.protocol import Store, View
+
+#: The kinds of `Validity.objects`.
+KINDS = {
+    cls.__name__: kind_of(cls)
+    for cls in (access_pb2.User, config_pb2.ServiceAccount, core_pb2.Pod, config_pb2.Secret, core_pb2.Node)
+}
+
+_MAX_AGE_SECONDS = 0.5
+#: Long enough for the election of a leader.
+_BARRIER_SECONDS = 5.0
+#: As in Kubernetes, a token holds this long after the deletionTimestamp of an object that still exists.
+_DELETION_SECONDS = 60
+_MAX_CACHED = 32_768
+
+
+class _Facts(NamedTuple):
+    """What matters of an object."""
+
+    mod_revision: int
+    uid: str
+    ends_at: float
+    #: Only of a User.
+    groups: tuple[str, ...] | None
+
+
+class Users:
+    """Checks identities against the state of one replica. Those without a `validity` always hold."""
+
+    def __init__(self, store: Store, *, encryption: SecretEncryption, clock: Clock) -> None:
+        self._store = store
+        self._encryption = encryption
+        self._clock = clock
+        self._confirmed_at = -math.inf
+        self._facts: dict[str, _Facts] = {}
+
+    async def admit(self, claimed: Identity) -> Identity:
+        """The user that a verified certificate or token names, with its groups.
+
+        Raises UnauthenticatedError, and UnavailableError or TimeoutExpiredError without a leader.
+        """
+        self._require_unexpired(claimed)
+        await self._require_recent_state()
+        try:
+            owner = self._require_objects(claimed)
+        except UnauthenticatedError:
+            # The object may be so new that this replica has not applied it.
+            await self._confirm_state()
+            owner = self._require_objects(claimed)
+        is_same = owner.groups is None or owner.groups == claimed.groups
+        return claimed if is_same else replace(claimed, groups=owner.groups or ())
+
+    async def confirm(self, caller: Identity) -> None:
+        """`require_valid`, by a state that is at most half a second old. Raises as `admit` does."""
+        if (caller.impersonator or caller).validity is not None:
+            await self._require_recent_state()
+            self.require_valid(caller)
+
+    def require_valid(self, caller: Identity) -> None:
+        """Raise UnauthenticatedError if the credential of an admitted caller has ended, and UnavailableError
+        if the call has to be made again because the user's groups have changed."""
+        user = caller.impersonator or caller
+        if user.validity is None:
+            return
+        self._require_unexpired(user)
+        owner = self._require_objects(user)
+        if owner.groups not in (None, user.groups):
+            raise UnavailableError(f"the groups of the user {user.name!r} have changed: call again")
+
+    def _require_unexpired(self, user: Identity) -> None:
+        assert user.validity is not None
+        if self._clock.wall() >= user.validity.expires_at:
+            raise UnauthenticatedError(
+                f"the {'token' if user.extra else 'certificate'} of {user.name!r} has expired: "
+                f"it was valid until {date_of(user.validity.expires_at)}"
+            )
+
+    def _require_objects(self, user: Identity) -> _Facts:
+        """The facts of the User or ServiceAccount."""
+        assert user.validity is not None
+        view, now = self._store.view(), self._clock.wall()
+        found = []
+        for kind, namespace, name, uid in user.validity.objects:
+            facts = self._facts_of(view, kind, namespace, name)
+            if facts is None or facts.uid != uid or facts.ends_at <= now:
+                if kind == "User":
+                    raise UnauthenticatedError(f"the user {name!r} has been revoked")
+                raise UnauthenticatedError(
+                    f"the token of {user.name!r} has ended: its {kind} {name!r} was deleted or replaced"
+                )
+            found.append(facts)
+        return found[0]
+
+    def _facts_of(self, view: View, kind: str, namespace: str, name: str) -> _Facts | None:
+        key = object_key(KINDS[kind], namespace, name)
+        stored = view.get(key)
+        if stored is None:
+            return None
+        facts = self._facts.get(key)
+        if facts is None or facts.mod_revision != stored.mod_revision:
+            obj = decode(KINDS[kind], (self._encryption.view(view).get(key) or stored).value, 0)
+            metadata, ends_at = obj.metadata, math.inf
+            if metadata.HasField("deletion_timestamp"):
+                # No finalizer keeps a user from being revoked.
+                ends_at = 0 if kind == "User" else metadata.deletion_timestamp.seconds + _DELETION_SECONDS
+            groups = tuple(obj.spec.groups) if isinstance(obj, access_pb2.User) else None
+            if len(self._facts) >= _MAX_CACHED:
+                del self._facts[next(iter(self._facts))]
+            facts = self._facts[key] = _Facts(stored.mod_revision, metadata.uid, ends_at, groups)
+        return facts
+
+    async def _require_recent_state(self) -> None:
+        if self._clock.monotonic() - self._confirmed_at > _MAX_AGE_SECONDS:
+            await self._confirm_state()
+
+    async def _confirm_state(self) -> None:
+        asked_at = self._clock.monotonic()
+        await self._store.read_barrier(timeout=_BARRIER_SECONDS)
+        self._confirmed_at = max(self._confirmed_at, asked_at)

@@ -1,0 +1,190 @@
+"""The Access service: credentials, and reviews of tokens and permissions."""
+
+from __future__ import annotations
+
+from typing import Unpack
+
+from h9s._pb import access_pb2, access_pb2_grpc
+from h9s._pb.extensions_pb2 import CustomResourceDefinition
+from h9s.api.kinds import EXTENSIONS_LEVEL
+from h9s.api.tokens import ISSUER
+from h9s.apiserver.auth.attributes import Attributes
+from h9s.apiserver.auth.authorization import forbidden
+from h9s.apiserver.auth.credentials import Credentials, certificate_attributes, token_attributes
+from h9s.apiserver.auth.impersonation import user_of
+from h9s.apiserver.auth.tokens import Tokens
+from h9s.apiserver.auth.user_info import user_info
+from h9s.apiserver.auth.users import Users
+from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
+from h9s.errors import (
+    InvalidError,
+    UnauthenticatedError,
+    UnsupportedError,
+)
+from h9s.pki import ROLE_ADMIN, ROLE_USER, Identity
+from h9s.store.protocol import Store
+
+_AUTHENTICATION, _AUTHORIZATION = "authentication.k8s.io", "authorization.k8s.io"
+#: Each item of a review takes some microseconds, and is quoted in refusals.
+_MAX_REVIEW_BYTES = 16 * 1024
+
+
+class AccessService(Service, access_pb2_grpc.AccessServicer):
+    """Answers for this replica. A read barrier makes new objects count at once."""
+
+    def __init__(
+        self,
+        store: Store,
+        *,
+        credentials: Credentials,
+        tokens: Tokens,
+        users: Users,
+        **common: Unpack[CommonArguments],
+    ) -> None:
+        super().__init__(**common)
+        self._store = store
+        self._credentials = credentials
+        self._tokens = tokens
+        self._users = users
+
+    @grpc_method
+    async def Identify(
+        self, _request: access_pb2.IdentifyRequest, caller: Identity, _context: ServicerContext
+    ) -> access_pb2.UserInfo:
+        """The caller. `grpc_method` has authorized its REST request."""
+        return user_info(caller)
+
+    @grpc_method
+    async def IssueCertificate(
+        self, request: access_pb2.IssueCertificateRequest, caller: Identity, context: ServicerContext
+    ) -> access_pb2.IssueCertificateResponse:
+        """A certificate for a User."""
+        # Always: a User of this name may have been replaced a moment ago.
+        await self._store.read_barrier(timeout=self.timeout(context))
+        response = self._credentials.certificate(caller, request)
+        self.audit.record(caller, certificate_attributes(request), expires=response.expires_at.ToJsonString())
+        return response
+
+    @grpc_method
+    async def IssueFrontProxyCertificate(
+        self,
+        request: access_pb2.IssueFrontProxyCertificateRequest,
+        caller: Identity,
+        _context: ServicerContext,
+    ) -> access_pb2.IssueCertificateResponse:
+        """The certificate with which a gateway calls the services of APIServices."""
+        return self._credentials.front_proxy_certificate(caller, request.certificate_signing_request_pem)
+
+    @grpc_method
+    async def CreateToken(
+        self, request: access_pb2.CreateTokenRequest, caller: Identity, context: ServicerContext
+    ) -> access_pb2.CreateTokenResponse:
+        """A token for a ServiceAccount or a User."""
+        _require_short(request.ByteSize())
+        await self._store.read_barrier(timeout=self.timeout(context))
+        if self._store.cluster_level() < EXTENSIONS_LEVEL:
+            raise UnsupportedError("there are no tokens until all apiservers are upgraded")
+        response = self._credentials.token(caller, request)
+        self.audit.record(
+            caller,
+            token_attributes(request),
+            expires=response.expires_at.ToJsonString(),
+            audiences=",".join(response.audiences),
+        )
+        return response
+
+    @grpc_method
+    async def ReviewToken(
+        self, request: access_pb2.ReviewTokenRequest, caller: Identity, context: ServicerContext
+    ) -> access_pb2.ReviewTokenResponse:
+        """The user of a token, or why it has none."""
+        await self._authorize(caller, Attributes("create", _AUTHENTICATION, "tokenreviews"), context)
+        _require_short(sum(map(len, request.audiences)) + len(request.audiences))
+        wanted = list(request.audiences) or [ISSUER]
+        try:
+            token = self._tokens.verify(request.token, wanted)
+            user = await self._users.admit(token.user)
+        except UnauthenticatedError as error:
+            return access_pb2.ReviewTokenResponse(error=error.message)
+        audiences = [audience for audience in wanted if audience in token.audiences]
+        return access_pb2.ReviewTokenResponse(user=user_info(user), audiences=audiences)
+
+    @grpc_method
+    async def TokenKeys(
+        self, _request: access_pb2.TokenKeysRequest, _caller: Identity, _context: ServicerContext
+    ) -> access_pb2.TokenKeysResponse:
+        """The public keys of the trusted CAs, which every caller has anyway."""
+        return access_pb2.TokenKeysResponse(key_set_json=self._tokens.key_set())
+
+    @grpc_method
+    async def ReviewAccess(
+        self, request: access_pb2.ReviewAccessRequest, caller: Identity, context: ServicerContext
+    ) -> access_pb2.ReviewAccessResponse:
+        """Whether the caller, or the user of the request, has a permission."""
+        _require_short(request.ByteSize())
+        user = caller
+        if request.HasField("user"):
+            needed = Attributes("create", _AUTHORIZATION, "subjectaccessreviews")
+            if request.local:
+                namespace = request.access.namespace
+                needed = needed._replace(resource="localsubjectaccessreviews", namespace=namespace)
+            await self._authorize(caller, needed, context)
+            user = user_of(request.user)
+        if user.role == ROLE_USER:
+            await self._store.read_barrier(timeout=self.timeout(context))
+        denial = self.authorizer.denial(user, Attributes.of_request(request.access))
+        return access_pb2.ReviewAccessResponse(allowed=not denial, reason=denial)
+
+    @grpc_method
+    async def ReviewRules(
+        self, request: access_pb2.ReviewRulesRequest, caller: Identity, context: ServicerContext
+    ) -> access_pb2.ReviewRulesResponse:
+        """The caller's rules in a namespace."""
+        _require_short(request.ByteSize())
+        if caller.role == ROLE_USER:
+            await self._store.read_barrier(timeout=self.timeout(context))
+        return access_pb2.ReviewRulesResponse(
+            rules=self.authorizer.rules_of(caller, request.namespace),
+            # The rights of nodes and components also depend on the objects.
+            incomplete=caller.role not in (ROLE_ADMIN, ROLE_USER),
+        )
+
+    @grpc_method
+    async def Discover(
+        self, request: access_pb2.DiscoverRequest, _caller: Identity, context: ServicerContext
+    ) -> access_pb2.DiscoverResponse:
+        """What discovery and OpenAPI show of the custom kinds."""
+        _require_short(request.ByteSize())
+        await self._store.read_barrier(timeout=self.timeout(context))
+        response, wanted = access_pb2.DiscoverResponse(), set(request.with_schemas)
+        for kind in self.authorizer.definitions.custom_kinds():
+            assert kind.definition is not None
+            _describe(response.definitions.add(), kind.definition, kind.definition.metadata.name in wanted)
+        return response
+
+    async def _authorize(self, caller: Identity, needed: Attributes, context: ServicerContext) -> None:
+        """For admins, and for users with the permission."""
+        if caller.role == ROLE_USER:
+            await self.authorize(caller, needed, context)
+        elif caller.role != ROLE_ADMIN:
+            raise forbidden(caller, f"create {needed.resource}")
+
+
+def _describe(public: CustomResourceDefinition, stored: CustomResourceDefinition, with_schemas: bool) -> None:
+    public.metadata.name = stored.metadata.name
+    public.status.CopyFrom(stored.status)
+    spec = public.spec
+    spec.group, spec.scope = stored.spec.group, stored.spec.scope
+    spec.names.CopyFrom(stored.spec.names)
+    spec.conversion.strategy = stored.spec.conversion.strategy
+    for version in stored.spec.versions:
+        # Field by field: a copy of the whole would copy the schema too.
+        fields = version.ListFields()
+        spec.versions.add(
+            **{field.name: value for field, value in fields if with_schemas or field.name != "schema"}
+        )
+
+
+def _require_short(size: int) -> None:
+    if size > _MAX_REVIEW_BYTES:
+        raise InvalidError(f"the request has {size} bytes; at most {_MAX_REVIEW_BYTES} are allowed")

@@ -1,0 +1,91 @@
+"""The streams of users, which end when the user is revoked or its credential expires.
+
+No message passes in either direction before the user is confirmed. So a replica that is cut off serves
+nothing to a user who may have been revoked, while an election only pauses the stream.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable
+from functools import partial
+from typing import Any, Protocol, TypeVar
+
+from h9s.errors import H9sError
+from h9s.pki import Identity
+from h9s.time_limit import time_limit
+
+T = TypeVar("T")
+
+#: How often the user of a stream without messages is checked, in seconds.
+_CHECK_SECONDS = 0.5
+
+
+class Validator(Protocol):
+    """Tells whether a caller's credential still holds; see `Authenticator`."""
+
+    async def confirm(self, caller: Identity) -> None:
+        """Raises H9sError."""
+        ...
+
+    def require_valid(self, caller: Identity) -> None:
+        """Raises H9sError."""
+        ...
+
+
+async def serve_while_valid(
+    handler: Callable[[Any, Identity, Any], Awaitable[T]],
+    request: object,
+    caller: Identity,
+    context: object,
+    *,
+    validator: Validator,
+) -> T:
+    """Run the handler of a stream. Cancels it, and raises the reason, when the caller is no longer valid."""
+    confirm = partial(validator.confirm, caller)
+    loop = asyncio.get_running_loop()
+    reason: H9sError | None = None
+
+    def check() -> None:
+        nonlocal reason, timer
+        try:
+            validator.require_valid(caller)
+        except H9sError as error:
+            reason = error
+            limit.reschedule(0)
+        else:
+            timer = loop.call_later(_CHECK_SECONDS, check)
+
+    if isinstance(request, AsyncIterable):
+        request = _confirmed(request, confirm)
+    timer = loop.call_later(_CHECK_SECONDS, check)
+    try:
+        async with time_limit(None) as limit:
+            return await handler(request, caller, _ConfirmingContext(context, confirm))
+    except TimeoutError:
+        if reason is None:
+            raise
+        raise reason from None
+    finally:
+        timer.cancel()
+
+
+async def _confirmed(messages: AsyncIterable[T], confirm: Callable[[], Awaitable[None]]) -> AsyncIterator[T]:
+    async for message in messages:
+        await confirm()
+        yield message
+
+
+class _ConfirmingContext:
+    """A call's context that confirms the caller before each message."""
+
+    def __init__(self, context: Any, confirm: Callable[[], Awaitable[None]]) -> None:
+        self._context = context
+        self._confirm = confirm
+
+    async def write(self, message: object) -> None:
+        await self._confirm()
+        await self._context.write(message)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._context, name)
