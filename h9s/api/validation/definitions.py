@@ -8,7 +8,7 @@ import re
 from h9s._pb import extensions_pb2
 from h9s.api.kinds import is_custom_group
 from h9s.api.validation.fields import enum, fault, required, subdomain, unique
-from h9s.api.validation.metadata import Faults, condition_faults
+from h9s.api.validation.metadata import Faults
 from h9s.api.validation.webhooks import client_config_faults, review_version_faults
 
 #: A group of the Kubernetes project needs it.
@@ -64,11 +64,12 @@ def update_faults(
 
 
 def status_faults(definition: extensions_pb2.CustomResourceDefinition) -> Faults:
-    """A version cannot leave the spec while objects may be stored in it."""
+    """A version cannot leave the spec while objects may be stored in it. As in Kubernetes, conditions
+    may be anything."""
     stored = definition.status.stored_versions
-    faults = condition_faults(definition.status.conditions)
     if too_many := _too_many("status.storedVersions", len(stored)):
-        return faults + too_many
+        return too_many
+    faults: Faults = []
     declared = {version.name for version in definition.spec.versions}
     for index, name in enumerate(stored):
         if name not in declared:

@@ -74,6 +74,7 @@ def test_a_version_that_was_stored_stays_until_the_status_gives_it_up() -> None:
     assert new.status.conditions == old.status.conditions
     assert [fault.path for fault in validate_update(new, old)] == ["status.storedVersions[0]"]
     del new.status.stored_versions[0]
+    new.status.conditions.add(message="without a type")
     assert validate_update(new, old) == []
 
 
