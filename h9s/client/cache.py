@@ -142,7 +142,9 @@ class Cache:
             self._collections[type(obj)].apply(key_of(obj), None if is_deleted else obj)
 
     async def _watch(self) -> NoReturn:
-        changes = self._client.watch_kinds(self._collections, after_revision=self.revision)
+        changes = self._client.watch_kinds(
+            self._collections, after_revision=self.revision, custom_objects=self._has_custom_objects
+        )
         try:
             async with aclosing(changes):
                 applied = 0
