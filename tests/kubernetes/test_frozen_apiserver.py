@@ -12,7 +12,7 @@ async def test_a_watch_leaves_a_frozen_apiserver_before_it_misses_a_bookmark(kub
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     async with (
         open_session(kubeconfig, raise_for_status=True) as session,
-        session.get(f"{path}?watch=1") as watch,
+        session.get(f"{path}?watch=1&fieldSelector=metadata.name!=kube-root-ca.crt") as watch,
     ):
         for replica in REPLICA_IDS:
             faults.freeze(replica)
