@@ -226,7 +226,8 @@ class _Process:
                     stdin=theirs.fileno(),
                     stdout=subprocess.DEVNULL,
                     env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)},
-                    start_new_session=True,
+                    # Out of the reach of Ctrl-C. In a session of its own, Linux would ignore its niceness.
+                    process_group=0,
                 )
             except OSError:
                 self._socket.close()

@@ -10,6 +10,7 @@ from h9s.apiserver.admission.policies import jobs
 from h9s.apiserver.admission.policies.jobs import AccessCheck, Failure, Inputs, Outcome
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorizer import Authorizer
+from h9s.apiserver.auth.tokens import SERVICE_ACCOUNT_PREFIX, service_account_groups
 from h9s.apiserver.worker_processes import WorkerLimitError, Workers
 from h9s.pki import ROLE_USER, Identity
 
@@ -74,8 +75,8 @@ def _subject(check: AccessCheck, caller: Identity) -> Identity:
     if check.service_account is None:
         return caller
     namespace, name = check.service_account
-    groups = ("system:serviceaccounts", f"system:serviceaccounts:{namespace}")
-    return Identity(f"system:serviceaccount:{namespace}:{name}", ROLE_USER, groups=groups)
+    groups = service_account_groups(namespace)
+    return Identity(f"{SERVICE_ACCOUNT_PREFIX}{namespace}:{name}", ROLE_USER, groups=groups)
 
 
 def _attributes(check: AccessCheck) -> Attributes:
