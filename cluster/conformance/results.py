@@ -32,8 +32,8 @@ _REASON_LENGTH = 200
 _NOT_RUN = {
     "Namespaces [Serial] should ensure that all ": Result(
         Verdict.NEVER,
-        "not run: it waits for a Secret with the token of the default ServiceAccount, which Kubernetes has not "
-        "made since 1.24 either",
+        "not run: it waits for a Secret with the token of the default ServiceAccount, which Kubernetes has "
+        "not made since 1.24 either",
     ),
     "] Certificates API ": Result(Verdict.NOT_YET, "not run: needs the kind CertificateSigningRequest"),
     "PreemptionExecutionPath": Result(Verdict.NOT_YET, "not run: needs preemption"),

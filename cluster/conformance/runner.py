@@ -84,7 +84,7 @@ async def _run_test(lab: Laboratory, suite: Suite, test: str, options: RunOption
         "--ginkgo.noColor",
         "--provider=skeleton",
         f"--kubectl-path={suite.programs / 'kubectl'}",
-        # Service accounts have no tokens to wait for.
+        # It would wait for Secrets with tokens, which Kubernetes has not made since 1.24 either.
         "--e2e-verify-service-account=false",
     ]
     log = options.log_file(test)
