@@ -10,6 +10,7 @@ from h9s._pb import autoscaling_pb2
 from h9s.api import quantity
 from h9s.cli.completion import complete_targets
 from h9s.cli.options import command, creation_options, pass_session
+from h9s.cli.resources.discovery import custom_version
 from h9s.cli.resources.read import get_object
 from h9s.cli.resources.targets import Target, parse_named_targets
 from h9s.cli.resources.write import create_and_report
@@ -54,8 +55,11 @@ def COMMAND(
     \b
     howbectl autoscale deployment web --min=2 --max=10 --cpu=50%
     """
-    (target, *others) = parse_named_targets(targets)
-    if others or target.kind.kind not in _SCALABLE:
+    (target, *others) = parse_named_targets(targets, session.kinds)
+    version = custom_version(target.kind)
+    if version is not None and not version.subresources.HasField("scale"):
+        raise UsageError(f"a {target.kind.singular} has no replicas to scale")
+    if others or (version is None and target.kind.kind not in _SCALABLE):
         raise UsageError(f"name one {', '.join(_SCALABLE[:-1])} or {_SCALABLE[-1]}")
     if cpu_percent and cpu:
         raise UsageError("--cpu-percent is the same as --cpu: give one of them")
@@ -91,6 +95,6 @@ def _require(session: Session, target: Target) -> None:
     """Raise NotFoundError if the target does not exist."""
 
     async def work(client: Client) -> None:
-        await get_object(client, target.kind.message, target.name, session.namespace)
+        await get_object(client, target.kind, target.name, session.namespace)
 
     session.run(work)

@@ -11,6 +11,7 @@ import sys
 from pathlib import Path
 
 from h9s import pki
+from h9s._pb import cluster_pb2
 from h9s.apiserver.auth.server_certificate import Pki, ServerIdentity
 from h9s.apiserver.secret_encryption import SecretKey
 from h9s.apiserver.server import ApiServer
@@ -18,6 +19,17 @@ from h9s.apiserver.settings import PkiSettings, ReplicaSettings, Settings, Timin
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.testing.memory_store import MemoryStore
+
+
+class StoreWithMembers(MemoryStore):
+    """Names a replica in its status, as a real store does: kubeconfigs are made from that."""
+
+    api_address = ""
+
+    def status(self) -> cluster_pb2.ClusterStatusResponse:
+        status = super().status()
+        status.replicas.add(id="r1", api_address=self.api_address)
+        return status
 
 
 def main() -> None:
@@ -51,8 +63,9 @@ def main() -> None:
     admin = pki.issue(ca, common_name="admin", organization="h9s:admin")
 
     async def serve() -> None:
+        store = StoreWithMembers(clock=clock)
         server = ApiServer(
-            MemoryStore(clock=clock),
+            store,
             settings=settings,
             identity=ServerIdentity(Pki.load(paths), settings=paths, clock=clock),
             clock=clock,
@@ -61,8 +74,9 @@ def main() -> None:
         )
 
         def started() -> None:
+            store.api_address = f"{address}:{server.api_port}"
             config = ClientConfig(
-                servers=(f"{address}:{server.api_port}",),
+                servers=(store.api_address,),
                 ca=ca.certificate,
                 certificate=admin.certificate,
                 key=admin.key,

@@ -1,0 +1,179 @@
+"""Users, roles and tokens with howbectl, against a real apiserver."""
+
+from __future__ import annotations
+
+import base64
+import json
+import stat
+from pathlib import Path
+
+import pytest
+import yaml
+
+from h9s.config import ClientConfig
+from tests.integration.cli.conftest import Howbectl, Run
+from tests.integration.cli.test_custom_kinds import DEFINITION, widget
+
+
+def make_user(run: Run, name: str, role: str = "") -> str:
+    """Create a user with a namespace of their name; return the option that makes a command theirs."""
+    run(f"create namespace {name}")
+    run(f"user create {name} -n {name}")
+    if role:
+        run(f"create rolebinding {name} {role} --user={name} -n {name}")
+    return f"--config {name}/howbectl.yaml"
+
+
+def test_a_new_user_has_files_that_work_until_revoked(howbectl: Howbectl, run: Run) -> None:
+    said = run("user create alice --group dev --group ops -n shop --address gate.example.com:443")
+    assert "howbectl create rolebinding alice-edit --clusterrole=edit --user=alice -n shop" in said
+    modes = {
+        path.name: stat.S_IMODE(path.stat().st_mode) for path in (Path("alice"), *Path("alice").iterdir())
+    }
+    assert modes == {"alice": 0o700, "howbectl.yaml": 0o600, "kubeconfig": 0o600}
+    config, kubeconfig = (
+        ClientConfig.load("alice/howbectl.yaml"),
+        yaml.safe_load(Path("alice/kubeconfig").read_text()),
+    )
+    assert base64.b64decode(kubeconfig["users"][0]["user"]["client-key-data"]) == config.key
+    assert kubeconfig["clusters"][0]["cluster"]["server"] == "https://gate.example.com:443"
+    assert config.namespace == "shop"
+    me = json.loads(run("--config alice/howbectl.yaml auth whoami -o json"))["status"]["userInfo"]
+    assert (me["username"], set(me["groups"])) == ("alice", {"dev", "ops", "system:authenticated"})
+    assert "dev,ops" in run("user list")
+    assert run("user token alice").count(".") == 2
+    run("user issue alice --dir second")
+    assert ClientConfig.load("second/howbectl.yaml").key != config.key
+    assert "alice" in run("--config second/howbectl.yaml auth whoami")
+    assert run("user revoke alice") == "user.h9s.io/alice revoked\n"
+    for folder in ("alice", "second"):
+        assert "Unauthenticated" in howbectl(f"--config {folder}/howbectl.yaml auth whoami").stderr
+    assert howbectl("user revoke alice").exit_code == 1
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ("--dir taken", "taken/kubeconfig exists"),
+        ("--dir taken/kubeconfig/below", "cannot write the files"),
+        ("--duration 1m", "600|10 minutes"),
+        ("--address nowhere", "HOST:PORT"),
+    ],
+)
+def test_a_failed_creation_leaves_nothing(howbectl: Howbectl, options: str, said: str) -> None:
+    Path("taken").mkdir()
+    Path("taken/kubeconfig").write_text("mine")
+    refused = howbectl(f"user create bob {options}")
+    assert refused.exit_code
+    assert any(text in refused.stderr for text in said.split("|")), refused.stderr
+    assert "NotFound" in howbectl("get user bob").stderr
+    assert sorted(map(str, Path().rglob("*"))) == ["taken", "taken/kubeconfig"]
+    assert Path("taken/kubeconfig").read_text() == "mine"
+
+
+def test_a_user_who_exists_is_kept(howbectl: Howbectl, run: Run) -> None:
+    run("user create carol")
+    before = Path("carol/howbectl.yaml").read_text()
+    assert "howbectl user issue carol" in howbectl("user create carol --overwrite").stderr
+    assert "--overwrite" in howbectl("user issue carol").stderr
+    assert Path("carol/howbectl.yaml").read_text() == before
+    run("user issue carol --overwrite")
+    assert Path("carol/howbectl.yaml").read_text() != before
+
+
+def test_can_i_and_impersonation(howbectl: Howbectl, run: Run) -> None:
+    own = make_user(run, "dan", "--role=logs")
+    run("create role logs --verb=get --resource=po/log,deploy --resource-name=web -n dan")
+    for who in (own, "--as dan -n dan"):
+        for question, answer in {
+            "get pods/web --subresource=log": "yes",
+            "get deploy web": "yes",
+            "get deploy/other": "no",
+            "get pods/web": "no",
+            "get deploy/web -A": "no",
+            "'*' '*'": "no",
+            "get /version": "yes",
+        }.items():
+            result = howbectl(f"auth can-i {question} {who}")
+            assert (result.stdout, result.exit_code) == (f"{answer}\n", int(answer == "no")), question
+        assert "deployments.apps [] [web] [get]" in " ".join(run(f"auth can-i --list {who}").split())
+    assert 'cannot list resource "pods"' in howbectl("--as dan get pods").stderr
+    assert "[a b system:authenticated]" in run("--as-group a auth whoami --as dan --as-group b")
+    assert "cannot impersonate" in howbectl(f"{own} --as admin get pods").stderr
+
+
+def test_commands_need_the_verbs_that_kubectl_needs(howbectl: Howbectl, run: Run) -> None:
+    own = make_user(run, "eve", "--role=narrow")
+    manifest = run("create deployment web --image=web -n eve --dry-run=client -o yaml")
+    run("apply -f -", stdin=manifest)
+
+    def allow(verbs: str, resources: str) -> None:
+        role = run(
+            f"create role narrow --verb={verbs} --resource={resources} -n eve --dry-run=client -o yaml"
+        )
+        run("apply -f -", stdin=role)
+
+    allow("get,patch", "deploy")
+    for line in (
+        "label deploy/web a=b",
+        "set image deploy/web web=web:2",
+        "rollout restart deploy/web",
+        "apply -f -",
+    ):
+        run(f"{own} {line}", stdin=manifest)
+    assert 'cannot update resource "deployments"' in howbectl(f"{own} replace -f -", stdin=manifest).stderr
+    assert (
+        'cannot patch resource "deployments/scale"' in howbectl(f"{own} scale deploy/web --replicas=2").stderr
+    )
+    assert "Not Shown: events, replicasets.apps" in " ".join(run(f"{own} describe deploy/web").split())
+    allow("get,patch", "deploy,deploy/scale")
+    run(f"{own} scale deploy/web --replicas=2")
+    allow("delete", "deploy")
+    assert run(f"{own} delete deploy/web") == 'deployment.apps "web" deleted\n'
+    run(f"{own} delete deploy/web --ignore-not-found")
+
+
+def test_everyday_commands_of_an_editor_and_a_viewer(howbectl: Howbectl, run: Run) -> None:
+    editor = make_user(run, "fay", "--clusterrole=edit")
+    viewer = make_user(run, "gus")
+    run("create rolebinding gus --clusterrole=view --user=gus -n fay")
+    for line in (
+        "create deployment web --image=web --port=80",
+        "expose deploy/web",
+        "create ingress web --rule=example.com/=web:80,tls=certificate",
+        "run one --image=web",
+        "create serviceaccount robot",
+        "create token robot --audience=vault -o yaml",
+        "scale deploy/web --replicas=2",
+    ):
+        run(f"{editor} {line}")
+    pruning = howbectl(
+        f"{editor} apply --prune -l a=b -f -", stdin="{kind: ConfigMap, metadata: {name: c, labels: {a: b}}}"
+    )
+    assert (pruning.stdout, "not pruned" in pruning.stderr) == ("configmap/c created\n", True)
+    for line in (
+        "get deploy,svc,pods",
+        "get pods --at 0s",
+        "history deploy/web",
+        "diff --from 1 deploy",
+        "rollout history deploy/web",
+        "events",
+        "version",
+        "kubeconfig",
+    ):
+        run(f"{viewer} -n fay {line}")
+    described = run(f"{viewer} -n fay describe deploy,svc,ingress,pods")
+    assert "Not Shown" not in described
+    assert "no such Secret" not in described
+    assert 'cannot list resource "secrets"' in howbectl(f"{viewer} -n fay get secrets").stderr
+    run(f"{editor} delete deploy/web pod/one")
+
+
+def test_custom_kinds_need_no_permission_for_definitions(howbectl: Howbectl, run: Run) -> None:
+    own = make_user(run, "hal", "--role=widgets")
+    run("apply -f -", stdin=DEFINITION)
+    run("create role widgets --verb='*' --resource=wd -n hal")
+    assert "Forbidden" in howbectl(f"{own} get crds").stderr
+    run(f"{own} apply -f -", stdin=widget())
+    assert run(f"{own} get wd --no-headers").split() == ["a", "red"]
+    assert "color" in run(f"{own} explain wd.spec")
