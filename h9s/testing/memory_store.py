@@ -175,4 +175,5 @@ class MemoryStore:
             revision=self.revision,
             compact_revision=self.compact_revision,
             objects=len(self._machine),
+            feature_level=self.cluster_level(),
         )
