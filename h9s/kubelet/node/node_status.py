@@ -18,7 +18,14 @@ from h9s.api import conditions, quantity, storage, token_volume
 from h9s.client.client import Client
 from h9s.client.retry import is_retriable
 from h9s.clock import Clock
-from h9s.errors import AlreadyExistsError, ConflictError, H9sError, InvalidError, NotFoundError
+from h9s.errors import (
+    AdmissionError,
+    AlreadyExistsError,
+    ConflictError,
+    H9sError,
+    InvalidError,
+    NotFoundError,
+)
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.node.heartbeats import Heartbeats
 from h9s.kubelet.runtime import RuntimeInfo
@@ -156,7 +163,9 @@ class NodeStatusManager:
                 self._registered.set()
                 pause = self._settings.node_refresh_seconds
             except H9sError as error:
-                if not is_retriable(error) and not isinstance(error, ConflictError | NotFoundError):
+                if not is_retriable(error) and not isinstance(
+                    error, ConflictError | NotFoundError | AdmissionError
+                ):
                     raise
                 logger.warning("node %s is not registered yet: %s", self._settings.node_name, error.message)
                 pause = _RETRY_SECONDS

@@ -19,7 +19,7 @@ from h9s.api.objects import from_object
 from h9s.client import operations
 from h9s.client.client import Client
 from h9s.client.retry import DEFAULT_POLICY, Backoff, RetryPolicy, is_retriable
-from h9s.errors import ConflictError, H9sError, InvalidError, NotFoundError
+from h9s.errors import AdmissionError, ConflictError, H9sError, InvalidError, NotFoundError
 from h9s.kubelet import metrics
 from h9s.kubelet.pods.node_shutdown import DISRUPTION_TARGET
 from h9s.kubelet.pods.observed import PodIdentity
@@ -27,6 +27,8 @@ from h9s.kubelet.status.pod_status import OWN_CONDITIONS
 
 logger = logging.getLogger(__name__)
 
+#: When to try again after a webhook has refused or failed: it may be back then.
+_DENIED_SECONDS = 5.0
 #: The most statuses in one commit.
 _TOGETHER = 32
 
@@ -177,11 +179,12 @@ class StatusManager:
                     await self._deliver(report)
                     return
                 except H9sError as error:
-                    if not is_retriable(error):
+                    is_denied = isinstance(error, AdmissionError)
+                    if not is_retriable(error) and not is_denied:
                         self._give_up(report, error)
                         return
                     logger.warning("cannot write the status of pod %s yet: %s", report.pod, error.message)
-                await asyncio.sleep(backoff.next())
+                await asyncio.sleep(_DENIED_SECONDS if is_denied else backoff.next())
                 # What was reported meanwhile is newer.
                 report = self._sending[uid] = self._waiting.pop(uid, report)
         finally:
@@ -194,7 +197,7 @@ class StatusManager:
         if report.status is not None:
             try:
                 await self._write(report.pod, report.status, self._revision_of(report))
-            except InvalidError as error:
+            except (InvalidError, AdmissionError) as error:
                 if not report.is_last:
                     raise
                 self._give_up(report, error)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from typing import Any
+from unittest.mock import patch
 
 from google.protobuf.message import Message
 
 from h9s._pb import api_pb2, core_pb2, placement_pb2
-from h9s.errors import InvalidError, UnsupportedError
+from h9s.errors import AdmissionError, InvalidError, UnsupportedError
 from h9s.kubelet.runtime import Image
 from h9s.kubelet.status.timestamps import timestamp
 from h9s.kubelet.volumes.volume_manager import VolumeManager
@@ -390,3 +391,13 @@ async def test_a_worker_wakes_for_status_changes_by_others_only(tmp_path):
         pod.status.conditions.add(type="example.com/gate", status="True")
         node.put(pod)
         await until(lambda: node.runtime.operations.count("observe") > looks, seconds=1)
+
+
+@virtual
+async def test_a_node_that_a_webhook_refuses_registers_later(tmp_path):
+    node = Node(tmp_path)
+    with patch.object(node.api, "commit", side_effect=AdmissionError("the webhook is down")):
+        await node.start()
+        await asyncio.sleep(3)
+    await until(lambda: ("", "Node", "", "n1") in node.api.objects.objects)
+    await node.stop()

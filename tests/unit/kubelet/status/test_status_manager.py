@@ -1,9 +1,10 @@
 import asyncio
 import contextlib
 from functools import partial
+from unittest.mock import patch
 
 from h9s._pb import core_pb2
-from h9s.errors import InvalidError
+from h9s.errors import AdmissionError, InvalidError
 from h9s.kubelet.status.status_manager import StatusManager
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_batching_client, until, virtual
@@ -294,3 +295,18 @@ async def test_it_knows_its_own_statuses_but_not_what_others_added():
         await until(lambda: has_phase(api, "Failed"), seconds=1)
         assert len(stored(api).status.conditions) == 1
         assert not manager.is_reported(stored(api))
+
+
+@virtual
+async def test_a_status_and_a_deletion_that_a_webhook_has_refused_are_sent_again():
+    api = FakeApi()
+    pod = put(api, make_pod())
+    async with managing(api) as manager:
+        with patch.object(api, "commit", side_effect=AdmissionError("the webhook is down")):
+            manager.report(pod, status("Running"))
+            await asyncio.sleep(1)
+        await until(lambda: has_phase(api, "Running"))
+        with patch.object(api, "commit", side_effect=AdmissionError("the webhook is down")):
+            manager.finish(pod)
+            await asyncio.sleep(1)
+        await until(lambda: stored(api) is None)
