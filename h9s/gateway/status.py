@@ -10,7 +10,7 @@ import orjson
 from aiohttp import web
 
 from h9s import errors
-from h9s.api.kinds import KINDS
+from h9s.api.kinds import KINDS, is_unknown_kind
 from h9s.errors import FieldFault, H9sError
 from h9s.gateway.resources import RESOURCES, Resource
 
@@ -158,6 +158,9 @@ def status_response(error: StatusError | H9sError) -> web.Response:
 
 def _about_object(error: H9sError, resource: Resource, name: str) -> StatusError | None:
     named = _OBJECT.match(error.message)
+    if is_unknown_kind(error) and not resource.built_in_kind:
+        # Its definition has gone since the request arrived.
+        return unknown_path()
     if isinstance(error, errors.InvalidError) and error.faults:
         return invalid(resource.group, resource.kind, name, error.faults)
     if isinstance(error, errors.ConflictError):

@@ -23,7 +23,7 @@ async def convert(request: ApiRequest, objects: Sequence[api_pb2.Object]) -> Non
     Results are not kept: a webhook can be replaced while its definition stays. Raises H9sError.
     """
     resource = request.resource
-    if not isinstance(resource, CustomResource) or resource.definition.spec.conversion.strategy != "Webhook":
+    if not isinstance(resource, CustomResource) or not resource.has_conversion_webhook:
         return
     size, start = 0, 0
     for end, stored in enumerate(objects, 1):

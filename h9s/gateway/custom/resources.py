@@ -24,6 +24,11 @@ class CustomResource(Resource):
         """`served`, as the functions that apply its schema take it."""
         return self.served.SerializeToString()
 
+    @cached_property
+    def has_conversion_webhook(self) -> bool:
+        """Whether its versions may differ in more than their names."""
+        return self.definition.spec.conversion.strategy == "Webhook"
+
     @property
     def built_in_kind(self) -> str:
         return ""

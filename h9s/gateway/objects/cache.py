@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections import OrderedDict, deque
 from collections.abc import Collection
-from functools import cached_property
 from typing import Any, TypeAlias
 
 import orjson
@@ -38,6 +37,9 @@ class SerializedObject:
     def __init__(self, resource: Resource, revision: int, value: bytes) -> None:
         """`revision` 0: it is not stored."""
         self.resource, self.revision, self.value = resource, revision, value
+        # Not cached_property: before Python 3.12 all objects share its lock, and a thread would hold it.
+        self._item = self._metadata = b""
+        self._cells: RowCells | None = None
         metadata = self._stored().metadata
         self.name = metadata.name
         self.uid = metadata.uid
@@ -55,22 +57,28 @@ class SerializedObject:
         """A new document, as clients see it."""
         return to_document(self._versioned(self.message()), self.resource.api_version)
 
-    @cached_property
+    @property
     def item(self) -> bytes:
         """The object as an item of a list: without kind and apiVersion."""
-        document = self.document()
-        del document["kind"], document["apiVersion"]
-        return _dump(document)
+        if not self._item:
+            document = self.document()
+            del document["kind"], document["apiVersion"]
+            self._item = _dump(document)
+        return self._item
 
-    @cached_property
+    @property
     def metadata(self) -> bytes:
         """The value of `metadata`."""
-        return _dump(metadata_document(self._versioned(self._stored()).metadata))
+        if not self._metadata:
+            self._metadata = _dump(metadata_document(self._versioned(self._stored()).metadata))
+        return self._metadata
 
-    @cached_property
+    @property
     def cells(self) -> RowCells:
         """The cells of its row in a Table."""
-        return RowCells(self.message(), self.resource.stored)
+        if self._cells is None:
+            self._cells = RowCells(self.message(), self.resource.stored)
+        return self._cells
 
     def _stored(self) -> ApiObject:
         assert self.resource.stored is not None

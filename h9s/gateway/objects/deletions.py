@@ -18,7 +18,7 @@ from h9s.gateway.objects.cache import SerializationCache, SerializedObject
 from h9s.gateway.objects.changes import require_name, require_type
 from h9s.gateway.objects.options import DeleteOptions, ListOptions, field_of
 from h9s.gateway.objects.reads import list_metadata, list_pages
-from h9s.gateway.objects.rendering import Renderer
+from h9s.gateway.objects.rendering import Renderer, rendered
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.responses import respond
 from h9s.gateway.status import details_of, success
@@ -72,7 +72,7 @@ class Deletions:
             # Somebody else may have been faster.
             with suppress(NotFoundError):
                 await self._delete(request, entry.name, options)
-            return renderer.item(entry)
+            return await rendered(renderer.item, entry)
 
         items = []
         async with aclosing(list_pages(request, selection)) as pages:

@@ -9,7 +9,10 @@ from typing import Any, TypeVar
 
 from h9s._pb import api_pb2
 from h9s.api import resource_versions
+from h9s.api.fields import FieldSelector
 from h9s.api.kubernetes.documents import stored_field_selector
+from h9s.gateway.custom.resources import CustomResource
+from h9s.gateway.custom.selection import split_selector
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.status import bad_request, invalid_option
 
@@ -54,6 +57,8 @@ class ListOptions:
 
     label_selector: str
     field_selector: str
+    #: The part of the field selector that the gateway applies itself.
+    after_conversion: FieldSelector
     limit: int
     continue_token: str
     #: See `requested_version`. The list must not be older; if `exact`, not newer either.
@@ -74,10 +79,13 @@ class ListOptions:
             raise invalid_option("ListOptions", "resourceVersionMatch", fault)
         if token and version:
             raise bad_request("a resourceVersion cannot be given together with continue")
-        fields = query.get("fieldSelector", "")
+        fields, after_conversion = query.get("fieldSelector", ""), FieldSelector()
+        if isinstance(resource, CustomResource):
+            fields, after_conversion = split_selector(resource, fields)
         return cls(
             label_selector=query.get("labelSelector", ""),
             field_selector=stored_field_selector(resource.api_version, resource.built_in_kind, fields),
+            after_conversion=after_conversion,
             limit=0 if watch else limit,
             continue_token="" if watch else token,
             version=version,

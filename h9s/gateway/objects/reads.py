@@ -13,9 +13,10 @@ from h9s.api import resource_versions
 from h9s.clock import Clock
 from h9s.errors import FutureRevisionError
 from h9s.gateway.custom.conversion import convert
+from h9s.gateway.custom.selection import is_selected
 from h9s.gateway.objects.cache import SerializationCache
 from h9s.gateway.objects.options import ListOptions, key_of, requested_version
-from h9s.gateway.objects.rendering import Renderer, time_sliced
+from h9s.gateway.objects.rendering import Renderer, rendered, time_sliced
 from h9s.gateway.objects.subresources import scale_of
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.responses import respond
@@ -46,7 +47,8 @@ class Reads:
 
         async def items_of(page: api_pb2.ListResponse) -> list[bytes]:
             objects = time_sliced(page.objects, self._clock)
-            return [renderer.item(self._cache.get(request.resource, stored)) async for stored in objects]
+            entries = (self._cache.get(request.resource, stored) async for stored in objects)
+            return [await rendered(renderer.item, entry) async for entry in entries]
 
         async def all_items(first: list[bytes]) -> AsyncIterator[list[bytes]]:
             yield first
@@ -91,12 +93,21 @@ async def list_pages(request: ApiRequest, options: ListOptions) -> AsyncGenerato
         while more:
             page = await fetching
             _require_reached(options.version, page.revision)
+            await convert(request, page.objects)
+            if selector := options.after_conversion:
+                selected = [
+                    each
+                    async for each in time_sliced(page.objects, request.client.clock)
+                    if is_selected(selector, each)
+                ]
+                page = api_pb2.ListResponse(
+                    revision=page.revision, continue_token=page.continue_token, objects=selected
+                )
             count += len(page.objects)
             more = bool(page.continue_token) and not 0 < options.limit <= count
             if more:
                 # The apiserver builds the next page while the caller works on this one.
                 fetching = fetch(page.continue_token, count)
-            await convert(request, page.objects)
             yield page
     finally:
         fetching.cancel()

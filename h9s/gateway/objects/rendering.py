@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterable, AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Sequence
 from typing import Any, TypeVar
 
 import orjson
@@ -22,6 +22,8 @@ T = TypeVar("T")
 
 #: How long one request may keep the event loop.
 _SLICE_SECONDS = 0.002
+#: A larger custom object may take more than that.
+_LARGE_BYTES = 64 * 1024
 
 
 async def time_sliced(items: Iterable[T], clock: Clock) -> AsyncIterator[T]:
@@ -32,6 +34,11 @@ async def time_sliced(items: Iterable[T], clock: Clock) -> AsyncIterator[T]:
         if clock.monotonic() > pause_at:
             await asyncio.sleep(0)
             pause_at = clock.monotonic() + _SLICE_SECONDS
+
+
+async def rendered(render: Callable[[SerializedObject], bytes], entry: SerializedObject) -> bytes:
+    """The result of a method of `Renderer`; from a thread if the object is large."""
+    return await asyncio.to_thread(render, entry) if len(entry.value) > _LARGE_BYTES else render(entry)
 
 
 class Renderer:

@@ -18,17 +18,19 @@ from aiohttp import web
 from h9s._pb import api_pb2
 from h9s.api import resource_versions
 from h9s.api.fields import FieldRequirement
+from h9s.api.kinds import is_unknown_kind
 from h9s.clock import Clock
 from h9s.errors import CompactedError, H9sError
 from h9s.gateway.custom.conversion import convert
 from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.custom.resources import CustomResource
+from h9s.gateway.custom.selection import select_event
 from h9s.gateway.encoding import protobuf
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
 from h9s.gateway.objects.cache import SerializationCache, SerializedObject
 from h9s.gateway.objects.options import ListOptions, key_of
 from h9s.gateway.objects.reads import list_pages
-from h9s.gateway.objects.rendering import Renderer, time_sliced
+from h9s.gateway.objects.rendering import Renderer, rendered, time_sliced
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.resources import Resource
 from h9s.gateway.responses import add_warnings, chunks, drain
@@ -186,7 +188,9 @@ class _Watch:
         except H9sError as error:
             if not has_started and not isinstance(error, CompactedError):
                 raise
-            yield [_Event("ERROR", orjson.dumps(status_of(error).document()))]
+            # The apiservers end the watch of a kind whose definition has gone.
+            if not is_unknown_kind(error):
+                yield [_Event("ERROR", orjson.dumps(status_of(error).document()))]
         else:
             yield self._bookmark()
 
@@ -215,6 +219,7 @@ class _Watch:
             field_selector=self._options.field_selector,
             after_revision=resource_versions.last_complete_revision(self._version),
             min_bookmark_interval_ms=int(BOOKMARK_SECONDS * 1000),
+            previous=bool(self._options.after_conversion),
             require_leader=True,
         )
         async with aclosing(self._request.client.stored.watch(wanted)) as responses:
@@ -230,8 +235,11 @@ class _Watch:
 
     async def _advance(self, response: api_pb2.WatchResponse) -> list[_Event]:
         changes = []
-        await convert(self._request, [event.object for event in response.events])
+        previous = (event.previous for event in response.events if event.HasField("previous"))
+        await convert(self._request, [*(event.object for event in response.events), *previous])
         async for event in time_sliced(response.events, self._clock):
+            if not select_event(self._options.after_conversion, event):
+                continue
             deleted = event.type == api_pb2.WatchEvent.DELETED
             entry = self._cache.get(self._request.resource, event.object, deleted=deleted)
             if entry.version > self._version:
@@ -241,7 +249,10 @@ class _Watch:
 
     async def _events(self, changes: Iterable[tuple[str, SerializedObject]]) -> list[_Event]:
         sliced = time_sliced(changes, self._clock)
-        return [_Event(event_type, self._renderer.single(entry)) async for event_type, entry in sliced]
+        return [
+            _Event(event_type, await rendered(self._renderer.single, entry))
+            async for event_type, entry in sliced
+        ]
 
     def _bookmark(self, **metadata: Any) -> list[_Event]:
         if not self._wants_bookmarks:

@@ -4,6 +4,7 @@ import json
 
 import yaml
 
+from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s.api.custom_kinds import DEFINITION
 from h9s.api.kubernetes.documents import from_document
 from h9s.gateway.custom.resources import resources_of
@@ -18,13 +19,18 @@ TEXT = {"type": "string"}
 def resource(schema=PRESERVING, *, group="example.com", kind="Widget"):
     version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
     spec = {"group": group, "names": {"kind": kind, "plural": "things"}, "versions": [version]}
-    (only,) = resources_of(from_document({"spec": spec}, DEFINITION).message).values()
+    definition = from_document({"spec": spec}, DEFINITION).message
+    assert isinstance(definition, CustomResourceDefinition)
+    (only,) = resources_of(definition).values()
     return only
 
 
 def published(schema):
     """In v2 and in v3."""
-    both = documents.v2([resource(schema)])["definitions"], documents.v3([resource(schema)])["components"]["schemas"]
+    both = (
+        documents.v2([resource(schema)])["definitions"],
+        documents.v3([resource(schema)])["components"]["schemas"],
+    )
     return [each["com.example.v1.Widget"] for each in both]
 
 
