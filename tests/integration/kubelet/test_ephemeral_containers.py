@@ -40,7 +40,7 @@ async def test_a_pod_is_debugged_through_a_restart_of_its_howbelet(live):
     await live.kill()
     await live.start()
     # When a new pod runs, the new howbelet knows all pods.
-    await live.run(make_pod("later", pod.spec.containers[0]))
+    await live.run(make_pod("later", core_pb2.Container(name="main", image=IMAGE, command=["sleep", "4711"])))
     call = await live.client.attach(
         api_pb2.ExecRequest.Start(
             namespace="default", pod="app", container="debug", stdin=has_input, logs=True
