@@ -8,7 +8,17 @@ from urllib.parse import urlsplit
 
 from h9s._pb import admission_policies_pb2, webhooks_pb2
 from h9s.api import names
-from h9s.api.validation.fields import between, enum, fault, label_selector, port, qualified, required, unique
+from h9s.api.validation.fields import (
+    between,
+    dns_label,
+    enum,
+    fault,
+    label_selector,
+    port,
+    qualified,
+    required,
+    unique,
+)
 from h9s.api.validation.metadata import Faults
 
 #: Of AdmissionReview and ConversionReview.
@@ -62,7 +72,7 @@ def client_config_faults(config: webhooks_pb2.WebhookClientConfig, path: str) ->
     if config.url:
         return fault(f"{path}.url", _url_fault(config.url))
     service, path = config.service, f"{path}.service"
-    faults = required(f"{path}.namespace", service.namespace) + required(f"{path}.name", service.name)
+    faults = dns_label(f"{path}.namespace", service.namespace) + dns_label(f"{path}.name", service.name)
     faults += port(f"{path}.port", service.port)
     return faults + fault(f"{path}.path", _path_fault(service.path))
 

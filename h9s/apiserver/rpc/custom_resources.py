@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Unpack
+from functools import partial
+from typing import Unpack, cast
 
 from h9s._pb import extensions_pb2, extensions_pb2_grpc
+from h9s.api.custom_resources.versions import served_kind
 from h9s.api.kinds import CustomKind, kind_of
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
 from h9s.apiserver.webhooks.conversion import Converter
@@ -36,17 +38,20 @@ class CustomResourcesService(Service, extensions_pb2_grpc.CustomResourcesService
             raise TooLargeError(
                 f"{len(objects)} objects are too many for one call; the limit is {MAX_OBJECTS}"
             )
-        # The caller may have seen a newer definition on another replica.
-        await self._store.read_barrier(timeout=min(self.request_timeout, self.timeout(context)))
         named = kind_of(objects[0])
-        kind = self.authorizer.definitions.kind(named.group, named.kind)
-        assert isinstance(kind, CustomKind)
-        assert kind.definition is not None
+        kind = self.authorizer.definitions.custom_kinds().by_name(named.group, named.kind)
+        if kind is None or served_kind(kind, request.api_version) is None:
+            # The caller may have seen a newer definition on another replica.
+            await self._store.read_barrier(timeout=min(self.request_timeout, self.timeout(context)))
+            kind = cast("CustomKind", self.authorizer.definitions.kind(named.group, named.kind))
         if any((obj.api_version.partition("/")[0], obj.kind) != (kind.group, kind.kind) for obj in objects):
             raise InvalidError(f"all objects must be of the kind of the first, {kind.kind}.{kind.group}")
         for namespace in {obj.metadata.namespace for obj in objects}:
             name = objects[0].metadata.name if len(objects) == 1 else ""
-            self.authorizer.authorize_conversion(caller, kind, namespace, name)
+            decide = partial(self.authorizer.authorize_conversion, caller, kind, namespace, name)
+            await self.authorizer.confirmed(caller, decide, timeout=self.timeout(context))
+            # There can be thousands.
             await asyncio.sleep(0)
+        assert kind.definition is not None
         converted = await self._converter.convert(kind.definition, objects, request.api_version)
         return extensions_pb2.ConvertResponse(objects=converted)

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import random
 import ssl
-from typing import NamedTuple
+from dataclasses import dataclass
+from functools import partial
 
 import h11
 
@@ -25,17 +26,21 @@ from h9s.time_limit import time_limit
 #: To one webhook at the same time. Others wait, within their timeouts.
 MAX_CALLS = 64
 MAX_ANSWER_BYTES = 8 * 1024 * 1024
+#: New connections to one webhook at the same time: each takes the event loop a millisecond or two.
+_MAX_HANDSHAKES = 4
 _IDLE_SECONDS = 30.0
 #: The part of a call's time after which an endpoint that has not accepted gives way to the next one.
 _CONNECT_SHARE = 0.25
 
 
-class _Link(NamedTuple):
+@dataclass(eq=False)
+class _Link:
     """A connection after its TLS handshake."""
 
     endpoint: Endpoint
     connection: Connection
     exchange: Exchange
+    is_new: bool = True
 
 
 class _Pool:
@@ -45,7 +50,9 @@ class _Pool:
         self.slots = asyncio.Semaphore(MAX_CALLS)
         self.calls = 0
         self.context: ssl.SSLContext | None = None
-        self.context_lock = asyncio.Lock()
+        self.handshakes = asyncio.Semaphore(_MAX_HANDSHAKES)
+        #: The endpoints that have not accepted a connection.
+        self.failed: set[Endpoint] = set()
         #: With the timers that close them; the latest last.
         self.idle: dict[_Link, asyncio.TimerHandle] = {}
         #: Drops the pool when it has no calls.
@@ -61,6 +68,7 @@ class _Pool:
         return None
 
     def keep(self, link: _Link) -> None:
+        link.is_new = False
         self.idle[link] = asyncio.get_running_loop().call_later(_IDLE_SECONDS, self._drop, link)
 
     def close(self) -> None:
@@ -125,31 +133,40 @@ class WebhookClient:
         seconds: int,
     ) -> bytes:
         endpoints = self._routes.endpoints(config)
-        if link := pool.take(endpoints):
-            try:
-                return await _exchange(pool, link, location, body)
-            except H9sError:
-                # Without any answer, the server has probably closed the connection while it was idle.
-                if link.exchange.is_answered:
-                    raise
-        async with pool.context_lock:
-            context = pool.context = pool.context or await asyncio.to_thread(client_context, config.ca_bundle)
-        self._rng.shuffle(endpoints)
-        link = await self._connect_to_any(endpoints, context, location.host, seconds * _CONNECT_SHARE)
+        connect = partial(self._connect_to_any, pool, endpoints, config.ca_bundle, location.host, seconds)
+        link = pool.take(endpoints)
+        if link is None:
+            async with pool.handshakes:
+                # Another call may have ended meanwhile.
+                link = pool.take(endpoints) or await connect()
+        try:
+            return await _exchange(pool, link, location, body)
+        except H9sError:
+            if link.is_new or link.exchange.is_answered:
+                raise
+        # The server has probably closed the connection while it was idle.
+        async with pool.handshakes:
+            link = await connect()
         return await _exchange(pool, link, location, body)
 
     async def _connect_to_any(
-        self, endpoints: list[Endpoint], context: ssl.SSLContext, host: str, seconds_each: float
+        self, pool: _Pool, endpoints: list[Endpoint], ca_bundle: bytes, host: str, seconds: int
     ) -> _Link:
-        """Raises the error of the last one."""
-        for endpoint in endpoints[:-1]:
+        """Those that have failed come last. Raises the error of the last one."""
+        if pool.context is None:
+            pool.context = await asyncio.to_thread(client_context, ca_bundle)
+        context = pool.context
+        pool.failed.intersection_update(endpoints)
+        *others, last = sorted(endpoints, key=lambda each: (each in pool.failed, self._rng.random()))
+        for endpoint in others:
             try:
-                async with time_limit(seconds_each):
+                async with time_limit(seconds * _CONNECT_SHARE):
                     return await self._connect(endpoint, context, host)
             except (H9sError, TimeoutError):
+                pool.failed.add(endpoint)
                 # A failure need not have waited for anything.
                 await asyncio.sleep(0)
-        return await self._connect(endpoints[-1], context, host)
+        return await self._connect(last, context, host)
 
     async def _connect(self, endpoint: Endpoint, context: ssl.SSLContext, host: str) -> _Link:
         connection = await self._routes.connect(endpoint)

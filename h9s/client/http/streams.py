@@ -24,7 +24,7 @@ CHUNK_BYTES = 64 * 1024
 #: A name server that hangs must not hold the threads in which the event loop does its other work.
 _RESOLVERS = ThreadPoolExecutor(max_workers=8, thread_name_prefix="dns")
 #: By host, so that one name takes at most one of these threads.
-_LOOKUPS: dict[str, Future[list[str]]] = {}
+_LOOKUPS: dict[str, Future[list[str] | Exception]] = {}
 
 
 class ByteStream(Protocol):
@@ -147,14 +147,18 @@ async def _addresses_of(host: str) -> list[str]:
     if lookup is None:
         lookup = _LOOKUPS[host] = _RESOLVERS.submit(_look_up, host)
         lookup.add_done_callback(lambda _: _LOOKUPS.pop(host))
+    found = await asyncio.shield(asyncio.wrap_future(lookup))
+    if isinstance(found, Exception):
+        raise UnavailableError(f"cannot find the address of {host}: {found}") from found
+    return found
+
+
+def _look_up(host: str) -> list[str] | Exception:
+    """Returns its error: nobody may wait for it any more."""
     try:
-        return await asyncio.shield(asyncio.wrap_future(lookup))
+        return [str(found[4][0]) for found in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)]
     except (OSError, UnicodeError) as error:
-        raise UnavailableError(f"cannot find the address of {host}: {error}") from error
-
-
-def _look_up(host: str) -> list[str]:
-    return [str(found[4][0]) for found in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)]
+        return error
 
 
 def _cause_of(error: OSError) -> str:
