@@ -20,7 +20,6 @@ from h9s.gateway.encoding import protobuf
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
 from h9s.gateway.resources import RESOURCES, Resource
 from h9s.gateway.status import StatusError, bad_request, unknown_path
-from h9s.pki import Identity
 
 T = TypeVar("T")
 
@@ -42,7 +41,9 @@ class ResourcePath(NamedTuple):
     watch: bool
 
 
-class _Segments(NamedTuple):
+class Segments(NamedTuple):
+    """A path below an API version. Only the namespace is decoded."""
+
     api_version: str
     watch: bool
     namespace: str
@@ -52,14 +53,15 @@ class _Segments(NamedTuple):
 
 def custom_resource_in(raw_path: str) -> tuple[str, str] | None:
     """The API version and the plural in a path, if only a custom resource can have them."""
-    found = _split(raw_path)
+    found = split_path(raw_path)
     if found is None or not is_custom_group(group := found.api_version.rpartition("/")[0]):
         return None
     plural = "".join(found.below[:1])
     return (found.api_version, plural) if _DEFINITION_NAME.fullmatch(f"{plural}.{group}") else None
 
 
-def _split(raw_path: str) -> _Segments | None:
+def split_path(raw_path: str) -> Segments | None:
+    """None if the path does not lead below an API version. Raises StatusError."""
     parts = raw_path.split("/")[1:]
     start = {"api": 2, "apis": 3}.get(parts[0]) if parts else None
     if start is None or not any(parts[start:]):
@@ -71,7 +73,7 @@ def _split(raw_path: str) -> _Segments | None:
     below_namespaces = _NAMESPACES.subresources if api_version == "v1" else ()
     if len(parts) > 2 and parts[0] == "namespaces" and parts[2] not in ("", *below_namespaces):
         namespace, parts = _segment(parts[1]), parts[2:]
-    return _Segments(api_version, watch, namespace, parts)
+    return Segments(api_version, watch, namespace, parts)
 
 
 def parse_path(raw_path: str, custom: Resource | None = None) -> ResourcePath | None:
@@ -80,7 +82,7 @@ def parse_path(raw_path: str, custom: Resource | None = None) -> ResourcePath | 
 
     Raises StatusError if there is no such resource.
     """
-    if (found := _split(raw_path)) is None:
+    if (found := split_path(raw_path)) is None:
         return None
     api_version, watch, namespace, parts = found
     plural, name, subresource = [*parts, "", "", ""][:3]
@@ -109,7 +111,6 @@ class ApiRequest:
     """What a handler gets. Methods raise StatusError for what the client got wrong."""
 
     http: web.BaseRequest
-    user: Identity
     #: Calls the apiservers on behalf of the user.
     client: Client
     resource: Resource

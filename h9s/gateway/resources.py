@@ -98,6 +98,7 @@ _SUBRESOURCES = {
     "ReplicaSet": (SCALE,),
     "ReplicationController": (SCALE,),
     "Service": (Subresource("proxy", _PROXY_VERBS, "ServiceProxyOptions"),),
+    "ServiceAccount": (Subresource("token", ("create",), "TokenRequest", "authentication.k8s.io/v1"),),
     "StatefulSet": (SCALE,),
 }
 #: What `kubectl get all` shows.
@@ -118,12 +119,17 @@ _CATEGORY_ALL = frozenset(
 _NOT_STORED = (
     Resource("v1", "Binding", "bindings", True, ("create",)),
     Resource("authentication.k8s.io/v1", "SelfSubjectReview", "selfsubjectreviews", False, ("create",)),
+    Resource("authentication.k8s.io/v1", "TokenReview", "tokenreviews", False, ("create",)),
+    Resource(
+        "authorization.k8s.io/v1", "LocalSubjectAccessReview", "localsubjectaccessreviews", True, ("create",)
+    ),
     Resource(
         "authorization.k8s.io/v1", "SelfSubjectAccessReview", "selfsubjectaccessreviews", False, ("create",)
     ),
     Resource(
         "authorization.k8s.io/v1", "SelfSubjectRulesReview", "selfsubjectrulesreviews", False, ("create",)
     ),
+    Resource("authorization.k8s.io/v1", "SubjectAccessReview", "subjectaccessreviews", False, ("create",)),
     Resource("metrics.k8s.io/v1beta1", "NodeMetrics", "nodes", False, ("get", "list")),
     Resource("metrics.k8s.io/v1beta1", "PodMetrics", "pods", True, ("get", "list")),
 )

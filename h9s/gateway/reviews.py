@@ -1,101 +1,229 @@
-"""SelfSubjectReview, SelfSubjectAccessReview and SelfSubjectRulesReview. The apiservers decide them."""
+"""Requests that are answered but not stored: TokenRequest, and the reviews of tokens, users and permissions.
+The apiservers decide them."""
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 from aiohttp import web
 
+from h9s._pb.access_pb2 import BoundObject, RequestInfo, ReviewAccessResponse, ReviewRulesResponse, UserInfo
 from h9s._pb.cluster_pb2 import ResourceAccess
-from h9s.errors import FieldFault
+from h9s._pb.rbac_pb2 import PolicyRule
+from h9s.api.kubernetes.times import format_time
+from h9s.client import Client
+from h9s.errors import FieldFault, InvalidError, UnsupportedError
 from h9s.gateway.negotiation import require_plain_form
 from h9s.gateway.objects.changes import require_type
 from h9s.gateway.objects.options import field_of
 from h9s.gateway.request import ApiRequest
-from h9s.gateway.resources import RESOURCES
 from h9s.gateway.responses import respond
-from h9s.gateway.status import bad_request, invalid
+from h9s.gateway.status import StatusError, bad_request, invalid
 
 _Document = dict[str, Any]
 
-#: Every verb of every resource and subresource that is served, as (group, resource, subresource, verb).
-_EVERY_ACCESS = sorted(
-    {
-        (resource.group, resource.plural, subresource, verb)
-        for resource in RESOURCES.values()
-        for subresource, verbs in (
-            ("", resource.verbs),
-            *((each.name, each.verbs) for each in resource.subresources.values()),
-        )
-        for verb in verbs
-    }
-)
+_AUTHENTICATION = "authentication.k8s.io"
+#: The fields of a review's attributes -> those of RequestInfo.
+_ATTRIBUTES = {
+    "resourceAttributes": {
+        **{name: name for name in ("namespace", "verb", "resource", "subresource", "name")},
+        "group": "api_group",
+        "version": "api_version",
+    },
+    "nonResourceAttributes": {"path": "path", "verb": "verb"},
+}
+_MAX_BODY_BYTES = 128 * 1024
 
 
 async def review(request: ApiRequest) -> web.StreamResponse:
-    """Answer the creation of one of the three reviews. Nothing is stored."""
+    """Answer the creation of an object of one of `KINDS`."""
+    kind, api_version = request.resource.kind, request.resource.api_version
+    if request.subresource:
+        kind, api_version = "TokenRequest", f"{_AUTHENTICATION}/v1"
+    if len(await request.body()) > _MAX_BODY_BYTES:
+        raise StatusError(413, "RequestEntityTooLarge", f"a {kind} has at most {_MAX_BODY_BYTES} bytes")
     document = await request.document()
-    answer: _Document = {"kind": request.resource.kind, "apiVersion": request.resource.api_version}
-    require_type(document, request.resource.kind, request.resource.api_version)
-    answer["metadata"] = {}
-    if request.resource.kind == "SelfSubjectAccessReview":
-        answer |= await _access(request, document)
-    elif request.resource.kind == "SelfSubjectRulesReview":
-        answer |= await _rules(request, document)
-    else:
-        user = await request.client.review_self()
-        answer["status"] = {
-            "userInfo": {"username": user.name, "groups": [user.role, "system:authenticated"]}
-        }
-    require_plain_form(request.http.headers.get("Accept", ""), request.resource.kind)
-    return respond(request, answer, 201)
+    require_type(document, kind, api_version)
+    require_plain_form(request.http.headers.get("Accept", ""), kind)
+    answer = await KINDS[kind](request, document)
+    return respond(request, {"kind": kind, "apiVersion": api_version, "metadata": {}, **answer}, 201)
 
 
-async def _access(request: ApiRequest, document: _Document) -> _Document:
-    spec = field_of(document, "spec", dict) or {}
-    given = [name for name in ("resourceAttributes", "nonResourceAttributes") if spec.get(name) is not None]
-    if len(given) != 1:
-        fault = FieldFault("spec.resourceAttributes", "give either this or spec.nonResourceAttributes")
-        raise invalid(request.resource.group, request.resource.kind, "", [fault])
-    (name,) = given
-    if name == "resourceAttributes":
-        attributes = _strings(document, name, *ResourceAccess.DESCRIPTOR.fields_by_name, "version")
-        access = ResourceAccess(**{key: value for key, value in attributes.items() if key != "version"})
-        (denial,) = (await request.client.review_self([access])).denials
-    else:
-        attributes = _strings(document, name, "path", "verb")
-        # No path but those of resources is forbidden to a user whom the apiservers accept.
-        await request.client.review_self()
-        denial = ""
-    status = {"allowed": False, "reason": denial} if denial else {"allowed": True}
-    return {"spec": {name: attributes}, "status": status}
+async def _token_request(request: ApiRequest, document: _Document) -> _Document:
+    seconds = field_of(document, "spec.expirationSeconds", int)
+    reference = _strings(document, "spec.boundObjectRef", "kind", "apiVersion", "name", "uid")
+    bound = None
+    if field_of(document, "spec.boundObjectRef", dict) is not None:
+        if reference.get("apiVersion", "v1") != "v1":
+            raise bad_request("spec.boundObjectRef.apiVersion must be v1")
+        bound = BoundObject(**{key: value for key, value in reference.items() if key != "apiVersion"})
+    try:
+        created = await request.client.access.create_token(
+            request.name,
+            request.namespace,
+            audiences=_list(document, "spec.audiences"),
+            # For the apiservers 0 means the default.
+            expiration_seconds=0 if seconds is None else min(max(seconds, 1), 2**62),
+            bound_object=bound,
+        )
+    except InvalidError as error:
+        if not error.faults:
+            raise
+        raise invalid(_AUTHENTICATION, "TokenRequest", request.name, error.faults) from error
+    spec: _Document = {"audiences": list(created.audiences), "expirationSeconds": created.expiration_seconds}
+    spec["boundObjectRef"] = None if bound is None else {**reference, "uid": created.bound_object.uid}
+    return {
+        "metadata": {"name": request.name, "namespace": request.namespace},
+        "spec": spec,
+        "status": {"token": created.token, "expirationTimestamp": format_time(created.expires_at.seconds)},
+    }
+
+
+async def _token_review(request: ApiRequest, document: _Document) -> _Document:
+    token, audiences = field_of(document, "spec.token", str), _list(document, "spec.audiences")
+    if not token:
+        raise bad_request("token is required for TokenReview in authentication")
+    answer = await request.client.access.review_token(token, audiences)
+    status: _Document = {"user": {}, "error": answer.error}
+    if answer.HasField("user"):
+        status = {"authenticated": True, "user": _user(answer.user), "audiences": list(answer.audiences)}
+    return {"spec": _without_empty(token=token, audiences=audiences), "status": status}
+
+
+async def _self(request: ApiRequest, _document: _Document) -> _Document:
+    try:
+        user = await request.client.access.identify()
+    except UnsupportedError:
+        # Apiservers before feature level 5 have only ReviewSelf, and serve only admins.
+        admin = await request.client.review_self()
+        user = UserInfo(username=admin.name, groups=[admin.role, "system:authenticated"])
+    return {"status": {"userInfo": _user(user)}}
+
+
+async def _own_access(request: ApiRequest, document: _Document) -> _Document:
+    spec, access = _access_in(request, document)
+    try:
+        answer = await request.client.access.review_access(access)
+    except UnsupportedError:
+        answer = await _access_by_old_apiserver(request.client, access)
+    return {"spec": spec, "status": _decision(answer)}
+
+
+async def _access_by_old_apiserver(client: Client, access: RequestInfo) -> ReviewAccessResponse:
+    fields = {
+        name: getattr(access, name) for name in ("verb", "resource", "subresource", "namespace", "name")
+    }
+    asked = [] if access.path else [ResourceAccess(group=access.api_group, **fields)]
+    denial = "".join((await client.review_self(asked)).denials)
+    return ReviewAccessResponse(allowed=not denial, reason=denial)
+
+
+async def _subject_access(request: ApiRequest, document: _Document) -> _Document:
+    spec, access = _access_in(request, document)
+    named, groups = _strings(document, "spec", "user", "uid"), _list(document, "spec.groups")
+    if "user" not in named and not groups:
+        raise _invalid(request, "spec.user", "at least one of user or group must be specified")
+    user = UserInfo(username=named.get("user"), uid=named.get("uid"), groups=groups)
+    extra = field_of(document, "spec.extra", dict) or {}
+    for key, values in extra.items():
+        user.extra.add(key=key, values=_list_of_strings(values, f"spec.extra[{key}]"))
+    if request.namespace and (access.path or access.namespace != request.namespace):
+        raise _invalid(request, "spec.resourceAttributes.namespace", "must match metadata.namespace")
+    answer = await request.client.access.review_access(access, user=user, local=bool(request.namespace))
+    return {
+        "metadata": _without_empty(namespace=request.namespace),
+        "spec": spec | named | _without_empty(extra=extra, groups=groups),
+        "status": _decision(answer),
+    }
 
 
 async def _rules(request: ApiRequest, document: _Document) -> _Document:
     namespace = field_of(document, "spec.namespace", str) or ""
     if not 0 < len(namespace) <= 63:
         raise bad_request("spec.namespace must be the name of a namespace")
-    asked = [
-        ResourceAccess(
-            group=group, resource=resource, subresource=subresource, verb=verb, namespace=namespace
+    try:
+        answer = await request.client.access.review_rules(namespace)
+    except UnsupportedError:
+        await request.client.review_self()
+        on_paths = PolicyRule(verbs=["*"], non_resource_urls=["*"])
+        answer = ReviewRulesResponse(
+            rules=[PolicyRule(verbs=["*"], api_groups=["*"], resources=["*"]), on_paths]
         )
-        for group, resource, subresource, verb in _EVERY_ACCESS
-    ]
-    allowed: dict[tuple[str, str], list[str]] = {}
-    for access, denial in zip(asked, (await request.client.review_self(asked)).denials, strict=True):
-        if not denial:
-            resource = f"{access.resource}/{access.subresource}".rstrip("/")
-            allowed.setdefault((access.group, resource), []).append(access.verb)
     status = {
         "resourceRules": [
-            {"verbs": verbs, "apiGroups": [group], "resources": [resource]}
-            for (group, resource), verbs in allowed.items()
+            _without_empty(
+                verbs=list(rule.verbs),
+                apiGroups=list(rule.api_groups),
+                resources=list(rule.resources),
+                resourceNames=list(rule.resource_names),
+            )
+            for rule in answer.rules
+            if rule.resources
         ],
-        "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}],
-        "incomplete": False,
+        "nonResourceRules": [
+            {"verbs": list(rule.verbs), "nonResourceURLs": list(rule.non_resource_urls)}
+            for rule in answer.rules
+            if rule.non_resource_urls
+        ],
+        "incomplete": answer.incomplete,
     }
     return {"spec": {"namespace": namespace}, "status": status}
 
 
-def _strings(document: _Document, name: str, *keys: str) -> dict[str, str]:
-    return {key: value for key in keys if (value := field_of(document, f"spec.{name}.{key}", str))}
+def _access_in(request: ApiRequest, document: _Document) -> tuple[_Document, RequestInfo]:
+    """The attributes of a review: for the answer's spec, and for the apiservers."""
+    spec = field_of(document, "spec", dict) or {}
+    given = [name for name in _ATTRIBUTES if spec.get(name) is not None]
+    if len(given) != 1:
+        raise _invalid(request, "spec.resourceAttributes", "give either this or spec.nonResourceAttributes")
+    (name,) = given
+    attributes = _strings(document, f"spec.{name}", *_ATTRIBUTES[name])
+    return {name: attributes}, RequestInfo(
+        **{_ATTRIBUTES[name][key]: value for key, value in attributes.items()}
+    )
+
+
+def _decision(answer: ReviewAccessResponse) -> _Document:
+    return {"allowed": answer.allowed, **_without_empty(reason=answer.reason)}
+
+
+def _user(user: UserInfo) -> _Document:
+    extra = {each.key: list(each.values) for each in user.extra}
+    return _without_empty(username=user.username, uid=user.uid, groups=list(user.groups), extra=extra)
+
+
+def _strings(document: _Document, path: str, *keys: str) -> dict[str, str]:
+    return {key: value for key in keys if (value := field_of(document, f"{path}.{key}", str))}
+
+
+def _list(document: _Document, path: str) -> list[str]:
+    return _list_of_strings(field_of(document, path, list), path)
+
+
+def _list_of_strings(value: object, path: str) -> list[str]:
+    if value is None:
+        return []
+    if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
+        raise bad_request(f"{path} must be a list of strings")
+    return value
+
+
+def _without_empty(**fields: object) -> _Document:
+    return {name: value for name, value in fields.items() if value}
+
+
+def _invalid(request: ApiRequest, path: str, message: str) -> StatusError:
+    return invalid(request.resource.group, request.resource.kind, "", [FieldFault(path, message)])
+
+
+#: What makes the spec and the status of each kind.
+KINDS: dict[str, Callable[[ApiRequest, _Document], Awaitable[_Document]]] = {
+    "LocalSubjectAccessReview": _subject_access,
+    "SelfSubjectAccessReview": _own_access,
+    "SelfSubjectReview": _self,
+    "SelfSubjectRulesReview": _rules,
+    "SubjectAccessReview": _subject_access,
+    "TokenRequest": _token_request,
+    "TokenReview": _token_review,
+}

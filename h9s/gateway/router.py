@@ -12,7 +12,7 @@ from aiohttp import web
 from h9s.client import Client
 from h9s.clock import Clock
 from h9s.errors import H9sError
-from h9s.gateway import health, resource_metrics, reviews, streams
+from h9s.gateway import authentication, health, resource_metrics, reviews, streams
 from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.discovery import Discovery
 from h9s.gateway.objects.cache import SerializationCache
@@ -68,20 +68,25 @@ class Router:
             "Eviction": deletions.evict,
             "NodeMetrics": resource_metrics.serve,
             "PodMetrics": resource_metrics.serve,
-            "SelfSubjectAccessReview": reviews.review,
-            "SelfSubjectReview": reviews.review,
-            "SelfSubjectRulesReview": reviews.review,
+            **dict.fromkeys(reviews.KINDS, reviews.review),
         }
 
     async def handle(self, http: web.BaseRequest, user: Identity | None) -> web.StreamResponse:
         """Answer a request. `user`: the owner of its verified client certificate, if it has one."""
         request = None
         try:
-            _require_identity(http, user)
-            path = await self._parse_path(http.rel_url.raw_path)
-            if path is None or user is None:
+            if _first_segment(http) in (*health.CHECKS, "version"):
                 return await self._serve_other(http)
-            request = self._request(http, user, path)
+            delegation = authentication.delegation_of(http, user)
+            client = self._client.delegated(delegation)
+            if authentication.needs_check(delegation):
+                await authentication.check(client)
+            if http.path.removesuffix("/") in authentication.ISSUER_PATHS:
+                return await authentication.serve_issuer(http, client)
+            path = await self._parse_path(http.rel_url.raw_path)
+            if path is None:
+                return await self._serve_other(http)
+            request = _request(http, client, path)
             return await self._serve_resource(request, _verb(request, watch=path.watch))
         except StatusError as error:
             status = error
@@ -108,18 +113,6 @@ class Router:
     async def _parse_path(self, raw_path: str) -> ResourcePath | None:
         named = custom_resource_in(raw_path)
         return parse_path(raw_path, await self._definitions.resource(*named) if named else None)
-
-    def _request(self, http: web.BaseRequest, user: Identity, path: ResourcePath) -> ApiRequest:
-        return ApiRequest(
-            http=http,
-            user=user,
-            client=self._client.on_behalf_of(user),
-            resource=path.resource,
-            namespace=path.namespace,
-            name=path.name,
-            subresource=path.subresource,
-            rest=path.rest,
-        )
 
     async def _serve_other(self, http: web.BaseRequest) -> web.StreamResponse:
         if _first_segment(http) in health.CHECKS:
@@ -156,12 +149,16 @@ def _first_segment(http: web.BaseRequest) -> str:
     return http.path.strip("/").partition("/")[0]
 
 
-def _require_identity(http: web.BaseRequest, user: Identity | None) -> None:
-    if user is None and _first_segment(http) not in (*health.CHECKS, "version"):
-        raise StatusError(401, "Unauthorized", "the request has no client certificate; h9s accepts no tokens")
-    # Ignoring these headers would run the request with more rights than the client asked for.
-    if any(name.lower().startswith("impersonate-") for name in http.headers):
-        raise StatusError(403, "Forbidden", "h9s does not support impersonation (--as)")
+def _request(http: web.BaseRequest, client: Client, path: ResourcePath) -> ApiRequest:
+    return ApiRequest(
+        http=http,
+        client=client,
+        resource=path.resource,
+        namespace=path.namespace,
+        name=path.name,
+        subresource=path.subresource,
+        rest=path.rest,
+    )
 
 
 def _verb(request: ApiRequest, *, watch: bool) -> str:

@@ -9,7 +9,7 @@ import socket
 import ssl
 import tempfile
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import IO, NoReturn
 
@@ -19,7 +19,7 @@ from h9s.config import ClientConfig
 from h9s.errors import InvalidError, UsageError
 from h9s.gateway.connection import LINGER_SECONDS, refusal
 from h9s.gateway.passthrough import Passthrough, is_for_apiserver
-from h9s.pki import Identity
+from h9s.pki import ROLE_USER, Identity, Validity
 from h9s.time_limit import time_limit
 
 logger = logging.getLogger(__name__)
@@ -56,10 +56,14 @@ class ClientCertificate:
 def _parse(der: bytes) -> ClientCertificate | None:
     pem = ssl.DER_cert_to_PEM_cert(der).encode()
     try:
-        return ClientCertificate(Identity.of_certificate(pem), CertificateInfo.of(pem))
+        user, info = Identity.of_certificate(pem), CertificateInfo.of(pem)
     except InvalidError as error:
         logger.debug("a client certificate has no identity: %s", error.message)
         return None
+    if user.role == ROLE_USER:
+        # So that the apiservers end its watches and streams in time.
+        user = replace(user, validity=Validity(expires_at=info.not_after, objects=()))
+    return ClientCertificate(user, info)
 
 
 def server_context(config: ClientConfig) -> ssl.SSLContext:

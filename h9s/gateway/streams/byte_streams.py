@@ -5,28 +5,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Coroutine
 from contextlib import asynccontextmanager
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, TypeVar, cast
+
+from h9s.client.http.streams import ByteStream
 
 T = TypeVar("T")
-
-#: How much is read, buffered or sent at a time.
-CHUNK_BYTES = 64 * 1024
 
 
 class ProtocolError(Exception):
     """The client broke the protocol of its connection. The text says how."""
-
-
-class ByteStream(Protocol):
-    """One task may read while others write."""
-
-    async def read(self) -> bytes:
-        """The next bytes; empty at the end."""
-        ...
-
-    async def write(self, data: bytes) -> None:
-        """Returns when there is room for more."""
-        ...
 
 
 async def copy(source: ByteStream, target: ByteStream) -> None:

@@ -12,19 +12,13 @@ import logging
 from aiohttp import web
 
 from h9s._pb import api_pb2
+from h9s.client.http.streams import ByteStream, PodConnection
 from h9s.errors import H9sError
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.status import bad_request
-from h9s.gateway.streams.byte_streams import (
-    ByteStream,
-    ProtocolError,
-    copy,
-    run_with,
-    running,
-    until_first_ends,
-)
+from h9s.gateway.streams.byte_streams import ProtocolError, copy, run_with, running, until_first_ends
 from h9s.gateway.streams.channels import Channel, WebSocketChannels
-from h9s.gateway.streams.pod_calls import PodConnection, check, connect, parse_port
+from h9s.gateway.streams.pod_calls import check, connect, parse_port
 from h9s.gateway.streams.spdy import SpdyConnection
 from h9s.gateway.streams.upgrades import WebSocket, accept_spdy, header_values, wanted_upgrade
 

@@ -9,13 +9,14 @@ import orjson
 from aiohttp import web
 
 from h9s._pb import api_pb2
+from h9s.client.http.streams import CallWriter
 from h9s.client.transport import Duplex
 from h9s.errors import H9sError, UnavailableError
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.status import bad_request
 from h9s.gateway.streams.byte_streams import ProtocolError, run_with
 from h9s.gateway.streams.channels import V5, Channel, WebSocketChannels
-from h9s.gateway.streams.pod_calls import CallWriter, check
+from h9s.gateway.streams.pod_calls import check
 from h9s.gateway.streams.spdy import SpdyConnection
 from h9s.gateway.streams.upgrades import WebSocket, accept_spdy, wanted_upgrade
 from h9s.time_limit import time_limit

@@ -10,7 +10,8 @@ import contextlib
 import zlib
 from collections.abc import Callable
 
-from h9s.gateway.streams.byte_streams import CHUNK_BYTES, ByteStream, ProtocolError, discard
+from h9s.client.http.streams import CHUNK_BYTES, ByteStream
+from h9s.gateway.streams.byte_streams import ProtocolError, discard
 from h9s.gateway.streams.channels import Channel, Multiplexer
 from h9s.gateway.streams.spdy_frames import (
     DICTIONARY,

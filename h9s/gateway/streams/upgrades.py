@@ -8,11 +8,14 @@ from collections.abc import Awaitable, Mapping, Sequence
 
 from aiohttp import WebSocketError, WSCloseCode, WSMsgType, web
 
+from h9s.client.http.streams import CHUNK_BYTES
 from h9s.gateway.status import StatusError, bad_request
-from h9s.gateway.streams.byte_streams import CHUNK_BYTES, ProtocolError
+from h9s.gateway.streams.byte_streams import ProtocolError
 
 #: How long a client may take to read the rest and close. Closing before it does can destroy unread output.
 CLOSE_SECONDS = 300.0
+#: A WebSocket protocol that begins so is a bearer token.
+TOKEN_PROTOCOL = "base64url.bearer.authorization.k8s.io."
 #: As in Kubernetes: some clients send a whole file as one message.
 _MAX_MESSAGE_BYTES = 32 * 1024 * 1024
 #: What fits in a close frame.
@@ -25,6 +28,12 @@ def header_values(http: web.BaseRequest, name: str) -> list[str]:
     return [
         item.strip() for line in http.headers.getall(name, ()) for item in line.split(",") if item.strip()
     ]
+
+
+def websocket_protocols(http: web.BaseRequest) -> list[str]:
+    """The protocols that the client offers, without its token."""
+    offered = header_values(http, "Sec-WebSocket-Protocol")
+    return [protocol for protocol in offered if not protocol.startswith(TOKEN_PROTOCOL)]
 
 
 def wanted_upgrade(http: web.BaseRequest) -> str:
@@ -77,8 +86,11 @@ class WebSocket:
     @classmethod
     async def accept(cls, http: web.BaseRequest, protocols: Sequence[str]) -> WebSocket:
         """Upgrade, with the client's first choice among `protocols`. Raises StatusError."""
-        if offered := header_values(http, "Sec-WebSocket-Protocol"):
+        if offered := websocket_protocols(http):
             _negotiate(offered, protocols)
+        elif header_values(http, "Sec-WebSocket-Protocol"):
+            # aiohttp would log the token as a protocol that it does not know.
+            raise bad_request("a token in Sec-WebSocket-Protocol needs a real protocol beside it")
         response = _WebSocketResponse(
             protocols=protocols,
             compress=False,

@@ -25,7 +25,7 @@ async def test_who_am_i(https):
     assert answer.status == 201
     assert answer.json["status"]["userInfo"] == {
         "username": "alice",
-        "groups": ["h9s:admin", "system:authenticated"],
+        "groups": ["h9s:admin", "system:masters", "system:authenticated"],
     }
 
 

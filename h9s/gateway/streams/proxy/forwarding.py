@@ -3,42 +3,25 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from functools import partial
 
 import h11
 from aiohttp import web
-from aiohttp.http_exceptions import HttpProcessingError
 from multidict import CIMultiDict
 
 from h9s.addresses import format_address
+from h9s.client.http.exchange import Exchange
+from h9s.client.http.tls import TlsStream
 from h9s.errors import NotFoundError, RefusedError, UnavailableError
-from h9s.gateway.bodies import send_continue
 from h9s.gateway.request import ApiRequest
-from h9s.gateway.status import bad_request
-from h9s.gateway.streams.byte_streams import CHUNK_BYTES, copy, run_with, until_first_ends
 from h9s.gateway.streams.pod_calls import connect
 from h9s.gateway.streams.proxy.links import LinkRewriter
-from h9s.gateway.streams.proxy.pod_http import Exchange, TlsStream
+from h9s.gateway.streams.proxy.relay import forwarded_headers, relay, request_head
 from h9s.gateway.streams.proxy.targets import find_target, unavailable
-from h9s.gateway.streams.upgrades import RawConnection, wanted_upgrade
+from h9s.gateway.streams.upgrades import wanted_upgrade
 
 #: A larger page passes with its links as they are.
 _MAX_PAGE_BYTES = 4 * 1024 * 1024
-_HOP_BY_HOP = frozenset(
-    {
-        "connection",
-        "keep-alive",
-        "proxy-authenticate",
-        "proxy-authorization",
-        "proxy-connection",
-        "te",
-        "trailer",
-        "transfer-encoding",
-        "upgrade",
-    }
-)
-#: Credentials are for the cluster, not for a pod. In a compressed page, links could not be rewritten.
-_NOT_FOR_PODS = ("authorization", "accept-encoding", "expect")
 
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
@@ -56,76 +39,28 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
     try:
         async with connect(request.client, request.namespace, target.pod, target.port) as pod:
             exchange = Exchange(await TlsStream(pod).handshake() if target.uses_tls else pod)
-            await exchange.send(head)
-            send_continue(http)
-            return await run_with(_respond(http, exchange, links), _send_body(http, exchange))
+            return await relay(http, head, exchange, partial(_rewrite, links))
     except (NotFoundError, RefusedError, UnavailableError) as error:
         raise unavailable(f"error trying to reach service: {error.message}") from error
 
 
-def _end_to_end(pairs: Iterable[tuple[str, str]]) -> CIMultiDict[str]:
-    """Without the headers that concern only one connection."""
-    headers = CIMultiDict(list(pairs))
-    if "Transfer-Encoding" in headers:
-        headers.popall("Content-Length", None)
-    for name in (*",".join(headers.getall("Connection", ())).split(","), *_HOP_BY_HOP):
-        headers.popall(name.strip(), None)
-    return headers
-
-
 def _request_head(http: web.BaseRequest, prefix: str, path: str, address: str) -> h11.Request:
-    headers = _end_to_end(pair for pair in http.headers.items() if pair[0].lower() not in _NOT_FOR_PODS)
+    headers = forwarded_headers(http)
+    # In a compressed page, links could not be rewritten.
+    headers.popall("Accept-Encoding", None)
     headers.setdefault("Host", address)
     headers["X-Forwarded-Uri"] = prefix + path.partition("?")[0]
-    headers["X-Forwarded-For"] = ", ".join([*headers.getall("X-Forwarded-For", ()), http.remote or "unknown"])
-    if wanted_upgrade(http):
-        headers.update(Connection="Upgrade", Upgrade=http.headers["Upgrade"])
-    else:
-        headers["Connection"] = "close"
-    if http.body_exists and "Content-Length" not in headers:
-        headers["Transfer-Encoding"] = "chunked"
-    try:
-        pairs = [(_raw(name), _raw(value)) for name, value in headers.items()]
-        return h11.Request(method=http.method, target=_raw(path), headers=pairs)
-    except h11.LocalProtocolError as error:
-        raise bad_request(f"the request cannot be passed on: {error}") from error
+    return request_head(http.method, path, headers)
 
 
-def _raw(text: str) -> bytes:
-    return text.encode(errors="surrogateescape")
-
-
-async def _send_body(http: web.BaseRequest, exchange: Exchange) -> None:
-    try:
-        while data := await http.content.read(CHUNK_BYTES):
-            await exchange.send(h11.Data(data))
-        await exchange.send(h11.EndOfMessage())
-    except (HttpProcessingError, web.RequestPayloadError, h11.LocalProtocolError) as error:
-        raise bad_request(f"the body cannot be read: {error}") from error
-
-
-async def _respond(http: web.BaseRequest, exchange: Exchange, links: LinkRewriter) -> web.StreamResponse:
-    head = await exchange.read_head()
-    pairs = [(name.decode(), value.decode(errors="replace")) for name, value in head.headers.raw_items()]
-    headers = _end_to_end(pairs)
-    if head.status_code == 101:
-        client = await RawConnection.accept(http, CIMultiDict(pairs))
-        await client.write(exchange.after_upgrade())
-        await until_first_ends(copy(exchange.stream, client), copy(client, exchange.stream))
-        return client.response
+async def _rewrite(links: LinkRewriter, headers: CIMultiDict[str], exchange: Exchange) -> bytes:
     if "Location" in headers:
         headers["Location"] = links.url(headers["Location"])
-    start = b""
     is_html = headers.get("Content-Type", "").partition(";")[0].strip().lower() == "text/html"
-    if is_html and "Content-Encoding" not in headers and "Content-Range" not in headers:
-        start = await _rewritten_page(exchange, links)
-        headers.popall("Content-Length", None)
-    response = web.StreamResponse(status=head.status_code, headers=headers)
-    await response.prepare(http)
-    await response.write(start)
-    while data := await exchange.read_body():
-        await response.write(data)
-    return response
+    if not is_html or "Content-Encoding" in headers or "Content-Range" in headers:
+        return b""
+    headers.popall("Content-Length", None)
+    return await _rewritten_page(exchange, links)
 
 
 async def _rewritten_page(exchange: Exchange, links: LinkRewriter) -> bytes:

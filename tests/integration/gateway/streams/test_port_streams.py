@@ -176,7 +176,7 @@ async def test_an_upgrade_passes_through_the_proxy(https, target):
         (f"{PODS}/web:70000", 400, "has no port"),
         (f"{PODS}/web:closed", 503, "takes no connection"),
         (f"{PODS}/web:echo", 503, "is not HTTP"),
-        (f"{PODS}/https:web:echo", 503, "TLS with the pod failed"),
+        (f"{PODS}/https:web:echo", 503, "TLS with the server failed"),
         (f"{NAMESPACE}/services/none:80", 404, 'services "none" not found'),
         (f"{NAMESPACE}/services/web:99", 503, "no service port 99"),
         (f"{NAMESPACE}/services/web:unready", 503, "no endpoints available"),

@@ -5,7 +5,8 @@ import zlib
 
 import pytest
 
-from h9s.gateway.streams.byte_streams import CHUNK_BYTES, ProtocolError
+from h9s.client.http.streams import CHUNK_BYTES
+from h9s.gateway.streams.byte_streams import ProtocolError
 from h9s.gateway.streams.spdy import MAX_STREAMS, SpdyConnection
 from h9s.gateway.streams.spdy_frames import (
     DICTIONARY,

@@ -1,0 +1,110 @@
+"""Passes an HTTP request on to another server, and its response back, as they arrive."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+
+import h11
+from aiohttp import web
+from aiohttp.http_exceptions import HttpProcessingError
+from multidict import CIMultiDict
+
+from h9s.client.http.exchange import Exchange
+from h9s.client.http.streams import CHUNK_BYTES
+from h9s.gateway.bodies import send_continue
+from h9s.gateway.status import bad_request
+from h9s.gateway.streams.byte_streams import copy, run_with, until_first_ends
+from h9s.gateway.streams.upgrades import RawConnection, wanted_upgrade, websocket_protocols
+
+#: Changes the headers of a response. It may read the start of the body, and returns what to send for it.
+Rewrite = Callable[[CIMultiDict[str], Exchange], Awaitable[bytes]]
+
+_HOP_BY_HOP = frozenset(
+    {
+        "connection",
+        "keep-alive",
+        "proxy-authenticate",
+        "proxy-authorization",
+        "proxy-connection",
+        "te",
+        "trailer",
+        "transfer-encoding",
+        "upgrade",
+    }
+)
+#: Credentials and identities are for the cluster. Only the gateway names a user to another server.
+_WITHHELD = ("authorization", "impersonate-", "x-remote-", "sec-websocket-protocol", "expect")
+
+
+def forwarded_headers(http: web.BaseRequest) -> CIMultiDict[str]:
+    """The client's headers for a connection that serves only this request."""
+    headers = _end_to_end(pair for pair in http.headers.items() if not pair[0].lower().startswith(_WITHHELD))
+    if protocols := websocket_protocols(http):
+        headers["Sec-WebSocket-Protocol"] = ", ".join(protocols)
+    headers["X-Forwarded-For"] = ", ".join([*headers.getall("X-Forwarded-For", ()), http.remote or "unknown"])
+    if wanted_upgrade(http):
+        headers.update(Connection="Upgrade", Upgrade=http.headers["Upgrade"])
+    else:
+        headers["Connection"] = "close"
+    if http.body_exists and "Content-Length" not in headers:
+        headers["Transfer-Encoding"] = "chunked"
+    return headers
+
+
+def request_head(method: str, target: str, headers: CIMultiDict[str]) -> h11.Request:
+    """Raises StatusError for what HTTP does not allow, such as a line break in a header."""
+    try:
+        pairs = [(_raw(name), _raw(value)) for name, value in headers.items()]
+        return h11.Request(method=method, target=_raw(target), headers=pairs)
+    except h11.LocalProtocolError as error:
+        raise bad_request(f"the request cannot be passed on: {error}") from error
+
+
+async def relay(
+    http: web.BaseRequest, head: h11.Request, exchange: Exchange, rewrite: Rewrite
+) -> web.StreamResponse:
+    """Send the head and the request's body, and answer with the response. Raises H9sError, StatusError."""
+    await exchange.send(head)
+    send_continue(http)
+    return await run_with(_respond(http, exchange, rewrite), _send_body(http, exchange))
+
+
+def _end_to_end(pairs: Iterable[tuple[str, str]]) -> CIMultiDict[str]:
+    """Without the headers that concern only one connection."""
+    headers = CIMultiDict(list(pairs))
+    if "Transfer-Encoding" in headers:
+        headers.popall("Content-Length", None)
+    for name in (*",".join(headers.getall("Connection", ())).split(","), *_HOP_BY_HOP):
+        headers.popall(name.strip(), None)
+    return headers
+
+
+def _raw(text: str) -> bytes:
+    return text.encode(errors="surrogateescape")
+
+
+async def _send_body(http: web.BaseRequest, exchange: Exchange) -> None:
+    try:
+        while data := await http.content.read(CHUNK_BYTES):
+            await exchange.send(h11.Data(data))
+        await exchange.send(h11.EndOfMessage())
+    except (HttpProcessingError, web.RequestPayloadError, h11.LocalProtocolError) as error:
+        raise bad_request(f"the body cannot be read: {error}") from error
+
+
+async def _respond(http: web.BaseRequest, exchange: Exchange, rewrite: Rewrite) -> web.StreamResponse:
+    head = await exchange.read_head()
+    pairs = [(name.decode(), value.decode(errors="replace")) for name, value in head.headers.raw_items()]
+    headers = _end_to_end(pairs)
+    if head.status_code == 101:
+        client = await RawConnection.accept(http, CIMultiDict(pairs))
+        await client.write(exchange.after_upgrade())
+        await until_first_ends(copy(exchange.stream, client), copy(client, exchange.stream))
+        return client.response
+    start = await rewrite(headers, exchange)
+    response = web.StreamResponse(status=head.status_code, headers=headers)
+    await response.prepare(http)
+    await response.write(start)
+    while data := await exchange.read_body():
+        await response.write(data)
+    return response
