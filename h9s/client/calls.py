@@ -111,9 +111,16 @@ class Calls:
         servers.record_leader(server)
         return answer
 
-    async def call_any(self, method: Method[Q, R], request: Q, *, timeout: float | None = None) -> R:
-        """Call the replica that answered last, or another if it does not answer. Raises as `call_leader`."""
-        answer, server = await self._call(method, request, self.servers.for_reading, timeout, WriteAttempts())
+    async def call_any(
+        self, method: Method[Q, R], request: Q, *, timeout: float | None = None, patient: bool = False
+    ) -> R:
+        """Call the replica that answered last, or another if it does not answer. Raises as `call_leader`.
+
+        `patient`: for calls that wait for a webhook; only a broken connection ends an attempt.
+        """
+        answer, server = await self._call(
+            method, request, self.servers.for_reading, timeout, WriteAttempts(), patient=patient
+        )
         self.servers.record_answer(server)
         return answer
 
@@ -153,6 +160,8 @@ class Calls:
         choose: Callable[[set[str]], str | None],
         timeout: float | None,
         attempts: WriteAttempts,
+        *,
+        patient: bool = False,
     ) -> tuple[R, str]:
         """The answer, and the server that gave it. `choose` selects a server that is not yet tried."""
         started = self.clock.monotonic()
@@ -176,7 +185,7 @@ class Calls:
                 await asyncio.sleep(wait)
                 tried.clear()
                 continue
-            limit = min(self.policy.patience(timeouts), deadline - now)
+            limit = deadline - now if patient else min(self.policy.patience(timeouts), deadline - now)
             try:
                 answer = await self.transport.unary(server, method, request, timeout=limit)
             except H9sError as error:

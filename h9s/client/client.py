@@ -35,6 +35,8 @@ if TYPE_CHECKING:
 
 #: How many objects one page of a list has.
 PAGE_SIZE = 500
+#: A conversion webhook may take 30 s.
+_CONVERT_SECONDS = 40.0
 
 
 class Client:
@@ -248,7 +250,9 @@ class Client:
     ) -> Sequence[extensions_pb2.CustomObject]:
         """Custom objects of one kind in another of its versions. Reads return them as they are stored."""
         request = extensions_pb2.ConvertRequest(objects=objects, api_version=api_version)
-        return (await self._calls.call_any(methods.CONVERT, request)).objects
+        return (
+            await self._calls.call_any(methods.CONVERT, request, timeout=_CONVERT_SECONDS, patient=True)
+        ).objects
 
     # -- writes
 

@@ -16,7 +16,7 @@ from h9s.errors import UnsupportedError
 from h9s.gateway.negotiation import JSON
 from h9s.gateway.request import split_path
 from h9s.gateway.resources import RESOURCES
-from h9s.gateway.status import StatusError, bad_request
+from h9s.gateway.status import StatusError, bad_request, unknown_path
 from h9s.gateway.streams.upgrades import TOKEN_PROTOCOL
 from h9s.pki import ROLE_USER, Identity
 
@@ -166,7 +166,7 @@ def _describe(info: RequestInfo, http: web.BaseRequest) -> None:
     group, _, version = path.api_version.rpartition("/")
     resource, name, subresource = [*path.below, "", "", ""][:3]
     if not resource or (subresource and not name):
-        raise bad_request("the path has an empty segment")
+        raise unknown_path()
     info.api_group, info.api_version, info.resource = _field(group), _field(version), _field(resource)
     info.namespace, info.name, info.subresource = _field(path.namespace), _field(name), _field(subresource)
     info.verb = (_VERBS if name else _COLLECTION_VERBS).get(method, method.lower())

@@ -34,6 +34,8 @@ _CODES: dict[type[H9sError], tuple[int, str]] = {
 }
 #: How the apiservers begin a message about one object: `Pod "web"`, `namespace "shop"`.
 _OBJECT = re.compile(r'(\w+) "(.*?)"(?: in namespace "[^"]*")? (not found|already exists|is being deleted)')
+#: A refusal that has Kubernetes' words already.
+_REFUSAL = re.compile(r'[\w.-]+( ".*?")? is forbidden: ')
 _BY_SINGULAR = {kind.singular: RESOURCES.get((kind.api_version, kind.plural)) for kind in KINDS}
 _MAX_CAUSES = 100
 #: By the beginning of a fault's message.
@@ -176,6 +178,8 @@ def _about_object(error: H9sError, resource: Resource, name: str) -> StatusError
         if named and named[3] == "is being deleted":
             cause = f"unable to create new content in namespace {named[2]} because it is being terminated"
             details |= _cause("NamespaceTerminating", error.message, field="metadata.namespace")
+        elif _REFUSAL.match(cause):
+            return StatusError(403, "Forbidden", cause, details)
         subject = f'{resource.qualified_name} "{name}"' if name else resource.qualified_name
         return StatusError(403, "Forbidden", f"{subject} is forbidden: {cause}", details)
     return None

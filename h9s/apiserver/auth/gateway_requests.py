@@ -49,6 +49,9 @@ def needs(request: Attributes, call: Attributes) -> bool:
         return False
     if (request.group, request.resource) == ("", "bindings"):
         request = request._replace(resource="pods", subresource="binding")
+    if request.subresource == "proxy" and len(parts := request.name.split(":")) > 1:
+        # NAME:PORT or SCHEME:NAME:PORT.
+        request = request._replace(name=parts[-2] or request.name)
     group = _STORED_GROUPS.get((request.group, request.resource), request.group)
     if (group, request.resource) != (call.group, call.resource):
         return request.full_resource == "services/proxy" and not group and _reaches_pod(request, call)

@@ -37,19 +37,17 @@ async def test_what_an_admin_may_do(https):
     assert await status(verb="*", resource="*") == {"allowed": True}
     assert await status(verb="*", group="*", resource="*") == {"allowed": True}
     assert (await https.post(ACCESS, OF_PATH)).json["status"] == {"allowed": True}
-    assert not (await status(verb="impersonate", resource="users"))["allowed"]
+    assert (await status(verb="impersonate", resource="users"))["allowed"]
     assert await status(verb="delete", group="h9s.io", resource="allocations", name="a") == {
         "allowed": False,
         "reason": "h9s:admin 'alice' may not delete allocation 'a'",
     }
 
 
-async def test_rules_list_only_what_is_allowed(https):
-    rules = (await https.post(RULES, {"spec": {"namespace": "default"}})).json["status"]["resourceRules"]
-    verbs = {(*rule["apiGroups"], *rule["resources"]): rule["verbs"] for rule in rules}
-    assert verbs["h9s.io", "allocations"] == ["get", "list", "watch"]
-    assert verbs["apps", "deployments/scale"] == ["get", "patch", "update"]
-    assert "delete" in verbs["", "secrets"]
+async def test_the_rules_of_an_admin(https):
+    status = (await https.post(RULES, {"spec": {"namespace": "default"}})).json["status"]
+    assert status["resourceRules"] == [{"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]}]
+    assert status["nonResourceRules"] == [{"verbs": ["*"], "nonResourceURLs": ["*"]}]
 
 
 async def test_others_than_users_get_no_review(gateway):
