@@ -19,7 +19,7 @@ from h9s.errors import InvalidError, UsageError
 
 @group("auth")
 def COMMAND() -> None:
-    """Show who you are and what you may do. With --as, for somebody else."""
+    """Show who you are and what you may do. With --as and --as-group, for somebody else."""
 
 
 @COMMAND.command("can-i")

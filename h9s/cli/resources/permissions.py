@@ -13,6 +13,8 @@ VERBS = (
 URL_VERBS = ("*", "get", "post", "put", "delete", "patch", "head", "options")
 #: Resources that roles name, but that have no stored objects: their groups.
 _NOT_STORED = {
+    **dict.fromkeys(("backups", "clusterstatus", "history", "replicas", "upgrades"), "h9s.io"),
+    "bindings": "",
     "groups": "",
     "uids": "authentication.k8s.io",
     "userextras": "authentication.k8s.io",
@@ -23,6 +25,7 @@ _NOT_STORED = {
     "selfsubjectaccessreviews": "authorization.k8s.io",
     "selfsubjectrulesreviews": "authorization.k8s.io",
 }
+_IN_NAMESPACES = ("bindings", "history", "localsubjectaccessreviews")
 
 
 class Resource(NamedTuple):
@@ -44,7 +47,7 @@ def find_resource(text: str, known: Discovery, *, impersonated: bool = False) ->
     if impersonated and text.lower() in ("user", "users"):
         return Resource("", "users", False)
     if plural in _NOT_STORED and group in ("", _NOT_STORED[plural]):
-        return Resource(_NOT_STORED[plural], plural, plural.startswith("local"))
+        return Resource(_NOT_STORED[plural], plural, plural in _IN_NAMESPACES)
     if (plural, group) == ("events", "events.k8s.io"):
         return Resource(group, plural, True)
     kind = known.find_without_schema(text)

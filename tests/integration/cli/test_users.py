@@ -44,6 +44,7 @@ def test_a_new_user_has_files_that_work_until_revoked(howbectl: Howbectl, run: R
     assert run("user token alice").count(".") == 2
     run("user issue alice --dir second")
     assert ClientConfig.load("second/howbectl.yaml").key != config.key
+    run("--config second/howbectl.yaml cluster renew-certificate")
     assert "alice" in run("--config second/howbectl.yaml auth whoami")
     assert run("user revoke alice") == "user.h9s.io/alice revoked\n"
     for folder in ("alice", "second"):
@@ -56,7 +57,7 @@ def test_a_new_user_has_files_that_work_until_revoked(howbectl: Howbectl, run: R
     [
         ("--dir taken", "taken/kubeconfig exists"),
         ("--dir taken/kubeconfig/below", "cannot write the files"),
-        ("--duration 1m", "600|10 minutes"),
+        ("--duration 1m", "10 minutes"),
         ("--address nowhere", "HOST:PORT"),
     ],
 )
@@ -65,7 +66,7 @@ def test_a_failed_creation_leaves_nothing(howbectl: Howbectl, options: str, said
     Path("taken/kubeconfig").write_text("mine")
     refused = howbectl(f"user create bob {options}")
     assert refused.exit_code
-    assert any(text in refused.stderr for text in said.split("|")), refused.stderr
+    assert said in refused.stderr
     assert "NotFound" in howbectl("get user bob").stderr
     assert sorted(map(str, Path().rglob("*"))) == ["taken", "taken/kubeconfig"]
     assert Path("taken/kubeconfig").read_text() == "mine"

@@ -31,6 +31,13 @@ def test_impersonated_users_are_not_the_kind_user(howbectl: Howbectl) -> None:
     assert groups == [[""], ["h9s.io"]]
 
 
+def test_a_role_can_name_resources_that_are_no_kinds(howbectl: Howbectl) -> None:
+    result = howbectl("create role r --verb=get --resource=history,things.example.com -o yaml")
+    rules = [(rule["apiGroups"], rule["resources"]) for rule in yaml.safe_load(result.stdout)["rules"]]
+    assert rules == [(["example.com"], ["things"]), (["h9s.io"], ["history"])]
+    assert result.stderr == "Warning: the cluster has no definition of things.example.com\n"
+
+
 def test_cluster_roles_have_urls_or_aggregate(howbectl: Howbectl) -> None:
     role = made(howbectl, "clusterrole r --verb=get --non-resource-url=/logs/*")
     assert role["rules"] == [{"verbs": ["get"], "nonResourceURLs": ["/logs/*"]}]

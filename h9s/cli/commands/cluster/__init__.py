@@ -111,8 +111,7 @@ def _status(session: Session, output: str | None) -> None:
 def _renew_certificate(session: Session) -> None:
     """Renew the certificate in the configuration in use, which must still be valid.
 
-    Components renew their certificates automatically. The new administrator's certificate is valid for a
-    year.
+    Components renew their certificates automatically. The new certificate is valid for a year at most.
     """
     from h9s.cli.commands.cluster.certificates import renew_admin_certificate
 

@@ -8,15 +8,15 @@ from typing import Any, TypeVar
 import click
 
 from h9s._pb import rbac_pb2
-from h9s.api.kinds import RBAC_GROUP
+from h9s.api.kinds import RBAC_GROUP, is_custom_group
 from h9s.api.suggestions import suggestion
 from h9s.cli.options import HowbectlGroup, command, creation_options, pass_session
 from h9s.cli.printers.objects import print_warning
 from h9s.cli.resources.labels import parse_labels
-from h9s.cli.resources.permissions import URL_VERBS, VERBS, find_resource
+from h9s.cli.resources.permissions import URL_VERBS, VERBS, Resource, find_resource
 from h9s.cli.resources.write import create_and_report
 from h9s.cli.session import Session
-from h9s.errors import UsageError
+from h9s.errors import InvalidError, UsageError
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -156,7 +156,15 @@ def _resource_rules(
         kind, slash, subresource = text.partition("/")
         if slash and not subresource:
             raise UsageError(f"--resource={text}: the subresource is missing")
-        found = find_resource(kind, session.kinds, impersonated="impersonate" in verbs)
+        try:
+            found = find_resource(kind, session.kinds, impersonated="impersonate" in verbs)
+        except InvalidError:
+            plural, _, group = kind.partition(".")
+            if not plural or not is_custom_group(group):
+                raise
+            # An APIService may serve it, or its definition may come later.
+            print_warning(f"the cluster has no definition of {kind}")
+            found = Resource(group, plural, True)
         by_group.setdefault(found.group, []).append(found.plural + slash + subresource)
     for verb in verbs if by_group else ():
         if verb not in VERBS:

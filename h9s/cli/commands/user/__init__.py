@@ -99,6 +99,9 @@ def _create(session: Session, /, name: str, groups: tuple[str, ...], **options: 
     expiry = session.run(work)
     print_reports([(user, "created")])
     _print_files(order, expiry)
+    if "system:masters" in groups:
+        print_warning("members of system:masters may do everything, whatever roles say")
+        return
     binding = (
         f"create rolebinding {shlex.quote(f'{name}-edit')} --clusterrole=edit --user={shlex.quote(name)}"
     )
