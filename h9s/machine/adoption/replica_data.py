@@ -16,7 +16,7 @@ from h9s.raft.snapshots.inspection import JOURNAL, SNAPSHOTS
 from h9s.yaml_files import read_yaml
 
 #: The identity comes last: without it, the old apiserver does not start again.
-_NAMES = (JOURNAL, SNAPSHOTS, "history", data_dir.SET_ASIDE, data_dir.FILE_NAME)
+_NAMES = (JOURNAL, SNAPSHOTS, "history", data_dir.AUDIT, data_dir.SET_ASIDE, data_dir.FILE_NAME)
 
 
 def separate_replica_data(layout: Layout) -> None:
