@@ -25,7 +25,7 @@ def rule_of(kind: CustomKind) -> Rule:
 def read(kind: CustomKind, document: Document) -> CustomObject:
     """The object of a document. Raises InvalidError for faults of its metadata."""
     obj = CustomObject(plural=kind.plural)
-    _refuse([FieldFault(fault.path, fault.message) for fault in json_mapping.read(obj, document)])
+    _refuse(obj, [FieldFault(fault.path, fault.message) for fault in json_mapping.read(obj, document)])
     return obj
 
 
@@ -41,7 +41,7 @@ def refuse_undeclared(config: CustomObject, kind: CustomKind) -> None:
     refuse_too_deep(content := content_of(config))
     if schema := _schema(kind):
         unknown = prune(content, schema)
-        _refuse([FieldFault(f".{path}", "field not declared in schema") for path in unknown])
+        _refuse(config, [FieldFault(f".{path}", "field not declared in schema") for path in unknown])
 
 
 def has_own_status(kind: CustomKind) -> bool:
@@ -69,6 +69,7 @@ def _schema(kind: CustomKind) -> Schema | None:
     return None if version is None else schema_of(version)
 
 
-def _refuse(faults: list[FieldFault]) -> None:
+def _refuse(obj: CustomObject, faults: list[FieldFault]) -> None:
     if faults:
-        raise InvalidError("; ".join(map(str, faults)), faults=faults)
+        listed = "; ".join(map(str, faults))
+        raise InvalidError(f"{obj.kind} {obj.metadata.name!r} is invalid: {listed}", faults=faults)

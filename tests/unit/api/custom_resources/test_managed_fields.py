@@ -99,7 +99,9 @@ def test_values_may_change_their_type_or_become_null() -> None:
 
 
 def test_undeclared_fields_duplicates_and_deep_nesting_are_refused() -> None:
-    with pytest.raises(InvalidError, match=r"^\.spec\.sise: field not declared in schema$"):
+    with pytest.raises(
+        InvalidError, match=r"^Widget 'w' is invalid: \.spec\.sise: field not declared in schema$"
+    ):
         applied(None, "a", spec={"sise": 1})
     with pytest.raises(InvalidError, match=r'duplicate entries for key \[port=1,protocol="UDP"\]'):
         applied(None, "a", spec={"ports": [{"port": 1}, {"port": 1, "protocol": "UDP"}]})
