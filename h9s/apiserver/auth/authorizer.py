@@ -229,7 +229,7 @@ class Authorizer:
 
         Raises InvalidError if the update of a subresource changes more than that.
         """
-        name = operation.key.name if new is None else new.metadata.name
+        name = operation.key.name if new is None else new.metadata.name or new.metadata.generate_name
         if caller.role != ROLE_USER:
             verb = operation.verb
             # Garbage collectors before feature level 5 change owners with a plain update.
