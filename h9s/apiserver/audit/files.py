@@ -67,10 +67,11 @@ class RotatingWriter:
 
     def _run(self) -> None:
         while not self._stopping.wait(_BATCH_SECONDS):
-            self._write_queued()
-        self._write_queued()
+            self.write_queued()
+        self.write_queued()
 
-    def _write_queued(self) -> None:
+    def write_queued(self) -> None:
+        """Write one batch. The thread does this by itself."""
         lines = [self._queue.popleft() for _ in range(len(self._queue))]
         if not lines:
             return

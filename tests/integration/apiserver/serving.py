@@ -6,17 +6,25 @@ import asyncio
 import random
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import grpc.aio
 
 from h9s import pki
-from h9s._pb import network_pb2
+from h9s._pb import access_pb2, network_pb2
 from h9s.apiserver.auth.server_certificate import Pki, ServerIdentity
 from h9s.apiserver.secret_encryption import SecretKey
 from h9s.apiserver.server import ApiServer
-from h9s.apiserver.settings import PkiSettings, ReplicaSettings, Settings, Timings, default_network
+from h9s.apiserver.settings import (
+    AuditSettings,
+    PkiSettings,
+    ReplicaSettings,
+    Settings,
+    Timings,
+    default_network,
+)
 from h9s.client import Client, RetryPolicy
 from h9s.client.grpc_transport import open_channel
 from h9s.clock import SystemClock
@@ -56,6 +64,16 @@ class Serving:
         config = self.config(name, role)
         return cls(config, clock=CLOCK, rng=random.Random(), retry=PATIENT, name="test")
 
+    async def user(self, admin: Client, name: str, *groups: str) -> Client:
+        """Create a User; returns a client with its certificate."""
+        user = access_pb2.User(spec=access_pb2.UserSpec(groups=groups))
+        user.metadata.name = name
+        await admin.create(user)
+        key, request = pki.make_csr(name)
+        issued = await admin.access.issue_certificate(name, request)
+        config = ClientConfig((self.address,), CA.certificate, issued.certificate_pem, key)
+        return Client(config, clock=CLOCK, rng=random.Random(), retry=PATIENT, name="test")
+
     def channel(self, name: str = "root", role: str = pki.ROLE_ADMIN) -> grpc.aio.Channel:
         return open_channel(self.address, self.config(name, role))
 
@@ -82,6 +100,7 @@ async def serving(
     administration: Any = None,
     network: network_pb2.ClusterNetwork | None = None,
     identity: ServerIdentity | None = None,
+    audit: Path | None = None,
     **timings: Any,
 ) -> AsyncIterator[Serving]:
     """Serve until the block ends."""
@@ -91,7 +110,7 @@ async def serving(
     )
     server = ApiServer(
         store,
-        settings=settings(network, **timings),
+        settings=replace(settings(network, **timings), audit=audit and AuditSettings(audit)),
         identity=identity or ServerIdentity(Pki(ca=CA, credential=credential), settings=None, clock=CLOCK),
         clock=CLOCK,
         rng=random.Random(),

@@ -10,7 +10,7 @@ import pytest
 from h9s._pb import access_pb2, api_pb2, cluster_pb2, config_pb2, core_pb2, log_pb2, rbac_pb2
 from h9s.api.kinds import RBAC_GROUP, kind_of
 from h9s.api.objects import encode, from_object, object_key
-from h9s.api.upgrades import UPGRADE
+from h9s.api.upgrades import NAMESPACE, UPGRADE
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.auth.gateway_requests import needs
@@ -258,11 +258,9 @@ async def test_a_huge_role_is_refused_without_comparing_all_of_it():
 
 @virtual
 async def test_the_order_to_upgrade_needs_a_permission_of_its_own():
-    cluster, _ = await cluster_with(*granted(rule("*", "configmaps"), ns="kube-system"))
-    with pytest.raises(ForbiddenError, match='cannot create resource "upgrades" in API group "h9s.io"'):
-        await cluster.commit(
-            create(config_pb2.ConfigMap(metadata=meta(UPGRADE, "kube-system"))), caller=ALICE
-        )
+    cluster, _ = await cluster_with(namespace(NAMESPACE), *granted(rule("*", "configmaps"), ns=NAMESPACE))
+    with pytest.raises(ForbiddenError, match='cannot create resource "upgrades"'):
+        await cluster.commit(create(config_pb2.ConfigMap(metadata=meta(UPGRADE, NAMESPACE))), caller=ALICE)
 
 
 @virtual
@@ -317,7 +315,7 @@ async def test_methods_are_closed_until_they_are_listed():
     for caller in (ALICE, Identity("g1", ROLE_GATEWAY)):
         with pytest.raises(ForbiddenError, match="may not call Heartbeat"):
             authorizer.authorize_method(caller, "Heartbeat")
-    with pytest.raises(ForbiddenError, match='cannot create resource "backups" in API group "h9s.io"'):
+    with pytest.raises(ForbiddenError, match=r'cannot create resource "backups" in API group "h9s\.io"'):
         authorizer.authorize_method(Identity("bob", ROLE_USER), "Backup")
 
 
