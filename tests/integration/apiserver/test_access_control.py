@@ -14,6 +14,7 @@ from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s.api.custom_kinds import kind_of_definition
 from h9s.api.kinds import ALL_KINDS_LEVEL, is_unknown_kind
 from h9s.client import operations
+from h9s.client.transport import WATCH
 from h9s.errors import CompactedError, ForbiddenError, InvalidError, NotFoundError, UnauthenticatedError
 from tests.integration.apiserver.serving import serving
 from tests.unit.api.custom_resources.samples import definition, widget
@@ -28,6 +29,11 @@ def secret(name="password", ns="default"):
 
 async def create_all(client, *objects):
     return await client.commit([operations.create(each) for each in objects])
+
+
+def one_watch(api, client, key):
+    """A single stream: the client's own would hide its end by opening another."""
+    return aclosing(client._transport.stream(api.address, WATCH, api_pb2.WatchRequest(key=key)))
 
 
 async def drain(batches):
@@ -58,7 +64,7 @@ async def test_reads_need_their_permissions_and_a_watch_ends_without_its_own():
                 with pytest.raises(ForbiddenError, match=f'User "alice" cannot {missing}'):
                     await refused
             assert (await alice.cluster_status()).cluster_id == "test"
-            async with aclosing(alice.watch(core_pb2.Pod, "default", name="a")) as batches:
+            async with one_watch(api, alice, operations.key_of(pod("a"))) as batches:
                 await anext(batches)
                 await admin.delete(rbac_pb2.RoleBinding, "granted", "default")
                 with pytest.raises(ForbiddenError, match="cannot watch"):
@@ -154,7 +160,7 @@ async def test_custom_objects_are_read_until_their_definition_is_deleted():
                 request = api_pb2.ListRequest(key=api_pb2.ObjectKey(feature_level=level))
                 listed = await api_pb2_grpc.ObjectsStub(channel).List(request)
             assert any(each.value.type_url == kind.type_url for each in listed.objects) is is_shown
-        async with aclosing(admin.watch(kind)) as batches:
+        async with one_watch(api, admin, operations.key_of(kind)) as batches:
             await anext(batches)
             ending = await admin.delete(CustomResourceDefinition, "widgets.example.com")
             await admin.delete(kind, "w", "default")

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from h9s.apiserver.data import data_dir
-from h9s.apiserver.settings import Settings, Timings
+from h9s.apiserver.settings import AuditSettings, Settings, Timings
 from h9s.errors import UsageError
 from h9s.raft.settings import HistorySettings
 
@@ -50,6 +50,15 @@ def test_a_whole_file_is_understood(tmp_path):
     assert settings.pki.certificate == Path("/etc/r1.crt")
     assert settings.replicas[1].join_address == "127.0.0.1:7413"
     assert settings.timings == Timings(election_timeout_ms=(200, 400), node_grace_period_ms=9000)
+
+
+def test_the_audit_log_is_beside_the_data_unless_it_is_moved_or_turned_off(tmp_path):
+    assert load(tmp_path, GOOD).audit == AuditSettings(tmp_path / "data" / "audit" / "audit.log")
+    moved = changed(audit={"enabled": True, "path": "a.log", "maxBytes": 1000, "maxFiles": 2})
+    assert load(tmp_path, moved).audit == AuditSettings(tmp_path / "a.log", 1000, 2)
+    assert load(tmp_path, changed(audit={"enabled": False})).audit is None
+    with pytest.raises(UsageError, match=r"audit\.maxFiles: expected a positive number"):
+        load(tmp_path, changed(audit={"maxFiles": 0}))
 
 
 def test_what_is_optional_may_be_missing(tmp_path):
