@@ -91,6 +91,13 @@ class Definitions:
         """The resources of all definitions. While none changes, they are the same objects."""
         return tuple(each for name in sorted(self._known) for each in self._known[name].resources.values())
 
+    async def has_changed(self, resource: Resource) -> bool:
+        """Whether the resource is a custom one, and another spec has replaced that of its definition."""
+        if not isinstance(resource, CustomResource):
+            return False
+        known, _ = await self._current(resource.definition.metadata.name)
+        return known is not None and not _has_same_spec(known.definition, resource.definition)
+
     async def until_outdated(self, resource: CustomResource) -> None:
         """Return when the definition has another spec, is gone, or cannot be followed any longer."""
         name = resource.definition.metadata.name

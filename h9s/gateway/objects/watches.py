@@ -67,7 +67,7 @@ async def watch(
     renderer = Renderer(request, clock)
     if renderer.media_type == YAML:
         raise StatusError(406, "NotAcceptable", f"a watch is sent as {JSON} or {PROTOBUF}")
-    events = _Watch(request, renderer, cache, clock)
+    events = _Watch(request, renderer, cache, definitions, clock)
     async with (
         _ending_with_definition(events, request.resource, definitions),
         aclosing(events.batches()) as batches,
@@ -149,8 +149,14 @@ class _Watch:
     """The events of one watch."""
 
     def __init__(
-        self, request: ApiRequest, renderer: Renderer, cache: SerializationCache, clock: Clock
+        self,
+        request: ApiRequest,
+        renderer: Renderer,
+        cache: SerializationCache,
+        definitions: Definitions,
+        clock: Clock,
     ) -> None:
+        self._definitions = definitions
         self._request, self._renderer, self._cache, self._clock = request, renderer, cache, clock
         options = ListOptions.of(request, watch=True)
         if request.name:
@@ -223,7 +229,10 @@ class _Watch:
             require_leader=True,
         )
         async with aclosing(self._request.client.stored.watch(wanted)) as responses:
-            yield await self._advance(await anext(responses))
+            response = await anext(responses)
+            if await self._is_too_new(response):
+                return
+            yield await self._advance(response)
             with suppress(TimeoutError):
                 while (remaining := self._deadline - self._clock.monotonic()) > 0:
                     try:
@@ -231,7 +240,13 @@ class _Watch:
                             response = await anext(responses)
                     finally:
                         self._waiting = None
+                    if await self._is_too_new(response):
+                        return
                     yield await self._advance(response) or self._bookmark()
+
+    async def _is_too_new(self, response: api_pb2.WatchResponse) -> bool:
+        """The old schema would remove new fields from its objects. The client's next watch gets them."""
+        return bool(response.events) and await self._definitions.has_changed(self._request.resource)
 
     async def _advance(self, response: api_pb2.WatchResponse) -> list[_Event]:
         changes = []

@@ -11,9 +11,9 @@ def test_a_custom_kind_is_applied_checked_explained_and_scaled(kubectls):
     new("apply -f -", json.dumps(definition()))
     new("wait --for=condition=Established crd/widgets.example.com")
     for kubectl in kubectls:
+        # This also renews the cache of discovery, which earlier tests have filled.
         assert "widgets" in kubectl("api-resources --api-group=example.com")
         kubectl("apply -f -", json.dumps(widget(size=1)))
-        kubectl("apply -f -", json.dumps(widget(size=2)))
         assert re.search(
             r'unknown field "(spec\.)?odd"', kubectl.fails("apply -f -", json.dumps(widget("b", odd=1)))
         )

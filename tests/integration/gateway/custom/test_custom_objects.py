@@ -166,6 +166,13 @@ async def test_a_watch_ends_with_its_definition_and_only_then(https, monkeypatch
     assert (await https.get(WIDGETS)).status == 404
 
 
+async def test_a_watch_sends_no_object_that_is_newer_than_its_schema(https):
+    async with https.session.get(WIDGETS, params={"watch": "1"}) as response:
+        await redefine(https, f"{SPEC_FIELDS}/shape", {"type": "string"})
+        await created(https, WIDGETS, widget(shape="round"))
+        assert await response.read() == b""
+
+
 async def test_a_large_object_is_listed_and_watched_like_others(https):
     ports = [{"name": f"{number:0900}"} for number in range(100)]
     made = [
