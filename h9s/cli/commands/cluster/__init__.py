@@ -111,7 +111,8 @@ def _status(session: Session, output: str | None) -> None:
 def _renew_certificate(session: Session) -> None:
     """Renew the certificate in the configuration in use, which must still be valid.
 
-    Components renew their certificates automatically. The new certificate is valid for a year at most.
+    Components renew their certificates automatically. An administrator's new certificate is valid for a
+    year, a user's for as long as the old one was.
     """
     from h9s.cli.commands.cluster.certificates import renew_admin_certificate
 
