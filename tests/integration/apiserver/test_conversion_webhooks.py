@@ -5,6 +5,7 @@ import pytest
 from h9s import pki
 from h9s._pb import extensions_pb2
 from h9s.api.custom_kinds import content_of
+from h9s.api.kinds import RBAC_GROUP
 from h9s.api.manifests import codec
 from h9s.errors import AdmissionError, ForbiddenError, InvalidError
 from tests.integration.apiserver.serving import serving
@@ -113,3 +114,18 @@ async def test_bad_calls_do_not_reach_the_webhook(hooks, api, client):
         with pytest.raises(ForbiddenError):
             await howbelet.convert([timer()], V2)
     assert not hooks.http
+
+
+async def test_a_user_converts_only_where_a_role_names_the_kind(hooks, api, client):
+    head = {"apiVersion": f"{RBAC_GROUP}/v1", "metadata": {"name": "timers", "namespace": "default"}}
+    rule = {"apiGroups": ["example.com"], "resources": ["timers"], "verbs": ["list"]}
+    binding = {"roleRef": {"kind": "Role", "name": "timers"}, "subjects": [{"kind": "User", "name": "bob"}]}
+    await client.create(codec.from_dict({**head, "kind": "Role", "rules": [rule]}))
+    await client.create(codec.from_dict({**head, "kind": "RoleBinding", **binding}))
+    elsewhere = timer()
+    elsewhere.metadata.namespace = "kube-system"
+    async with await api.user(client, "bob") as bob:
+        with pytest.raises(ForbiddenError, match="kube-system"):
+            await bob.convert([timer(), elsewhere], V2)
+        assert not hooks.http
+        assert content_of((await bob.convert([timer()], V2))[0]) == {"seconds": 180}
