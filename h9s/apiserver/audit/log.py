@@ -10,6 +10,7 @@ import asyncio
 import itertools
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
+from functools import lru_cache
 from typing import NoReturn, Protocol
 from urllib.parse import unquote
 
@@ -32,14 +33,14 @@ from h9s.pki import Identity
 #: Of each text in a line: callers choose them.
 _MAX_LENGTH = 512
 _MAX_ANNOTATIONS = 32
-_MAX_ANNOTATION_LENGTH = 2048
+_MAX_NOTE_LENGTH = 2048
 #: Of a commit that has failed, and so may have any number of operations.
-_MAX_FAILED_OPERATIONS = 1000
-_OPTIONS = orjson.OPT_APPEND_NEWLINE | orjson.OPT_UTC_Z
+_MAX_OPEN_OPERATIONS = 1000
+_MAX_CACHED = 1024
+_CALLER_FIELDS = ("user", "role", "groups", "impersonator", "gateway", "source", "userAgent")
 _FIELDS = ("verb", "apiGroup", "resource", "subresource", "namespace", "name", "path")
 _SECRET = kind_of(config_pb2.Secret)
-
-_Line = dict[str, object]
+_CHECK = api_pb2.Operation.CHECK
 
 
 class _Committed(Protocol):
@@ -57,6 +58,9 @@ class AuditLog:
     def __init__(self, settings: AuditSettings | None, *, definitions: Definitions, clock: Clock) -> None:
         self._definitions = definitions
         self._clock = clock
+        self._last_caller: Identity | None = None
+        self._who = b""
+        self._actions: dict[tuple[object, ...], bytes] = {}
         self._writer = settings and RotatingWriter(settings, describe_loss=self._describe_loss)
 
     async def run(self) -> NoReturn:
@@ -80,7 +84,8 @@ class AuditLog:
         """One line. `caller`: None if unknown. `details`: further fields, of which empty ones are left out;
         never a credential."""
         if self._writer is not None:
-            self._writer.append(_encode(self._line(caller, error, details), attributes))
+            fields = b"" if attributes is None else _fields(dict(zip(_FIELDS, attributes, strict=True)))
+            self._writer.append(b"%b%b%b}\n" % (self._head(caller, error), fields, _fields(details)))
 
     def record_refusal(self, caller: Identity | None, error: H9sError, *, method: str, peer: str) -> None:
         """A call that was forbidden, or whose caller is not authenticated. `peer`: as gRPC names it."""
@@ -102,53 +107,64 @@ class AuditLog:
         if self._writer is None or isinstance(result, NotLeaderError):
             return
         operations = request.operations
-        notes = annotations and {
-            key[:_MAX_LENGTH]: value[:_MAX_ANNOTATION_LENGTH]
-            for key, value in itertools.islice(annotations.items(), _MAX_ANNOTATIONS)
-        }
         if isinstance(result, H9sError):
-            line = self._line(caller, result, {"dryRun": request.dry_run, "annotations": notes})
+            head, results = self._head(caller, result), None
             # After a timeout or the loss of the leadership, all may have been carried out.
+            is_open = result.operation is None and result.retriable
             first = result.operation or 0
-            count = 1 if result.operation is not None or not result.retriable else _MAX_FAILED_OPERATIONS
-            for operation in operations[first : first + count]:
-                self._writer.append(_encode(line, self._attributes(operation, None)))
-            return
-        details = {"revision": result.revision, "dryRun": request.dry_run, "replayed": result.replayed}
-        line = self._line(caller, None, {**details, "annotations": notes} if notes else details)
-        for operation, stored in zip(operations, result.results, strict=False):
-            if operation.verb != api_pb2.Operation.CHECK or operation.key.kind == _SECRET.kind:
-                self._writer.append(_encode(line, self._attributes(operation, stored)))
+            indexes = range(len(operations))[first : first + (_MAX_OPEN_OPERATIONS if is_open else 1)]
+        else:
+            head, results = b'%b,"revision":%d' % (self._head(caller, None), result.revision), result.results
+            head += b',"replayed":true' if result.replayed else b""
+            indexes = range(len(operations))
+        if request.dry_run:
+            head += b',"dryRun":true'
+        if annotations:
+            notes = itertools.islice(annotations.items(), _MAX_ANNOTATIONS)
+            head += _fields(
+                {"annotations": {key[:_MAX_LENGTH]: text[:_MAX_NOTE_LENGTH] for key, text in notes}}
+            )
+        for index in indexes:
+            operation = operations[index]
+            if results is None or operation.verb != _CHECK or operation.key.kind == _SECRET.kind:
+                self._writer.append(head + self._tail(operation, results[index] if results else None))
 
-    def _attributes(
-        self, operation: api_pb2.Operation, stored: tuple[str, bytes, int, int] | None
-    ) -> Attributes | None:
-        """None for an operation that makes no sense."""
+    def _head(self, caller: Identity | None, error: H9sError | None) -> bytes:
+        """The beginning of a line: when, who, and the outcome. Every write passes here, so parts that repeat
+        are encoded once."""
+        second, fraction = divmod(self._clock.wall(), 1)
+        if caller is not self._last_caller:
+            self._last_caller, self._who = caller, b"" if caller is None else _who(caller)
+        outcome: bytes = b',"outcome":"OK"'
+        if error is not None:
+            is_refusal = isinstance(error, ForbiddenError | UnauthenticatedError)
+            outcome = _fields({"outcome": error.reason, "message": error.message if is_refusal else ""})
+        return b'{"time":"%b.%03dZ"%b%b' % (_time_of(second), fraction * 1000, self._who, outcome)
+
+    def _tail(self, operation: api_pb2.Operation, stored: tuple[str, bytes, int, int] | None) -> bytes:
+        """The end of a line: what the operation does to which object, if it makes sense."""
         try:
             kind, namespace, name = target_of(operation)
         except InvalidError:
-            return None
+            return b"}\n"
         if isinstance(kind, CustomKind):
             kind = self._definitions.custom_kinds().by_name(kind.group, kind.kind) or kind
         if not name and stored is not None and stored[1]:
             name = from_any(PbAny(type_url=stored[0], value=stored[1])).metadata.name
-        return operation_attributes(operation, kind, namespace, name)
-
-    def _line(self, caller: Identity | None, error: H9sError | None, details: Mapping[str, object]) -> _Line:
-        line: _Line = {"time": datetime.fromtimestamp(self._clock.wall(), UTC)}
-        if caller is not None:
-            _add_caller(line, caller)
-        line["outcome"] = "OK" if error is None else error.reason
-        if isinstance(error, ForbiddenError | UnauthenticatedError):
-            line["message"] = error.message[:_MAX_LENGTH]
-        for key, value in details.items():
-            if value:
-                line[key] = value[:_MAX_LENGTH] if isinstance(value, str) else value
-        return line
+        key = (operation.verb, operation.patch, operation.subresource, kind.resource, namespace)
+        action = self._actions.get(key)
+        if action is None:
+            attributes = operation_attributes(operation, kind, namespace, "")
+            action = _fields(dict(zip(_FIELDS, attributes, strict=True)))
+            if len(self._actions) >= _MAX_CACHED:
+                self._actions.clear()
+            if stored is not None:
+                # The texts of a failed operation may have any length.
+                self._actions[key] = action
+        return b'%b,"name":%b}\n' % (action, orjson.dumps(name[:_MAX_LENGTH]))
 
     def _describe_loss(self, count: int) -> bytes:
-        time = datetime.fromtimestamp(self._clock.wall(), UTC)
-        return orjson.dumps({"time": time, "lostLines": count}, option=_OPTIONS)
+        return b'{"time":"%b.000Z","lostLines":%d}\n' % (_time_of(self._clock.wall() // 1), count)
 
 
 def address_of_peer(peer: str) -> str:
@@ -156,21 +172,31 @@ def address_of_peer(peer: str) -> str:
     return unquote(peer.partition(":")[2])
 
 
-def _add_caller(line: _Line, caller: Identity) -> None:
-    line["user"], line["role"] = caller.name[:_MAX_LENGTH], caller.role
-    if caller.groups:
-        line["groups"] = caller.groups
-    if caller.impersonator is not None:
-        line["impersonator"] = caller.impersonator.name[:_MAX_LENGTH]
-    if caller.gateway:
-        line["gateway"] = caller.gateway
-    if caller.source:
-        line["source"] = caller.source[:_MAX_LENGTH]
-    if caller.request is not None and caller.request.user_agent:
-        line["userAgent"] = caller.request.user_agent[:_MAX_LENGTH]
+@lru_cache(maxsize=2)
+def _time_of(second: float) -> bytes:
+    return datetime.fromtimestamp(second, UTC).strftime("%Y-%m-%dT%H:%M:%S").encode()
 
 
-def _encode(line: _Line, attributes: Attributes | None) -> bytes:
-    if attributes is not None:
-        line = line | {key: text[:_MAX_LENGTH] for key, text in zip(_FIELDS, attributes, strict=True) if text}
-    return orjson.dumps(line, option=_OPTIONS)
+def _who(caller: Identity) -> bytes:
+    return _caller_fields(
+        caller.name,
+        caller.role,
+        caller.groups,
+        caller.impersonator and caller.impersonator.name,
+        caller.gateway,
+        caller.source,
+        caller.request and caller.request.user_agent[:_MAX_LENGTH],
+    )
+
+
+@lru_cache(maxsize=_MAX_CACHED)
+def _caller_fields(*values: object) -> bytes:
+    return _fields(dict(zip(_CALLER_FIELDS, values, strict=True)))
+
+
+def _fields(values: Mapping[str, object]) -> bytes:
+    """`,"a":1,"b":2`, without empty values and with long texts cut."""
+    kept = {
+        key: each[:_MAX_LENGTH] if isinstance(each, str) else each for key, each in values.items() if each
+    }
+    return b"," + orjson.dumps(kept)[1:-1] if kept else b""

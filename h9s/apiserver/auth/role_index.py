@@ -27,7 +27,7 @@ ROLE_BINDING = kind_of(rbac_pb2.RoleBinding)
 CLUSTER_ROLE_BINDING = kind_of(rbac_pb2.ClusterRoleBinding)
 
 #: How much is decoded in one turn of the event loop: a few milliseconds. An object counts at least 200.
-_SLICE_BYTES = 100_000
+_SLICE_BYTES = 50_000
 _OBJECT_BYTES = 200
 _MAX_CACHED = 4096
 

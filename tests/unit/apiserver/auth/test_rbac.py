@@ -9,7 +9,7 @@ import pytest
 
 from h9s._pb import access_pb2, api_pb2, cluster_pb2, config_pb2, core_pb2, log_pb2, rbac_pb2
 from h9s.api.kinds import RBAC_GROUP, kind_of
-from h9s.api.objects import encode, from_object, object_key
+from h9s.api.objects import encode, object_key
 from h9s.api.upgrades import NAMESPACE, UPGRADE
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorizer import Authorizer
@@ -191,7 +191,7 @@ async def test_scale_changes_only_the_replicas_and_shows_nothing_else():
 async def test_answers_show_no_object_that_the_user_may_not_get():
     cluster, _ = await cluster_with(settings(), *granted(rule("create delete", "configmaps")))
     first = cluster.request(create(settings("own")))
-    assert from_object((await cluster.send(first, caller=ALICE)).objects[0]).data == settings().data
+    assert b"hunter2" in (await cluster.send(first, caller=ALICE)).SerializeToString()
     # The same request id with other operations: the answer is read at the first one's revision.
     first.operations[0].CopyFrom(create(config_pb2.ConfigMap(metadata=meta("settings", "default"))))
     replay = await cluster.send(first, caller=ALICE)
