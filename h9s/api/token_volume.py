@@ -45,6 +45,11 @@ def is_automatic(volume: volumes_pb2.Volume) -> bool:
     return volume.name == NAME and volume.HasField("projected")
 
 
+def is_unchanged(volume: volumes_pb2.Volume) -> bool:
+    """Whether it is the volume exactly as admission adds it: valid, and with all defaults."""
+    return volume.name == NAME and volume == _VOLUME
+
+
 def add(spec: core_pb2.PodSpec) -> None:
     """Mount the volume in every container that has nothing at its path, in place. May be repeated.
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import lru_cache
 
 from h9s._pb import core_pb2, meta_pb2, probes_pb2, volumes_pb2
+from h9s.api import token_volume
 from h9s.api.defaults.storage import claim_spec_defaults
 from h9s.api.quantity import make_canonical
 
@@ -43,7 +44,8 @@ def pod_spec_defaults(spec: core_pb2.PodSpec) -> None:
     for ephemeral in spec.ephemeral_containers:
         _container(ephemeral)
     for volume in spec.volumes:
-        _volume(volume)
+        if not token_volume.is_unchanged(volume):
+            _volume(volume)
 
 
 def use_ports_of_the_host(spec: core_pb2.PodSpec) -> None:

@@ -37,7 +37,10 @@ def test_every_container_mounts_a_volume_that_is_valid_and_has_its_defaults():
     created = World().commit_one(create(with_data()))
     assert (volumes(created), mounts(created)) == (["data", NAME], [[NAME], ["data", NAME]])
     again = copy_of(created)
+    # Defaults are skipped for the volume under its own name.
+    again.spec.volumes[1].name = "other"
     set_defaults(again)
+    again.spec.volumes[1].name = NAME
     assert again == created
     again.metadata.resource_version = ""
     assert not validation.validate_create(again)
