@@ -65,6 +65,7 @@ from h9s.apiserver.secret_encryption import SecretEncryption, SecretKey
 from h9s.apiserver.settings import Settings
 from h9s.apiserver.system_objects.address_repair import AddressRepair
 from h9s.apiserver.system_objects.bootstrap import create_system_objects
+from h9s.apiserver.system_objects.extension_authentication import ExtensionAuthentication
 from h9s.apiserver.system_objects.gateway_monitor import GatewayMonitor
 from h9s.apiserver.system_objects.roles import SystemRoles
 from h9s.apiserver.system_objects.services import SystemServices
@@ -335,6 +336,9 @@ class ApiServer:
         await create_system_objects(self._store, self._committer, network=self._settings.network)
         roles = SystemRoles(self._store, self._committer)
         await roles.check()
+        extensions = ExtensionAuthentication(self._store, self._committer, self._identity)
+        await extensions.check()
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(roles.run(), name="system-roles")
+            tasks.create_task(extensions.run(), name="extension-authentication")
             await SystemServices(self._store, self._committer, self._gateways).run()

@@ -210,10 +210,17 @@ class Client:
         """
         key = ops.key_of(cls, name, namespace)
         if after_revision is None:
-            now = await self._calls.call_any(
-                methods.LIST,
-                api_pb2.ListRequest(key=ops.key_of(cls, "", namespace), limit=1, metadata_only=metadata_only),
+            # Not at the top: commands start faster without.
+            from h9s.api.fields import FieldRequirement
+
+            first = api_pb2.ListRequest(
+                key=ops.key_of(cls, "", namespace), limit=1, metadata_only=metadata_only
             )
+            # A user may have the permission only for this name.
+            first.field_selector = (
+                str(FieldRequirement("metadata.name", True, name)) if name else field_selector
+            )
+            now = await self._calls.call_any(methods.LIST, first)
             after_revision = now.revision
         request = api_pb2.WatchRequest(
             key=key,

@@ -102,9 +102,8 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
     async with Client(
         config, clock=clock, rng=system_random(), name=COMPONENT, transport=transport
     ) as client:
-        server = Server(
-            Router(client, clock=clock).handle, config, clock=clock, apiservers=lambda: client.servers
-        )
+        router = Router(client, clock=clock)
+        server = Server(router.handle, config, clock=clock, apiservers=lambda: client.servers)
         listening = listen(*arguments.address)
         bound = listening.getsockname()[1]
         host, port = arguments.advertise_address or arguments.address
@@ -114,6 +113,7 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
         async with asyncio.TaskGroup() as group:
             renewal = CertificateRenewal(arguments.client_config, client, on_change=server.use)
             group.create_task(renewal.run(), name="certificate")
+            group.create_task(router.aggregator.run(), name="aggregator")
             group.create_task(server.run(listening), name="server")
             group.create_task(_announce(client, format_address(host, port or bound)), name="announcements")
 

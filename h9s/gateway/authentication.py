@@ -61,13 +61,17 @@ def delegation_of(http: web.BaseRequest, holder: Identity | None) -> Delegation:
     return delegation
 
 
+def has_fixed_role(delegation: Delegation) -> bool:
+    """Whether the certificate alone decides what the request may do: nothing can revoke it."""
+    return delegation.role not in ("", ROLE_USER) and not delegation.HasField("impersonate")
+
+
 def needs_check(delegation: Delegation) -> bool:
     """Whether an apiserver must accept the request before the gateway reads its body or answers by itself.
 
-    Not for the fixed roles, for which the certificate is enough; nor for a plain read, whose only call is
-    checked anyway.
+    Not for the fixed roles; nor for a plain read, whose calls are checked anyway.
     """
-    if delegation.role not in ("", ROLE_USER) and not delegation.HasField("impersonate"):
+    if has_fixed_role(delegation):
         return False
     info = delegation.request
     resource = RESOURCES.get((f"{info.api_group}/{info.api_version}".removeprefix("/"), info.resource))

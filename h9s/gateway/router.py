@@ -13,6 +13,7 @@ from h9s.client import Client
 from h9s.clock import Clock
 from h9s.errors import H9sError
 from h9s.gateway import authentication, health, resource_metrics, reviews, streams
+from h9s.gateway.aggregation import Aggregator
 from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.discovery import Discovery
 from h9s.gateway.objects.cache import SerializationCache
@@ -46,7 +47,9 @@ class Router:
         self._client = client
         cache = SerializationCache()
         self._definitions = Definitions(client, on_outdated=cache.forget)
-        self._discovery = Discovery(self._definitions)
+        #: Whoever serves requests runs it too.
+        self.aggregator = Aggregator(client)
+        self._discovery = Discovery(self._definitions, remote_versions=self.aggregator.remote_versions)
         reads, writes, deletions = (
             Reads(cache, clock=clock),
             Writes(cache, clock=clock),
@@ -78,6 +81,8 @@ class Router:
             if _first_segment(http) in (*health.CHECKS, "version"):
                 return await self._serve_other(http)
             delegation = authentication.delegation_of(http, user)
+            if service := await self.aggregator.find(http.rel_url.raw_path):
+                return await self.aggregator.serve(http, service, delegation)
             client = self._client.delegated(delegation)
             if authentication.needs_check(delegation):
                 await authentication.check(client)

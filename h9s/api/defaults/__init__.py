@@ -181,6 +181,11 @@ def _runtime_class(runtime: pod_classes_pb2.RuntimeClass) -> None:
         make_canonical(runtime.overhead.pod_fixed)
 
 
+def _api_service(service: extensions_pb2.APIService) -> None:
+    if service.spec.HasField("service") and not service.spec.service.HasField("port"):
+        service.spec.service.port = 443
+
+
 _SETTERS: dict[type[ApiObject], Callable[[Any], None]] = {
     core_pb2.Namespace: _namespace,
     core_pb2.Node: _node,
@@ -209,6 +214,7 @@ _SETTERS: dict[type[ApiObject], Callable[[Any], None]] = {
     rbac_pb2.ClusterRoleBinding: _binding,
     pod_classes_pb2.PriorityClass: _priority_class,
     pod_classes_pb2.RuntimeClass: _runtime_class,
+    extensions_pb2.APIService: _api_service,
     extensions_pb2.CustomResourceDefinition: definitions.set_defaults,
     webhooks_pb2.MutatingWebhookConfiguration: webhooks.configuration,
     webhooks_pb2.ValidatingWebhookConfiguration: webhooks.configuration,

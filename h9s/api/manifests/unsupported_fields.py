@@ -17,8 +17,10 @@ from typing import Any, NamedTuple
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
 
+from h9s._pb.config_pb2 import Secret
 from h9s.api.kinds import ApiObject
 
+_TOKEN_TYPE = "kubernetes.io/service-account-token"
 _CLUSTERS = "the status is the cluster's to say"
 _CLOUD = "volumes are hostPath, local, or made by the local-path provisioner"
 
@@ -206,6 +208,8 @@ def ignored_fields(message: ApiObject) -> list[IgnoredField]:
     if (reason := IGNORED.get(message.DESCRIPTOR.name)) is not None:
         return [IgnoredField(WHOLE_KIND, reason)]
     _collect(message, "", found)
+    if isinstance(message, Secret) and message.type == _TOKEN_TYPE and "token" not in message.data:
+        found.append(IgnoredField("type", "no token is filled in: ask for one with `kubectl create token`"))
     return found
 
 

@@ -35,6 +35,7 @@ from h9s.api import names
 from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.validation import (
     admission_policies,
+    api_services,
     cluster_network,
     config,
     definitions,
@@ -335,6 +336,7 @@ _RULES: dict[type[ApiObject], Rules] = {
     admission_policies_pb2.ValidatingAdmissionPolicyBinding: Rules(
         spec=admission_policies.validating_binding_faults
     ),
+    extensions_pb2.APIService: Rules(spec=api_services.api_service_faults, status=_status_condition_faults),
     access_pb2.User: Rules(spec=users.user_faults),
     cluster_pb2.JoinToken: Rules(spec=_join_token_faults),
     network_pb2.ClusterNetwork: Rules(

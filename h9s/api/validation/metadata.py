@@ -19,7 +19,8 @@ _NAME_RULES = {
     "User": names.user_name_fault,
     **dict.fromkeys(("Namespace", "Service"), names.dns_label_fault),
     **dict.fromkeys(
-        ("Role", "ClusterRole", "RoleBinding", "ClusterRoleBinding", "Event"), names.path_segment_fault
+        ("Role", "ClusterRole", "RoleBinding", "ClusterRoleBinding", "Event", "APIService"),
+        names.path_segment_fault,
     ),
 }
 

@@ -14,6 +14,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s import __version__
 from h9s._pb import api_pb2, backup_pb2, cluster_pb2, cluster_pb2_grpc
+from h9s._pb.access_pb2 import User
 from h9s.api.backup_file import FORMAT_VERSION
 from h9s.api.kinds import kind_of
 from h9s.api.objects import collection_prefix, object_key, to_any
@@ -39,7 +40,7 @@ from h9s.certificates import CertificateInfo
 from h9s.clock import wall_ms
 from h9s.config import is_address
 from h9s.errors import InvalidError, NotFoundError, UnsupportedError
-from h9s.pki import ROLE_NODE, Identity, JoinToken, renew_csr
+from h9s.pki import ROLE_NODE, ROLE_USER, Identity, JoinToken, renew_csr
 from h9s.store.backup import encode, state_at_revision, values_to_restore
 from h9s.store.protocol import Store
 
@@ -201,7 +202,10 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
         return response
 
     def _exists(self, holder: Identity) -> bool:
-        """Whether the holder still exists. That is known only for nodes."""
+        """Whether the holder still exists. That is known only for nodes and users."""
+        if holder.role == ROLE_USER:
+            found = self._store.view().get(object_key(kind_of(User), "", holder.name))
+            return found is not None and User.FromString(found.value).metadata.uid == holder.uid
         if holder.role != ROLE_NODE:
             return True
         return self._store.view().get(object_key(NODE, "", holder.name)) is not None

@@ -22,6 +22,7 @@ from h9s.client import Client
 from h9s.config import ClientConfig
 from h9s.gateway.router import Router
 from h9s.gateway.server import Server
+from h9s.gateway.streams import byte_streams
 from h9s.gateway.tls import listen
 from tests.integration.apiserver.serving import CA, CLOCK, PATIENT, Serving
 
@@ -128,8 +129,10 @@ async def running(server: Server) -> AsyncIterator[Gateway]:
 async def serving_gateway(*apiservers: Serving) -> AsyncIterator[Gateway]:
     """Run a gateway of the apiservers until the block ends."""
     config = replace(gateway_config(), servers=tuple(each.address for each in apiservers))
-    async with (
-        Client(config, clock=CLOCK, rng=random.Random(), retry=PATIENT, name="test") as client,
-        running(Server(Router(client, clock=CLOCK).handle, config, clock=CLOCK)) as gateway,
-    ):
-        yield gateway
+    async with Client(config, clock=CLOCK, rng=random.Random(), retry=PATIENT, name="test") as client:
+        router = Router(client, clock=CLOCK)
+        async with (
+            byte_streams.running(router.aggregator.run()),
+            running(Server(router.handle, config, clock=CLOCK)) as gateway,
+        ):
+            yield gateway

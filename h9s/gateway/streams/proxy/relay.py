@@ -38,7 +38,7 @@ _WITHHELD = ("authorization", "impersonate-", "x-remote-", "sec-websocket-protoc
 
 def forwarded_headers(http: web.BaseRequest) -> CIMultiDict[str]:
     """The client's headers for a connection that serves only this request."""
-    headers = _end_to_end(pair for pair in http.headers.items() if not pair[0].lower().startswith(_WITHHELD))
+    headers = _end_to_end(pair for pair in http.headers.items() if not _is_withheld(pair[0]))
     if protocols := websocket_protocols(http):
         headers["Sec-WebSocket-Protocol"] = ", ".join(protocols)
     headers["X-Forwarded-For"] = ", ".join([*headers.getall("X-Forwarded-For", ()), http.remote or "unknown"])
@@ -67,6 +67,11 @@ async def relay(
     await exchange.send(head)
     send_continue(http)
     return await run_with(_respond(http, exchange, rewrite), _send_body(http, exchange))
+
+
+def _is_withheld(name: str) -> bool:
+    # Some servers do not tell `_` from `-`.
+    return name.lower().replace("_", "-").startswith(_WITHHELD)
 
 
 def _end_to_end(pairs: Iterable[tuple[str, str]]) -> CIMultiDict[str]:

@@ -1,0 +1,116 @@
+"""API aggregation: groups and versions that an APIService sends to a Service in the cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterable, Sequence
+from contextlib import aclosing, suppress
+from typing import NoReturn
+
+from aiohttp import web
+
+from h9s._pb import api_pb2
+from h9s._pb.access_pb2 import Delegation
+from h9s._pb.extensions_pb2 import APIService
+from h9s.client import Client
+from h9s.client.operations import key_of
+from h9s.errors import H9sError
+from h9s.gateway.aggregation.availability import Availability
+from h9s.gateway.aggregation.connections import Connections
+from h9s.gateway.aggregation.forwarding import forward
+from h9s.gateway.authentication import has_fixed_role
+from h9s.gateway.custom.definitions import is_of_old_apiserver
+from h9s.gateway.discovery.groups import RemoteVersion
+from h9s.time_limit import time_limit
+
+logger = logging.getLogger(__name__)
+
+_BOOKMARK_MILLISECONDS = 60_000
+_RETRY_SECONDS = 1.0
+#: How often to ask whether the apiservers have been upgraded.
+_OLD_SECONDS = 10.0
+#: How long requests wait for the APIServices after the gateway has started.
+_START_SECONDS = 3.0
+
+
+class Aggregator:
+    """Follows the APIServices while `run` runs; without it there are none."""
+
+    def __init__(self, client: Client) -> None:
+        """`client` has the gateway's own identity."""
+        self._client = client
+        self._connections = Connections(client)
+        #: By name, which is VERSION.GROUP.
+        self._services: dict[str, Availability] = {}
+        self._checks: dict[str, asyncio.Task[None]] = {}
+        self._is_loaded = asyncio.Event()
+        self._is_loaded.set()
+
+    async def run(self) -> NoReturn:
+        """Follow the APIServices and check their Services, until cancelled."""
+        self._is_loaded.clear()
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                try:
+                    listed = await self._client.list(APIService)
+                    self._use(listed.items, tasks)
+                    self._is_loaded.set()
+                    await self._next_change(listed.revision)
+                except H9sError as error:
+                    self._is_loaded.set()
+                    logger.debug("cannot follow the APIServices: %s", error.message)
+                    await asyncio.sleep(_OLD_SECONDS if is_of_old_apiserver(error) else _RETRY_SECONDS)
+        raise AssertionError("the loop has no end")
+
+    async def remote_versions(self) -> Sequence[RemoteVersion]:
+        """For discovery: what the Services have answered last. It does not wait for them."""
+        await self._until_loaded()
+        return [each.version for _, each in sorted(self._services.items()) if each.is_remote]
+
+    async def find(self, raw_path: str) -> APIService | None:
+        """The APIService whose Service serves this path, if there is one."""
+        root, group, version = [*raw_path.removeprefix("/openapi/v3").split("/", 4)[1:4], "", "", ""][:3]
+        if root != "apis" or "." not in group or "." in version:
+            return None
+        await self._until_loaded()
+        found = self._services.get(f"{version}.{group}")
+        return found.service if found is not None and found.is_remote else None
+
+    async def serve(
+        self, http: web.BaseRequest, service: APIService, delegation: Delegation
+    ) -> web.StreamResponse:
+        """Pass a request on, if the apiservers allow it. Raises StatusError, H9sError."""
+        client, is_revocable = self._client.delegated(delegation), not has_fixed_role(delegation)
+        return await forward(http, service, client, connections=self._connections, is_revocable=is_revocable)
+
+    def _use(self, services: Iterable[APIService], tasks: asyncio.TaskGroup) -> None:
+        current = {service.metadata.name: service for service in services}
+        for name, known in list(self._services.items()):
+            if name in current and known.is_about(current[name]):
+                known.service = current.pop(name)
+            else:
+                del self._services[name]
+                self._checks.pop(name).cancel()
+        for name, service in current.items():
+            self._services[name] = Availability(service, self._connections)
+            self._checks[name] = tasks.create_task(self._services[name].run(), name=f"apiservice-{name}")
+
+    async def _next_change(self, revision: int) -> None:
+        wanted = api_pb2.WatchRequest(
+            key=key_of(APIService, ""),
+            after_revision=revision,
+            metadata_only=True,
+            min_bookmark_interval_ms=_BOOKMARK_MILLISECONDS,
+            require_leader=True,
+        )
+        async with aclosing(self._client.stored.watch(wanted)) as responses:
+            async for response in responses:
+                if response.events:
+                    return
+
+    async def _until_loaded(self) -> None:
+        if not self._is_loaded.is_set():
+            with suppress(TimeoutError):
+                async with time_limit(_START_SECONDS):
+                    await self._is_loaded.wait()

@@ -1,0 +1,92 @@
+"""TLS connections to the Service of an APIService, with the certificate of the front proxy."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import ssl
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, closing
+from functools import lru_cache
+
+from h9s._pb import services_pb2
+from h9s._pb.extensions_pb2 import APIService, APIServiceReference
+from h9s.client import Client
+from h9s.client.http.endpoints import Endpoint, ready_endpoints, server_name
+from h9s.client.http.exchange import Exchange
+from h9s.client.http.streams import ByteStream, SocketConnection
+from h9s.client.http.tls import TlsStream, client_context
+from h9s.errors import UnavailableError
+from h9s.gateway.streams.pod_calls import connect
+from h9s.pki import FRONT_PROXY_NAME, ROLE_ADMIN, Identity, make_csr
+from h9s.time_limit import time_limit
+
+#: Who reads Services, connects to their pods and writes the status of APIServices. The users of an
+#: aggregated API need none of these permissions.
+AGGREGATOR = Identity(name="system:aggregator", role=ROLE_ADMIN)
+
+_CONNECT_SECONDS = 5.0
+#: So that the certificate follows a change of the CA. It is valid for a day.
+_RENEW_SECONDS = 600.0
+
+
+class Connections:
+    """Belongs to one event loop. Methods raise H9sError."""
+
+    def __init__(self, client: Client) -> None:
+        """`client` has the gateway's own identity."""
+        self._own = client
+        self._credential = (b"", b"")
+        self._renew_at = -math.inf
+        self._renewal = asyncio.Lock()
+
+    @property
+    def client(self) -> Client:
+        """Calls as `AGGREGATOR`."""
+        return self._own.on_behalf_of(AGGREGATOR)
+
+    async def endpoints(self, reference: APIServiceReference) -> list[Endpoint]:
+        """The ready endpoints. Raises NotFoundError without the Service, UnavailableError without any."""
+        client = self.client
+        service = await client.get(services_pb2.Service, reference.name, reference.namespace)
+        endpoints, _ = await client.look_up(services_pb2.Endpoints, reference.name, reference.namespace)
+        return ready_endpoints(service, endpoints, reference.port)
+
+    @asynccontextmanager
+    async def open(self, service: APIService, endpoint: Endpoint) -> AsyncIterator[Exchange]:
+        """A connection for one request, to a server whose certificate is checked as the APIService says."""
+        spec = service.spec
+        async with AsyncExitStack() as stack:
+            try:
+                async with time_limit(_CONNECT_SECONDS):
+                    credential = await self._current_credential()
+                    verify = not spec.insecure_skip_tls_verify
+                    context = await asyncio.to_thread(_context, spec.ca_bundle, verify, credential)
+                    stream = await self._connect(endpoint, stack)
+                    name = server_name(spec.service.namespace, spec.service.name)
+                    secured = await TlsStream(stream, context, name).handshake()
+            except TimeoutError:
+                raise UnavailableError(f"no connection within {_CONNECT_SECONDS:g} s") from None
+            yield Exchange(secured)
+
+    async def _connect(self, endpoint: Endpoint, stack: AsyncExitStack) -> ByteStream:
+        if not endpoint.pod:
+            return stack.enter_context(closing(await SocketConnection.open(endpoint.ip, endpoint.port)))
+        return await stack.enter_async_context(
+            connect(self.client, endpoint.namespace, endpoint.pod, endpoint.port)
+        )
+
+    async def _current_credential(self) -> tuple[bytes, bytes]:
+        """The certificate and its key, which never leaves this process."""
+        async with self._renewal:
+            if self._own.clock.monotonic() >= self._renew_at:
+                key, request = make_csr(FRONT_PROXY_NAME)
+                issued = await self._own.access.issue_front_proxy_certificate(request)
+                self._credential = (issued.certificate_pem, key)
+                self._renew_at = self._own.clock.monotonic() + _RENEW_SECONDS
+            return self._credential
+
+
+@lru_cache(maxsize=64)
+def _context(ca_bundle: bytes, verify: bool, credential: tuple[bytes, bytes]) -> ssl.SSLContext:
+    return client_context(ca_bundle, verify=verify, credential=credential)

@@ -1,0 +1,110 @@
+"""Passes a request to the Service of an APIService, and names its user in X-Remote headers."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import NoReturn
+from urllib.parse import quote, unquote
+
+from aiohttp import web
+from multidict import CIMultiDict
+
+from h9s._pb.access_pb2 import UserInfo
+from h9s._pb.extensions_pb2 import APIService
+from h9s.api.front_proxy import EXTRA_PREFIX, GROUP_HEADER, UID_HEADER, USER_HEADER
+from h9s.client import Client
+from h9s.client.http.endpoints import server_name
+from h9s.client.http.exchange import Exchange
+from h9s.errors import NotFoundError, RefusedError, UnavailableError
+from h9s.gateway.aggregation.connections import Connections
+from h9s.gateway.authentication import check
+from h9s.gateway.status import StatusError, bad_request
+from h9s.gateway.streams.byte_streams import run_with
+from h9s.gateway.streams.proxy.relay import forwarded_headers, relay, request_head
+from h9s.gateway.streams.proxy.targets import unavailable
+from h9s.gateway.streams.upgrades import wanted_upgrade
+from h9s.time_limit import time_limit
+
+#: Until the response begins.
+_ANSWER_SECONDS = 60.0
+#: How often the apiservers are asked whether a user's request may go on, and how long they may take.
+_CHECK_SECONDS = 0.5
+_CHECK_LIMIT_SECONDS = 5.0
+#: These words decide how the other segments of a path are read.
+_KEYWORDS = ("watch", "namespaces")
+#: `/apis/GROUP/VERSION/watch/namespaces/NAMESPACE/RESOURCE/NAME/SUBRESOURCE`.
+_AUTHORIZED_SEGMENTS = 9
+
+
+async def forward(
+    http: web.BaseRequest,
+    service: APIService,
+    client: Client,
+    *,
+    connections: Connections,
+    is_revocable: bool,
+) -> web.StreamResponse:
+    """`client` is delegated for the request. A revocable request ends when it is not allowed any more."""
+    user = await check(client)
+    _require_unambiguous(http.rel_url.raw_path)
+    passing = _pass_on(http, service, user, connections)
+    return await (run_with(passing, _while_allowed(client)) if is_revocable else passing)
+
+
+def name_user(headers: CIMultiDict[str], service: APIService, user: UserInfo) -> None:
+    """Add the headers that every request to the Service has."""
+    reference = service.spec.service
+    headers["Host"] = f"{server_name(reference.namespace, reference.name)}:{reference.port}"
+    headers[USER_HEADER] = user.username
+    if user.uid:
+        headers[UID_HEADER] = user.uid
+    headers.extend([(GROUP_HEADER, group) for group in user.groups])
+    for extra in user.extra:
+        headers.extend([(EXTRA_PREFIX + quote(extra.key, safe=""), value) for value in extra.values])
+
+
+async def _pass_on(
+    http: web.BaseRequest, service: APIService, user: UserInfo, connections: Connections
+) -> web.StreamResponse:
+    headers = forwarded_headers(http)
+    name_user(headers, service, user)
+    _, mark, query = http.raw_path.partition("?")
+    head = request_head(http.method, f"{http.rel_url.raw_path}{mark}{query}", headers)
+
+    async def on_response(_headers: CIMultiDict[str], _exchange: Exchange) -> bytes:
+        limit.reschedule(None)
+        return b""
+
+    try:
+        async with time_limit(None if wanted_upgrade(http) else _ANSWER_SECONDS) as limit:
+            endpoint = connections.client.rng.choice(await connections.endpoints(service.spec.service))
+            async with connections.open(service, endpoint) as exchange:
+                return await relay(http, head, exchange, on_response)
+    except (NotFoundError, RefusedError, UnavailableError) as error:
+        raise unavailable(
+            f"the APIService {service.metadata.name} is not available: {error.message}"
+        ) from error
+    except TimeoutError:
+        message = f"the APIService {service.metadata.name} has not answered within {_ANSWER_SECONDS:g} s"
+        raise StatusError(504, "Timeout", message) from None
+
+
+async def _while_allowed(client: Client) -> NoReturn:
+    while True:
+        await asyncio.sleep(_CHECK_SECONDS)
+        try:
+            async with time_limit(_CHECK_LIMIT_SECONDS):
+                await check(client)
+        except TimeoutError:
+            raise unavailable("no apiserver confirms that the request is still allowed") from None
+
+
+def _require_unambiguous(raw_path: str) -> None:
+    """Servers decode and shorten a path before they split it. That must not give another request than the
+    one that was authorized."""
+    segments = raw_path.removesuffix("/").split("/")[1:]
+    for index, raw in enumerate(segments):
+        segment = unquote(raw)
+        is_unclear = not segment or "/" in segment or (segment in _KEYWORDS and segment != raw)
+        if ".." in segment.split("/") or segment == "." or (index < _AUTHORIZED_SEGMENTS and is_unclear):
+            raise bad_request(f"the path cannot have the segment {raw[:100]!r}")

@@ -1,0 +1,185 @@
+"""Tokens, users and impersonation over REST."""
+
+from __future__ import annotations
+
+import base64
+import time
+
+import pytest
+
+from h9s._pb.access_pb2 import User
+from h9s._pb.config_pb2 import ServiceAccount
+from h9s.apiserver.rpc import user_streams
+from h9s.client import transport
+from h9s.client.transport import Method
+from tests.integration.apiserver.serving import CLOCK
+from tests.integration.apiserver.users import allow, create_account, create_user
+
+APP = "system:serviceaccount:default:app"
+MAPS = "/api/v1/namespaces/default/configmaps"
+WHO = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
+TOKEN = "/api/v1/namespaces/default/serviceaccounts/app/token"
+AUTHORIZATION = "/apis/authorization.k8s.io/v1"
+ROUTES = (
+    *(("GET", path) for path in ("/", "/apis", "/openapi/v2", "/openid/v1/jwks", "/nowhere", MAPS)),
+    ("GET", f"{MAPS}?watch=1"),
+    ("GET", "/api/v1/namespaces/default/pods/a/proxy"),
+    ("GET", "/apis/example.com/v1/widgets"),
+    ("POST", MAPS),
+    ("PUT", MAPS),
+)
+
+
+def bearer(token):
+    return {"Authorization": f"Bearer {token}"}
+
+
+@pytest.fixture
+async def anonymous(gateway):
+    async with gateway.https(None) as made:
+        yield made
+
+
+async def test_every_route_refuses_bad_tokens_and_revoked_users(gateway, client, anonymous):
+    revoked, token = await create_user(client, "bob"), await create_account(client, "app")
+    await client.delete(User, "bob")
+    await client.delete(ServiceAccount, "app")
+    async with gateway.https(revoked) as bob:
+        for method, path in ROUTES:
+            assert (await bob.request(method, path)).status == 401, path
+            assert (await anonymous.request(method, path, headers=bearer(token))).status == 401, path
+    for token, cause in (
+        ("", "neither"),
+        ("x", "malformed"),
+        ("é", "malformed"),
+        ("x" * 60_000, "longer than"),
+    ):
+        answer = await anonymous.get(MAPS, headers=bearer(token))
+        assert (answer.status, answer.json["reason"]) == (401, "Unauthorized")
+        assert cause in answer.json["message"]
+    assert (await anonymous.get("/version")).status == 200
+
+
+async def test_a_token_is_requested_used_reviewed_and_expires(client, https, anonymous, monkeypatch):
+    await create_account(client, "app")
+    created = await https.post(TOKEN, {"spec": {"expirationSeconds": 600}})
+    assert (created.status, created.json["kind"]) == (201, "TokenRequest")
+    token = created.json["status"]["token"]
+    for path in ("/apis", "/.well-known/openid-configuration", "/openid/v1/jwks"):
+        assert (await anonymous.get(path, headers=bearer(token))).status == 200, path
+    assert (await anonymous.get(MAPS, headers=bearer(token))).json["message"] == (
+        f'configmaps is forbidden: User "{APP}" cannot list resource "configmaps" in API group "" '
+        'in the namespace "default"'
+    )
+    encoded = base64.urlsafe_b64encode(token.encode()).decode().rstrip("=")
+    protocols = {"Sec-WebSocket-Protocol": f"base64url.bearer.authorization.k8s.io.{encoded}, channel.k8s.io"}
+    assert (await anonymous.post(WHO, {}, headers=protocols)).json["status"]["userInfo"]["username"] == APP
+    reviews = "/apis/authentication.k8s.io/v1/tokenreviews"
+    status = (await https.post(reviews, {"spec": {"token": token}})).json["status"]
+    assert status["authenticated"]
+    assert status["user"]["groups"] == [
+        "system:serviceaccounts",
+        "system:serviceaccounts:default",
+        "system:authenticated",
+    ]
+    assert (await anonymous.post(reviews, {"spec": {"token": token}}, headers=bearer(token))).status == 403
+    monkeypatch.setattr(CLOCK, "wall", lambda: time.time() + 601)
+    assert "has expired" in (await anonymous.get(MAPS, headers=bearer(token))).json["message"]
+    assert "authenticated" not in (await https.post(reviews, {"spec": {"token": token}})).json["status"]
+
+
+async def test_bad_token_requests_are_told_why(client, https):
+    assert (await https.post(TOKEN, {})).status == 404
+    await create_account(client, "app")
+    for spec, code, cause in (
+        ({"expirationSeconds": 0}, 422, "less than 10 minutes"),
+        ({"expirationSeconds": 2**63}, 422, "more than"),
+        ({"audiences": [1]}, 400, "list of strings"),
+        ({"boundObjectRef": {"kind": "Service", "name": "a"}}, 422, "a Pod, a Secret or a Node"),
+        ({"boundObjectRef": {"kind": "Pod", "name": "a"}}, 404, 'pods "a" not found'),
+    ):
+        answer = await https.post(TOKEN, {"spec": spec})
+        assert answer.status == code
+        assert cause in answer.json["message"]
+
+
+async def test_a_secret_for_a_token_is_accepted_with_a_warning(https):
+    metadata = {"name": "a", "annotations": {"kubernetes.io/service-account.name": "app"}}
+    secret = {"metadata": metadata, "type": "kubernetes.io/service-account-token"}
+    answer = await https.post("/api/v1/namespaces/default/secrets?fieldValidation=Strict", secret)
+    assert answer.status == 201
+    assert "no token is filled in" in answer.headers["Warning"]
+
+
+@pytest.mark.parametrize("end", ["revoked", "expired"])
+async def test_the_watch_of_a_user_ends_with_its_certificate(gateway, client, monkeypatch, end):
+    monkeypatch.setattr(user_streams, "_CHECK_SECONDS", 0.01)
+    await allow(client, "bob", "watch", "configmaps", "a")
+    async with gateway.https(await create_user(client, "bob", seconds=600)) as bob:
+        assert (await bob.get(f"{MAPS}?watch=1")).status == 403
+        async with bob.session.get(f"{MAPS}?watch=1&fieldSelector=metadata.name=a") as watch:
+            assert watch.status == 200
+            if end == "revoked":
+                await client.delete(User, "bob")
+            else:
+                monkeypatch.setattr(CLOCK, "wall", lambda: time.time() + 601)
+            assert end in await watch.text()
+
+
+async def test_reading_pods_is_not_enough_for_a_websocket_into_them(gateway, client):
+    await allow(client, "bob", "get", "pods pods/exec")
+    async with gateway.https(await create_user(client, "bob")) as bob:
+        answer = await bob.get("/api/v1/namespaces/default/pods/a/exec?command=sh&stdout=1")
+    assert 'cannot create resource "pods/exec"' in answer.json["message"]
+
+
+async def test_impersonation(https):
+    headers = [
+        ("Impersonate-User", "eve"),
+        ("Impersonate-Group", "a"),
+        ("Impersonate-Group", "b"),
+        ("Impersonate-Extra-example.com%2fTeam", "red"),
+    ]
+    assert (await https.post(WHO, {}, headers=headers)).json["status"]["userInfo"] == {
+        "username": "eve",
+        "groups": ["a", "b", "system:authenticated"],
+        "extra": {"example.com/team": ["red"]},
+    }
+    assert (await https.get(MAPS, headers=headers)).status == 403
+    assert (await https.get(MAPS, headers=headers[1:])).status == 400
+    assert (await https.get(MAPS, headers={"Impersonate-User": "x" * 9000})).status == 431
+
+
+async def test_reviews_of_other_users(client, https, anonymous):
+    token = await create_account(client, "app")
+    await allow(client, "system:authenticated", "get", "pods", kind="Group")
+    attributes = {"namespace": "default", "verb": "get", "resource": "pods"}
+
+    async def allowed(**user):
+        review = {"spec": {"resourceAttributes": attributes, **user}}
+        return (await https.post(f"{AUTHORIZATION}/subjectaccessreviews", review)).json["status"]["allowed"]
+
+    assert await allowed(user="eve")
+    assert not await allowed(user="system:anonymous", groups=["system:unauthenticated"])
+    await allow(client, APP, "create", "localsubjectaccessreviews")
+    review = {"spec": {"resourceAttributes": attributes, "user": "eve"}}
+    for path, code in (
+        ("namespaces/default/localsubjectaccessreviews", 201),
+        ("namespaces/other/localsubjectaccessreviews", 422),
+        ("subjectaccessreviews", 403),
+    ):
+        assert (await anonymous.post(f"{AUTHORIZATION}/{path}", review, headers=bearer(token))).status == code
+
+
+async def test_admins_are_served_by_apiservers_without_the_service_access(https, monkeypatch):
+    for name in ("IDENTIFY", "REVIEW_ACCESS", "REVIEW_RULES"):
+        method = getattr(transport, name)
+        monkeypatch.setattr(transport, name, Method("/h9s.v1.Unknown/Call", method.request, method.response))
+    assert (await https.get("/apis")).status == 200
+    assert (await https.post(WHO, {})).json["status"]["userInfo"]["username"] == "alice"
+    review = {"spec": {"resourceAttributes": {"verb": "get", "resource": "pods"}}}
+    assert (await https.post(f"{AUTHORIZATION}/selfsubjectaccessreviews", review)).json["status"]["allowed"]
+    assert (
+        await https.post(f"{AUTHORIZATION}/selfsubjectrulesreviews", {"spec": {"namespace": "a"}})
+    ).status == 201
+    assert (await https.get("/apis", headers={"Impersonate-User": "eve"})).status == 503
