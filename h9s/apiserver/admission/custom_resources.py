@@ -163,8 +163,8 @@ class CustomResources:
                 self._extensions.converter.convert, definition, [copy.deepcopy(obj)], api_version
             )
             (obj,) = answer_of(self._calls, key, convert)
-        version = version_of(definition, obj.api_version)
-        if version is None or objects.is_cheap(version, obj):
+        both = (version_of(definition, each) for each in {obj.api_version, api_version})
+        if all(version is None or objects.is_cheap(version, obj) for version in both):
             return copy.deepcopy(versions.in_version(definition, obj, api_version))
         arguments = (encode(definition), encode(obj), api_version)
         return CustomObject.FromString(

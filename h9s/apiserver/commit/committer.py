@@ -35,6 +35,7 @@ from h9s.apiserver.audit.log import AuditLog
 from h9s.apiserver.auth.authentication import author_of
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.commit import ignored_fields
+from h9s.apiserver.commit.context import Context, OperationResult, Prepared, PreparedTransaction
 from h9s.apiserver.commit.deferred_calls import AnswerPendingError, DeferredCalls
 from h9s.apiserver.commit.extensions import Extensions
 from h9s.apiserver.commit.flow_control import FlowControl, priority_of
@@ -42,13 +43,9 @@ from h9s.apiserver.commit.key_queues import KeyQueues
 from h9s.apiserver.commit.retry_results import archived_results, recent_results
 from h9s.apiserver.commit.transactions import (
     MAX_TRANSACTION_BYTES,
-    MAX_UNINTERRUPTED_OPERATIONS,
     BuildSteps,
-    Context,
-    OperationResult,
-    Prepared,
-    PreparedTransaction,
     build_in_steps,
+    needs_pauses,
     run_steps,
 )
 from h9s.apiserver.commit.visible_results import visible_results
@@ -250,7 +247,7 @@ class Committer:
             # All have timed out, and nothing was done.
             self._remove(commit)
             return
-        if len(commit.request.operations) > MAX_UNINTERRUPTED_OPERATIONS:
+        if needs_pauses(commit.request.operations, has_calls=commit.calls is not None):
             self._start(self._build_large(commit), partial(self._on_prepared, commit))
             return
         prepared: Prepared | H9sError | None

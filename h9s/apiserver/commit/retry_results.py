@@ -13,9 +13,9 @@ from h9s._pb import api_pb2
 from h9s.api.kinds import Kind
 from h9s.api.objects import from_any, object_key
 from h9s.apiserver.auth.authorization import authorize_any_operation
+from h9s.apiserver.commit.context import OperationResult
 from h9s.apiserver.commit.object_metadata import GENERATED_NAME_ATTEMPTS, generated_name
 from h9s.apiserver.commit.targets import target_of
-from h9s.apiserver.commit.transactions import OperationResult
 from h9s.apiserver.secret_encryption import NO_ENCRYPTION, SecretEncryption
 from h9s.errors import CompactedError, H9sError, HistoryNotHeldError
 from h9s.pki import ROLE_USER, Identity

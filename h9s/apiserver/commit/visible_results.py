@@ -12,8 +12,8 @@ from h9s.api.objects import encode, from_any
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorization import sees_only_metadata
 from h9s.apiserver.auth.authorizer import Authorizer
+from h9s.apiserver.commit.context import OperationResult
 from h9s.apiserver.commit.targets import target_of
-from h9s.apiserver.commit.transactions import OperationResult
 from h9s.apiserver.reads.metadata_only import metadata_only
 from h9s.errors import H9sError
 from h9s.pki import ROLE_COMPONENT, ROLE_USER, Identity

@@ -16,7 +16,8 @@ from h9s.api.objects import decode, from_object, object_key
 from h9s.apiserver.auth.authentication import SYSTEM
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.commit.committer import Committer
-from h9s.apiserver.commit.transactions import Context, PreparedTransaction, Rejection, build_transaction
+from h9s.apiserver.commit.context import Context, PreparedTransaction, Rejection
+from h9s.apiserver.commit.transactions import build_transaction
 from h9s.client import operations
 from h9s.clock import LoopClock, SystemClock
 from h9s.pki import ROLE_ADMIN, ROLE_COMPONENT, ROLE_NODE, ROLE_REPLICA, Identity

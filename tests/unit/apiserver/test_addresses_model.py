@@ -12,7 +12,7 @@ from h9s.api.allocations import required_allocations
 from h9s.api.kinds import kind_of
 from h9s.api.objects import decode
 from h9s.apiserver.auth.authentication import SYSTEM
-from h9s.apiserver.commit.transactions import PreparedTransaction
+from h9s.apiserver.commit.context import PreparedTransaction
 from h9s.apiserver.settings import default_network
 from h9s.client.operations import create, delete, update
 from h9s.errors import AlreadyExistsError, ConflictError, InvalidError, NotFoundError

@@ -6,7 +6,7 @@ import pytest
 
 from h9s._pb import api_pb2, cluster_pb2, core_pb2, meta_pb2
 from h9s.api.objects import to_any
-from h9s.apiserver.commit.transactions import Rejection
+from h9s.apiserver.commit.context import Rejection
 from h9s.client.operations import create, delete, update
 from h9s.errors import AlreadyExistsError, ForbiddenError, InvalidError, NotFoundError, UnavailableError
 from tests.unit.apiserver.support import (

@@ -5,7 +5,8 @@ import pytest
 from h9s._pb import core_pb2
 from h9s.api.kinds import kind_of
 from h9s.api.objects import object_key
-from h9s.apiserver.commit.transactions import MAX_OPERATIONS, PreparedTransaction
+from h9s.apiserver.commit.context import PreparedTransaction
+from h9s.apiserver.commit.transactions import MAX_OPERATIONS
 from h9s.apiserver.errors import error_of_failure
 from h9s.client.operations import check, create, delete, update
 from h9s.errors import AlreadyExistsError, ConflictError, InvalidError, NotFoundError, TooLargeError

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from h9s._pb import config_pb2, core_pb2
 from h9s.api import quantity
-from h9s.apiserver.commit.transactions import PreparedTransaction
+from h9s.apiserver.commit.context import PreparedTransaction
 from h9s.client.operations import create, delete, update, update_status
 from tests.unit.apiserver.support import World, meta, pod
 

@@ -10,7 +10,8 @@ from h9s.api import token_volume, validation
 from h9s.api.defaults import set_defaults
 from h9s.api.kinds import EXTENSIONS_LEVEL
 from h9s.api.token_volume import NAME, PATH
-from h9s.apiserver.commit.transactions import Context, PreparedTransaction, build_transaction
+from h9s.apiserver.commit.context import Context, PreparedTransaction
+from h9s.apiserver.commit.transactions import build_transaction
 from h9s.client.operations import create, update, update_status
 from h9s.errors import InvalidError
 from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, SEED, World, copy_of, meta, node, pod

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from h9s.apiserver.commit.transactions import PreparedTransaction
+from h9s.apiserver.commit.context import PreparedTransaction
 from h9s.client.operations import check, create, delete, update, update_status
 from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError
 from tests.unit.apiserver.support import World, copy_of, replica_set

@@ -17,7 +17,7 @@ from h9s.apiserver.auth.authorization import (
     authorize_reference,
     authorize_write,
 )
-from h9s.apiserver.commit.transactions import Rejection
+from h9s.apiserver.commit.context import Rejection
 from h9s.client.operations import check, create, delete, update, update_status
 from h9s.errors import ForbiddenError, UnauthenticatedError
 from tests.unit.apiserver.support import (

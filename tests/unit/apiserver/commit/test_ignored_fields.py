@@ -4,7 +4,8 @@ import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import config_pb2, core_pb2, meta_pb2
-from h9s.apiserver.commit.transactions import Context, PreparedTransaction, Rejection, build_transaction
+from h9s.apiserver.commit.context import Context, PreparedTransaction, Rejection
+from h9s.apiserver.commit.transactions import build_transaction
 from h9s.client.operations import create, update
 from h9s.errors import InvalidError
 from tests.unit.apiserver.support import (

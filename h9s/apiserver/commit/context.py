@@ -1,0 +1,69 @@
+"""What the building of a transaction depends on, and what it gives."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Sequence
+from typing import NamedTuple, TypeAlias
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb import api_pb2, log_pb2
+from h9s.api.kinds import ALL_KINDS_LEVEL
+from h9s.apiserver.auth.authorizer import Authorizer
+from h9s.apiserver.commit.deferred_calls import DeferredCalls
+from h9s.apiserver.commit.extensions import Extensions
+from h9s.errors import H9sError
+from h9s.pki import Identity
+
+
+class OperationResult(NamedTuple):
+    """The stored bytes and revisions of one operation's object. Revision 0: that of the transaction."""
+
+    type_url: str
+    value: bytes
+    create_revision: int
+    mod_revision: int
+
+
+class PreparedTransaction(NamedTuple):
+    """What to propose, and what to answer once it is applied. `transaction` has no request id yet."""
+
+    transaction: log_pb2.Transaction
+    results: Sequence[OperationResult]
+    #: About fields that are accepted but have no effect.
+    warnings: Sequence[api_pb2.Warning] = ()
+
+
+class Rejection(NamedTuple):
+    """Why there is no transaction. `final`: the error does not depend on the state of the store."""
+
+    error: H9sError
+    final: bool
+
+
+Prepared: TypeAlias = PreparedTransaction | Rejection
+
+
+class Context(NamedTuple):
+    """What a transaction depends on beside the operations and the view."""
+
+    caller: Identity
+    #: In whole seconds, as in `metadata.creationTimestamp`.
+    now: Timestamp
+    #: For uids.
+    rng: random.Random
+    #: The same whenever the transaction of a request is built again, so that it generates the same names.
+    seed: bytes
+    authorizer: Authorizer
+    #: Whether fields without effect are errors instead of warnings.
+    strict: bool = False
+    #: Whether the value of a key must be encrypted again with its next update.
+    is_outdated: Callable[[str], bool] = lambda _: False
+    #: The feature level that every replica has.
+    cluster_level: Callable[[], int] = lambda: ALL_KINDS_LEVEL
+    #: None: there are no custom kinds, webhooks or policies.
+    extensions: Extensions | None = None
+    #: The answers so far. None: no build of this commit has needed one.
+    calls: DeferredCalls | None = None
+    dry_run: bool = False

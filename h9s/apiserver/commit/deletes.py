@@ -1,0 +1,99 @@
+"""The verbs that name an object by its key: DELETE, EVICT and CHECK. Pure."""
+
+from __future__ import annotations
+
+from h9s._pb import api_pb2, core_pb2, policy_pb2
+from h9s._pb.extensions_pb2 import CustomResourceDefinition
+from h9s.api.custom_resources import definitions
+from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_by, kind_of
+from h9s.api.objects import encode
+from h9s.apiserver import errors
+from h9s.apiserver.commit import disruption_budgets, object_metadata
+from h9s.apiserver.commit.draft import Draft
+from h9s.apiserver.commit.extensions import Change
+from h9s.apiserver.commit.preconditions import require_preconditions
+from h9s.apiserver.commit.read_write_set import TrackedKey
+from h9s.errors import InvalidError
+
+_EVICT = api_pb2.Operation.EVICT
+_BUDGET = kind_of(policy_pb2.PodDisruptionBudget)
+
+
+def add_delete(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
+    """Add a deletion or an eviction. Raises H9sError if it is not possible."""
+    kind, key, target = _read_target(draft, index, operation)
+    if target is None:
+        raise errors.not_found(kind, operation.key.namespace, operation.key.name)
+    require_preconditions(kind, target, key, operation, index)
+    context = draft.context
+    if draft.dynamic is not None:
+        change = Change(index, operation, kind, None, target, key.revision)
+        if draft.dynamic.may_mutate(change):
+            draft.dynamic.mutate(change)
+        draft.dynamic.validate(change)
+    if operation.verb == _EVICT:
+        _charge_disruption_budget(draft, target, index)
+    object_metadata.request_deletion(
+        kind, target, operation, now=context.now, cluster_level=context.cluster_level
+    )
+    if isinstance(target, CustomResourceDefinition):
+        definitions.set_status(target, context.now)
+        draft.custom.add_definition(target)
+    gone = object_metadata.is_gone(target)
+    key.value = None if gone else encode(target)
+    if gone:
+        draft.admission.release_addresses(target, index)
+        draft.admission.charge_quota(target, None, index)
+    draft.results.append((kind, key))
+
+
+def add_check(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
+    """Add a CHECK. Raises H9sError if its preconditions do not hold."""
+    kind, key, target = _read_target(draft, index, operation)
+    preconditions = operation.preconditions
+    if target is not None:
+        require_preconditions(kind, target, key, operation, index)
+    elif preconditions.mod_revision:
+        raise errors.revision_conflict(kind, operation.key.namespace, operation.key.name, 0)
+    elif preconditions.HasField("mod_revision") and not preconditions.uid:
+        key.guard_for_client(index)
+    else:
+        raise errors.not_found(kind, operation.key.namespace, operation.key.name)
+    draft.results.append((kind, key))
+
+
+def _charge_disruption_budget(draft: Draft, target: ApiObject, index: int) -> None:
+    """Raises TooManyDisruptionsError."""
+    if not isinstance(target, core_pb2.Pod):
+        raise InvalidError("only pods can be evicted")
+    namespace = target.metadata.namespace
+    budgets = (
+        policy_pb2.PodDisruptionBudget.FromString(value)
+        for _, value in draft.keys.scan_unguarded(_BUDGET, namespace)
+    )
+    charged = disruption_budgets.charge(target, budgets)
+    disruption_budgets.mark(target, draft.context.now)
+    if charged is not None:
+        key = draft.keys.read_object(_BUDGET, namespace, charged.metadata.name, index)
+        key.value = encode(charged)
+
+
+def _read_target(
+    draft: Draft, index: int, operation: api_pb2.Operation
+) -> tuple[Kind, TrackedKey, ApiObject | None]:
+    target = operation.key
+    is_custom = is_custom_group(target.group)
+    kind = (
+        draft.custom.kind(target.group, target.kind, index)
+        if is_custom
+        else kind_by(target.group, target.kind)
+    )
+    context = draft.context
+    context.authorizer.authorize_operation(context.caller, operation, kind, target.namespace, target.name)
+    errors.require_scope(kind, target.namespace)
+    if not target.name:
+        raise InvalidError(f"the key of the {kind.kind} has no name")
+    key = draft.keys.read_object(kind, target.namespace, target.name, index)
+    current = key.decode(kind)
+    draft.authorize_change(index, operation, kind, None, current)
+    return kind, key, current

@@ -1,0 +1,148 @@
+"""A transaction while it is built, and the steps that several verbs share. Pure."""
+
+from __future__ import annotations
+
+from functools import cached_property, partial
+from typing import cast
+
+from h9s._pb import api_pb2
+from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition
+from h9s.api import defaults
+from h9s.api.custom_kinds import CustomKinds
+from h9s.api.custom_resources import definitions
+from h9s.api.kinds import ADMISSION_GROUP, ApiObject, CustomKind, Kind, kind_of
+from h9s.api.objects import encode
+from h9s.apiserver import errors
+from h9s.apiserver.admission.chain import Admission
+from h9s.apiserver.admission.custom_resources import CustomResources
+from h9s.apiserver.commit import ignored_fields
+from h9s.apiserver.commit.context import Context
+from h9s.apiserver.commit.extensions import AdmissionCalls, Extensions, require_valid_expressions
+from h9s.apiserver.commit.object_metadata import generated_name, new_uid
+from h9s.apiserver.commit.read_write_set import ReadWriteSet, TrackedKey
+from h9s.errors import InvalidError
+from h9s.pki import ROLE_USER
+from h9s.store.protocol import View
+
+
+class Draft:
+    """What the operations of one Commit have read and written so far."""
+
+    def __init__(self, view: View, context: Context) -> None:
+        self._view = view
+        self.context = context
+        self.keys = ReadWriteSet(view)
+        self.admission = Admission(
+            self.keys,
+            cluster_level=context.cluster_level,
+            custom_kinds=partial(_custom_kinds, context.extensions, view),
+            now=context.now,
+            rng=context.rng,
+        )
+        self.results: list[tuple[Kind, TrackedKey]] = []
+        self.warnings: list[api_pb2.Warning] = []
+        self._has_read_definitions = False
+        #: None: no webhook and no policy is configured.
+        self.dynamic: AdmissionCalls | None = None
+        if context.extensions is not None and context.extensions.admission.is_configured():
+            self.dynamic = AdmissionCalls(
+                context.extensions.admission,
+                keys=self.keys,
+                calls=context.calls,
+                caller=context.caller,
+                dry_run=context.dry_run,
+                warnings=self.warnings,
+            )
+
+    @property
+    def depends_on_state(self) -> bool:
+        """Whether the outcome so far may be another one with another state of the store."""
+        context = self.context
+        is_read = bool(self.keys) or self._has_read_definitions
+        return is_read or context.calls is not None or context.caller.role == ROLE_USER
+
+    @cached_property
+    def custom(self) -> CustomResources:
+        """Custom kinds and their objects. Only transactions that need them pay for this."""
+        context = self.context
+        if context.extensions is None:
+            raise InvalidError("this apiserver has no custom resources")
+        self._has_read_definitions = True
+        return CustomResources(
+            _custom_kinds(context.extensions, self._view),
+            extensions=context.extensions,
+            keys=self.keys,
+            calls=context.calls,
+            strict=context.strict,
+            warnings=self.warnings,
+        )
+
+    def kind_of(self, sent: ApiObject, index: int) -> Kind:
+        """The kind of an object; a custom one with its definition. Raises InvalidError."""
+        kind = kind_of(sent)
+        return self.custom.kind(kind.group, kind.kind, index) if isinstance(sent, CustomObject) else kind
+
+    def generate_name(self, base: str, index: int, attempt: int) -> str:
+        """A name that begins with `base`, and is the same in every build of this Commit."""
+        return generated_name(base, seed=self.context.seed, operation=index, attempt=attempt)
+
+    def authorize_change(
+        self,
+        index: int,
+        operation: api_pb2.Operation,
+        kind: Kind,
+        new: ApiObject | None,
+        old: ApiObject | None,
+    ) -> None:
+        """Raise ForbiddenError unless the caller may change the object in this way."""
+
+        def read(kind: Kind, namespace: str, name: str) -> ApiObject | None:
+            return self.keys.read_object(kind, namespace, name, index).decode(kind)
+
+        self.context.authorizer.authorize_change(self.context.caller, operation, kind, new, old, read=read)
+
+    def set_defaults(self, new: ApiObject) -> None:
+        """Set defaults, and the status of a definition, in place."""
+        defaults.set_defaults(new)
+        if isinstance(new, CustomResourceDefinition):
+            definitions.set_status(new, self.context.now)
+
+    def check_extension(
+        self, kind: Kind, new: ApiObject, old: ApiObject | None, index: int, *, status_only: bool = False
+    ) -> None:
+        """The checks that may need a worker process: schemas and expressions. Raises InvalidError."""
+        if isinstance(kind, CustomKind):
+            self.custom.check_object(kind, new, old, status_only=status_only)
+        elif isinstance(new, CustomResourceDefinition):
+            self.custom.check_definition(new, cast("CustomResourceDefinition | None", old), index)
+        elif kind.group == ADMISSION_GROUP and not status_only and self.context.extensions is not None:
+            require_valid_expressions(new, workers=self.context.extensions.workers, calls=self.context.calls)
+
+    def stored_form(self, kind: Kind, new: ApiObject) -> bytes:
+        """The bytes to store for a valid object."""
+        if isinstance(new, CustomResourceDefinition):
+            self.custom.add_definition(new)
+        return encode(self.custom.to_store(kind, new) if isinstance(kind, CustomKind) else new)
+
+    def report_ignored_fields(self, kind: Kind, new: ApiObject, old: ApiObject | None, index: int) -> None:
+        """Warn the caller about fields without effect, and write an event for those who look at the object
+        later. Raises InvalidError if the request is strict."""
+        strict = self.context.strict
+        found = ignored_fields.found_in(new, None if strict else old)
+        if not found:
+            return
+        if strict:
+            raise errors.invalid(kind, new.metadata.name, ignored_fields.faults(found))
+        self.warnings += ignored_fields.warnings(found, index)
+        name = self.generate_name(ignored_fields.event_prefix(new), index, 0)
+        event = ignored_fields.event(
+            new, found, name=name, uid=new_uid(self.context.rng), now=self.context.now
+        )
+        key = self.keys.read_object(kind_of(event), event.metadata.namespace, name, index)
+        if key.value is None:
+            key.value = encode(event)
+            self.admission.charge_quota(None, event, index, enforce=False)
+
+
+def _custom_kinds(extensions: Extensions | None, view: View) -> CustomKinds:
+    return CustomKinds() if extensions is None else extensions.definitions.custom_kinds(view)

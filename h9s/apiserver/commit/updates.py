@@ -1,0 +1,152 @@
+"""The verbs UPDATE, UPDATE_STATUS and UPDATE_OWNERS. Pure."""
+
+from __future__ import annotations
+
+from h9s._pb import api_pb2, config_pb2
+from h9s._pb.extensions_pb2 import CustomResourceDefinition
+from h9s.api import defaults, validation
+from h9s.api.custom_resources import definitions
+from h9s.api.kinds import EXTENSIONS_LEVEL, RBAC_GROUP, ApiObject, CustomKind, Kind
+from h9s.api.objects import encode, from_any, object_key
+from h9s.api.validation.metadata import label_and_annotation_faults
+from h9s.apiserver import errors
+from h9s.apiserver.admission import custom_resources
+from h9s.apiserver.commit import object_metadata
+from h9s.apiserver.commit.draft import Draft
+from h9s.apiserver.commit.extensions import Change
+from h9s.apiserver.commit.preconditions import parse_revision, require_preconditions, require_revision
+from h9s.apiserver.commit.read_write_set import TrackedKey
+from h9s.errors import H9sError, InvalidError
+from h9s.pki import ROLE_NODE, ROLE_USER
+
+_UPDATE = api_pb2.Operation.UPDATE
+_UPDATE_STATUS = api_pb2.Operation.UPDATE_STATUS
+_UPDATE_OWNERS = api_pb2.Operation.UPDATE_OWNERS
+
+
+def add_update(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
+    """Add an update. Raises H9sError if it is not possible."""
+    sent = from_any(operation.object)
+    kind = draft.kind_of(sent, index)
+    key, stored = _read_updated(draft, index, operation, kind, sent)
+    status_only = operation.verb == _UPDATE_STATUS
+    has_revision = bool(sent.metadata.resource_version)
+    old = stored
+    if operation.verb == _UPDATE_OWNERS:
+        sent = object_metadata.with_owners(stored, sent)
+    elif isinstance(kind, CustomKind):
+        draft.custom.require_served(kind, sent, is_new=False, status_only=status_only)
+        draft.custom.normalize(kind, sent, index)
+        old = draft.custom.in_version_of(kind, stored, sent)
+    new = _updated(draft, operation, kind, sent, old, has_revision=has_revision)
+    draft.authorize_change(index, operation, kind, new, old)
+    dynamic = draft.dynamic
+    if dynamic is not None and dynamic.may_mutate(Change(index, operation, kind, new, old)):
+        mutated = dynamic.mutate(Change(index, operation, kind, new, old, key.revision))
+        assert mutated is not None
+        if isinstance(kind, CustomKind):
+            draft.custom.normalize(kind, mutated)
+        new = _updated(draft, operation, kind, mutated, old, has_revision=has_revision)
+        if kind.group == RBAC_GROUP:
+            # A mutation may have added rules or subjects.
+            draft.authorize_change(index, operation, kind, new, old)
+    if isinstance(new, config_pb2.ResourceQuota):
+        draft.admission.update_usage(new, index, recount=status_only)
+    _require_valid_update(draft, operation, kind, new, old, index)
+    gone = object_metadata.is_gone(new)
+    if not gone and (not status_only or object_metadata.lacks_pod_range(new)):
+        draft.admission.allocate_addresses(new, old, index)
+    if not status_only or operation.with_metadata:
+        object_metadata.note_schedule_change(new, old, draft.context.now)
+    if not status_only:
+        draft.admission.fit_to_node(new, old)
+        object_metadata.count_generation(kind, new, old)
+        draft.report_ignored_fields(kind, new, old, index)
+        draft.admission.validate(new, old, index)
+    object_metadata.drop_empty_parts(kind, new)
+    if dynamic is not None:
+        dynamic.validate(Change(index, operation, kind, new, old, key.revision))
+    if operation.verb == _UPDATE_OWNERS:
+        # Without a conversion: its webhook may be gone, and must not keep objects from being collected.
+        key.value = None if gone else encode(new)
+    else:
+        key.value = None if gone else draft.stored_form(kind, new)
+    metadata = new.metadata
+    key.always_write |= draft.context.is_outdated(object_key(kind, metadata.namespace, metadata.name))
+    if gone:
+        draft.admission.release_addresses(old, index)
+    draft.admission.charge_quota(old, None if gone else new, index, enforce=not status_only)
+    draft.results.append((kind, key))
+
+
+def _read_updated(
+    draft: Draft, index: int, operation: api_pb2.Operation, kind: Kind, sent: ApiObject
+) -> tuple[TrackedKey, ApiObject]:
+    """The stored object, if the caller may update it and its preconditions hold."""
+    metadata = sent.metadata
+    caller = draft.context.caller
+    if not metadata.name:
+        raise InvalidError("metadata.name must be set on an object to be updated")
+    draft.context.authorizer.authorize_operation(caller, operation, kind, metadata.namespace, metadata.name)
+    errors.require_scope(kind, metadata.namespace)
+    if operation.verb == _UPDATE_STATUS and not kind.has_status and not isinstance(kind, CustomKind):
+        raise InvalidError(f"{kind.kind} has no status")
+    revision = parse_revision(metadata)
+    key = draft.keys.read_object(kind, metadata.namespace, metadata.name, index)
+    old = key.decode(kind)
+    try:
+        if old is None:
+            raise errors.not_found(kind, metadata.namespace, metadata.name)
+        if metadata.uid and metadata.uid != old.metadata.uid:
+            raise errors.uid_conflict(kind, old, metadata.uid)
+        if revision is not None:
+            require_revision(kind, old, key, revision, index)
+        require_preconditions(kind, old, key, operation, index)
+    except H9sError:
+        # Whoever may not write the object learns that first.
+        if caller.role != ROLE_USER:
+            draft.authorize_change(index, operation, kind, sent if old is None else old, old)
+        raise
+    return key, old
+
+
+def _updated(
+    draft: Draft,
+    operation: api_pb2.Operation,
+    kind: Kind,
+    sent: ApiObject,
+    old: ApiObject,
+    *,
+    has_revision: bool,
+) -> ApiObject:
+    """What the operation takes from `sent`, with the rest of `old` and with defaults. May be `sent`."""
+    if operation.verb == _UPDATE_STATUS:
+        keep_liveness = draft.context.caller.role == ROLE_NODE
+        new = object_metadata.with_status(old, sent, keep_liveness=keep_liveness)
+        if operation.with_metadata:
+            object_metadata.take_status_metadata(new, sent.metadata, old)
+        defaults.set_status_defaults(new)
+        if isinstance(new, CustomResourceDefinition):
+            definitions.set_status(new, draft.context.now)
+        return new
+    object_metadata.prepare_update(kind, sent, old)
+    if isinstance(kind, CustomKind) and operation.verb == _UPDATE:
+        custom_resources.prepare_update(kind, sent, old)
+    if not has_revision:
+        object_metadata.keep_namespace_finalizers(sent, old)
+    draft.set_defaults(sent)
+    draft.admission.mutate_update(sent, old)
+    return sent
+
+
+def _require_valid_update(
+    draft: Draft, operation: api_pb2.Operation, kind: Kind, new: ApiObject, old: ApiObject, index: int
+) -> None:
+    status_only = operation.verb == _UPDATE_STATUS
+    faults = validation.validate_status(new) if status_only else validation.validate_update(new, old)
+    if status_only and operation.with_metadata:
+        faults += label_and_annotation_faults(new.metadata, "metadata")
+    if faults:
+        raise errors.invalid(kind, new.metadata.name, faults)
+    if kind.feature_level >= EXTENSIONS_LEVEL and operation.verb != _UPDATE_OWNERS:
+        draft.check_extension(kind, new, old, index, status_only=status_only)
