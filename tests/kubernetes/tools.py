@@ -1,6 +1,6 @@
-"""kubectl, Helm and Node's client library for tests, fetched once into a cache. Nothing is installed.
+"""kubectl, Helm and libraries for tests, fetched once into a cache. Nothing is installed.
 
-`python -m tests.kubernetes.tools` fetches them and prints their paths.
+`python -m tests.kubernetes.tools` fetches the programs and prints their paths.
 """
 
 from __future__ import annotations
@@ -47,6 +47,16 @@ def old_kubectl() -> Path:
 def node() -> Path:
     """Node.js, with `@kubernetes/client-node` in `node_modules` beside it."""
     return _cached(f"client-node-{_NODE_CLIENT}", _install_node_client) / "node"
+
+
+def python_packages(requirements: Path) -> Path:
+    """A folder with exactly the packages that a file pins, for Debian 12's Python."""
+
+    def install(scratch: Path, folder: Path) -> None:
+        options = ("--python-version=3.11", "--only-binary=:all:", "--no-deps", "--no-compile")
+        _run(folder, sys.executable, "-m", "pip", "install", "--target=.", *options, "-r", str(requirements))
+
+    return _cached(f"python-{hashlib.sha256(requirements.read_bytes()).hexdigest()[:16]}", install)
 
 
 def _cached(name: str, unpack: Callable[[Path, Path], None]) -> Path:
