@@ -69,11 +69,11 @@ def test_certificate(kubectl):
         assert "certificatesigningrequest" in kubectl.fails(f"certificate {verb} a").lower()
 
 
-@case("auth", "Roles are stored, but grant nothing. `--as` is refused, here and in every other command.")
+@case("auth")
 def test_auth(kubectl):
     assert kubectl("auth can-i create deployments -A") == "yes\n"
     assert "[*]" in kubectl("auth can-i --list")
-    assert "impersonation" in kubectl.fails("auth can-i get pods --as=bob")
+    assert 'User "bob" cannot list resource "pods"' in kubectl.fails("get pods --as=bob")
     for verb in ("get", "list"):
         rules = [{"apiGroups": [""], "resources": ["pods"], "verbs": [verb]}]
         metadata = {"name": "a", "namespace": kubectl.namespace}
@@ -82,6 +82,8 @@ def test_auth(kubectl):
             manifest("rbac.authorization.k8s.io/v1", "Role", "a", metadata=metadata, rules=rules),
         )
     assert kubectl.field("role a", ".rules[*].verbs[*]") == "get list"
+    kubectl("create rolebinding a --role=a --user=bob")
+    assert kubectl("auth can-i list pods --as=bob") == "yes\n"
     if kubectl.is_new:
         assert pki.ROLE_ADMIN in kubectl("auth whoami")
 
