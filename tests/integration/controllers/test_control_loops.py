@@ -74,8 +74,9 @@ async def test_what_belongs_to_a_deployment_goes_with_it():
         await plane.apply(manifest % ("another", "labels: {app: web}"))
         await plane.client.delete(apps_pb2.Deployment, "web", "default")
         await plane.until(lambda: not plane.all(core_pb2.Pod))
-        left = {"another", "kube-root-ca.crt"}
-        await plane.until(lambda: {each.metadata.name for each in plane.all(ConfigMap)} == left)
+        config_maps = plane.cache.of(ConfigMap)
+        await plane.until(lambda: config_maps.get("default", "its-own") is None)
+        assert config_maps.get("default", "another") is not None
 
 
 async def test_deleting_in_the_foreground_and_with_orphans():

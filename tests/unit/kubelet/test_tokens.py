@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import os
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -17,8 +19,9 @@ from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.runtime import Mount
 from h9s.kubelet.volumes import linux_mounts, sub_paths
 from h9s.kubelet.volumes.payload import File, payload
+from h9s.kubelet.volumes.tokens import ServiceAccountTokens
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.virtual import until, virtual
+from tests.unit.client.virtual import new_client, until, virtual
 from tests.unit.kubelet.virtual_node import Node
 from tests.unit.kubelet.world import make_pod
 
@@ -112,6 +115,20 @@ async def test_a_token_is_renewed_after_four_fifths_of_its_life_until_the_pod_is
         node.remove(pod)
         await asyncio.sleep(50)
         assert len(node.api.asked) == 2
+
+
+@virtual
+async def test_a_token_is_renewed_when_the_authorities_change():
+    changed: list[str] = []
+    async with new_client(Issuer()) as client:
+        tokens = ServiceAccountTokens(client, on_change=changed.append)
+        running = asyncio.create_task(tokens.run())
+        get = partial(tokens.get, admitted(), TokenSpec("", 3600), stored=bytes)
+        assert await get() == b"token-1"
+        client.use(replace(client.config, ca=b"new"))
+        await until(lambda: changed == ["uid-1"], seconds=5)
+        assert (await get(), tokens.root_ca().binary_data["ca.crt"]) == (b"token-2", b"new")
+        running.cancel()
 
 
 @virtual
