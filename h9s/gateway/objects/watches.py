@@ -20,7 +20,14 @@ from h9s.api import resource_versions
 from h9s.api.fields import FieldRequirement
 from h9s.api.kinds import is_unknown_kind
 from h9s.clock import Clock
-from h9s.errors import CompactedError, H9sError
+from h9s.errors import (
+    CompactedError,
+    ForbiddenError,
+    H9sError,
+    TimeoutExpiredError,
+    UnauthenticatedError,
+    UnavailableError,
+)
 from h9s.gateway.custom.conversion import convert
 from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.custom.resources import CustomResource
@@ -44,6 +51,9 @@ _MAX_SECONDS = 365 * 86400
 #: The objects of a deleted definition go just before it, and clients must still get these events.
 _LAST_EVENTS_SECONDS = 1.0
 _BATCH_EVENTS = 100
+#: These end a watch without an event, and the client's next request gets the status. Kubernetes sends no
+#: event for them either, and kopf exits on one: it would whenever its pod's token expires.
+_ENDS_WITHOUT_EVENT = (UnauthenticatedError, ForbiddenError, UnavailableError, TimeoutExpiredError)
 _EVENT_TYPES = {number: name for name, number in api_pb2.WatchEvent.Type.items()}
 
 
@@ -182,8 +192,8 @@ class _Watch:
             self._waiting.reschedule(asyncio.get_running_loop().time() + self._deadline - now)
 
     async def batches(self) -> AsyncGenerator[list[_Event], None]:
-        """The first batch comes as soon as the apiservers have accepted the watch, and may be empty. Later
-        errors, and always an expired resourceVersion, are a last event of type ERROR."""
+        """The first batch comes as soon as the apiservers have accepted the watch, and may be empty. Most
+        later errors, and always an expired resourceVersion, are a last event of type ERROR."""
         has_started = False
         try:
             for source in (self._initial_events, self._changes):
@@ -195,7 +205,7 @@ class _Watch:
             if not has_started and not isinstance(error, CompactedError):
                 raise
             # The apiservers end the watch of a kind whose definition has gone.
-            if not is_unknown_kind(error):
+            if not is_unknown_kind(error) and not isinstance(error, _ENDS_WITHOUT_EVENT):
                 yield [_Event("ERROR", orjson.dumps(status_of(error).document()))]
         else:
             yield self._bookmark()

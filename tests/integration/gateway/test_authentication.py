@@ -123,7 +123,25 @@ async def test_the_watch_of_a_user_ends_with_its_certificate(gateway, client, mo
                 await client.delete(User, "bob")
             else:
                 monkeypatch.setattr(CLOCK, "wall", lambda: time.time() + 601)
-            assert end in await watch.text()
+            # kopf would exit on an event of type ERROR.
+            assert await watch.text() == ""
+        refused = await bob.get(f"{MAPS}?watch=1&fieldSelector=metadata.name=a")
+        assert refused.status == 401
+        assert ("revoked" if end == "revoked" else "valid client certificate") in refused.json["message"]
+
+
+async def test_a_watch_ends_without_an_event_when_its_permission_goes(gateway, client):
+    await allow(client, "bob", "watch", "configmaps", "a")
+    path = f"{MAPS}?watch=1&fieldSelector=metadata.name=a"
+    async with gateway.https(await create_user(client, "bob")) as bob, gateway.https() as alice:
+        async with bob.session.get(path) as watch:
+            assert watch.status == 200
+            bindings = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
+            for binding in (await alice.get(bindings)).json["items"]:
+                if "bob" in (subject["name"] for subject in binding.get("subjects", [])):
+                    await alice.request("DELETE", f"{bindings}/{binding['metadata']['name']}")
+            assert await watch.text() == ""
+        assert (await bob.get(path)).status == 403
 
 
 async def test_reading_pods_is_not_enough_for_a_websocket_into_them(gateway, client):

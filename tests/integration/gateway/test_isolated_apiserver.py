@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
 
 from h9s._pb import config_pb2, meta_pb2
-from tests.integration.apiserver.serving import serving
+from tests.integration.apiserver.serving import CLOCK, serving
 from tests.integration.gateway.objects import MAPS
 from tests.integration.gateway.serving import serving_gateway
 
@@ -31,3 +32,19 @@ async def test_a_gateway_stays_ready_and_its_watches_move_on(monkeypatch):
                 await client.create(config_pb2.ConfigMap(metadata=metadata))
         async with asyncio.timeout(15):
             assert json.loads(await watch.content.readline())["type"] == "ADDED"
+
+
+async def test_a_watch_that_no_apiserver_serves_ends_without_an_event(monkeypatch):
+    async with (
+        serving(bookmark_ms=20) as only,
+        serving_gateway(only) as gateway,
+        gateway.https() as https,
+        https.session.get(f"{MAPS}?watch=1&labelSelector=none&timeoutSeconds=1000000") as watch,
+    ):
+        assert watch.status == 200
+        only.store.set_leadership(only.store.leadership()._replace(leader_id=""))
+        start = time.monotonic()
+        with monkeypatch.context() as patch:
+            patch.setattr(CLOCK, "monotonic", lambda: start + (time.monotonic() - start) * 1000)
+            async with asyncio.timeout(30):
+                assert await watch.text() == ""
