@@ -96,7 +96,7 @@ def value_message(field: FieldDescriptor) -> Descriptor | None:
     below = field.message_type
     if below is not None and below.GetOptions().map_entry:
         below = below.fields_by_name["value"].message_type
-    if below is None or below.file.package != "h9s.v1" or below.name == "IntOrString":
+    if below is None or below.file.package != "h9s.v1" or below.name in ("IntOrString", "JSONObject"):
         return None
     return below
 

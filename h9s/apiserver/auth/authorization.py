@@ -4,8 +4,8 @@ them: `authorizer` decides about those.
 - admin: everything, but only the apiserver writes Allocations.
 - component (scheduler, controllers, other clients of the control plane): everything but join tokens, and
   writing the ClusterNetwork or orders to upgrade machines; a list or watch of all kinds leaves out Secrets.
-  What gives permissions or intercepts requests (roles, users, webhooks, ...) it may only delete or release.
-  h9s's own components have only the permissions that they need (`component_permissions`).
+  Users, and what intercepts requests (webhooks, policies, ...), it may only delete or release. h9s's own
+  components have only the permissions that they need (`component_permissions`), and write no roles either.
 - node (a howbelet, and what serves beside it: howbe-proxy, howbe-ingress): reads everything but join
   tokens, and of ConfigMaps and Secrets only those, by name, that a pod bound to it refers to, Secrets that
   an Ingress takes its certificates from, and orders to upgrade machines; writes its own Node, Events, and
@@ -265,7 +265,8 @@ def _may_write(caller: Identity, verb: api_pb2.Operation.Verb.ValueType, kind: K
     if is_upgrade_order(kind, name) and verb != api_pb2.Operation.DELETE:
         return caller.role in _UNRESTRICTED
     if kind in _PRIVILEGED_KINDS and verb in (api_pb2.Operation.CREATE, api_pb2.Operation.UPDATE):
-        return caller.role in _UNRESTRICTED
+        # Other programs with a component's certificate could always write roles and bindings.
+        return caller.role in _UNRESTRICTED or (kind.group == RBAC_GROUP and permissions_of(caller) is None)
     return kind is not CLUSTER_NETWORK or caller.role in _UNRESTRICTED
 
 

@@ -28,6 +28,12 @@ _RULES = re.compile(
 )
 #: Kept for those who write them; others' tools read them.
 _ONLY_KEPT = {"Event.reportingInstance", "EventSeries.lastObservedTime", "Taint.timeAdded"}
+#: Validation accepts only values that ask for nothing.
+_ONLY_VALIDATED = {
+    "CustomResourceDefinitionSpec.preserveUnknownFields",
+    "MutatingWebhook.sideEffects",
+    "ValidatingWebhook.sideEffects",
+}
 
 
 def pairs() -> Iterator[tuple[Any, Any]]:
@@ -116,4 +122,4 @@ def test_a_field_that_no_code_names_is_listed_as_without_effect():
         for field in fields()
         if field.result is Result.ACTED_ON and in_contract[field.name] not in named
     }
-    assert silent <= _ONLY_KEPT | {"Secret.stringData"}
+    assert silent <= _ONLY_KEPT | _ONLY_VALIDATED | {"Secret.stringData"}

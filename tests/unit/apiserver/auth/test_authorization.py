@@ -235,6 +235,13 @@ def test_only_administrators_order_upgrades_and_every_node_reads_them():
     assert allowed(authorize_write, OPERATOR, Op.DELETE, kind, "h9s-upgrade", None)
 
 
+def test_a_generated_name_does_not_get_round_the_rule_for_upgrades():
+    part = config_pb2.ConfigMap()
+    part.metadata.namespace, part.metadata.generate_name = "h9s-system", "h9s-upgrade-"
+    with pytest.raises(ForbiddenError):
+        World("h9s-system").commit(create(part), caller=OPERATOR)
+
+
 def test_a_node_may_say_that_it_is_being_upgraded():
     kind = kind_of(coordination_pb2.Lease)
     assert allowed(authorize_write, NODE_1, Op.UPDATE, kind, "h9s-upgrade", None)

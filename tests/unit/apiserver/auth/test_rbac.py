@@ -267,10 +267,14 @@ async def test_the_order_to_upgrade_needs_a_permission_of_its_own():
 async def test_components_only_release_and_delete_what_gives_permissions():
     cluster, authorizer = await cluster_with(role("r", rule("get", "pods"), finalizers=["example.com/x"]))
     user = access_pb2.User(metadata=meta("eve"))
-    for caller in (CONTROLLERS, OPERATOR):
-        for operation in (create(binding("b", "r")), update(role("r", rule("*", "*"))), create(user)):
-            with pytest.raises(ForbiddenError, match="may not"):
-                await cluster.commit(operation, caller=caller)
+    granting = create(binding("b", "r")), update(role("r", rule("*", "*")))
+    for operation in (*granting, create(user)):
+        with pytest.raises(ForbiddenError, match="may not"):
+            await cluster.commit(operation, caller=CONTROLLERS)
+    with pytest.raises(ForbiddenError, match="may not"):
+        await cluster.commit(create(user), caller=OPERATOR)
+    # Other programs with a component's certificate keep this right.
+    await cluster.commit(*granting, caller=OPERATOR)
     await cluster.commit(update_owners(role("r")), delete(rbac_pb2.Role, "r", "default"), caller=CONTROLLERS)
     assert cluster.get(role("r")) is None
     for caller in (NODE_1, REPLICA):
