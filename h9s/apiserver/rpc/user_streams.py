@@ -46,18 +46,23 @@ async def serve_while_valid(
     loop = asyncio.get_running_loop()
     reason: H9sError | None = None
 
+    def end(error: H9sError) -> None:
+        nonlocal reason
+        if reason is None and not timer.cancelled():
+            reason = error
+            limit.reschedule(0)
+
     def check() -> None:
-        nonlocal reason, timer
+        nonlocal timer
         try:
             validator.require_valid(caller)
         except H9sError as error:
-            reason = error
-            limit.reschedule(0)
+            end(error)
         else:
             timer = loop.call_later(_CHECK_SECONDS, check)
 
     if isinstance(request, AsyncIterable):
-        request = _confirmed(request, confirm)
+        request = _confirmed(request, confirm, end)
     timer = loop.call_later(_CHECK_SECONDS, check)
     try:
         async with time_limit(None) as limit:
@@ -70,9 +75,16 @@ async def serve_while_valid(
         timer.cancel()
 
 
-async def _confirmed(messages: AsyncIterable[T], confirm: Callable[[], Awaitable[None]]) -> AsyncIterator[T]:
+async def _confirmed(
+    messages: AsyncIterable[T], confirm: Callable[[], Awaitable[None]], end: Callable[[H9sError], None]
+) -> AsyncIterator[T]:
     async for message in messages:
-        await confirm()
+        try:
+            await confirm()
+        except H9sError as error:
+            # Not raised: gRPC may be reading these messages, and would lose the reason.
+            end(error)
+            return
         yield message
 
 

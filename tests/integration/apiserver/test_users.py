@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from contextlib import aclosing
+from dataclasses import replace
 
 import pytest
 
@@ -15,9 +16,17 @@ from h9s._pb.config_pb2 import ConfigMap, Secret, ServiceAccount
 from h9s.apiserver.auth import users
 from h9s.apiserver.rpc import user_streams
 from h9s.certificates import CertificateInfo
+from h9s.client import delegation
 from h9s.client.delegation import metadata_of
-from h9s.client.transport import USER_NAME_KEY, USER_ROLE_KEY
-from h9s.errors import ConflictError, ForbiddenError, InvalidError, NotFoundError, UnauthenticatedError
+from h9s.client.transport import TOKEN_KEYS, USER_NAME_KEY, USER_ROLE_KEY
+from h9s.errors import (
+    ConflictError,
+    ForbiddenError,
+    InvalidError,
+    NotFoundError,
+    UnauthenticatedError,
+    UnsupportedError,
+)
 from tests.integration.apiserver.serving import CA, CLOCK, serving, until
 from tests.integration.apiserver.users import allow, client_with, create_account, create_user, named
 
@@ -234,6 +243,14 @@ def test_an_older_apiserver_takes_only_an_admin_for_an_admin():
         {"impersonate": UserInfo(username="a")},
     ):
         assert named_role(**fields) == pki.ROLE_USER
+
+
+async def test_impersonation_is_not_sent_to_an_apiserver_that_could_ignore_it(admin, monkeypatch):
+    monkeypatch.setattr(delegation, "TOKEN_KEYS", replace(TOKEN_KEYS, path="/h9s.v1.Unknown/Call"))
+    as_boss = admin.delegated(Delegation(impersonate=UserInfo(username="boss", groups=["system:masters"])))
+    for call in (write_on_a_stream(as_boss, "a"), anext(as_boss.watch(ConfigMap, after_revision=1))):
+        with pytest.raises(UnsupportedError, match="too old for impersonation"):
+            await call
 
 
 async def create_pod(admin, name, *, node="n1"):

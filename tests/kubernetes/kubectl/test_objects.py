@@ -30,9 +30,7 @@ CREATED = (
 )
 
 
-@case(
-    "create", "`create token` fails: h9s issues no tokens. 1.20 needs `--from=cronjobs.v1beta1.batch/NAME`."
-)
+@case("create", "1.20 needs `--from=cronjobs.v1beta1.batch/NAME`.")
 def test_create(kubectl):
     kubectl.write("file", "c=2")
     for kind, rest, path, value in CREATED:
@@ -47,7 +45,7 @@ def test_create(kubectl):
     assert "last-applied" in kubectl.field("cm settings", ".metadata.annotations")
     assert "AlreadyExists" in kubectl.fails("create -f -", config_map())
     if kubectl.is_new:
-        assert "could not find the requested resource" in kubectl.fails("create token a")
+        assert kubectl("create token a").count(".") == 2
 
 
 @case("get")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import hashlib
 import random
 import re
@@ -14,6 +15,8 @@ import pytest_asyncio
 from yarl import URL
 
 from h9s._pb import meta_pb2, services_pb2
+from h9s._pb.access_pb2 import User
+from tests.integration.apiserver.users import allow, create_user, named
 from tests.integration.gateway.streams.clients import PODS, read_channels
 from tests.integration.gateway.streams.pod_server import PAGE
 from tests.integration.kubelet.drivers import until
@@ -196,3 +199,65 @@ async def test_a_node_answers_with_its_health_metrics_and_pods(https, live):
     assert b"running_pods" in (await https.get(f"{NODE}:{live.port}/proxy/metrics")).body
     pods = (await https.get(f"{NODE}/proxy/pods")).json
     assert [pod["metadata"]["name"] for pod in pods["items"]] == ["web"]
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def admin(live, ports):
+    async with live.cluster.client() as made:
+        await allow(made, "dev", "get create", "pods/exec pods/proxy flunders", kind="Group")
+        yield made
+
+
+async def token_protocol(admin, name):
+    await create_user(admin, name, "dev")
+    token = (await admin.access.create_token(name, "")).token
+    return (
+        token,
+        f"base64url.bearer.authorization.k8s.io.{base64.urlsafe_b64encode(token.encode()).decode().rstrip('=')}",
+    )
+
+
+async def test_input_of_a_revoked_user_reaches_no_command(gateway, admin):
+    _, protocol = await token_protocol(admin, "bob")
+    path = f"{PODS}/web/exec?command=cat&stdin=1&stdout=1"
+    async with (
+        gateway.https(None) as https,
+        https.session.ws_connect(path, protocols=[protocol, "v4.channel.k8s.io"]) as socket,
+    ):
+        await socket.send_bytes(b"\0before")
+        while await socket.receive_bytes() != b"\1before":
+            pass
+        await admin.delete(User, "bob")
+        await socket.send_bytes(b"\0after")
+        channels = await read_channels(socket)
+    assert not channels[1]
+    assert b"has been revoked" in channels[3]
+
+
+async def test_pods_get_no_credentials_and_aggregated_apis_the_user(gateway, https, admin, ports):
+    token, protocol = await token_protocol(admin, "eve")
+    headers = {"Authorization": f"Bearer {token}", "Sec-WebSocket-Protocol": f"{protocol}, chat"}
+    service = services_pb2.Service(metadata=named("api", "default"))
+    service.spec.ports.add(port=443)
+    endpoints = services_pb2.Endpoints(metadata=service.metadata)
+    subset = endpoints.subsets.add()
+    subset.ports.add(port=ports["https"])
+    target = subset.addresses.add(ip="10.0.0.9").target_ref
+    target.kind, target.name = "Pod", "web"
+    await admin.create(service)
+    await admin.create(endpoints)
+    spec = {"group": "example.com", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1}
+    spec |= {"service": {"namespace": "default", "name": "api"}, "insecureSkipTLSVerify": True}
+    await https.post(
+        "/apis/apiregistration.k8s.io/v1/apiservices", {"metadata": {"name": "v1.example.com"}, "spec": spec}
+    )
+    async with gateway.https(None) as eve:
+        proxied = (await eve.get(f"{PODS}/web:http/proxy/a", headers=headers)).json["headers"]
+        while (answer := await eve.get("/apis/example.com/v1/flunders/a", headers=headers)).status == 404:
+            pass
+    aggregated = answer.json["headers"]
+    for seen in (proxied, aggregated):
+        assert "Authorization" not in seen
+        assert seen["Sec-WebSocket-Protocol"] == "chat"
+    assert "X-Remote-User" not in proxied
+    assert aggregated["X-Remote-User"] == "eve"
