@@ -185,7 +185,11 @@ def _access_in(request: ApiRequest, document: _Document) -> tuple[_Document, Req
 
 
 def _decision(answer: ReviewAccessResponse) -> _Document:
-    return {"allowed": answer.allowed, **_without_empty(reason=answer.reason)}
+    reason = answer.reason
+    if 'forbidden: User "' in reason:
+        # As in Kubernetes, no rule is no reason: kubectl would print it after the "no" that scripts compare.
+        reason = "".join(reason.partition("RBAC: ")[1:])
+    return {"allowed": answer.allowed, **_without_empty(reason=reason)}
 
 
 def _user(user: UserInfo) -> _Document:

@@ -173,12 +173,12 @@ async def test_reviews_of_other_users(client, https, anonymous):
     await allow(client, "system:authenticated", "get", "pods", kind="Group")
     attributes = {"namespace": "default", "verb": "get", "resource": "pods"}
 
-    async def allowed(**user):
+    async def status(**user):
         review = {"spec": {"resourceAttributes": attributes, **user}}
-        return (await https.post(f"{AUTHORIZATION}/subjectaccessreviews", review)).json["status"]["allowed"]
+        return (await https.post(f"{AUTHORIZATION}/subjectaccessreviews", review)).json["status"]
 
-    assert await allowed(user="eve")
-    assert not await allowed(user="system:anonymous", groups=["system:unauthenticated"])
+    assert await status(user="eve") == {"allowed": True}
+    assert await status(user="system:anonymous", groups=["system:unauthenticated"]) == {"allowed": False}
     await allow(client, APP, "create", "localsubjectaccessreviews")
     review = {"spec": {"resourceAttributes": attributes, "user": "eve"}}
     for path, code in (
