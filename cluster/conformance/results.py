@@ -28,13 +28,15 @@ PASSED = Result(Verdict.PASSES)
 _TIMED_OUT = (124, 137, -9)
 _REASON_LENGTH = 200
 
+_NO_TOKEN_SECRETS = Result(
+    Verdict.NEVER,
+    "not run: it waits for a Secret with a ServiceAccount's token, which Kubernetes has not made since 1.24",
+)
 #: Tests that cannot pass, by a part of their name.
 _NOT_RUN = {
-    "Namespaces [Serial] should ensure that all ": Result(
-        Verdict.NEVER,
-        "not run: it waits for a Secret with the token of the default ServiceAccount, which Kubernetes has "
-        "not made since 1.24 either",
-    ),
+    "Namespaces [Serial] should ensure that all ": _NO_TOKEN_SECRETS,
+    "ServiceAccounts should allow opting out of API token automount": _NO_TOKEN_SECRETS,
+    "ServiceAccounts should mount an API token into pods": _NO_TOKEN_SECRETS,
     "] Certificates API ": Result(Verdict.NOT_YET, "not run: needs the kind CertificateSigningRequest"),
     "PreemptionExecutionPath": Result(Verdict.NOT_YET, "not run: needs preemption"),
     "SchedulerPreemption [Serial] validates": Result(Verdict.NOT_YET, "not run: needs preemption"),
