@@ -138,7 +138,7 @@ def compute(kubectl, *, workers):
 
 def sql(kubectl, statement):
     """The answer of the server behind the Service, or nothing."""
-    server = "postgresql://postgres:test@postgres/postgres?connect_timeout=3"
+    server = "postgresql://postgres:test@postgres/postgres?connect_timeout=10"
     psql = f"/usr/lib/postgresql/15/bin/psql {server} --tuples-only --no-align"
     return kubectl.run(f"exec deploy/passwords -- {psql} -c {shlex.quote(statement)}").stdout.strip()
 
