@@ -226,9 +226,15 @@ def is_custom_group(group: str) -> bool:
     return "." in group and "/" not in group and group not in _BUILT_IN_GROUPS
 
 
+#: More than any definition has. Callers choose these names, and the cache keeps them.
+_MAX_CUSTOM_NAMES_LENGTH = 1024
+
+
 @lru_cache(maxsize=1024)
 def custom_kind(group: str, version: str, kind: str, plural: str, namespaced: bool) -> CustomKind:
     """A custom kind without its definition. Raises InvalidError if there can be none with these names."""
+    if sum(map(len, (group, version, kind, plural))) > _MAX_CUSTOM_NAMES_LENGTH:
+        raise InvalidError("unknown kind: its group, version and names are too long")
     if not is_custom_group(group) or not kind or "/" in kind:
         raise InvalidError(unknown_kind(f"{kind}.{group}" if group else kind))
     return CustomKind(group, version, kind, plural or kind.lower(), kind.lower(), (), namespaced)

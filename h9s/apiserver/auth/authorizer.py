@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypeVar
 
-from h9s._pb import api_pb2, cluster_pb2, network_pb2, rbac_pb2
+from h9s._pb import api_pb2, cluster_pb2, core_pb2, network_pb2, rbac_pb2
 from h9s.api.kinds import RBAC_GROUP, ApiObject, CustomKind, Kind, is_unknown_kind, kind_of
 from h9s.api.objects import decode, object_key
 from h9s.api.upgrades import NAMESPACE, is_upgrade_order
@@ -29,7 +29,7 @@ from h9s.apiserver.auth.escalation import EVERYTHING, GRANTING, ReadObject, has_
 from h9s.apiserver.auth.methods import METHODS
 from h9s.apiserver.auth.role_index import RoleIndex
 from h9s.apiserver.auth.rules import Grants
-from h9s.apiserver.auth.subresources import require_within
+from h9s.apiserver.auth.subresources import require_within, reserved_changes
 from h9s.apiserver.auth.user_info import MASTERS
 from h9s.apiserver.definitions import Definitions
 from h9s.apiserver.errors import not_leader
@@ -41,6 +41,7 @@ T = TypeVar("T")
 
 _Op = api_pb2.Operation
 _JOIN_TOKEN = kind_of(cluster_pb2.JoinToken)
+_NAMESPACE_KIND = kind_of(core_pb2.Namespace)
 _ALLOCATION = kind_of(network_pb2.Allocation)
 #: Whoever writes the order to upgrade decides what all machines run.
 _UPGRADES = Attributes("create", OWN_GROUP, "upgrades")
@@ -84,6 +85,14 @@ class Authorizer:
         if caller.role == ROLE_USER:
             return [rule.message() for rule in self.grants(caller, namespace).rules]
         return access_review.rules_of(caller, namespace, self._store.view())
+
+    def oldest_revision(self, user: Identity, attributes: Attributes) -> int:
+        """From when on a permission that the user has holds. One for a namespace does not reach an earlier
+        namespace of that name."""
+        if not attributes.namespace or self.allows(user, attributes._replace(namespace="")):
+            return 0
+        namespace = self._store.view().get(object_key(_NAMESPACE_KIND, "", attributes.namespace))
+        return self._store.revision if namespace is None else namespace.create_revision - 1
 
     async def confirmed(self, caller: Identity, decide: Callable[[], T], *, timeout: float) -> T:
         """The result of `decide`. If it refuses a user, or does not know a kind, this replica may only be
@@ -250,9 +259,14 @@ class Authorizer:
             if needed is not None:
                 self._require(caller, needed)
         # A gateway makes the object from the subresource itself.
-        is_limited = operation.subresource and operation.verb == _Op.UPDATE and caller.request is None
-        if is_limited and new is not None and old is not None:
+        if caller.request is not None or new is None or old is None or operation.verb == _Op.UPDATE_STATUS:
+            return
+        if operation.subresource:
             require_within(operation.subresource, kind, new, old)
+        elif caller.role == ROLE_USER:
+            for subresource in reserved_changes(kind, new, old):
+                through = _Op(verb=_Op.UPDATE, patch=operation.patch, subresource=subresource)
+                self._require(caller, operation_attributes(through, kind, new.metadata.namespace, name))
 
     def _require(self, user: Identity, attributes: Attributes) -> None:
         if not self.allows(user, attributes):

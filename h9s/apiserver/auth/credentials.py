@@ -131,7 +131,9 @@ class Credentials:
         """The User. Whoever gets its credential acts as it, and so needs the permission to impersonate it."""
         self._authorize(caller, attributes)
         user = cast("access_pb2.User", self._get("User", "", attributes.name))
-        if caller.role == ROLE_USER and (caller.name, caller.uid) != (attributes.name, user.metadata.uid):
+        # An impersonated user has only the groups that were asked for, its credential would have all.
+        is_own = not caller.impersonator and (caller.name, caller.uid) == (attributes.name, user.metadata.uid)
+        if caller.role == ROLE_USER and not is_own:
             for needed in permissions_for(
                 access_pb2.UserInfo(username=attributes.name, groups=user.spec.groups)
             ):

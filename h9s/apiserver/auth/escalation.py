@@ -20,6 +20,8 @@ ReadObject: TypeAlias = Callable[[Kind, str, str], ApiObject | None]
 
 #: A rule stands for the product of its lists. Comparing this many takes some 10 ms.
 _MAX_COMBINATIONS = 2000
+#: Each combination is compared with each rule of the user, who can add any number of those.
+_MAX_COMPARISONS = 100_000
 _MAX_LISTED = 10
 EVERYTHING = (
     rbac_pb2.PolicyRule(verbs=[ANY], api_groups=[ANY], resources=[ANY]),
@@ -73,17 +75,15 @@ def _effective_parts(obj: ApiObject) -> list[object]:
 
 
 def _require_held(
-    user: Identity, held: Grants, rules: Iterable[rbac_pb2.PolicyRule], target: Attributes
+    user: Identity, held: Grants, rules: Sequence[rbac_pb2.PolicyRule], target: Attributes
 ) -> None:
+    if len(rules) > _MAX_COMBINATIONS:
+        raise _too_large(user, _MAX_COMBINATIONS, target)
     missing: list[str] = []
+    limit = min(_MAX_COMBINATIONS, _MAX_COMPARISONS // max(len(held.rules), 1))
     for count, wanted in enumerate(_to_compare(held, rules)):
-        if count == _MAX_COMBINATIONS:
-            reason = (
-                f"the role has more than {_MAX_COMBINATIONS} combinations of verbs, resources and names to "
-                f"compare with the permissions of user {quoted(user.name)}: divide it, or get the permission "
-                "to escalate or bind it"
-            )
-            raise ForbiddenError(forbidden(target, reason))
+        if count == limit:
+            raise _too_large(user, limit, target)
         if wanted is not None and not _is_held(held, wanted):
             missing.append(_describe(wanted))
             if len(missing) > _MAX_LISTED:
@@ -97,9 +97,21 @@ def _require_held(
         raise ForbiddenError(forbidden(target, "\n".join((reason, *missing))))
 
 
+def _too_large(user: Identity, limit: int, target: Attributes) -> ForbiddenError:
+    reason = (
+        f"the role has more than {limit} combinations of verbs, resources and names to compare with the "
+        f"permissions of user {quoted(user.name)}: divide it, or get the permission to escalate or bind it"
+    )
+    return ForbiddenError(forbidden(target, reason))
+
+
 def _to_compare(held: Grants, rules: Iterable[rbac_pb2.PolicyRule]) -> Iterator[Rule | None]:
-    """The single permissions in the rules; one None for a rule that is plainly held."""
+    """The single permissions in the rules; one None for a rule that is plainly held. Nothing for one that the
+    user has as it is: an aggregated role can have hundreds."""
+    same = frozenset(held.rules)
     for rule in map(Rule.of, rules):
+        if rule in same:
+            continue
         if any(own.includes(rule) for own in held.rules):
             yield None
             continue

@@ -161,6 +161,10 @@ class RoleIndex:
         Raises UnavailableError for a moment when thousands of roles or bindings are new to this replica.
         """
         view = self._store.view()
+        if namespace and not view.group(f"{ROLE_BINDING.key_prefix}{namespace}/"):
+            # Nothing is kept for it: callers can name any number of namespaces, of any length.
+            self._namespaces.pop(namespace, None)
+            namespace = ""
         local = self._of_namespace(namespace) if namespace else None
         versions = []
         for collection in self._cluster + local if local else self._cluster:

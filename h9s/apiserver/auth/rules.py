@@ -9,6 +9,8 @@ from h9s._pb.rbac_pb2 import PolicyRule
 from h9s.apiserver.auth.attributes import ANY, Attributes
 
 _MAX_DECISIONS = 256
+#: Of the texts of a decision that is kept: callers choose them.
+_MAX_KEY_LENGTH = 512
 
 
 class Rule(NamedTuple):
@@ -53,9 +55,10 @@ class Rule(NamedTuple):
 
     def includes(self, other: Rule) -> bool:
         """Whether this rule alone plainly allows all that the other does."""
-        pairs = zip(self[:3], other[:3], strict=True)
         return (
-            all(ANY in own or wanted <= own for own, wanted in pairs)
+            (ANY in self.resources or other.resources <= self.resources)
+            and (ANY in self.verbs or other.verbs <= self.verbs)
+            and (ANY in self.groups or other.groups <= self.groups)
             and (not self.names or bool(other.names and other.names <= self.names))
             and (ANY in self.paths or other.paths <= self.paths)
         )
@@ -86,7 +89,9 @@ class Grants:
             return self._names[key]
         except KeyError:
             matching = [rule.names for rule in self.rules if rule.matches(*key)]
-        if len(self._names) >= _MAX_DECISIONS:
-            self._names.clear()
-        names = self._names[key] = frozenset().union(*matching) if all(matching) else None
+        names = frozenset().union(*matching) if all(matching) else None
+        if sum(map(len, key)) <= _MAX_KEY_LENGTH:
+            if len(self._names) >= _MAX_DECISIONS:
+                self._names.clear()
+            self._names[key] = names
         return names

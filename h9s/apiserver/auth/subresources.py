@@ -8,7 +8,6 @@ from typing import Any
 from h9s._pb import extensions_pb2
 from h9s.api.custom_kinds import version_of
 from h9s.api.custom_resources.scale import only_replicas_differ
-from h9s.api.custom_resources.versions import in_version, needs_webhook
 from h9s.api.kinds import ApiObject, CustomKind, Kind
 from h9s.errors import InvalidError
 
@@ -20,10 +19,20 @@ _FIELDS = {
     ("Pod", "ephemeralcontainers"): "ephemeral_containers",
     ("Namespace", "finalize"): "finalizers",
 }
+#: By kind: the subresources whose fields the permission to update the object does not cover.
+_RESERVED = {"Pod": ("binding", "ephemeralcontainers"), "Namespace": ("finalize",)}
+
+
+def reserved_changes(kind: Kind, new: Any, old: Any) -> list[str]:
+    """The subresources with a permission of their own whose fields an update changes."""
+    reserved = () if isinstance(kind, CustomKind) else _RESERVED.get(kind.kind, ())
+    fields = ((subresource, _FIELDS[kind.kind, subresource]) for subresource in reserved)
+    return [each for each, field in fields if getattr(new.spec, field) != getattr(old.spec, field)]
 
 
 def require_within(subresource: str, kind: Kind, new: ApiObject, old: ApiObject) -> None:
-    """Raise InvalidError if the kind has no such subresource, or the update changes anything else."""
+    """Raise InvalidError if the kind has no such subresource, or the update changes anything else. Custom
+    objects must be in the same version, and have its defaults."""
     if isinstance(new, extensions_pb2.CustomObject) and isinstance(old, extensions_pb2.CustomObject):
         is_within = _only_scales(subresource, kind, new, old)
     elif field := _FIELDS.get((kind.kind, subresource)):
@@ -34,6 +43,13 @@ def require_within(subresource: str, kind: Kind, new: ApiObject, old: ApiObject)
         raise InvalidError(
             f"an update of {kind.plural}/{subresource} cannot change other fields of the {kind.kind}"
         )
+    if subresource == "binding" and not _binds(new, old):
+        raise InvalidError("a binding gives a node to a pod that has none, and removes no annotations")
+
+
+def _binds(new: Any, old: Any) -> bool:
+    keeps_annotations = all(key in new.metadata.annotations for key in old.metadata.annotations)
+    return bool(new.spec.node_name) and not old.spec.node_name and keeps_annotations
 
 
 def _only_scales(
@@ -48,11 +64,7 @@ def _only_scales(
         or not version.subresources.HasField("scale")
     ):
         raise _unknown(kind, subresource)
-    if needs_webhook(definition, old, new.api_version):
-        raise InvalidError(f"scale this {kind.kind} in the version in which it is stored: {old.api_version}")
-    # Clients see an object with the defaults of today.
-    shown = in_version(definition, old, new.api_version)
-    return any(only_replicas_differ(version, new, each) for each in (old, shown))
+    return only_replicas_differ(version, new, old)
 
 
 def _spec_without(obj: Any, field: str) -> object:

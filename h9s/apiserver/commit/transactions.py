@@ -19,7 +19,7 @@ from typing import TypeAlias, cast
 
 from h9s._pb import api_pb2, log_pb2
 from h9s._pb.extensions_pb2 import CustomObject
-from h9s.api.kinds import Kind
+from h9s.api.kinds import KINDS, RBAC_GROUP, Kind
 from h9s.apiserver.commit.context import Context, OperationResult, Prepared, PreparedTransaction, Rejection
 from h9s.apiserver.commit.creates import Creates
 from h9s.apiserver.commit.deferred_calls import AnswerPendingError
@@ -36,9 +36,15 @@ MAX_TRANSACTION_BYTES = 1536 * 1024
 #: is what a controller writes in one batch: its pods are all alike, which is quick.
 _MAX_UNINTERRUPTED_OPERATIONS = 101
 _STEP_OPERATIONS = 25
-#: Webhooks get copies of each object. A custom object is a step of its own: its schema may take 5 ms.
+#: Webhooks get copies of each object.
 _STEP_OPERATIONS_WITH_CALLS = 10
-_CUSTOM_OBJECT = "type.googleapis.com/" + CustomObject.DESCRIPTOR.full_name
+#: Each of these is a step of its own: a schema may take 5 ms, and the check of a role or binding as long.
+_SLOW_TYPES = frozenset(
+    {
+        "type.googleapis.com/" + CustomObject.DESCRIPTOR.full_name,
+        *(kind.type_url for kind in KINDS if kind.group == RBAC_GROUP),
+    }
+)
 _CREATE = api_pb2.Operation.CREATE
 _CHECK = api_pb2.Operation.CHECK
 _UPDATES = (api_pb2.Operation.UPDATE, api_pb2.Operation.UPDATE_STATUS, api_pb2.Operation.UPDATE_OWNERS)
@@ -57,7 +63,7 @@ def needs_pauses(operations: Sequence[api_pb2.Operation], *, has_calls: bool) ->
     """Whether building all of them at once could stop the event loop for too long."""
     if len(operations) > (_STEP_OPERATIONS_WITH_CALLS if has_calls else _MAX_UNINTERRUPTED_OPERATIONS):
         return True
-    return len(operations) > 2 and any(each.object.type_url == _CUSTOM_OBJECT for each in operations)
+    return len(operations) > 2 and any(each.object.type_url in _SLOW_TYPES for each in operations)
 
 
 def run_steps(steps: BuildSteps) -> Prepared:
@@ -82,7 +88,7 @@ def build_in_steps(operations: Sequence[api_pb2.Operation], view: View, context:
         if len(operations) > MAX_OPERATIONS:
             raise TooLargeError(f"the commit has {len(operations)} operations; the limit is {MAX_OPERATIONS}")
         for index, operation in enumerate(operations):
-            if index and (not index % step or operation.object.type_url == _CUSTOM_OBJECT):
+            if index and (not index % step or operation.object.type_url in _SLOW_TYPES):
                 yield
             if calls is None:
                 _add(draft, creates, index, operation)

@@ -78,7 +78,10 @@ def _for_user(
     if not result.value or user.request is not None:
         return result
     stored = _decoded(result)
-    if authorizer.allows(user, Attributes.of_kind("get", kind_of(stored), namespace, stored.metadata.name)):
+    get = Attributes.of_kind("get", kind_of(stored), namespace, stored.metadata.name)
+    if authorizer.allows(user, get) and (
+        not replayed or result.mod_revision > authorizer.oldest_revision(user, get)
+    ):
         return result
     shown = from_any(operation.object) if _shows_object(operation) else metadata_only(stored)
     if not _shows_object(operation):

@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from h9s._pb import api_pb2, config_pb2, core_pb2
+from h9s._pb import api_pb2, config_pb2
 from h9s.api.fields import FieldSelector
 from h9s.api.kinds import Kind, is_custom_group, kind_by, kind_of
-from h9s.api.objects import object_key
 from h9s.apiserver.audit.log import AuditLog
 from h9s.apiserver.auth import authorization
 from h9s.apiserver.auth.attributes import ANY, OWN_GROUP, Attributes
 from h9s.apiserver.auth.authorizer import Authorizer
-from h9s.errors import CompactedError
+from h9s.errors import CompactedError, InvalidError
 from h9s.pki import ROLE_USER, Identity
 from h9s.store.protocol import Store
 
 _SECRET = kind_of(config_pb2.Secret)
-_NAMESPACE = kind_of(core_pb2.Namespace)
+#: Of a user's key and selectors together. The event loop parses them, and matches them with every object.
+_MAX_QUERY_BYTES = 32 * 1024
 
 
 @dataclass(slots=True)
@@ -57,11 +57,14 @@ class ReadAccess:
         verb: str,
         key: api_pb2.ObjectKey,
         *,
+        labels: str = "",
         fields: str = "",
         is_history: bool = False,
         timeout: float,
     ) -> Read:
         """Raises ForbiddenError, and InvalidError for an unknown kind or a bad field selector."""
+        if caller.role == ROLE_USER and key.ByteSize() + len(labels) + len(fields) > _MAX_QUERY_BYTES:
+            raise InvalidError(f"names and selectors have more than {_MAX_QUERY_BYTES} bytes together")
         is_custom = is_custom_group(key.group)
         kind = kind_by(key.group, key.kind) if (key.kind or verb == "get") and not is_custom else None
         read = Read(caller, verb, key, kind, _selected_name(fields), is_history)
@@ -89,15 +92,12 @@ class ReadAccess:
         A user without the permission for the history sees the recent revisions, as in Kubernetes. One whose
         permission is for a namespace does not see an earlier namespace of that name.
         """
-        caller, attributes = read.caller, read.attributes
+        caller = read.caller
         if caller.role != ROLE_USER:
             return 0
-        oldest = 0
+        oldest = self._authorizer.oldest_revision(caller, read.attributes)
         if not self._authorizer.allows(caller, _history_of(read)):
-            oldest = self._store.oldest_recent_revision
-        if attributes.namespace and not self._authorizer.allows(caller, attributes._replace(namespace="")):
-            namespace = self._store.view().get(object_key(_NAMESPACE, "", attributes.namespace))
-            oldest = max(oldest, self._store.revision if namespace is None else namespace.create_revision - 1)
+            oldest = max(oldest, self._store.oldest_recent_revision)
         return oldest
 
     def require_visible(self, read: Read, revision: int) -> None:

@@ -8,7 +8,7 @@ from h9s._pb import access_pb2, access_pb2_grpc
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s.api.kinds import EXTENSIONS_LEVEL
 from h9s.api.tokens import ISSUER
-from h9s.apiserver.auth.attributes import Attributes
+from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
 from h9s.apiserver.auth.authorization import forbidden
 from h9s.apiserver.auth.credentials import Credentials, certificate_attributes, token_attributes
 from h9s.apiserver.auth.impersonation import user_of
@@ -21,7 +21,7 @@ from h9s.errors import (
     UnauthenticatedError,
     UnsupportedError,
 )
-from h9s.pki import ROLE_ADMIN, ROLE_USER, Identity
+from h9s.pki import FRONT_PROXY_NAME, ROLE_ADMIN, ROLE_USER, Identity
 from h9s.store.protocol import Store
 
 _AUTHENTICATION, _AUTHORIZATION = "authentication.k8s.io", "authorization.k8s.io"
@@ -73,7 +73,10 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
         _context: ServicerContext,
     ) -> access_pb2.IssueCertificateResponse:
         """The certificate with which a gateway calls the services of APIServices."""
-        return self._credentials.front_proxy_certificate(caller, request.certificate_signing_request_pem)
+        response = self._credentials.front_proxy_certificate(caller, request.certificate_signing_request_pem)
+        issued = Attributes("create", OWN_GROUP, "certificates", name=FRONT_PROXY_NAME)
+        self.audit.record(caller, issued, method="IssueFrontProxyCertificate")
+        return response
 
     @grpc_method
     async def CreateToken(

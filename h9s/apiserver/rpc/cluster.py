@@ -18,7 +18,7 @@ from h9s._pb.access_pb2 import User
 from h9s.api.backup_file import FORMAT_VERSION
 from h9s.api.kinds import kind_of
 from h9s.api.objects import collection_prefix, object_key, to_any
-from h9s.apiserver.auth.attributes import Attributes
+from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
 from h9s.apiserver.auth.authentication import SYSTEM, author_of, certificate_of
 from h9s.apiserver.auth.authorization import (
     authorize_announcement,
@@ -153,6 +153,8 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
             clock=self.clock,
         )
         logger.info("%s renews its certificate", author_of(caller))
+        issued = Attributes("create", OWN_GROUP, "certificates", name=caller.name)
+        self.audit.record(caller, issued, method="RenewCertificate")
         return cluster_pb2.RenewCertificateResponse(
             certificate_pem=certificate, trusted_ca_pem=pki.ca.certificate
         )

@@ -15,6 +15,7 @@ from functools import partial
 from h9s._pb import api_pb2
 from h9s.apiserver import metrics
 from h9s.apiserver.commit.committer import Committed, Committer
+from h9s.apiserver.errors import not_leader
 from h9s.apiserver.rpc.error_mapping import detail_of
 from h9s.errors import H9sError
 from h9s.pki import ROLE_USER, Identity
@@ -111,6 +112,10 @@ class CommitStreamSession:
         if caller.gateway and item.HasField("request"):
             caller = replace(caller, request=item.request, source=item.request.source_address)
         if self._authenticate is not None:
+            # Without a majority, each check of a user would wait, while another replica already leads.
+            if (leadership := self._committer.store.leadership()).role != "leader":
+                on_done(not_leader(leadership))
+                return
             try:
                 caller = await self._authenticate(caller)
             except H9sError as error:

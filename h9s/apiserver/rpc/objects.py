@@ -64,8 +64,9 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
     ) -> api_pb2.GetResponse:
         """One object. Raises NotFoundError."""
         key = request.key
-        read = await self._begin(
-            caller, "get", key, context, is_history=bool(request.revision or request.at_ms)
+        is_history = bool(request.revision or request.at_ms)
+        read = await self._access.begin(
+            caller, "get", key, is_history=is_history, timeout=self.timeout(context)
         )
         kind = read.kind
         assert kind is not None
@@ -95,10 +96,7 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
             raise InvalidError("a list has no name: use the field selector metadata.name")
         if request.limit < 0:
             raise InvalidError(f"limit {request.limit} is negative")
-        is_history = bool(request.at_ms)
-        read = await self._begin(
-            caller, "list", request.key, context, fields=request.field_selector, is_history=is_history
-        )
+        read = await self._begin(caller, "list", request, context, is_history=bool(request.at_ms))
         selection = self._select(request, read)
         revision, after = request.revision, ""
         if request.continue_token:
@@ -122,9 +120,7 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
     ) -> None:
         """The changes of a collection, until the caller ends it. Raises CompactedError."""
         key = request.key
-        read = await self._begin(
-            caller, "watch", key, context, fields=request.field_selector, is_history=False
-        )
+        read = await self._begin(caller, "watch", request, context, is_history=False)
         selection = self._select(request, read)
         self._store.require_current()
         if request.HasField("after_revision"):
@@ -234,15 +230,19 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         self,
         caller: Identity,
         verb: str,
-        key: api_pb2.ObjectKey,
+        request: api_pb2.ListRequest | api_pb2.WatchRequest,
         context: ServicerContext,
         *,
-        fields: str = "",
         is_history: bool,
     ) -> Read:
-        timeout = self.timeout(context)
         return await self._access.begin(
-            caller, verb, key, fields=fields, is_history=is_history, timeout=timeout
+            caller,
+            verb,
+            request.key,
+            labels=request.label_selector,
+            fields=request.field_selector,
+            is_history=is_history,
+            timeout=self.timeout(context),
         )
 
     def _select(self, request: api_pb2.ListRequest | api_pb2.WatchRequest, read: Read) -> Selection:

@@ -207,3 +207,13 @@ async def test_the_audit_log_has_writes_refusals_and_reads_of_secrets(tmp_path):
     assert lines[0]["revision"] == int(created.metadata.resource_version)
     assert "hunter2" not in text
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
+
+
+async def test_the_audit_log_has_renewed_certificates_and_that_of_the_front_proxy(tmp_path):
+    path, request = tmp_path / "audit.log", pki.make_csr("any")[1]
+    async with serving(audit=path) as api, api.client("g1", pki.ROLE_GATEWAY) as gateway:
+        await gateway.certificates.renew(request)
+        await gateway.access.issue_front_proxy_certificate(request)
+    lines = map(json.loads, path.read_text().splitlines())
+    issued = [(line["user"], line["name"]) for line in lines if line.get("resource") == "certificates"]
+    assert issued == [("g1", "g1"), ("g1", pki.FRONT_PROXY_NAME)]

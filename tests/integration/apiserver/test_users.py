@@ -198,6 +198,20 @@ async def test_credentials_are_only_for_who_may_impersonate_the_user(admin, bob,
             await client.access.issue_front_proxy_certificate(csr)
 
 
+async def test_an_impersonated_user_gets_no_credential_with_more_groups(admin, bob):
+    await create_user(admin, "boss", "system:masters")
+    await allow(admin, "boss", "create", "users/token", "boss")
+    await allow(admin, BOB, "impersonate", "users uids")
+    wanted = UserInfo(username="boss", uid=(await admin.get(User, "boss")).metadata.uid)
+    with pytest.raises(ForbiddenError, match="cannot impersonate"):
+        await bob.delegated(Delegation(impersonate=wanted)).access.create_token("boss", "")
+
+
+async def test_the_selectors_of_a_user_are_limited(bob):
+    with pytest.raises(InvalidError, match="more than 32768 bytes"):
+        await bob.list(ConfigMap, label_selector=",".join(["a!=b"] * 10_000))
+
+
 async def test_impersonation_needs_a_permission_for_each_part(apiserver, admin, bob):
     wanted = Delegation(impersonate=UserInfo(username="eve", groups=["ops"]))
     for resource, name in (("users", "eve"), ("groups", "ops")):
