@@ -261,7 +261,8 @@ class Authorizer:
         # A gateway makes the object from the subresource itself.
         if caller.request is not None or new is None or old is None or operation.verb == _Op.UPDATE_STATUS:
             return
-        if operation.subresource:
+        # They are one object if a precondition has failed: that is the error to report.
+        if operation.subresource and new is not old:
             require_within(operation.subresource, kind, new, old)
         elif caller.role == ROLE_USER:
             for subresource in reserved_changes(kind, new, old):

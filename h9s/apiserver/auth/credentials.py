@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from h9s._pb import access_pb2, core_pb2
+from h9s._pb import access_pb2, core_pb2, meta_pb2
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import decode, object_key
 from h9s.api.tokens import DEFAULT_SECONDS, ISSUER, MAX_SECONDS, MIN_SECONDS
@@ -183,7 +183,7 @@ class Credentials:
         try:
             return [obj, self._get("Node", "", obj.spec.node_name)]
         except NotFoundError:
-            return [obj, core_pb2.Node(metadata={"name": obj.spec.node_name})]
+            return [obj, core_pb2.Node(metadata=meta_pb2.ObjectMeta(name=obj.spec.node_name))]
 
     def _get(self, kind: str, namespace: str, name: str) -> ApiObject:
         found = self._encryption.view(self._store.view()).get(object_key(KINDS[kind], namespace, name))

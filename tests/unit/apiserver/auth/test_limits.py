@@ -12,7 +12,7 @@ from h9s.api.kinds import custom_kind
 from h9s.apiserver.commit.transactions import needs_pauses
 from h9s.apiserver.rpc.commit_stream import CommitStreamSession
 from h9s.client.operations import check, create, delete, update, update_owners
-from h9s.errors import ForbiddenError, InvalidError, NotLeaderError
+from h9s.errors import ConflictError, ForbiddenError, InvalidError, NotLeaderError
 from tests.unit.apiserver.auth.roles import ALICE, binding, granted, role, rule
 from tests.unit.apiserver.auth.test_rbac import WRITES_ROLES, asks, cluster_with
 from tests.unit.apiserver.support import meta, namespace, pod, replica_set, virtual
@@ -61,6 +61,15 @@ async def test_a_binding_only_binds_a_pod_that_has_no_node():
     await bind("n1")
     with pytest.raises(InvalidError, match="gives a node to a pod that has none"):
         await bind("n1")
+
+
+@virtual
+async def test_a_binding_of_an_old_revision_is_a_conflict():
+    cluster, _ = await cluster_with(pod("web"))
+    operation = update(pod("web"))
+    operation.subresource, operation.preconditions.mod_revision = "binding", 1
+    with pytest.raises(ConflictError):
+        await cluster.commit(operation)
 
 
 @virtual
@@ -137,7 +146,8 @@ async def test_a_replica_that_has_lost_the_lead_tells_a_user_at_once(monkeypatch
         return user
 
     async def requests():
-        yield api_pb2.CommitStreamRequest(items=[{"tag": 1, "commit": cluster.request(create(pod("web")))}])
+        item = api_pb2.CommitStreamRequest.Item(tag=1, commit=cluster.request(create(pod("web"))))
+        yield api_pb2.CommitStreamRequest(items=[item])
 
     async def write(response):
         answers.extend(response.items)
