@@ -20,7 +20,7 @@ class Definitions:
 
     def custom_kinds(self, view: View | None = None) -> CustomKinds:
         """The custom kinds in a view; by default in the latest. The same object while they are the same."""
-        definitions = self._definitions.at(view or self._store.view())
+        definitions = self._definitions.at(self._store.view() if view is None else view)
         if definitions is not self._source:
             self._source, self._kinds = definitions, CustomKinds(definitions)
         return self._kinds

@@ -72,6 +72,13 @@ def schemas_changed(new: CustomResourceDefinition, old: CustomResourceDefinition
     return old is None or new.spec.versions != old.spec.versions
 
 
+def check_schemas(definition: bytes) -> list[FieldFault]:
+    """`schema_faults` for a worker process. Only that loads CEL, which would hold up the event loop."""
+    from h9s.api.custom_resources.schema_validation import schema_faults
+
+    return schema_faults(definition)
+
+
 def _resource_names(names: CustomResourceDefinitionNames) -> dict[str, str]:
     """Each with the field that has it."""
     return dict.fromkeys(names.short_names, "shortNames") | {

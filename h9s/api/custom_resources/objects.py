@@ -1,6 +1,6 @@
 """What a write does to a custom object: pruning, defaulting and validation by its version.
 
-`normalize` and `object_faults` take serialized messages, so that worker processes can run them.
+`normalize`, `object_faults` and `with_status` take bytes, so that worker processes can run them.
 """
 
 from __future__ import annotations
@@ -11,12 +11,12 @@ from typing import Any, NamedTuple
 
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinitionVersion
 from h9s.api.custom_kinds import content_of, set_content
-from h9s.api.custom_resources.json_values import canonical, is_deeper, same
+from h9s.api.custom_resources.json_values import canonical, is_deeper
 from h9s.api.custom_resources.pruning import prune, with_defaults
 from h9s.api.custom_resources.scale import scale_faults
 from h9s.api.custom_resources.schema import RESOURCE_FIELDS, Schema, schema_of
 from h9s.api.custom_resources.value_validation import REQUIRED, value_faults
-from h9s.api.custom_resources.versions import content_as_read, has_status
+from h9s.api.custom_resources.versions import content_as_read
 from h9s.errors import FieldFault, InvalidError
 
 #: Of objects and lists in each other.
@@ -133,12 +133,8 @@ def copy_status(obj: CustomObject, source: CustomObject | None) -> None:
     set_content(obj, content)
 
 
-def differs_beyond_status(
-    version: CustomResourceDefinitionVersion, new: CustomObject, old: CustomObject
-) -> bool:
-    """Whether a change of the content counts for `metadata.generation`. Without the subresource, the status
-    is a field like any other."""
-    if new.content == old.content:
-        return False
-    ignored = {"status": None} if has_status(version) else {}
-    return not same(content_of(new) | ignored, content_of(old) | ignored)
+def with_status(content: bytes, source: bytes) -> bytes:
+    """`copy_status` for the contents of two objects."""
+    obj = CustomObject(content=content)
+    copy_status(obj, CustomObject(content=source))
+    return obj.content

@@ -16,19 +16,22 @@ from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition, Custo
 from h9s.api.custom_kinds import DEFINITION, CustomKinds, kind_of_definition, version_of
 from h9s.api.custom_resources import definitions, objects, versions
 from h9s.api.kinds import ApiObject, CustomKind, unknown_kind
-from h9s.api.objects import encode
+from h9s.api.objects import encode, parse_key
 from h9s.apiserver import errors
 from h9s.apiserver.commit.deferred_calls import DeferredCalls
 from h9s.apiserver.commit.extensions import Extensions, answer_of
 from h9s.apiserver.commit.object_metadata import NAMESPACE
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
-from h9s.errors import FieldFault, ForbiddenError, InvalidError
+from h9s.apiserver.webhooks import conversion_reviews
+from h9s.errors import FieldFault, ForbiddenError, InvalidError, RefusedError
 
 T = TypeVar("T")
 
 #: The processor time for checking one object, and the schemas of one definition.
 _OBJECT_SECONDS = 5.0
 _DEFINITION_SECONDS = 20.0
+#: Parsing and writing so much JSON takes a few milliseconds at most.
+_INLINE_JSON_BYTES = 32 * 1024
 
 
 class CustomResources:
@@ -52,6 +55,8 @@ class CustomResources:
         self._warnings = warnings
         #: The kinds whose definitions this transaction writes, by group and name.
         self._written: dict[tuple[str, str], CustomKind] = {}
+        #: Serialized definitions and versions. A thousand objects must not hold a copy each.
+        self._serialized: dict[tuple[str, str], bytes] = {}
 
     def kind(self, group: str, name: str, index: int) -> CustomKind:
         """The kind after the operations so far. Raises InvalidError."""
@@ -73,12 +78,9 @@ class CustomResources:
             others = {kind.resource: kind for kind in (*self._stored, *self._written.values())}
             faults += definitions.name_conflicts(new, [_definition(kind) for kind in others.values()])
         if not faults and definitions.schemas_changed(new, old):
-            # It loads CEL, which an apiserver without custom resources does not need.
-            from h9s.api.custom_resources.schema_validation import schema_faults
-
             spec = encode(CustomResourceDefinition(spec=new.spec))
             faults += self._in_worker(
-                f"definition/{new.metadata.name}", _DEFINITION_SECONDS, schema_faults, spec
+                f"definition/{new.metadata.name}", _DEFINITION_SECONDS, definitions.check_schemas, spec
             )
         if faults:
             raise errors.invalid(DEFINITION, new.metadata.name, faults)
@@ -87,22 +89,36 @@ class CustomResources:
         """Later operations use this definition."""
         kind = kind_of_definition(written)
         self._written[kind.group, kind.kind] = kind
+        self._serialized.clear()
+
+    def require_no_objects(self, removed: CustomResourceDefinition) -> None:
+        """Raise RefusedError if the definition has objects. Without it, nobody could read or delete them.
+
+        It is being deleted, so no new ones can come.
+        """
+        if (key := self._keys.any_key(kind_of_definition(removed))) is not None:
+            example = "/".join(filter(None, parse_key(key)[1:]))
+            raise RefusedError(
+                f"{removed.metadata.name} still has objects, such as {example}: remove their finalizers "
+                "instead of the definition's"
+            )
 
     # Objects
 
     def require_served(
-        self, kind: CustomKind, sent: ApiObject, *, is_new: bool, status_only: bool = False
+        self, kind: CustomKind, sent: ApiObject, stored: ApiObject | None, *, status_only: bool = False
     ) -> None:
         """Raise InvalidError or ForbiddenError unless objects can be written in the version of this one."""
         definition, api_version = _definition(kind), _custom(sent).api_version
         version = version_of(definition, api_version)
-        # gRPC clients read objects in the storage version, and write them back so.
-        if version is None or (is_new and not version.served):
+        # gRPC clients read an object in the version in which it is stored, and write it back so.
+        is_as_stored = stored is not None and api_version in (_custom(stored).api_version, kind.api_version)
+        if version is None or not (version.served or is_as_stored):
             served = " or ".join(f"{kind.group}/{name}" for name in versions.served_versions(definition))
             raise InvalidError(
                 f"{api_version} {kind.kind} is not served: write {served or 'its definition anew'}"
             )
-        if is_new and definition.metadata.HasField("deletion_timestamp"):
+        if stored is None and definition.metadata.HasField("deletion_timestamp"):
             raise ForbiddenError(f"{kind.resource} cannot be created: their definition is being deleted")
         if status_only and not versions.has_status(version):
             raise InvalidError(f"{api_version} {kind.kind} has no status subresource")
@@ -112,7 +128,7 @@ class CustomResources:
         told what was pruned. Raises InvalidError."""
         obj = _custom(sent)
         version = _version(kind, obj)
-        arguments = (version.SerializeToString(), obj.content)
+        arguments = (self._serialize(kind, version), obj.content)
         if objects.is_cheap(version, obj):
             normalized = objects.normalize(*arguments)
         else:
@@ -125,6 +141,28 @@ class CustomResources:
             raise InvalidError(f"{kind.kind} {obj.metadata.name!r} is invalid: {', '.join(messages)}")
         self._warnings.extend(api_pb2.Warning(operation=index, message=message) for message in messages)
 
+    def prepare_create(self, kind: CustomKind, sent: ApiObject) -> None:
+        """Set what only the server writes, in place."""
+        new = _custom(sent)
+        new.metadata.generation = 1
+        if versions.has_status(_version(kind, new)):
+            new.content = self._status_from(kind, new.content, b"")
+
+    def prepare_update(self, kind: CustomKind, sent: ApiObject, stored: ApiObject) -> None:
+        """Keep a status that is a subresource, and count the generation, in place."""
+        new, old = _custom(sent), _custom(stored)
+        if new.content != old.content and versions.has_status(_version(kind, new)):
+            new.content = self._status_from(kind, new.content, old.content)
+        # Both are normalized, so equal values have equal bytes.
+        if new.content != old.content:
+            new.metadata.generation = old.metadata.generation + 1
+
+    def with_status(self, kind: CustomKind, stored: ApiObject, sent: ApiObject) -> CustomObject:
+        """A copy of `stored` with the status of `sent`."""
+        merged = copy.deepcopy(_custom(stored))
+        merged.content = self._status_from(kind, merged.content, _custom(sent).content)
+        return merged
+
     def check_object(
         self, kind: CustomKind, sent: ApiObject, stored: ApiObject | None, *, status_only: bool
     ) -> None:
@@ -134,7 +172,7 @@ class CustomResources:
             return
         version = _version(kind, new)
         arguments = (
-            version.SerializeToString(),
+            self._serialize(kind, version),
             encode(new),
             None if old is None else encode(old),
             status_only,
@@ -166,42 +204,31 @@ class CustomResources:
         both = (version_of(definition, each) for each in {obj.api_version, api_version})
         if all(version is None or objects.is_cheap(version, obj) for version in both):
             return copy.deepcopy(versions.in_version(definition, obj, api_version))
-        arguments = (encode(definition), encode(obj), api_version)
-        return CustomObject.FromString(
-            self._in_worker(kind.resource, _OBJECT_SECONDS, _in_version, *arguments)
-        )
+        arguments = (self._serialize(kind), (encode(obj),), api_version)
+        (renamed,) = self._in_worker(kind.resource, _OBJECT_SECONDS, conversion_reviews.renamed, *arguments)
+        return CustomObject.FromString(renamed)
+
+    def _serialize(self, kind: CustomKind, version: CustomResourceDefinitionVersion | None = None) -> bytes:
+        """A version of the kind; without one, its definition."""
+        key = kind.resource, "" if version is None else version.name
+        if key not in self._serialized:
+            self._serialized[key] = (_definition(kind) if version is None else version).SerializeToString()
+        return self._serialized[key]
+
+    def _status_from(self, kind: CustomKind, content: bytes, source: bytes) -> bytes:
+        """The content with the status of another."""
+        if len(content) + len(source) <= _INLINE_JSON_BYTES:
+            return objects.with_status(content, source)
+        return self._in_worker(kind.resource, _OBJECT_SECONDS, objects.with_status, content, source)
 
     def _in_worker(self, queue: str, seconds: float, function: Callable[..., T], *arguments: object) -> T:
         run = partial(self._extensions.workers.run, function, *arguments, seconds=seconds, queue=queue)
         return answer_of(self._calls, (function, *arguments), run)
 
 
-def prepare_create(kind: CustomKind, sent: ApiObject) -> None:
-    """Set what only the server writes, in place."""
-    new = _custom(sent)
-    new.metadata.generation = 1
-    if versions.has_status(_version(kind, new)):
-        objects.copy_status(new, None)
-
-
-def prepare_update(kind: CustomKind, sent: ApiObject, stored: ApiObject) -> None:
-    """Keep a status that is a subresource, and count the generation, in place."""
-    new, old = _custom(sent), _custom(stored)
-    version = _version(kind, new)
-    if versions.has_status(version):
-        objects.copy_status(new, old)
-    if objects.differs_beyond_status(version, new, old):
-        new.metadata.generation = old.metadata.generation + 1
-
-
 def _custom(obj: ApiObject) -> CustomObject:
     assert isinstance(obj, CustomObject)
     return obj
-
-
-def _in_version(definition: bytes, obj: bytes, api_version: str) -> bytes:
-    parsed = CustomResourceDefinition.FromString(definition)
-    return encode(versions.in_version(parsed, CustomObject.FromString(obj), api_version))
 
 
 def _definition(kind: CustomKind) -> CustomResourceDefinition:

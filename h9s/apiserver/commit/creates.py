@@ -9,7 +9,6 @@ from h9s.api import defaults, validation
 from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, CustomKind, Kind
 from h9s.api.objects import from_any
 from h9s.apiserver import errors
-from h9s.apiserver.admission import custom_resources
 from h9s.apiserver.commit import object_metadata
 from h9s.apiserver.commit.draft import Draft
 from h9s.apiserver.commit.extensions import Change
@@ -69,7 +68,7 @@ class Creates:
         if metadata.resource_version:
             raise InvalidError("metadata.resourceVersion must not be set on an object to be created")
         if isinstance(kind, CustomKind):
-            draft.custom.require_served(kind, new, is_new=True)
+            draft.custom.require_served(kind, new, None)
             draft.custom.normalize(kind, new, index)
         is_mutable = draft.dynamic is not None and draft.dynamic.may_mutate(
             Change(index, operation, kind, new, None)
@@ -95,7 +94,7 @@ class Creates:
                 _require_valid(kind, new)
         if kind.feature_level >= EXTENSIONS_LEVEL:
             if isinstance(kind, CustomKind):
-                custom_resources.prepare_create(kind, new)
+                draft.custom.prepare_create(kind, new)
             draft.check_extension(kind, new, None, index)
         if generated and isinstance(new, core_pb2.Pod) and not is_mutable:
             pod = core_pb2.Pod()

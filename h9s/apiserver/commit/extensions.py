@@ -122,14 +122,16 @@ class AdmissionCalls:
     def _request(self, phase: str, change: Change) -> tuple[Hashable, AdmissionRequest]:
         """The request, with copies of the objects, and the key of its answer."""
         index, operation, new, old = change.index, change.operation, change.new, change.old
-        key = (phase, index, *(None if each is None else encode(each) for each in (new, old)))
+        values = [None if each is None else encode(each) for each in (new, old)]
         new, old = copy.deepcopy(new), copy.deepcopy(old)
         shown = [each.metadata for each in (new, old) if each is not None]
         for metadata in shown:
             metadata.resource_version = str(change.revision) if change.revision else ""
         namespace, name = shown[0].namespace, shown[0].name
         verb, subresource = operation_of(operation, self._caller, new, old)
-        return key, AdmissionRequest(
+        # Guarded, and part of the key: its labels decide which webhooks match.
+        space = self._keys.read_object(NAMESPACE, "", namespace, index).value if namespace else None
+        return (phase, index, space, *values), AdmissionRequest(
             kind=change.kind,
             operation=verb,
             subresource=subresource,
@@ -140,14 +142,9 @@ class AdmissionCalls:
             caller=self._caller,
             dry_run=self._dry_run,
             options=options_of(operation),
-            namespace_object=self._namespace(namespace, index),
+            namespace_object=None if space is None else core_pb2.Namespace.FromString(space),
             annotations={} if self._calls is None else self._calls.annotations,
         )
-
-    def _namespace(self, name: str, index: int) -> core_pb2.Namespace | None:
-        """Guarded: its labels decide which webhooks match."""
-        value = self._keys.read_object(NAMESPACE, "", name, index).value if name else None
-        return None if value is None else core_pb2.Namespace.FromString(value)
 
     def _warn(self, index: int, messages: list[str]) -> None:
         self._warnings.extend(api_pb2.Warning(operation=index, message=message) for message in messages)

@@ -21,7 +21,6 @@ from h9s.api.cluster_network import CLUSTER_NETWORK
 from h9s.api.components import LIVENESS
 from h9s.api.cron_schedules import SCHEDULE_CHANGE_ANNOTATION
 from h9s.api.custom_kinds import CLEANUP_FINALIZER
-from h9s.api.custom_resources import objects as custom_objects
 from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, Kind, kind_of
 from h9s.errors import ForbiddenError, InvalidError
 
@@ -155,16 +154,13 @@ def note_schedule_change(new: ApiObject, old: ApiObject, now: Timestamp) -> None
 
 
 def with_status(old: ApiObject, new: ApiObject, *, keep_liveness: bool) -> ApiObject:
-    """`old` with the status of `new`.
+    """`old` with the status of `new`. Not for custom objects.
 
     `keep_liveness`: a Node keeps the conditions that say which components are alive.
     """
     merged = cast(Any, type(old)())
     merged.CopyFrom(old)
-    if isinstance(new, CustomObject):
-        custom_objects.copy_status(merged, new)
-    else:
-        _copy_field(merged, cast(Any, new), "status")
+    _copy_field(merged, cast(Any, new), "status")
     if keep_liveness and isinstance(merged, core_pb2.Node) and isinstance(old, core_pb2.Node):
         for liveness in LIVENESS:
             conditions.remove(merged.status.conditions, liveness)

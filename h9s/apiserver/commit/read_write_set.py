@@ -99,6 +99,15 @@ class ReadWriteSet:
             if tracked.value is not None:
                 yield key, tracked.value
 
+    def any_key(self, kind: Kind) -> str | None:
+        """The key of some object of the kind, in any namespace, after the operations so far. Adds no
+        guard."""
+        tracked = {key: each.value for key, each in self._keys.items() if key.startswith(kind.key_prefix)}
+        stored = {
+            found.key: found.value for found in self._view.scan(kind.key_prefix, limit=len(tracked) + 1)
+        }
+        return next((key for key, value in (stored | tracked).items() if value is not None), None)
+
     def write_to(self, transaction: log_pb2.Transaction) -> None:
         """Add the guards and mutations to `transaction`."""
         for key, tracked in self._keys.items():

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from h9s._pb import api_pb2, config_pb2
-from h9s._pb.extensions_pb2 import CustomResourceDefinition
+from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition
 from h9s.api import defaults, validation
 from h9s.api.custom_resources import definitions
-from h9s.api.kinds import EXTENSIONS_LEVEL, RBAC_GROUP, ApiObject, CustomKind, Kind
+from h9s.api.kinds import ADMISSION_GROUP, EXTENSIONS_LEVEL, RBAC_GROUP, ApiObject, CustomKind, Kind
 from h9s.api.objects import encode, from_any, object_key
 from h9s.api.validation.metadata import label_and_annotation_faults
 from h9s.apiserver import errors
-from h9s.apiserver.admission import custom_resources
 from h9s.apiserver.commit import object_metadata
 from h9s.apiserver.commit.draft import Draft
 from h9s.apiserver.commit.extensions import Change
@@ -19,7 +18,6 @@ from h9s.apiserver.commit.read_write_set import TrackedKey
 from h9s.errors import H9sError, InvalidError
 from h9s.pki import ROLE_NODE, ROLE_USER
 
-_UPDATE = api_pb2.Operation.UPDATE
 _UPDATE_STATUS = api_pb2.Operation.UPDATE_STATUS
 _UPDATE_OWNERS = api_pb2.Operation.UPDATE_OWNERS
 
@@ -35,7 +33,7 @@ def add_update(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
     if operation.verb == _UPDATE_OWNERS:
         sent = object_metadata.with_owners(stored, sent)
     elif isinstance(kind, CustomKind):
-        draft.custom.require_served(kind, sent, is_new=False, status_only=status_only)
+        draft.custom.require_served(kind, sent, stored, status_only=status_only)
         draft.custom.normalize(kind, sent, index)
         old = draft.custom.in_version_of(kind, stored, sent)
     new = _updated(draft, operation, kind, sent, old, has_revision=has_revision)
@@ -44,8 +42,10 @@ def add_update(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
     if dynamic is not None and dynamic.may_mutate(Change(index, operation, kind, new, old)):
         mutated = dynamic.mutate(Change(index, operation, kind, new, old, key.revision))
         assert mutated is not None
-        if isinstance(kind, CustomKind):
+        if isinstance(kind, CustomKind) and _content(mutated) != _content(new):
             draft.custom.normalize(kind, mutated)
+            if operation.verb == _UPDATE_OWNERS:
+                old = draft.custom.in_version_of(kind, stored, mutated)
         new = _updated(draft, operation, kind, mutated, old, has_revision=has_revision)
         if kind.group == RBAC_GROUP:
             # A mutation may have added rules or subjects.
@@ -54,6 +54,8 @@ def add_update(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
         draft.admission.update_usage(new, index, recount=status_only)
     _require_valid_update(draft, operation, kind, new, old, index)
     gone = object_metadata.is_gone(new)
+    if gone and isinstance(new, CustomResourceDefinition):
+        draft.custom.require_no_objects(new)
     if not gone and (not status_only or object_metadata.lacks_pod_range(new)):
         draft.admission.allocate_addresses(new, old, index)
     if not status_only or operation.with_metadata:
@@ -77,6 +79,11 @@ def add_update(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
         draft.admission.release_addresses(old, index)
     draft.admission.charge_quota(old, None if gone else new, index, enforce=not status_only)
     draft.results.append((kind, key))
+
+
+def _content(obj: ApiObject) -> bytes:
+    assert isinstance(obj, CustomObject)
+    return obj.content
 
 
 def _read_updated(
@@ -121,8 +128,12 @@ def _updated(
 ) -> ApiObject:
     """What the operation takes from `sent`, with the rest of `old` and with defaults. May be `sent`."""
     if operation.verb == _UPDATE_STATUS:
-        keep_liveness = draft.context.caller.role == ROLE_NODE
-        new = object_metadata.with_status(old, sent, keep_liveness=keep_liveness)
+        new: ApiObject
+        if isinstance(kind, CustomKind):
+            new = draft.custom.with_status(kind, old, sent)
+        else:
+            keep_liveness = draft.context.caller.role == ROLE_NODE
+            new = object_metadata.with_status(old, sent, keep_liveness=keep_liveness)
         if operation.with_metadata:
             object_metadata.take_status_metadata(new, sent.metadata, old)
         defaults.set_status_defaults(new)
@@ -130,8 +141,8 @@ def _updated(
             definitions.set_status(new, draft.context.now)
         return new
     object_metadata.prepare_update(kind, sent, old)
-    if isinstance(kind, CustomKind) and operation.verb == _UPDATE:
-        custom_resources.prepare_update(kind, sent, old)
+    if isinstance(kind, CustomKind):
+        draft.custom.prepare_update(kind, sent, old)
     if not has_revision:
         object_metadata.keep_namespace_finalizers(sent, old)
     draft.set_defaults(sent)
@@ -148,5 +159,7 @@ def _require_valid_update(
         faults += label_and_annotation_faults(new.metadata, "metadata")
     if faults:
         raise errors.invalid(kind, new.metadata.name, faults)
-    if kind.feature_level >= EXTENSIONS_LEVEL and operation.verb != _UPDATE_OWNERS:
+    # Nothing mutates these kinds, so a change of their owners need not compile their expressions.
+    is_unchanged = operation.verb == _UPDATE_OWNERS and kind.group == ADMISSION_GROUP
+    if kind.feature_level >= EXTENSIONS_LEVEL and not is_unchanged:
         draft.check_extension(kind, new, old, index, status_only=status_only)

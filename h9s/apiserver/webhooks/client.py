@@ -26,6 +26,9 @@ from h9s.time_limit import time_limit
 #: To one webhook at the same time. Others wait, within their timeouts.
 MAX_CALLS = 64
 MAX_ANSWER_BYTES = 8 * 1024 * 1024
+#: Clients give up after 30 s. Before that they must learn which webhook hangs, or the write must go on
+#: without it.
+MAX_SECONDS = 28
 #: New connections to one webhook at the same time: each takes the event loop a millisecond or two.
 _MAX_HANDSHAKES = 4
 _IDLE_SECONDS = 30.0
@@ -94,6 +97,7 @@ class WebhookClient:
         self, name: str, config: webhooks_pb2.WebhookClientConfig, body: bytes, *, seconds: int
     ) -> bytes:
         """The body of a successful answer of the webhook with this name. Raises CallError."""
+        seconds = min(seconds, MAX_SECONDS)
         location = location_of(config)
         location = location._replace(path=f"{location.path}?timeout={seconds}s")
         key = name, config.SerializeToString()

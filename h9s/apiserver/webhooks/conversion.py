@@ -8,14 +8,13 @@ from collections.abc import Iterator, Sequence
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition
 from h9s.api.custom_kinds import version_of
 from h9s.apiserver.webhooks import conversion_reviews
-from h9s.apiserver.webhooks.client import WebhookClient
+from h9s.apiserver.webhooks.client import MAX_SECONDS, WebhookClient
 from h9s.apiserver.webhooks.envelope import CallError, Envelope, internal_error
 from h9s.apiserver.webhooks.json_work import JsonWork
 from h9s.apiserver.webhooks.metrics import observed
 from h9s.apiserver.worker_processes import Workers
 from h9s.errors import InvalidError
 
-_TIMEOUT_SECONDS = 30
 #: Of the objects in one ConversionReview, unless one alone is larger.
 _BATCH_BYTES = 1024 * 1024
 #: Each object takes as long as so many more bytes would.
@@ -65,7 +64,7 @@ class Converter:
         try:
             with observed(name, "conversion"):
                 answer = await self._client.post(
-                    name, webhook.client_config, envelope.wrap(request), seconds=_TIMEOUT_SECONDS
+                    name, webhook.client_config, envelope.wrap(request), seconds=MAX_SECONDS
                 )
                 read = conversion_reviews.converted_objects
                 return await self._work.run(queue, size + len(answer), read, *given, envelope, answer)

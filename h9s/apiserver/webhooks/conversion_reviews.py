@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
 import orjson
@@ -19,7 +20,7 @@ from h9s.errors import InvalidError
 _MAX_MESSAGE_LENGTH = 1000
 
 
-def renamed(definition: bytes, objects: list[bytes], api_version: str) -> list[bytes]:
+def renamed(definition: bytes, objects: Iterable[bytes], api_version: str) -> list[bytes]:
     """The objects in another version by the strategy None."""
     declared = CustomResourceDefinition.FromString(definition)
     return [

@@ -93,7 +93,7 @@ async def test_a_webhook_sees_each_write_as_kubernetes_shows_it(hooks, client):
     assert (updated["dryRun"], updated["options"]["dryRun"]) == (True, ["All"])
     assert (deleted["object"], deleted["oldObject"]["data"]) == (None, {"a": "1"})
     assert deleted["options"]["propagationPolicy"] == "Background"
-    assert (hooks.http[0].path_qs, hooks.http[0].content_type) == ("/see?timeout=30s", "application/json")
+    assert (hooks.http[0].path_qs, hooks.http[0].content_type) == ("/see?timeout=28s", "application/json")
     assert len(hooks.client_ports) == 1
 
 

@@ -314,12 +314,8 @@ def test_only_small_objects_with_plain_schemas_are_cheap() -> None:
         assert not objects.is_cheap(declared(items % f"{{type: string, {slow}}}"), small)
 
 
-def test_the_status_counts_for_the_generation_only_without_its_subresource() -> None:
+def test_a_status_is_copied_or_removed() -> None:
     old, new = widget(spec=1, status=1), widget(spec=1, status=2)
-    divided = declared(subresources={"status": {}})
-    assert objects.differs_beyond_status(declared(), new, old)
-    assert not objects.differs_beyond_status(divided, new, old)
-    assert objects.differs_beyond_status(divided, widget(spec=True, status=1), old)
     objects.copy_status(new, old)
     assert new == old
     objects.copy_status(new, None)

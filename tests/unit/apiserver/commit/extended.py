@@ -10,7 +10,7 @@ from h9s.api.manifests.codec import from_dict
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.extensions import Extensions
 from h9s.apiserver.definitions import Definitions
-from h9s.apiserver.worker_processes import InlineWorkers
+from h9s.apiserver.worker_processes import InlineWorkers, Workers
 from tests.unit.apiserver.support import Cluster
 
 
@@ -41,10 +41,10 @@ class Webhooks:
         return [self.converting(each, api_version) for each in objects]
 
 
-async def extended_cluster() -> tuple[Cluster, Webhooks]:
+async def extended_cluster(workers: Workers | None = None) -> tuple[Cluster, Webhooks]:
     cluster, webhooks = await Cluster.with_default_namespace(), Webhooks()
     fake = cast("Any", webhooks)
-    extensions = Extensions(Definitions(cluster.store), InlineWorkers(), fake, fake)
+    extensions = Extensions(Definitions(cluster.store), workers or InlineWorkers(), fake, fake)
     cluster.committer = Committer(
         cluster.store, clock=cluster.clock, rng=random.Random(1), extensions=extensions
     )

@@ -67,6 +67,18 @@ async def test_spec_and_status_are_written_apart_and_only_the_spec_counts_as_a_g
     assert again.metadata.resource_version == changed.metadata.resource_version
 
 
+@pytest.mark.parametrize(("subresources", "generation"), [({}, 2), ({"status": {}}, 1)])
+@virtual
+async def test_the_status_counts_for_the_generation_only_without_its_subresource(subresources, generation):
+    cluster, _ = await extended_cluster()
+    declared = version(free={"x-kubernetes-preserve-unknown-fields": True}) | {"subresources": subresources}
+    await cluster.commit(create(definition(declared)), create(widget(spec={"free": 1})))
+    changed = await cluster.commit_one(update(widget(spec={"free": 1}, status={"ready": True})))
+    assert changed.metadata.generation == generation
+    changed = await cluster.commit_one(update(widget(spec={"free": True}, status={"ready": True})))
+    assert changed.metadata.generation == generation + 1
+
+
 @virtual
 async def test_a_transition_rule_sees_the_stored_object():
     cluster, _ = await extended_cluster()

@@ -1,0 +1,158 @@
+"""Writes that must not get past a schema or a webhook, leave objects behind, or hold up the event loop."""
+
+import asyncio
+from typing import Any
+
+import orjson
+import pytest
+
+from h9s.api.custom_kinds import content_of, set_content
+from h9s.apiserver.worker_processes import InlineWorkers
+from h9s.client.operations import create, delete, update, update_owners, update_status
+from h9s.errors import AdmissionError, InvalidError, RefusedError
+from tests.unit.apiserver.commit.extended import definition, extended_cluster, spec_of, version, widget
+from tests.unit.apiserver.support import lease, namespace, replica_set, virtual
+
+
+def held(obj):
+    obj.metadata.finalizers.append("example.com/hold")
+    return obj
+
+
+@pytest.mark.parametrize("subresource", ["scale", "binding"])
+@virtual
+async def test_a_change_of_owners_cannot_pass_for_a_subresource(subresource):
+    cluster, webhooks = await extended_cluster()
+    await cluster.commit(create(replica_set()))
+    seen = []
+
+    async def record(request):
+        seen.append((request.operation, request.subresource))
+
+    webhooks.kind, webhooks.validating = "ReplicaSet", record
+    operation = update_owners(held(replica_set()))
+    operation.subresource = subresource
+    await cluster.commit(operation)
+    assert seen == [("UPDATE", "")]
+
+
+@virtual
+async def test_what_a_webhook_adds_to_a_change_of_owners_is_checked_and_counted():
+    cluster, webhooks = await extended_cluster()
+    await cluster.commit(create(definition()), create(widget(spec={})))
+    size = 11
+
+    async def resize(request):
+        set_content(request.object, {"spec": {"size": size}, "status": {"ready": True}})
+
+    webhooks.kind, webhooks.mutating = "Widget", resize
+    with pytest.raises(InvalidError, match="less than or equal to 10"):
+        await cluster.commit(update_owners(held(widget())))
+    size = 2
+    stored = await cluster.commit_one(update_owners(held(widget())))
+    assert (content_of(stored), stored.metadata.generation) == ({"spec": {"size": 2}}, 2)
+
+
+@virtual
+async def test_a_version_that_is_not_served_updates_only_the_objects_that_are_stored_in_it():
+    cluster, _ = await extended_cluster()
+    lax = version("v0", size={"type": "integer"})
+    await cluster.commit(create(definition(lax)), create(widget("old", "example.com/v0")))
+    retired = {**lax, "served": False, "storage": False}
+    await cluster.commit(update(definition(retired, version())), create(widget()))
+    with pytest.raises(InvalidError, match="v0 Widget is not served"):
+        await cluster.commit(update(widget("a", "example.com/v0", spec={"size": 11})))
+    stored = await cluster.commit_one(update(widget("old", "example.com/v0", spec={"size": 2})))
+    assert (stored.api_version, spec_of(stored)) == ("example.com/v1", {"size": 2})
+
+
+@virtual
+async def test_a_webhook_is_asked_again_if_the_labels_of_the_namespace_have_changed_meanwhile():
+    cluster, webhooks = await extended_cluster()
+
+    async def deny_where_closed(request):
+        if request.namespace_object.metadata.labels.get("closed"):
+            raise AdmissionError("closed")
+        await asyncio.sleep(1)
+
+    webhooks.kind, webhooks.validating = "Lease", deny_where_closed
+    creating = asyncio.ensure_future(cluster.commit(create(lease())))
+    await asyncio.sleep(0.5)
+    closed = namespace("default")
+    closed.metadata.labels["closed"] = "yes"
+    await cluster.commit(update(closed))
+    with pytest.raises(AdmissionError, match="closed"):
+        await creating
+
+
+@pytest.mark.parametrize("without_finalizers", [update, update_owners])
+@virtual
+async def test_a_definition_is_not_removed_before_its_objects(without_finalizers):
+    cluster, _ = await extended_cluster()
+    await cluster.commit(create(definition()), create(held(widget())))
+    await cluster.commit(delete(definition()), delete(widget()))
+    with pytest.raises(RefusedError, match=r"still has objects, such as default/a"):
+        await cluster.commit(without_finalizers(definition()))
+    await cluster.commit(update_owners(widget()), without_finalizers(definition()))
+    assert cluster.get(definition()) is None
+
+
+@virtual
+async def test_a_definition_is_not_removed_before_the_objects_of_the_same_commit():
+    cluster, _ = await extended_cluster()
+    await cluster.commit(create(definition()))
+    with pytest.raises(RefusedError, match="still has objects"):
+        await cluster.commit(create(widget()), delete(definition()), update_owners(definition()))
+
+
+class WatchedWorkers(InlineWorkers):
+    def __init__(self) -> None:
+        self.is_working = False
+        self.arguments: list[Any] = []
+
+    async def run(self, *arguments: Any, **options: Any) -> Any:
+        self.is_working = True
+        self.arguments += arguments
+        try:
+            return await super().run(*arguments, **options)
+        finally:
+            self.is_working = False
+
+
+@virtual
+async def test_only_workers_parse_a_large_object(monkeypatch):
+    workers = WatchedWorkers()
+    cluster, _ = await extended_cluster(workers)
+    await cluster.commit(create(definition(version(text={"type": "string"}))))
+    writes = [
+        create(widget(spec={"text": "a" * 100_000}, status={"ready": False})),
+        update_status(widget(status={"ready": True})),
+        update(widget(spec={"text": "b" * 100_000})),
+    ]
+    parsed_in_loop, loads = [0], orjson.loads
+
+    def watched(text):
+        parsed_in_loop.append(0 if workers.is_working else len(text))
+        return loads(text)
+
+    monkeypatch.setattr(orjson, "loads", watched)
+    stored = [await cluster.commit_one(write) for write in writes]
+    assert max(parsed_in_loop) < 10_000
+    assert [(content_of(each).get("status"), each.metadata.generation) for each in stored] == [
+        (None, 1),
+        ({"ready": True}, 1),
+        ({"ready": True}, 2),
+    ]
+
+
+@virtual
+async def test_the_objects_of_a_commit_share_their_copies_of_a_large_schema():
+    workers = WatchedWorkers()
+    cluster, _ = await extended_cluster(workers)
+    large = {"type": "string", "description": "x" * 100_000}
+    await cluster.commit(create(definition(version(text=large), version("v2", storage=False, text=large))))
+    workers.arguments.clear()
+    widgets = [widget(f"w{each}", "example.com/v2", spec={"text": str(each)}) for each in range(20)]
+    await cluster.commit(*map(create, widgets))
+    copies = {id(each) for each in workers.arguments if isinstance(each, bytes) and len(each) > 100_000}
+    assert 0 < len(copies) <= 3
