@@ -58,7 +58,9 @@ def _cheap_size(schema: Schema) -> int:
     repeated = {
         below for node in nodes for part in (node.items, node.values) if part for below in part.nodes()
     }
-    work = sum(len(node.junctors) + bool(node.default) + len(node.default) // 8 for node in repeated)
+    work = sum(bool(node.default) + len(node.default) // 8 for node in repeated)
+    # Each alternative walks all that is below its place again.
+    work += sum(len(node.junctors) for node in nodes)
     # A missing field is a fault, and there are few of those, unless it only rules out an alternative.
     work += sum(len(part.required) for node in repeated for part in node.junctors) // 8
     return _CHEAP_CONTENT_BYTES // (1 + work)

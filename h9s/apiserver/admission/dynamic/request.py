@@ -53,9 +53,6 @@ def operation_of(
             return CREATE, "eviction"
         case api_pb2.Operation.UPDATE_STATUS:
             return UPDATE, "status"
-        case api_pb2.Operation.UPDATE_OWNERS:
-            # Whatever subresource it names: it changes metadata, which none of them covers.
-            return UPDATE, ""
     rest = caller.request
     subresource = operation.subresource or (rest.subresource if rest else "")
     if subresource == "binding" or (rest is not None and (rest.api_group, rest.resource) == ("", "bindings")):

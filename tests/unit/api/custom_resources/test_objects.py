@@ -314,6 +314,13 @@ def test_only_small_objects_with_plain_schemas_are_cheap() -> None:
         assert not objects.is_cheap(declared(items % f"{{type: string, {slow}}}"), small)
 
 
+def test_many_alternatives_for_one_long_list_are_not_cheap() -> None:
+    schema = "{type: object, properties: {spec: {type: array, items: {type: integer}, allOf: [%s]}}}"
+    long = widget(spec=[1] * 900)
+    assert objects.is_cheap(declared(schema % "{items: {minimum: 0}}"), long)
+    assert not objects.is_cheap(declared(schema % ("{items: {minimum: 0}}," * 100)), long)
+
+
 def test_a_status_is_copied_or_removed() -> None:
     old, new = widget(spec=1, status=1), widget(spec=1, status=2)
     objects.copy_status(new, old)

@@ -1,7 +1,8 @@
 """Writes that must not get past a schema or a webhook, leave objects behind, or hold up the event loop."""
 
 import asyncio
-from typing import Any
+from collections.abc import Callable
+from typing import Any, TypeVar, TypeVarTuple
 
 import orjson
 import pytest
@@ -13,27 +14,23 @@ from h9s.errors import AdmissionError, InvalidError, RefusedError
 from tests.unit.apiserver.commit.extended import definition, extended_cluster, spec_of, version, widget
 from tests.unit.apiserver.support import lease, namespace, replica_set, virtual
 
+R = TypeVar("R")
+Arguments = TypeVarTuple("Arguments")
+
 
 def held(obj):
     obj.metadata.finalizers.append("example.com/hold")
     return obj
 
 
-@pytest.mark.parametrize("subresource", ["scale", "binding"])
 @virtual
-async def test_a_change_of_owners_cannot_pass_for_a_subresource(subresource):
-    cluster, webhooks = await extended_cluster()
+async def test_a_change_of_owners_cannot_pass_for_a_subresource():
+    cluster, _ = await extended_cluster()
     await cluster.commit(create(replica_set()))
-    seen = []
-
-    async def record(request):
-        seen.append((request.operation, request.subresource))
-
-    webhooks.kind, webhooks.validating = "ReplicaSet", record
     operation = update_owners(held(replica_set()))
-    operation.subresource = subresource
-    await cluster.commit(operation)
-    assert seen == [("UPDATE", "")]
+    operation.subresource = "scale"
+    with pytest.raises(InvalidError, match="cannot change other fields"):
+        await cluster.commit(operation)
 
 
 @virtual
@@ -105,16 +102,18 @@ async def test_a_definition_is_not_removed_before_the_objects_of_the_same_commit
         await cluster.commit(create(widget()), delete(definition()), update_owners(definition()))
 
 
-class WatchedWorkers(InlineWorkers):
+class WatchedWorkers:
     def __init__(self) -> None:
         self.is_working = False
         self.arguments: list[Any] = []
 
-    async def run(self, *arguments: Any, **options: Any) -> Any:
+    async def run(
+        self, function: Callable[[*Arguments], R], *arguments: *Arguments, seconds: float, queue: str = ""
+    ) -> R:
         self.is_working = True
         self.arguments += arguments
         try:
-            return await super().run(*arguments, **options)
+            return await InlineWorkers().run(function, *arguments, seconds=seconds, queue=queue)
         finally:
             self.is_working = False
 
