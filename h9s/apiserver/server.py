@@ -269,7 +269,7 @@ class ApiServer:
     def _services(self) -> list[tuple[Callable[[Any, grpc.aio.Server], None], object]]:
         """The services, each with the function that adds it to a server."""
         timings = self._settings.timings
-        tokens = Tokens(lambda: self._identity.current.ca, clock=self._clock)
+        tokens = Tokens(lambda: self._identity.current.ca, clock=self._clock, rng=self._rng)
         users = Users(self._store, encryption=self._encryption, clock=self._clock)
         authenticator = Authenticator(
             users=users, tokens=tokens, authorizer=self._authorizer, clock=self._clock

@@ -124,7 +124,7 @@ async def _subject_access(request: ApiRequest, document: _Document) -> _Document
     named, groups = _strings(document, "spec", "user", "uid"), _list(document, "spec.groups")
     if "user" not in named and not groups:
         raise _invalid(request, "spec.user", "at least one of user or group must be specified")
-    user = UserInfo(username=named.get("user"), uid=named.get("uid"), groups=groups)
+    user = UserInfo(username=named.get("user", ""), uid=named.get("uid", ""), groups=groups)
     extra = field_of(document, "spec.extra", dict) or {}
     for key, values in extra.items():
         user.extra.add(key=key, values=_list_of_strings(values, f"spec.extra[{key}]"))

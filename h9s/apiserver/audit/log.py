@@ -61,7 +61,9 @@ class AuditLog:
         self._last_caller: Identity | None = None
         self._who = b""
         self._actions: dict[tuple[object, ...], bytes] = {}
-        self._writer = settings and RotatingWriter(settings, describe_loss=self._describe_loss)
+        self._writer = (
+            None if settings is None else RotatingWriter(settings, describe_loss=self._describe_loss)
+        )
 
     async def run(self) -> NoReturn:
         """Write the lines, until cancelled."""

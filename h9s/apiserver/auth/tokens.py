@@ -7,6 +7,7 @@ change to another CA until the old one is removed.
 from __future__ import annotations
 
 import json
+import random
 import uuid
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
@@ -46,8 +47,9 @@ class Token(NamedTuple):
 class Tokens:
     """Signs and verifies. `ca` returns the trusted CAs, and the key of the first one."""
 
-    def __init__(self, ca: Callable[[], Credential], *, clock: Clock) -> None:
+    def __init__(self, ca: Callable[[], Credential], *, clock: Clock, rng: random.Random) -> None:
         self._ca = ca
+        self._rng = rng
         self._clock = clock
         self._keys = _Keys(ca())
 
@@ -66,7 +68,7 @@ class Tokens:
             "exp": now + seconds,
             "iat": now,
             "iss": ISSUER,
-            "jti": str(uuid.uuid4()),
+            "jti": str(uuid.UUID(int=self._rng.getrandbits(128), version=4)),
             "nbf": now,
         }
         token = jwt.encode(claims, keys.private, _ALGORITHM, {"kid": _key_id(keys.private.public_key())})

@@ -45,6 +45,7 @@ async def serve_while_valid(
     confirm = partial(validator.confirm, caller)
     loop = asyncio.get_running_loop()
     reason: H9sError | None = None
+    timer: asyncio.TimerHandle
 
     def end(error: H9sError) -> None:
         nonlocal reason

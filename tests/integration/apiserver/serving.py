@@ -110,7 +110,7 @@ async def serving(
     )
     server = ApiServer(
         store,
-        settings=replace(settings(network, **timings), audit=audit and AuditSettings(audit)),
+        settings=replace(settings(network, **timings), audit=None if audit is None else AuditSettings(audit)),
         identity=identity or ServerIdentity(Pki(ca=CA, credential=credential), settings=None, clock=CLOCK),
         clock=CLOCK,
         rng=random.Random(),

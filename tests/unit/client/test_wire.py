@@ -2,7 +2,17 @@
 
 import pytest
 
-from h9s._pb import api_pb2, apps_pb2, cluster_pb2, core_pb2, history_pb2, meta_pb2, network_pb2
+from h9s._pb import (
+    access_pb2,
+    api_pb2,
+    apps_pb2,
+    cluster_pb2,
+    core_pb2,
+    extensions_pb2,
+    history_pb2,
+    meta_pb2,
+    network_pb2,
+)
 from h9s.client import operations, transport
 from h9s.client.grpc_errors import to_error
 from h9s.client.transport import Method
@@ -22,7 +32,9 @@ def test_every_method_matches_the_proto_files():
     declared = {
         f"/{service.full_name}/{method.name}": (method.input_type, method.output_type)
         for file in (
+            access_pb2.DESCRIPTOR,
             api_pb2.DESCRIPTOR,
+            extensions_pb2.DESCRIPTOR,
             cluster_pb2.DESCRIPTOR,
             history_pb2.DESCRIPTOR,
             network_pb2.DESCRIPTOR,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import random
 
 import jwt
 import pytest
@@ -19,7 +20,7 @@ ACCOUNT = config_pb2.ServiceAccount(metadata=meta_pb2.ObjectMeta(name="app", nam
 
 
 def tokens_of(ca: pki.Credential, clock: SystemClock | None = None) -> Tokens:
-    return Tokens(lambda: ca, clock=clock or SystemClock())
+    return Tokens(lambda: ca, clock=clock or SystemClock(), rng=random.Random(1))
 
 
 def sign(tokens: Tokens, *others, audiences=(ISSUER,)) -> str:
