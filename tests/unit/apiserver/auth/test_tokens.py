@@ -43,7 +43,7 @@ def test_others_verify_kubernetes_claims_with_the_key_set():
 
 def test_a_token_holds_on_other_replicas_until_its_ca_is_removed():
     token, ca = sign(tokens_of(OLD)), OLD
-    tokens = Tokens(lambda: ca, clock=SystemClock())
+    tokens = Tokens(lambda: ca, clock=SystemClock(), rng=random.Random(2))
     assert tokens.verify(token) is tokens.verify(token)
     ca = pki.Credential(certificate=NEW.certificate + OLD.certificate, key=NEW.key)
     assert tokens.verify(token).user.uid == "u1"
