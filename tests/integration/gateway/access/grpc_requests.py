@@ -1,0 +1,191 @@
+"""A request for each gRPC method, and for each kind of object."""
+
+from __future__ import annotations
+
+import copy
+import time
+from collections.abc import AsyncIterator, Iterator, Mapping
+from typing import Any, NamedTuple
+
+import grpc
+from google.protobuf.descriptor import MethodDescriptor
+from google.protobuf.message_factory import GetMessageClass
+
+from docs.access_table import page
+from docs.access_table.cluster import NAME, NAMESPACE, NODE, definition
+from docs.access_table.entries import methods_of
+from docs.access_table.page import Call
+from h9s import pki
+from h9s._pb.api_pb2 import ObjectKey, Operation
+from h9s.api.custom_kinds import kind_of_definition
+from h9s.api.kinds import KINDS, Kind
+from h9s.api.objects import to_any
+from h9s.client import Client
+from h9s.client.grpc_errors import TRAILER, to_error
+from h9s.client.join_tokens import JoinTokens
+from tests.integration.gateway.access.objects import FIXED_NAMES, example_among
+
+JOIN_TOKENS = JoinTokens(
+    server="server-0123456789abcdefghijklmnop", worker="worker-0123456789abcdefghijklmnop"
+)
+
+_Code = grpc.StatusCode
+_REFUSALS = {_Code.PERMISSION_DENIED: page.FORBIDDEN, _Code.UNAUTHENTICATED: page.UNAUTHENTICATED}
+_CSR = {"certificate_signing_request_pem": pki.make_csr(NAME)[1]}
+_POD = {"namespace": NAMESPACE, "pod": NAME}
+_JOIN = {"token_id": "worker", "token_secret": JOIN_TOKENS.worker, "node_name": "new", **_CSR}
+_ACCESS = {"access": {"verb": "get", "resource": "pods"}}
+_WIDGET = {"api_version": "example.com/v1", "kind": "Widget", "plural": "widgets", "content": b"{}"}
+#: By the page's name of the call; the requests of the other methods are empty.
+_FIELDS: dict[str, dict[str, Any]] = {
+    "AddReplica": {"id": "r2", "api_address": "127.0.0.1:1", "peer_address": "127.0.0.1:2"},
+    "AnnounceGateway": {"address": "127.0.0.1:1"},
+    "Attach": {"start": _POD},
+    "AwaitWithdrawal": {**_POD, "uid": "none"},
+    "Convert": {
+        "objects": [{**_WIDGET, "metadata": {"namespace": NAMESPACE, "name": NAME}}],
+        "api_version": "example.com/v1beta1",
+    },
+    "CreateToken": {"namespace": NAMESPACE, "name": NAME},
+    "CreateToken, for a User": {"name": NAME},
+    "Evict": _POD,
+    "Exec": {"start": {**_POD, "command": ["true"]}},
+    "Heartbeat": {"node_name": NODE},
+    "HeartbeatStream": {"node_name": NODE},
+    "InspectNode": {"node_name": NAME},
+    "Introduce": {"nonce": bytes(32)},
+    "IssueCertificate": {"user": NAME, **_CSR},
+    "IssueFrontProxyCertificate": _CSR,
+    "Join": _JOIN,
+    "Join, with a wrong token": {**_JOIN, "token_secret": "wrong"},
+    "JoinServer": {"token": JOIN_TOKENS.server, "name": "new"},
+    "JoinServer, with a wrong token": {"token": JOIN_TOKENS.worker, "name": "new"},
+    "Logs": _POD,
+    "PortForward": {"start": {**_POD, "port": 80}},
+    "PromoteReplica": {"id": "r2"},
+    "RemoveReplica": {"id": "r2"},
+    "RenewCertificate": _CSR,
+    "Report": {"name": NODE},
+    "ReviewAccess": _ACCESS,
+    "ReviewAccess, for another user": {**_ACCESS, "user": {"username": NAME}},
+    "ServerReflectionInfo": {"list_services": ""},
+    "Usage": {"namespace": NAMESPACE},
+}
+_STREAMS = ("Logs", "Exec", "Attach", "PortForward")
+#: The pod waits for a node, and its Node has no address. So these fail after they were allowed.
+_FAILURES = {
+    **{(page.API_PORT, name): _Code.INVALID_ARGUMENT for name in _STREAMS},
+    **{(page.HOWBELET, name): _Code.NOT_FOUND for name in _STREAMS},
+    (page.API_PORT, "InspectNode"): _Code.FAILED_PRECONDITION,
+    # Of the service Health: gRPC's library only declares it.
+    (page.API_PORT, "List"): _Code.UNIMPLEMENTED,
+}
+_OBJECT_METHODS = {
+    method.name: method
+    for method in methods_of("h9s.v1.Objects", "h9s.v1.History")
+    if method.name != "Resolve"
+}
+
+
+class GrpcRequest(NamedTuple):
+    call: Call
+    method: MethodDescriptor
+    fields: Mapping[str, Any]
+    #: The code that is expected in place of a success.
+    failure: grpc.StatusCode | None = None
+
+    def send(self, channel: grpc.Channel, *, dry_run: bool) -> str:
+        """The outcome as the page names it; or a description of an answer that is none of them.
+
+        It blocks: `grpc.aio` loses the status of a stream that is refused while its client writes.
+        """
+        try:
+            code, details = self._answer(channel, dry_run)
+        except grpc.RpcError as error:
+            code, details = error.code(), error.details() or ""
+            trailers: Any = error.trailing_metadata() or ()
+            if code is _Code.UNAVAILABLE and TRAILER not in dict(trailers):
+                return page.TLS
+        if code is (self.failure or _Code.OK):
+            return page.YES
+        return _REFUSALS.get(code, f"{code.name} {details}")
+
+    def _answer(self, channel: grpc.Channel, dry_run: bool) -> tuple[grpc.StatusCode, str]:
+        method = self.method
+        request: Any = GetMessageClass(method.input_type)(**self.fields)
+        writing = request.items[0].commit if method.name == "CommitStream" else request
+        if hasattr(writing, "dry_run"):
+            writing.dry_run = dry_run
+        shape = "_".join(
+            "stream" if each else "unary" for each in (method.client_streaming, method.server_streaming)
+        )
+        call = getattr(channel, shape)(
+            f"/{method.containing_service.full_name}/{method.name}",
+            type(request).SerializeToString,
+            GetMessageClass(method.output_type).FromString,
+        )
+        answer = call(iter([request]) if method.client_streaming else request, timeout=60)
+        if method.name == "CommitStream":
+            (item,) = (item for response in answer for item in response.items)
+            if item.HasField("error"):
+                return grpc.StatusCode[to_error(item.error).grpc_code], item.error.message
+        elif method.server_streaming:
+            next(answer)
+            answer.cancel()
+        return _Code.OK, ""
+
+
+def method_requests(table: str, services: list[str]) -> Iterator[GrpcRequest]:
+    """For all methods of the services but those of `object_requests`."""
+    for method in methods_of(*services):
+        if method not in _OBJECT_METHODS.values():
+            for form in (method.name, *(each for each in _FIELDS if each.startswith(f"{method.name},"))):
+                fields = {"at_ms": int(time.time() * 1000)} if form == "Resolve" else _FIELDS.get(form, {})
+                call = Call(table, method.containing_service.name, form)
+                yield GrpcRequest(call, method, fields, _FAILURES.get((table, form)))
+
+
+async def object_requests(admin: Client) -> AsyncIterator[GrpcRequest]:
+    for kind in (*KINDS, kind_of_definition(definition())):
+        listed = await admin.list(kind, NAMESPACE if kind.namespaced else "")
+        objects = {each.metadata.name: each for each in listed.items}
+        example = objects[example_among(list(objects))]
+        key = ObjectKey(
+            group=kind.group, kind=kind.kind, namespace=example.metadata.namespace, name=example.metadata.name
+        )
+        for request in (*_reads(key, listed.revision), *_writes(kind, key, example)):
+            yield request
+    for request in _reads(ObjectKey(), listed.revision):
+        yield request
+
+
+def _reads(key: ObjectKey, revision: int) -> Iterator[GrpcRequest]:
+    collection = ObjectKey(group=key.group, kind=key.kind, namespace=key.namespace)
+    for name, method in _OBJECT_METHODS.items():
+        if not name.startswith("Commit") and (key.kind or name != "Get"):
+            fields: dict[str, Any] = {"key": collection if name in ("List", "Watch") else key}
+            fields |= {"from_revision": revision} if name == "Diff" else {}
+            yield GrpcRequest(Call(page.OBJECTS, key.kind or "*", name), method, fields)
+
+
+def _writes(kind: Kind, key: ObjectKey, example: Any) -> Iterator[GrpcRequest]:
+    changed, new = copy.deepcopy(example), copy.deepcopy(example)
+    changed.metadata.ClearField("resource_version")
+    changed.metadata.labels["changed"] = "yes"
+    new.ClearField("metadata")
+    if kind.kind == "Node":
+        # Its range of addresses is taken.
+        new.ClearField("spec")
+    has_status = kind.has_status or kind.kind == "Widget"
+    new.metadata.namespace, new.metadata.name = key.namespace, key.name if kind.kind in FIXED_NAMES else "new"
+    for name, verb in Operation.Verb.items()[1:]:
+        if (name == "EVICT" and kind.kind != "Pod") or (name == "UPDATE_STATUS" and not has_status):
+            continue
+        if name in ("DELETE", "CHECK", "EVICT"):
+            operation = Operation(verb=verb, key=key)
+        else:
+            operation = Operation(verb=verb, object=to_any(new if name == "CREATE" else changed))
+        call, commit = Call(page.OBJECTS, kind.kind, name), {"operations": [operation]}
+        failure = _Code.ALREADY_EXISTS if name == "CREATE" and kind.kind in FIXED_NAMES else None
+        yield GrpcRequest(call, _OBJECT_METHODS["Commit"], commit, failure)
+        yield GrpcRequest(call, _OBJECT_METHODS["CommitStream"], {"items": [{"commit": commit}]}, failure)

@@ -1,0 +1,217 @@
+"""Every gRPC method and REST route, as each caller, gets what docs/access-table.md says.
+
+Writes that the page allows are dry runs, so the objects stay for the next call. All others are real.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from typing import Any
+from unittest.mock import AsyncMock
+
+import grpc
+import pytest
+from aiohttp import web
+
+from docs.access_table import page
+from docs.access_table.cluster import NAMESPACE, NODE, OTHER_NAMESPACE, bindings
+from h9s import pki
+from h9s._pb import api_pb2, history_pb2, history_pb2_grpc
+from h9s._pb.access_pb2 import RequestInfo, User, UserInfo
+from h9s._pb.rbac_pb2 import ClusterRoleBinding, RoleRef, Subject
+from h9s.apiserver.rpc import listeners
+from h9s.apiserver.rpc.join_token_file import format_tokens
+from h9s.clock import SystemClock
+from h9s.config import ClientConfig
+from h9s.gateway.aggregation import availability
+from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
+from h9s.kubelet.server import server as howbelet
+from tests.integration.apiserver import serving
+from tests.integration.apiserver.serving import CA, CLOCK
+from tests.integration.apiserver.users import create_user, named
+from tests.integration.gateway.access.grpc_requests import JOIN_TOKENS, method_requests, object_requests
+from tests.integration.gateway.access.objects import create_examples
+from tests.integration.gateway.access.rest_requests import rest_requests
+from tests.integration.gateway.test_aggregation import api_service, extension, register  # noqa: F401
+from tests.integration.ports import free_ports
+
+TABLE = page.parse(page.PAGE.read_text())
+#: Several requests in one turn of the event loop take less time than each in its own.
+_CONNECTIONS = 8
+
+
+@pytest.fixture
+def served(monkeypatch):
+    """The names of the services that the apiserver has added to its ports."""
+    names: dict[str, None] = {}
+    monkeypatch.setattr(
+        listeners._Unregistered, "add_registered_method_handlers", lambda _, name, __: names.setdefault(name)
+    )
+    return names
+
+
+@pytest.fixture
+def members():
+    return AsyncMock()
+
+
+@pytest.fixture
+async def apiserver(served, members, tmp_path, monkeypatch):
+    tokens = tmp_path / "join-tokens.yaml"
+    tokens.write_bytes(format_tokens(JOIN_TOKENS))
+    settings = replace(serving.settings(), join_tokens=tokens)
+    monkeypatch.setattr(serving, "settings", lambda _: settings)
+    async with serving.serving(members) as running:
+        yield running
+
+
+@pytest.fixture
+async def callers(client, https, extension, monkeypatch):  # noqa: F811
+    """The credential of each, in a cluster with an object of every kind."""
+    await create_examples(https)
+    # `extension` has the gateway check the service twenty times a second.
+    monkeypatch.setattr(availability, "_AVAILABLE_SECONDS", 600)
+    await register(https, api_service(port=extension.port))
+    await client.create_join_token()
+    users = {name: await create_user(client, name) for name in ("revoked", "viewer", "editor")}
+    everything = ClusterRoleBinding(
+        metadata=named("revoked"),
+        subjects=[Subject(kind="User", name="revoked")],
+        role_ref=RoleRef(kind="ClusterRole", name="cluster-admin"),
+    )
+    for binding in (*bindings(), everything):
+        await client.create(binding)
+    for user, namespace in (("viewer", NAMESPACE), ("editor", OTHER_NAMESPACE), ("revoked", "")):
+        # The leader creates and aggregates the default roles in the background.
+        access = RequestInfo(verb="get", resource="pods", namespace=namespace)
+        async with asyncio.timeout(60):
+            while not (await client.access.review_access(access, user=UserInfo(username=user))).allowed:
+                await asyncio.sleep(0.02)
+    await client.delete(User, "revoked")
+    admin: dict[str, Any] = {"common_name": "root", "organization": pki.ROLE_ADMIN}
+    return {
+        **users,
+        "nobody": None,
+        "foreign": pki.issue(pki.create_ca("test"), **admin),
+        # No certificate ends before its CA begins, which is some minutes ago.
+        "expired": pki.issue(CA, **admin, days=0, clock=_TwoDaysAgo()),
+        "node": pki.issue(CA, common_name=NODE, organization=pki.ROLE_NODE),
+        "admin": pki.issue(CA, **admin),
+    }
+
+
+class _TwoDaysAgo(SystemClock):
+    def wall(self) -> float:
+        return super().wall() - 2 * pki.DAY_SECONDS
+
+
+@pytest.fixture
+async def howbelet_address(tmp_path):
+    """Of a howbelet that has no pods."""
+    desired = DesiredPods(PodCheckpoint(tmp_path), on_change=lambda _: None)
+    desired.finish_list(set())
+    own = pki.issue(
+        CA, common_name=NODE, organization=pki.ROLE_NODE, dns_names=[pki.HOWBELET_NAME], server=True
+    )
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    config = ClientConfig((address,), CA.certificate, own.certificate, own.key)
+    meter = AsyncMock(**{"usage.return_value": api_pb2.UsageResponse()})
+    server = await howbelet.serve(
+        howbelet.PodsServer(desired, AsyncMock(), clock=CLOCK, is_secure=True),
+        howbelet.MetricsServer(meter, is_secure=True),
+        address=address,
+        config=lambda: config,
+    )
+    yield address
+    await howbelet.stop(server)
+
+
+@asynccontextmanager
+async def changing_nothing(apiserver: serving.Serving) -> AsyncIterator[None]:
+    """Fails if the block writes anything. In the background, the apiserver keeps nodes and endpoints."""
+    before = apiserver.store.revision
+    yield
+    async with apiserver.channel() as channel:
+        request = history_pb2.RevisionsRequest(after_revision=before)
+        answer = await history_pb2_grpc.HistoryStub(channel).Revisions(request)
+    assert not answer.more
+    changes = [(each.author, change.key.kind) for each in answer.revisions for change in each.changes]
+    background = {("system/h9s-apiserver", kind) for kind in ("Node", "Endpoints", "EndpointSlice")}
+    assert set(changes) <= background
+
+
+def require_complete(protocol, requests):
+    """The page has all calls, and no others."""
+    assert {request.call for request in requests} == {
+        call for call in TABLE if call.table.startswith(protocol)
+    }
+
+
+def require_as_on_the_page(answers):
+    wrong = [
+        f"{caller}: {request.call}: {outcome}, not {TABLE[request.call][caller]}"
+        for caller, request, outcome in answers
+        if outcome != TABLE[request.call][caller]
+    ]
+    assert not wrong, "\n".join(wrong)
+
+
+async def test_every_rest_route(apiserver, gateway, https, callers, monkeypatch):
+    requests = [request async for request in rest_requests(https)]
+    require_complete("REST", requests)
+
+    async def ask(caller, own, share):
+        return [
+            (caller, each, await each.send(own, dry_run=TABLE[each.call][caller] == page.YES))
+            for each in share
+        ]
+
+    # A TLS handshake takes as long as several requests. So the connection stays open after a 401 here; and
+    # callers whose handshake fails, before the gateway can know the route, try one of each table and verb.
+    monkeypatch.setattr(web.StreamResponse, "force_close", lambda _: None)
+    few = list({(each.call.table, each.call.action): each for each in requests}.values())
+    for caller in page.CALLERS:
+        chosen = few if all(TABLE[each.call][caller] == page.TLS for each in requests) else requests
+        async with changing_nothing(apiserver), gateway.https(callers[caller]) as own:
+            shares = (ask(caller, own, chosen[start::_CONNECTIONS]) for start in range(_CONNECTIONS))
+            require_as_on_the_page(answer for share in await asyncio.gather(*shares) for answer in share)
+
+
+async def test_every_grpc_method(apiserver, served, members, client, callers, howbelet_address):
+    join = "h9s.v1.Join"
+    ports = {
+        (apiserver.address, pki.APISERVER_NAME): [
+            *method_requests(page.API_PORT, [name for name in served if name != join]),
+            *[request async for request in object_requests(client)],
+        ],
+        (apiserver.join_address, pki.APISERVER_NAME): list(method_requests(page.JOIN_PORT, [join])),
+        (howbelet_address, pki.HOWBELET_NAME): list(
+            method_requests(page.HOWBELET, ["h9s.v1.Pods", "h9s.v1.Metrics"])
+        ),
+    }
+    require_complete("gRPC", [request for requests in ports.values() for request in requests])
+
+    def ask(caller):
+        own, answers = callers[caller], []
+        credentials = grpc.ssl_channel_credentials(CA.certificate, own and own.key, own and own.certificate)
+        for (address, name), requests in ports.items():
+            options = [("grpc.ssl_target_name_override", name), ("grpc.enable_http_proxy", 0)]
+            with grpc.secure_channel(address, credentials, options) as channel:
+                answers += [
+                    (caller, each, each.send(channel, dry_run=TABLE[each.call][caller] == page.YES))
+                    for each in requests
+                ]
+        return answers
+
+    # One at a time: the apiserver needs threads of the same pool.
+    async with changing_nothing(apiserver):
+        for caller in page.CALLERS:
+            if caller != "admin":
+                require_as_on_the_page(await asyncio.to_thread(ask, caller))
+    assert not members.mock_calls
+    # Join tokens and changes of the replicas have no dry run.
+    require_as_on_the_page(await asyncio.to_thread(ask, "admin"))
+    assert {name for name, *_ in members.mock_calls} == {"add", "promote", "remove", "transfer"}
