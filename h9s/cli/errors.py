@@ -6,6 +6,7 @@ error of the cluster, `error: ...` for everything else.
 
 from __future__ import annotations
 
+import re
 from typing import ClassVar
 
 from h9s.cli.printers.tables import printable
@@ -14,6 +15,7 @@ from h9s.errors import (
     CompactedError,
     ConflictError,
     ForbiddenError,
+    FutureRevisionError,
     H9sError,
     InternalError,
     NotFoundError,
@@ -47,4 +49,15 @@ def format_error(error: H9sError) -> str:
     """Return the message for stderr."""
     if isinstance(error, _FROM_SERVER):
         return f"Error from server ({error.reason}): {printable(error.message)}"
-    return f"error: {printable(error.message)}"
+    hint = _resource_version_hint(error.message) if isinstance(error, FutureRevisionError) else ""
+    return f"error: {printable(error.message)}{hint}"
+
+
+def _resource_version_hint(message: str) -> str:
+    """Name the revision that a number stands for if it can be a resourceVersion of the REST API."""
+    from h9s.api.resource_versions import revision_of
+
+    found = re.search(r"revision (\d+) does not exist yet: the latest is (\d+)", message)
+    if found is None or not 0 < (revision := revision_of(int(found[1]))) <= int(found[2]):
+        return ""
+    return f". If {found[1]} is a resourceVersion from kubectl, give its revision: {revision}"

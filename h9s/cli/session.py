@@ -185,6 +185,10 @@ class Session:
 
 
 def _connection_error(error: H9sError, servers: tuple[str, ...]) -> str:
+    from h9s.client.transport import RefusedCertificateError
+
+    if isinstance(error, RefusedCertificateError):
+        return f"{error.message}. A user gets a new one from an administrator: `howbectl user issue NAME`"
     if "CERTIFICATE_VERIFY_FAILED" in error.message:
         return (
             f"the servers at {', '.join(servers)} are not the cluster of this configuration: their"

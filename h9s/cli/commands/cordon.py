@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 
 import click
@@ -10,6 +9,7 @@ import click
 from h9s._pb import core_pb2
 from h9s.api.kinds import ApiObject
 from h9s.cli.completion import complete_nodes
+from h9s.cli.concurrency import gather_bounded
 from h9s.cli.options import HowbectlCommand, command, pass_session
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.read import get_object
@@ -33,7 +33,7 @@ def unschedulable_command(name: str, *, unschedulable: bool, done: str, help: st
             node.spec.unschedulable = unschedulable
 
         async def work(client: Client) -> list[tuple[ApiObject, str]]:
-            await asyncio.gather(*(get_object(client, core_pb2.Node, node, "") for node in names))
+            await gather_bounded(get_object(client, core_pb2.Node, node, "") for node in names)
             return [await cordon(client, node) for node in names]
 
         async def cordon(client: Client, node: str) -> tuple[ApiObject, str]:

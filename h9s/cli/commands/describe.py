@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -10,6 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s.cli.completion import complete_targets
+from h9s.cli.concurrency import gather_bounded
 from h9s.cli.describe.describer import describe
 from h9s.cli.describe.related import read_related
 from h9s.cli.history.revisions import parse_past_options, past_options, revision_at
@@ -57,7 +57,7 @@ def COMMAND(
         if not objects:
             where = "" if all_namespaces else f" in {session.namespace} namespace."
             click.echo(f"No resources found{where}", err=True)
-        related = await asyncio.gather(*(read_related(client, message, revision) for message in objects))
+        related = await gather_bounded(read_related(client, message, revision) for message in objects)
         texts = [describe(message, each, session.now) for message, each in zip(objects, related, strict=True)]
         click.echo("\n\n".join(texts), nl=False)
 

@@ -14,6 +14,7 @@ from h9s.api import pods
 from h9s.api.labels import Selector
 from h9s.api.objects import controller_of
 from h9s.cli.completion import complete_nodes
+from h9s.cli.concurrency import gather_bounded
 from h9s.cli.errors import CommandError
 from h9s.cli.options import DURATION, command, dry_run_option, pass_session, selector_option
 from h9s.cli.printers.objects import print_warning
@@ -111,7 +112,7 @@ async def _node_names(client: Client, nodes: tuple[str, ...], selector: str) -> 
             raise CommandError(f"no node matches {selector}")
         return sorted(node.metadata.name for node in listing.items)
     names = [node.removeprefix("node/") for node in nodes]
-    await asyncio.gather(*(get_object(client, core_pb2.Node, name, "") for name in names))
+    await gather_bounded(get_object(client, core_pb2.Node, name, "") for name in names)
     return names
 
 
@@ -243,6 +244,7 @@ async def evict_pods(
     left = {pod.metadata.name for pod in members}
     try:
         async with time_limit(draining.timeout or None):
+            # All at once: a pod that has to wait must not hold up the eviction of others.
             await asyncio.gather(*map(remove, members))
     except TimeoutError:
         raise CommandError(f"timed out waiting for the deletion of pods {', '.join(sorted(left))}") from None

@@ -13,6 +13,7 @@ from h9s._pb import core_pb2
 from h9s.api.columns.events import event_order
 from h9s.api.kinds import ApiObject
 from h9s.cli.completion import complete_targets
+from h9s.cli.concurrency import gather_bounded
 from h9s.cli.errors import format_error
 from h9s.cli.history.revisions import parse_past_options, past_options, revision_at
 from h9s.cli.options import (
@@ -120,11 +121,9 @@ def COMMAND(
     )
 
     async def work(client: Client) -> None:
-        import asyncio
-
         revision = await revision_at(client, point)
-        found = await asyncio.gather(
-            *(
+        found = await gather_bounded(
+            (
                 read_target_or_error(client, target, replace(where, revision=revision))
                 for target, where in places
             )

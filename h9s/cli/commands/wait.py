@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from contextlib import aclosing
 from dataclasses import dataclass
@@ -14,6 +13,7 @@ from h9s.api.jsonpath import Path, as_text
 from h9s.api.kinds import ApiObject, Kind
 from h9s.api.manifests.codec import to_dict
 from h9s.cli.completion import complete_targets
+from h9s.cli.concurrency import MAX_WATCHES, gather_bounded
 from h9s.cli.errors import CommandError
 from h9s.cli.options import DURATION, command, pass_session, selector_option
 from h9s.cli.printers.objects import object_name
@@ -160,7 +160,9 @@ async def _wait_for_condition(
     messages = list(waiting.values())
     try:
         async with time_limit(timeout or None):
-            await asyncio.gather(*(wait(kind, message) for (kind, _), message in waiting.items()))
+            await gather_bounded(
+                (wait(kind, message) for (kind, _), message in waiting.items()), limit=MAX_WATCHES
+            )
     except TimeoutError:
         names = ", ".join(map(object_name, messages))
         raise CommandError(f"timed out waiting for the condition on {names}") from None
@@ -180,7 +182,9 @@ async def _wait_for_creation(client: Client, wanted: list[Target], query: Query,
 
     try:
         async with time_limit(timeout or None):
-            await asyncio.gather(*(wait(name, target) for name, target in waiting.copy().items()))
+            await gather_bounded(
+                (wait(name, target) for name, target in waiting.copy().items()), limit=MAX_WATCHES
+            )
     except TimeoutError:
         raise CommandError(f"timed out waiting for {', '.join(waiting)} to be created") from None
 

@@ -26,6 +26,7 @@ from h9s._pb import (
 from h9s.api.defaults import set_defaults
 from h9s.api.kinds import ApiObject, Kind, is_unknown_kind, kind_of
 from h9s.api.managed_fields import ApplyConflictError
+from h9s.cli.concurrency import gather_bounded
 from h9s.cli.errors import CommandError
 from h9s.cli.printers.objects import object_name, print_warning
 from h9s.cli.resources.commits import commit_in_batches
@@ -176,7 +177,7 @@ async def plan_apply(
     client: Client, manifests: Sequence[Manifest], options: ApplyOptions, *, prune: FindPrunable | None = None
 ) -> list[Step]:
     """Return what each manifest changes in the cluster as it is now, and what is to be pruned."""
-    currents = await asyncio.gather(*(_read(client, manifest) for manifest in manifests))
+    currents = await gather_bounded(_read(client, manifest) for manifest in manifests)
     steps = [plan(manifest, current, options) for manifest, current in zip(manifests, currents, strict=True)]
     if prune is not None:
         steps += [Step(Action.PRUNE, message, before=message) for message in await prune(client)]
@@ -277,7 +278,7 @@ async def find_prunable(
                 raise
         return []
 
-    listings = await asyncio.gather(*(read(kind, place) for kind, place in places))
+    listings = await gather_bounded((read(kind, place) for kind, place in places))
     if forbidden:
         print_warning(f"not pruned, since you may not list them: {', '.join(sorted(forbidden))}")
     return [

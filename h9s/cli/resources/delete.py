@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, replace
@@ -10,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from h9s.api.kinds import ApiObject, CustomKind, kind_of
 from h9s.api.objects import from_object
+from h9s.cli.concurrency import MAX_WATCHES, gather_bounded
 from h9s.cli.errors import CommandError
 from h9s.cli.resources.commits import commit_in_batches
 from h9s.cli.resources.read import Query, ReadResult, read_target_or_error, watch_object
@@ -68,7 +68,7 @@ async def delete_targets(
 
 
 async def _read(client: Client, wanted: Sequence[tuple[Target, Query]]) -> DeleteResult:
-    results = await asyncio.gather(*(_read_target(client, target, query) for target, query in wanted))
+    results = await gather_bounded((_read_target(client, target, query) for target, query in wanted))
     objects: dict[str, ApiObject] = {}
     missing: list[NotFoundError] = []
     for result in results:
@@ -125,7 +125,7 @@ async def wait_until_deleted(client: Client, objects: Sequence[ApiObject], *, ti
 
     try:
         async with time_limit(timeout or None):
-            await asyncio.gather(*map(wait, objects))
+            await gather_bounded(map(wait, objects), limit=MAX_WATCHES)
     except TimeoutError:
         left = ", ".join(f"{kind_of(m).singular}/{m.metadata.name}" for m in remaining.values())
         raise CommandError(f"timed out waiting for the deletion of {left}") from None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import codecs
+import re
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -15,6 +16,8 @@ _URL_PREFIXES = ("http://", "https://")
 #: For a URL, in seconds and bytes.
 _DOWNLOAD_TIMEOUT = 10.0
 _DOWNLOAD_LIMIT = 16 * 1024 * 1024
+#: An ASCII character in UTF-16, in either byte order.
+_UTF_16_START = re.compile(rb"[\t-~]\x00|\x00[\t-~]")
 #: The longer byte-order marks first: UTF-32's begins with UTF-16's.
 _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF8, "utf-8-sig"),
@@ -109,11 +112,10 @@ def decode_text(data: bytes, source: str) -> str:
     """Decode a text file: UTF-8, or the encoding of its byte-order mark. `source` names the file in
     errors. Raises CommandError."""
     encoding = next((name for mark, name in _BYTE_ORDER_MARKS if data.startswith(mark)), "utf-8")
+    if encoding == "utf-8" and _UTF_16_START.match(data):
+        raise CommandError(f"{source} looks like UTF-16 without a byte-order mark: save it as UTF-8")
     try:
-        text = data.decode(encoding)
+        return data.decode(encoding)
     except UnicodeDecodeError as error:
         wanted = "UTF-8" if encoding == "utf-8" else encoding.upper().removesuffix("-SIG")
         raise CommandError(f"{source} is not {wanted} text: {error.reason} at byte {error.start}") from error
-    if encoding == "utf-8" and "\0" in text[:4]:
-        raise CommandError(f"{source} looks like UTF-16 without a byte-order mark: save it as UTF-8")
-    return text

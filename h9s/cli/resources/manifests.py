@@ -18,6 +18,13 @@ from h9s.cli.resources.targets import Target
 from h9s.cli.session import Session
 from h9s.errors import InvalidError
 
+_REVIEW_GROUPS = ("authentication.k8s.io", "authorization.k8s.io")
+#: Questions that gateways answer. They are never stored.
+_REVIEWS = (
+    *("TokenReview", "SelfSubjectReview", "SelfSubjectRulesReview"),
+    *("SubjectAccessReview", "SelfSubjectAccessReview", "LocalSubjectAccessReview"),
+)
+
 
 @dataclass(frozen=True)
 class Manifest:
@@ -75,6 +82,12 @@ def read_manifests(
 def _report_unknown(unknown: Sequence[UnknownKind], *, skip: bool) -> None:
     """Warn of unknown kinds, each once. Raises CommandError unless they are to be skipped."""
     kinds = ", ".join(dict.fromkeys(each.title for each in unknown))
+    reviews = [each for each in unknown if _group(each) in _REVIEW_GROUPS and each.kind in _REVIEWS]
+    if reviews and not skip:
+        raise CommandError(
+            f"{reviews[0].place}howbectl cannot send a {reviews[0].kind}, which only the Kubernetes API"
+            " answers: send it with `kubectl create -o yaml -f FILE`"
+        )
     if not skip:
         raise CommandError(f"{unknown[0].place}h9s has no kind {kinds}; --skip-unknown skips such objects")
     objects = "1 object" if len(unknown) == 1 else f"{len(unknown)} objects"

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from h9s.api.fields import FieldSelector
 from h9s.api.kinds import ApiObject, ClassOrKind, CustomKind, M, is_unknown_kind, kind_of
 from h9s.api.labels import Selector
+from h9s.cli.concurrency import gather_bounded
 from h9s.cli.resources.targets import Target
 from h9s.errors import CompactedError, InvalidError, NotFoundError, UsageError
 
@@ -140,9 +141,7 @@ async def read_targets_or_errors(
     client: Client, targets: Sequence[Target], query: Query
 ) -> list[ReadResult | NotFoundError]:
     """Read all targets at once; return an error in place of each object that does not exist."""
-    import asyncio
-
-    return await asyncio.gather(*(read_target_or_error(client, target, query) for target in targets))
+    return await gather_bounded(read_target_or_error(client, target, query) for target in targets)
 
 
 async def read_target_or_error(client: Client, target: Target, query: Query) -> ReadResult | NotFoundError:

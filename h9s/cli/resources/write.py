@@ -16,6 +16,7 @@ from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s.api.kinds import ApiObject, ClassOrKind, Kind, M, class_of, kind_of
 from h9s.api.objects import from_object
 from h9s.api.resource_versions import object_revision
+from h9s.cli.concurrency import gather_bounded
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.commits import commit, commit_in_batches
 from h9s.cli.resources.read import as_served, get_object
@@ -105,11 +106,9 @@ async def replace_objects(
     replaced: list[ApiObject] = []
     for attempt in range(MAX_ATTEMPTS):
         rest = messages[len(replaced) :]
-        currents = await asyncio.gather(
-            *(
-                get_object(client, session.kinds.of(each), each.metadata.name, each.metadata.namespace)
-                for each in rest
-            )
+        currents = await gather_bounded(
+            get_object(client, session.kinds.of(each), each.metadata.name, each.metadata.namespace)
+            for each in rest
         )
         pairs = list(zip(rest, currents, strict=True))
         sent = [_replacement(message, current, session) for message, current in pairs]

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from h9s.client.transport import RefusedCertificateError
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.objects import pod
@@ -207,3 +208,17 @@ def test_invalid_command_lines_are_refused(
     assert result.exit_code == code, result.stderr
     assert words in result.stderr
     assert cluster.objects.revision == before
+
+
+def test_an_expired_certificate_is_named_first(
+    cluster: FakeCluster, howbectl: Howbectl, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cause = "a:1 does not accept this client's certificate: it ended on 2020-01-01"
+
+    async def refuse(*arguments: object, timeout: float) -> None:
+        raise RefusedCertificateError(cause)
+
+    monkeypatch.setattr(cluster, "unary", refuse)
+    said = howbectl("get pods").stderr
+    assert said.startswith(f"error: {cause}")
+    assert "howbectl user issue" in said

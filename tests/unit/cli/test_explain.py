@@ -5,12 +5,21 @@ from __future__ import annotations
 import pytest
 
 from h9s.api.kinds import KINDS
+from h9s.cli.commands.explain import _print
 from h9s.cli.commands.explain.messages import explain_message
+from h9s.cli.commands.explain.schemas import explain_schema
 from tests.unit.cli.conftest import Howbectl
 
 
 def _rows(howbectl: Howbectl, line: str) -> list[str]:
     return [" ".join(row.split()) for row in howbectl(f"explain {line}").lines]
+
+
+def test_a_schemas_fields_show_their_enums(capsys: pytest.CaptureFixture[str]) -> None:
+    kind = next(iter(KINDS))
+    spec = {"properties": {"color": {"type": "string", "enum": ["red", "", None]}}}
+    _print(kind, explain_schema(kind, {"properties": {"spec": spec}}, ["spec"], recursive=False))
+    assert " ".join(capsys.readouterr().out.split()).endswith('color <string> enum: red, "", null')
 
 
 def test_a_kind_with_its_fields(howbectl: Howbectl) -> None:

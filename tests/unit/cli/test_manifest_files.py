@@ -28,9 +28,17 @@ def test_the_byte_order_mark_decides_the_encoding(
     assert cluster.stored(config_pb2.ConfigMap, "a").data["text"] == "Grüße"
 
 
-def test_utf_16_without_a_byte_order_mark_is_an_error(howbectl: Howbectl, tmp_path: Path) -> None:
-    (tmp_path / "a.yaml").write_bytes(_config_map("a").encode("utf-16-le"))
+@pytest.mark.parametrize(("text", "encoding"), [("x", "utf-16-le"), ("ü", "utf-16-le"), ("ü", "utf-16-be")])
+def test_utf_16_without_a_byte_order_mark_is_an_error(
+    howbectl: Howbectl, tmp_path: Path, text: str, encoding: str
+) -> None:
+    (tmp_path / "a.yaml").write_bytes(_config_map("a", text).encode(encoding))
     assert "a.yaml looks like UTF-16 without a byte-order mark" in howbectl("apply -f a.yaml").stderr
+
+
+def test_reviews_are_left_to_kubectl(howbectl: Howbectl) -> None:
+    review = "apiVersion: authentication.k8s.io/v1\nkind: TokenReview\nspec: {token: x}\n"
+    assert "send it with `kubectl create" in howbectl("create -f -", stdin=review).stderr
 
 
 def _folders(top: Path) -> None:

@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from h9s.cli.errors import format_error
 from h9s.cli.history.revisions import (
     PointInTime,
     format_time,
@@ -12,6 +13,7 @@ from h9s.cli.history.revisions import (
     parse_time,
 )
 from h9s.errors import UsageError
+from h9s.store.history import future_revision_error
 
 NOW = 1_700_000_000.0
 
@@ -67,3 +69,9 @@ def test_at_and_at_revision_exclude_each_other():
 
 def test_times_are_formatted_with_their_age():
     assert format_time(NOW - 600, now=NOW) == "2023-11-14T22:03:20Z (10m ago)"
+
+
+def test_a_resource_version_of_kubectl_is_recognized() -> None:
+    assert format_error(future_revision_error(18586762922, 200)).endswith("give its revision: 185")
+    for other in (201, 20186762922):
+        assert format_error(future_revision_error(other, 200)).endswith("the latest is 200")

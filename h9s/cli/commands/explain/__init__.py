@@ -89,6 +89,8 @@ def _print(kind: Kind, found: Help) -> None:
         click.echo("\nFIELDS:")
     for field, line in zip(found.fields, ColumnWidths().align(map(_row, found.fields)), strict=True):
         click.echo(line)
+        if field.enum:
+            click.echo(_wrapped(f"enum: {', '.join(field.enum)}", _INDENT * (field.depth + 3)))
         if field.description:
             click.echo(_wrapped(field.description, _INDENT * 3))
 

@@ -21,6 +21,8 @@ class FieldHelp:
     depth: int = 0
     required: bool = False
     description: str = ""
+    #: The values that it may have; empty if any.
+    enum: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

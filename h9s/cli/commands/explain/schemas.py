@@ -45,9 +45,15 @@ def _fields(schema: Schema, *, recursive: bool) -> Iterator[FieldHelp]:
     content = _content(schema)
     for name, field in sorted(content.get("properties", {}).items()):
         description = "" if recursive else field.get("description", "")
-        yield FieldHelp(name, _type(field), "", 0, name in content.get("required", ()), description)
+        required = name in content.get("required", ())
+        enum = tuple(map(_enum_value, _content(field).get("enum", ())))
+        yield FieldHelp(name, _type(field), "", 0, required, description, enum)
         if recursive:
             yield from (replace(each, depth=each.depth + 1) for each in _fields(field, recursive=True))
+
+
+def _enum_value(value: Any) -> str:
+    return value if value and isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
 
 def _content(schema: Schema) -> Schema:
