@@ -10,6 +10,12 @@ from h9s.api.kinds import RBAC_GROUP, kind_of
 from h9s.api.validation.fields import enum, fault, label_selector, required, subdomain
 from h9s.api.validation.metadata import Faults
 
+#: Those that Kubernetes has for resources. A rule may name others.
+VERBS = (
+    *("*", "get", "list", "watch", "create", "update", "patch", "delete", "deletecollection"),
+    *("approve", "attest", "bind", "escalate", "impersonate", "proxy", "sign", "use"),
+)
+
 _Binding: TypeAlias = rbac_pb2.RoleBinding | rbac_pb2.ClusterRoleBinding
 
 

@@ -23,6 +23,7 @@ from h9s.apiserver.commit.extensions import Extensions, answer_of
 from h9s.apiserver.commit.object_metadata import NAMESPACE
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.apiserver.webhooks import conversion_reviews
+from h9s.apiserver.worker_processes import WorkerLimitError
 from h9s.errors import FieldFault, ForbiddenError, InvalidError, RefusedError
 
 T = TypeVar("T")
@@ -223,7 +224,13 @@ class CustomResources:
 
     def _in_worker(self, queue: str, seconds: float, function: Callable[..., T], *arguments: object) -> T:
         run = partial(self._extensions.workers.run, function, *arguments, seconds=seconds, queue=queue)
-        return answer_of(self._calls, (function, *arguments), run)
+        try:
+            return answer_of(self._calls, (function, *arguments), run)
+        except WorkerLimitError as error:
+            raise WorkerLimitError(
+                f"{queue}: checking the schema's patterns and rules was {error.message}; simplify them, or "
+                "limit the values with maxLength and maxItems"
+            ) from error
 
 
 def _custom(obj: ApiObject) -> CustomObject:

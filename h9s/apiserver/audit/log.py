@@ -12,7 +12,6 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import NoReturn, Protocol
-from urllib.parse import unquote
 
 import orjson
 from google.protobuf.any_pb2 import Any as PbAny
@@ -22,6 +21,7 @@ from h9s.api.kinds import CustomKind, kind_of
 from h9s.api.objects import from_any
 from h9s.apiserver.audit.files import RotatingWriter
 from h9s.apiserver.auth.attributes import Attributes, MissingPermissionError
+from h9s.apiserver.auth.authentication import address_of_peer
 from h9s.apiserver.auth.authorizer import operation_attributes
 from h9s.apiserver.commit.targets import target_of
 from h9s.apiserver.definitions import Definitions
@@ -92,6 +92,8 @@ class AuditLog:
     def record_refusal(self, caller: Identity | None, error: H9sError, *, method: str, peer: str) -> None:
         """A call that was forbidden, or whose caller is not authenticated. `peer`: as gRPC names it."""
         attributes = error.attributes if isinstance(error, MissingPermissionError) else None
+        if attributes is None and caller is not None and caller.request is not None:
+            attributes = Attributes.of_request(caller.request)
         source = "" if caller is not None and caller.source else address_of_peer(peer)
         self.record(caller, attributes, error, method=method, source=source)
 
@@ -167,11 +169,6 @@ class AuditLog:
 
     def _describe_loss(self, count: int) -> bytes:
         return b'{"time":"%b.000Z","lostLines":%d}\n' % (_time_of(self._clock.wall() // 1), count)
-
-
-def address_of_peer(peer: str) -> str:
-    """`10.0.0.7:51234` for gRPC's `ipv4:10.0.0.7:51234`."""
-    return unquote(peer.partition(":")[2])
 
 
 @lru_cache(maxsize=2)

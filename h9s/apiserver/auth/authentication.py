@@ -71,9 +71,7 @@ class CertificateHolders:
         key = certificate_pem, peer = certificate_of(context), context.peer()
         known = self._known.get(key)
         if known is None:
-            # From `ipv4:10.0.0.1:1234` or `ipv6:%5B::1%5D:1234`.
-            source = unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")
-            known = replace(self.identify_certificate(certificate_pem), source=source)
+            known = replace(self.identify_certificate(certificate_pem), source=address_of_peer(peer))
             _remember(self._known, key, known)
         return known
 
@@ -122,6 +120,21 @@ class Authenticator:
         if delegation is not None and delegation.HasField("impersonate"):
             caller = await self._impersonate(caller, delegation.impersonate)
         return caller
+
+    def origin(self, context: _Context) -> Identity | None:
+        """For a call that `authenticate` has refused: the gateway and the client behind it, without a name.
+        None if it does not come through a gateway."""
+        try:
+            gateway = self.holders.identify(context)
+            delegation = _delegation_of(context.invocation_metadata() or ())
+        except UnauthenticatedError:
+            return None
+        if gateway.role != ROLE_GATEWAY or delegation is None or not delegation.HasField("request"):
+            return None
+        request = delegation.request
+        return Identity(
+            name="", role="", request=request, source=request.source_address, gateway=gateway.name
+        )
 
     async def renewed(self, caller: Identity) -> Identity:
         """The caller of an open stream, authenticated anew. Raises as `authenticate` does."""
@@ -183,6 +196,11 @@ class Authenticator:
             for permission in user.impersonation:
                 if denial := self._authorizer.denial(real, Attributes(*permission)):
                     raise ForbiddenError(denial)
+
+
+def address_of_peer(peer: str) -> str:
+    """The IP address in gRPC's `ipv4:10.0.0.1:1234` or `ipv6:%5B::1%5D:1234`."""
+    return unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")
 
 
 def certificate_of(context: _Context) -> bytes:

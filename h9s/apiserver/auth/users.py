@@ -104,7 +104,9 @@ class Users:
             facts = self._facts_of(view, kind, namespace, name)
             if facts is None or facts.uid != uid or facts.ends_at <= now:
                 if kind == "User":
-                    raise UnauthenticatedError(f"the user {name!r} has been revoked")
+                    raise UnauthenticatedError(
+                        f"the user {name!r} has been revoked: its User does not exist any more"
+                    )
                 raise UnauthenticatedError(
                     f"the token of {user.name!r} has ended: its {kind} {name!r} was deleted or replaced"
                 )

@@ -10,7 +10,7 @@ from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition
 from h9s.api import defaults
 from h9s.api.custom_kinds import CustomKinds
 from h9s.api.custom_resources import definitions
-from h9s.api.kinds import ADMISSION_GROUP, ApiObject, CustomKind, Kind, kind_of
+from h9s.api.kinds import ADMISSION_GROUP, RBAC_GROUP, ApiObject, CustomKind, Kind, kind_of
 from h9s.api.objects import encode
 from h9s.apiserver import errors
 from h9s.apiserver.admission.chain import Admission
@@ -41,6 +41,8 @@ class Draft:
         )
         self.results: list[tuple[Kind, TrackedKey]] = []
         self.warnings: list[api_pb2.Warning] = []
+        #: The roles and bindings that are written, by their operations.
+        self.granting: dict[int, ApiObject] = {}
         self._has_read_definitions = False
         #: None: no webhook and no policy is configured.
         self.dynamic: AdmissionCalls | None = None
@@ -127,6 +129,8 @@ class Draft:
     def report_ignored_fields(self, kind: Kind, new: ApiObject, old: ApiObject | None, index: int) -> None:
         """Warn the caller about fields without effect, and write an event for those who look at the object
         later. Raises InvalidError if the request is strict."""
+        if kind.group == RBAC_GROUP:
+            self.granting[index] = new
         strict = self.context.strict
         found = ignored_fields.found_in(new, None if strict else old)
         if not found:

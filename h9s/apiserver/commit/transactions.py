@@ -13,6 +13,7 @@ together.
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Generator, Sequence
 from contextlib import suppress
 from typing import TypeAlias, cast
@@ -20,6 +21,7 @@ from typing import TypeAlias, cast
 from h9s._pb import api_pb2, log_pb2
 from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api.kinds import KINDS, RBAC_GROUP, Kind
+from h9s.apiserver.admission.role_warnings import role_warnings
 from h9s.apiserver.commit.context import Context, OperationResult, Prepared, PreparedTransaction, Rejection
 from h9s.apiserver.commit.creates import Creates
 from h9s.apiserver.commit.deferred_calls import AnswerPendingError
@@ -45,6 +47,8 @@ _SLOW_TYPES = frozenset(
         *(kind.type_url for kind in KINDS if kind.group == RBAC_GROUP),
     }
 )
+#: So many roles and bindings of a commit are checked for slips. This happens in one step.
+_MAX_WARNED_ROLES = 25
 _CREATE = api_pb2.Operation.CREATE
 _CHECK = api_pb2.Operation.CHECK
 _UPDATES = (api_pb2.Operation.UPDATE, api_pb2.Operation.UPDATE_STATUS, api_pb2.Operation.UPDATE_OWNERS)
@@ -125,6 +129,8 @@ def _add(draft: Draft, creates: Creates, index: int, operation: api_pb2.Operatio
 def _finish(draft: Draft) -> PreparedTransaction:
     """The transaction and its results."""
     draft.admission.finish()
+    for index, obj in itertools.islice(draft.granting.items(), _MAX_WARNED_ROLES):
+        draft.warnings += role_warnings(obj, draft.keys, index)
     transaction = log_pb2.Transaction()
     draft.keys.write_to(transaction)
     size = transaction.ByteSize()

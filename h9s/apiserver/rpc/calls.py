@@ -49,6 +49,10 @@ class CallAuthenticator(Validator, Protocol):
         """The caller of an open stream, authenticated anew. Raises as `authenticate` does."""
         ...
 
+    def origin(self, context: ServicerContext) -> Identity | None:
+        """Where a refused call came from, if through a gateway."""
+        ...
+
 
 class CommonArguments(TypedDict):
     """The keyword arguments that all services take."""
@@ -124,7 +128,8 @@ def grpc_method(handler: _Handler[S, Request, Response]) -> _Served[S, Response]
             observe_ok(clock.monotonic() - start)
             return response
         if not is_recorded and isinstance(failure, ForbiddenError | UnauthenticatedError):
-            self.audit.record_refusal(caller, failure, method=method, peer=context.peer())
+            refused = caller or self.authenticator.origin(context)
+            self.audit.record_refusal(refused, failure, method=method, peer=context.peer())
         _observe_failure(method, failure, clock.monotonic() - start)
         return await abort(context, failure)
 

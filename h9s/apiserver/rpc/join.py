@@ -22,8 +22,9 @@ from h9s.api.components import HOWBELET_RESTARTING, READY
 from h9s.api.kinds import kind_of
 from h9s.api.objects import object_key
 from h9s.apiserver import errors
-from h9s.apiserver.audit.log import AuditLog, address_of_peer
+from h9s.apiserver.audit.log import AuditLog
 from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
+from h9s.apiserver.auth.authentication import address_of_peer
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.auth.server_certificate import ServerIdentity
 from h9s.apiserver.commit import object_metadata
@@ -53,6 +54,9 @@ class AnonymousAuthenticator:
     async def authenticate(self, _context: ServicerContext) -> Identity:
         """The anonymous identity."""
         return _ANONYMOUS
+
+    def origin(self, _context: ServicerContext) -> None:
+        return None
 
     async def renewed(self, caller: Identity) -> Identity:
         """It never changes."""

@@ -6,10 +6,6 @@ from typing import NamedTuple
 
 from h9s.cli.resources.discovery import Discovery
 
-VERBS = (
-    *("*", "get", "list", "watch", "create", "update", "patch", "delete", "deletecollection"),
-    *("proxy", "use", "bind", "escalate", "impersonate", "approve", "sign", "attest"),
-)
 URL_VERBS = ("*", "get", "post", "put", "delete", "patch", "head", "options")
 #: Resources that roles name, but that have no stored objects: their groups.
 _NOT_STORED = {

@@ -209,6 +209,19 @@ async def test_the_audit_log_has_writes_refusals_and_reads_of_secrets(tmp_path):
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
 
+async def test_the_audit_log_names_the_client_behind_a_gateway_whose_token_is_refused(tmp_path):
+    path = tmp_path / "audit.log"
+    request = access_pb2.RequestInfo(
+        verb="list", resource="pods", source_address="10.1.2.3", user_agent="curl"
+    )
+    async with serving(audit=path) as api, api.client("g1", pki.ROLE_GATEWAY) as gateway:
+        with pytest.raises(UnauthenticatedError):
+            await gateway.delegated(access_pb2.Delegation(token="a.b.c", request=request)).list(core_pb2.Pod)
+    (line,) = (each for each in map(json.loads, path.read_text().splitlines()) if "user" not in each)
+    fields = ("outcome", "gateway", "source", "userAgent", "resource")
+    assert [line[field] for field in fields] == ["Unauthenticated", "g1", "10.1.2.3", "curl", "pods"]
+
+
 async def test_the_audit_log_has_renewed_certificates_and_that_of_the_front_proxy(tmp_path):
     path, request = tmp_path / "audit.log", pki.make_csr("any")[1]
     async with serving(audit=path) as api, api.client("g1", pki.ROLE_GATEWAY) as gateway:
