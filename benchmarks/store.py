@@ -20,7 +20,7 @@ import grpc
 from benchmarks.etcd.members import temporary_etcd
 from benchmarks.load import LoadOutcome, LoadPlan, measure
 from benchmarks.report import Result, at_least_times, at_most, at_most_times, compare, median, percentile
-from benchmarks.roles import create_bound_user
+from benchmarks.roles import measure_roles
 from benchmarks.targets import ECHO_METHOD
 from h9s.client.grpc_transport import open_channel
 from h9s.clock import system_random
@@ -33,7 +33,6 @@ from h9s.local.temporary import leader_id, temporary_control_plane
 from h9s.local.waiting import wait_until
 
 _H9S, _ECHO, _ETCD = "h9s", "echo", "etcd"
-_USER, _ADMIN = "user", "admin"
 _RATE = "writes/s"
 #: The outcomes of each round, by target.
 _Turns = Mapping[str, Sequence[LoadOutcome]]
@@ -76,8 +75,14 @@ async def run_store(folder: Path, settings: StoreSettings, *, peer: bool) -> lis
         address = await stack.enter_async_context(echo_server(folder, cluster.layout))
         echo = _Target(replace(plan, target=_ECHO, address=address), _ECHO, address)
         results = await _measure(targets, echo, settings)
-        user_file = await create_bound_user(folder, cluster.layout, bindings=settings.role_bindings)
-        return [*results, *await _measure_roles(targets[_H9S], user_file, settings)]
+        roles = await measure_roles(
+            cluster.layout,
+            leader,
+            bindings=settings.role_bindings,
+            seconds=2 * settings.rounds * settings.seconds,
+            payload_bytes=settings.payload_bytes,
+        )
+        return [*results, roles]
 
 
 async def _start_etcd(stack: AsyncExitStack, folder: Path, plan: LoadPlan) -> _Target:
@@ -121,14 +126,6 @@ async def _measure(targets: Mapping[str, _Target], echo: _Target, settings: Stor
         ),
         at_most_times("linearizable read, p50", _p50(read, _H9S), "ms", 2.0, _peer(read), _ETCD),
     ]
-
-
-async def _measure_roles(admin: _Target, user_file: Path, settings: StoreSettings) -> list[Result]:
-    """The same writes by a user, whom roles and bindings are checked for, and by an admin."""
-    targets = {_USER: replace(admin, plan=replace(admin.plan, config_file=str(user_file))), _ADMIN: admin}
-    turns = await _in_turn(targets, "roles", lambda target: [target.plan], settings.rounds)
-    name = f"with roles ({settings.role_bindings} bindings), in sequence, p50"
-    return [at_most_times(name, _p50(turns, _USER), "ms", 1.05, _p50(turns, _ADMIN), "without roles")]
 
 
 async def _in_turn(
