@@ -21,6 +21,7 @@ from h9s.client.client import Client
 from h9s.local.probes import missing_gateways
 from h9s.local.waiting import wait_until
 from tests.conftest import ROOT
+from tests.lab.machines.extensions import use_custom_kind_with_a_pods_token
 from tests.lab.machines.rest_api import await_rest_api, nodes_seen_on, roots_kubeconfig
 from tests.lab.machines.support import (
     SERVERS,
@@ -165,6 +166,9 @@ async def test_an_application_outlives_each_machine(installed: BareLaboratory):
 
     async with open_client(lab) as client:
         await wait_until(lambda: missing_machines(client), what="the cluster", timeout=60)
+        await asyncio.to_thread(
+            use_custom_kind_with_a_pods_token, lab, server="h2", workload="deployment/web"
+        )
         writer = new_writer(client)
         async with asyncio.TaskGroup() as group:
             group.create_task(writer.run())
