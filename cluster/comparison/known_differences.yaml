@@ -45,8 +45,10 @@ A Node gets its pod range at once, and volumes and claims get their finalizers f
 - {case: v1 PersistentVolume.*, path: body.metadata.finalizers, h9s: absent}
 Nodes that are not ready have no taint, and pods no default tolerations:
 - {path: body.spec.(taints|tolerations), kubernetes: .*node.kubernetes.io/not-ready.*}
-Roles, bindings, PriorityClasses and RuntimeClasses have no effect, and h9s warns of that:
-- {case: (rbac|scheduling|node)\..*, path: warnings, h9s: '.* is stored, but .*'}
+h9s warns of a binding to a role that does not exist:
+- {case: rbac\..*, path: warnings, h9s: '.*roleRef. grants nothing until .*'}
+PriorityClasses and RuntimeClasses have no effect, and h9s warns of that:
+- {case: (scheduling|node)\..*, path: warnings, h9s: '.* is stored, but .*'}
 - {case: "v1 Pod: .*", path: body.spec.(priority|preemptionPolicy), h9s: absent}
 - {case: "v1 Pod: missing priority class", path: code, h9s: 201}
 The cause of an invalid object may name a more exact field, or have the general type FieldValueInvalid:
