@@ -16,6 +16,7 @@ from typing import Any
 
 from h9s.kubelet.docker import engine_answers, labels, legacy_sandboxes
 from h9s.kubelet.docker.client import DockerClient
+from h9s.kubelet.docker.oom_events import OomEvents
 from h9s.kubelet.docker.request_coalescer import RequestCoalescer
 from h9s.kubelet.network.pod_network import PodNetwork, PodNetworkError
 from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod, ObservedSandbox, PodIdentity
@@ -64,11 +65,13 @@ class ContainerCache:
         *,
         owner: labels.Owner,
         remove: Callable[[str], Awaitable[None]],
+        oom_events: OomEvents,
         network: PodNetwork | None = None,
     ) -> None:
         self._engine = engine
         self._owner = owner
         self._remove = remove
+        self._oom_events = oom_events
         self._network = network
         self._known: dict[str, InspectedContainer] = {}
         #: Containers that this howbelet has started, and whose start event has not arrived.
@@ -145,11 +148,13 @@ class ContainerCache:
 
     async def observe_all(self) -> dict[str, ObservedPod]:
         """All sandboxes and containers of this node, by pod uid."""
+        remembered = self._oom_events.containers()
         found = _by_pod(await self._list(_ALL_PODS))
         present = {sandbox.id for pod in found.values() for sandbox in pod.sandboxes}
         present |= {container.id for pod in found.values() for container in pod.containers}
         for stale in self._known.keys() - present:
             del self._known[stale]
+        self._oom_events.forget(remembered - present)
         return found
 
     async def inspect(self, container_id: str) -> InspectedContainer:
@@ -170,6 +175,8 @@ class ContainerCache:
             await self._remove(container_id)
             raise GoneError(f"container {container_id} has never run its program")
         fault = await self._connect(inspected) if is_sandbox else ""
+        if not is_sandbox:
+            state["OOMKilled"] = await self._oom_events.is_oom_killed(inspected)
         inspection = self._known[container_id] = InspectedContainer(
             status=str(state["Status"]),
             pod=pod,

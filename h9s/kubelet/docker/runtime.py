@@ -17,6 +17,7 @@ from h9s.kubelet.docker.container_cache import ContainerCache
 from h9s.kubelet.docker.exec_attach import DockerAttach, DockerExec
 from h9s.kubelet.docker.images import Images
 from h9s.kubelet.docker.logs import read_log
+from h9s.kubelet.docker.oom_events import OomEvents
 from h9s.kubelet.docker.sandboxes import Sandboxes, force_remove
 from h9s.kubelet.network import pod_connections
 from h9s.kubelet.network.pod_network import PodNetwork
@@ -67,7 +68,10 @@ class DockerRuntime:
         self._control_groups = CgroupReader()
         self._owner = owner
         self._images = Images(engine, clock=clock, allow_cached=allow_cached_images)
-        self._cache = ContainerCache(engine, owner=owner, remove=self.remove_container, network=network)
+        self._oom_events = OomEvents()
+        self._cache = ContainerCache(
+            engine, owner=owner, remove=self.remove_container, oom_events=self._oom_events, network=network
+        )
         self._sandboxes = Sandboxes(engine, self._cache, owner=owner, network=network)
         self._node_memory_bytes = 0
 
@@ -133,6 +137,7 @@ class DockerRuntime:
         await self._signal(container_id, inspection.stop_signal)
 
     async def kill_container(self, container_id: str) -> None:
+        self._oom_events.expect_none(container_id)
         await self._signal(container_id, "SIGKILL")
 
     async def _signal(self, container_id: str, name: str) -> None:
@@ -196,6 +201,8 @@ class DockerRuntime:
                     yield ""
                     async for line in lines:
                         actor = line["Actor"]
+                        if line["Action"] == "oom":
+                            self._oom_events.record(actor["ID"])
                         if not self._cache.is_external_change(actor["ID"], line["Action"]):
                             continue
                         attributes = actor["Attributes"]

@@ -120,9 +120,13 @@ async def test_limits_and_requests_are_the_engines(live, engine):
 
 
 async def test_a_container_that_takes_too_much_memory_is_shown_as_killed_for_it(live):
-    container = busybox("sh", "-c", "x=a; while true; do x=$x$x; done")
-    container.resources.limits["memory"] = "8Mi"
-    await live.client.create(make_pod("greedy", container, restart_policy="Never"))
+    container = busybox(
+        "sh", "-c", "until [ -e /dev/shm/go ]; do sleep 0.1; done; x=a; while true; do x=$x$x; done"
+    )
+    container.resources.limits["memory"] = "16Mi"
+    # containerd watches for OOM events only once the start has returned.
+    await live.run(make_pod("greedy", container, restart_policy="Never"))
+    await live.exec("greedy", "touch", "/dev/shm/go")
     pod = await live.until_pod("greedy", lambda pod: pod.status.phase == "Failed")
     ended = pod.status.container_statuses[0].state.terminated
     assert (ended.reason, ended.exit_code) == ("OOMKilled", 137)

@@ -314,9 +314,11 @@ async def test_a_container_may_leave_a_message(live):
 async def test_running_out_of_memory_is_shown_as_such(live):
     if live.runtime == "process":
         pytest.skip("processes have no limits")
-    container = shell("exec tail /dev/zero")
+    container = shell("until [ -e /dev/shm/go ]; do sleep 0.1; done; exec tail /dev/zero")
     container.resources.limits["memory"] = "16Mi"
-    await live.client.create(make_pod("greedy", container, restart_policy="Never"))
+    # containerd watches for OOM events only once the start has returned.
+    await live.run(make_pod("greedy", container, restart_policy="Never"))
+    await live.exec("greedy", "touch", "/dev/shm/go")
     over = await live.until_pod("greedy", lambda pod: pod.status.phase == "Failed")
     ended = status_of(over).state.terminated
     assert (ended.reason, ended.exit_code) == ("OOMKilled", 137)

@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import json
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from ipaddress import IPv4Interface, IPv4Network
 from typing import Any
@@ -34,6 +35,7 @@ class Container:
     name: str
     config: dict[str, Any]
     status: str = "created"
+    exit_code: int = 0
 
 
 class EngineInMemory:
@@ -45,6 +47,7 @@ class EngineInMemory:
         self._numbers = itertools.count()
         #: By operation: raised instead of doing it, once.
         self.failures: dict[str, Exception] = {}
+        self.events: asyncio.Queue[dict[str, Any]] = asyncio.Queue()
 
     async def connect(self):
         return "1.40"
@@ -78,6 +81,15 @@ class EngineInMemory:
                 del self.there[container_id]
                 return None
         raise AssertionError(f"{method} {path}")
+
+    @asynccontextmanager
+    async def stream(self, method, path, **_):
+        assert (method, path) == ("GET", "/events")
+        yield self
+
+    async def json_lines(self):
+        while True:
+            yield await self.events.get()
 
     def create(self, body, name):
         if any(one.name == name for one in self.there.values()):
@@ -115,13 +127,14 @@ class EngineInMemory:
             "Created": "2026-01-02T03:04:05Z",
             "Image": "sha256:1",
             "Config": {"Hostname": "", **one.config},
+            "HostConfig": one.config.get("HostConfig", {}),
             "NetworkSettings": {"Networks": {"bridge": {"IPAddress": "10.0.0.2"}}},
             "State": {
                 "Status": one.status,
                 "Running": one.status == "running",
                 "Pid": 7,
                 "Error": "",
-                "ExitCode": 0,
+                "ExitCode": one.exit_code,
                 "OOMKilled": False,
                 "StartedAt": "2026-01-02T03:04:05Z",
                 "FinishedAt": "2026-01-02T03:04:05Z",

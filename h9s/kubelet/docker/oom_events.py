@@ -1,0 +1,62 @@
+"""Tells whether a container ran out of memory where the engine's `OOMKilled` flag does not.
+
+containerd reports a container's exit and its OOM event independently. On a busy machine the exit can come
+first. The engine then leaves the flag false, and only passes the event on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from typing import Any
+
+from h9s.time_limit import time_limit
+
+#: How long after the exit the event is awaited. At ten times more load than cores, it took up to 0.7 s.
+_DELAY_SECONDS = 1.0
+_KILLED = 128 + signal.SIGKILL
+
+
+class OomEvents:
+    """The OOM events of one node's containers. Belongs to one event loop."""
+
+    def __init__(self) -> None:
+        self._recorded: set[str] = set()
+        #: By container: set once there is no event to wait for.
+        self._settled: defaultdict[str, asyncio.Event] = defaultdict(asyncio.Event)
+
+    def record(self, container_id: str) -> None:
+        """The engine has sent the event."""
+        self._recorded.add(container_id)
+        self._settled[container_id].set()
+
+    def expect_none(self, container_id: str) -> None:
+        """The howbelet kills the container itself."""
+        self._settled[container_id].set()
+
+    def containers(self) -> set[str]:
+        """The containers about which something is remembered."""
+        return set(self._settled)
+
+    def forget(self, container_ids: Iterable[str]) -> None:
+        """These containers are gone."""
+        for container_id in container_ids:
+            self._recorded.discard(container_id)
+            self._settled.pop(container_id, None)
+
+    async def is_oom_killed(self, inspected: Mapping[str, Any]) -> bool:
+        """Whether an inspected container ran out of memory. Waits for a late event, once, if the container
+        has a memory limit and somebody else has killed it."""
+        container_id, state = inspected["Id"], inspected["State"]
+        if state["OOMKilled"] or state["ExitCode"] != _KILLED:
+            return bool(state["OOMKilled"])
+        if inspected["HostConfig"].get("Memory"):
+            settled = self._settled[container_id]
+            with suppress(TimeoutError):
+                async with time_limit(_DELAY_SECONDS):
+                    await settled.wait()
+            settled.set()
+        return container_id in self._recorded
