@@ -72,11 +72,11 @@ def schemas_changed(new: CustomResourceDefinition, old: CustomResourceDefinition
     return old is None or new.spec.versions != old.spec.versions
 
 
-def check_schemas(definition: bytes) -> list[FieldFault]:
+def check_schemas(definition: bytes, old: bytes = b"") -> list[FieldFault]:
     """`schema_faults` for a worker process. Only that loads CEL, which would hold up the event loop."""
     from h9s.api.custom_resources.schema_validation import schema_faults
 
-    return schema_faults(definition)
+    return schema_faults(definition, old)
 
 
 def _resource_names(names: CustomResourceDefinitionNames) -> dict[str, str]:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import cache, partial
 from itertools import islice
 from typing import Any, NamedTuple
 
@@ -13,8 +14,9 @@ from h9s.api import cel
 from h9s.api.custom_resources.json_values import MAX_REPORTED, field_names, is_deeper, printable, shown
 from h9s.api.custom_resources.keywords import keyword_faults
 from h9s.api.custom_resources.pruning import prune, with_defaults
+from h9s.api.custom_resources.rule_cost import MAX_TURNS, is_over_budget
 from h9s.api.custom_resources.rule_validation import REASONS, VARIABLES, field_path_names, rule_faults
-from h9s.api.custom_resources.schema import Schema, ValidationRule
+from h9s.api.custom_resources.schema import Schema, ValidationRule, schema_of
 from h9s.api.custom_resources.structure import Node, node_faults, root_faults
 from h9s.api.custom_resources.value_validation import value_faults
 from h9s.errors import FieldFault, InvalidError
@@ -43,15 +45,19 @@ class _Place(NamedTuple):
     path: str
     #: Whether the old value can be found: it is in no list, or only in lists of type map.
     has_old: bool
+    #: False inside a list or map that must be empty.
+    can_exist: bool = True
 
 
-def schema_faults(definition: bytes) -> list[FieldFault]:
-    """The first faults of the schemas and selectable fields of a serialized definition."""
+def schema_faults(definition: bytes, old: bytes = b"") -> list[FieldFault]:
+    """The first faults of the schemas and selectable fields of a serialized definition. An expression that is
+    over budget in `old`, the stored one, may stay so."""
     versions = CustomResourceDefinition.FromString(definition).spec.versions
+    tolerated = cache(partial(_stored_over_budget, old))
     faults = (
         fault
         for index, version in enumerate(versions)
-        for fault in _version_faults(version, f"spec.versions[{index}]")
+        for fault in _version_faults(version, f"spec.versions[{index}]", tolerated)
     )
     return _first(faults)
 
@@ -60,7 +66,9 @@ def _first(faults: _Faults) -> list[FieldFault]:
     return list(islice(faults, MAX_REPORTED))
 
 
-def _version_faults(version: CustomResourceDefinitionVersion, version_path: str) -> list[FieldFault]:
+def _version_faults(
+    version: CustomResourceDefinitionVersion, version_path: str, tolerated: Callable[[], set[str]]
+) -> list[FieldFault]:
     """Each step relies on those before it."""
     path = f"{version_path}.schema.openAPIV3Schema"
     try:
@@ -83,13 +91,14 @@ def _version_faults(version: CustomResourceDefinitionVersion, version_path: str)
             fault for each in (root, *below) for fault in node_faults(each.node, each.schema, each.path)
         )
         or _first(fault for each in (root._replace(node=as_seen), *below) for fault in _rules_faults(each))
+        or _first(fault for each in (root, *below) for fault in _cost_faults(each, tolerated))
         or _first(fault for each in below for fault in _default_faults(each))
         or _first(_selectable_faults(version, schema, version_path))
     )
 
 
 def _places_below(place: _Place) -> Iterator[_Place]:
-    node, schema, path, has_old = place
+    node, schema, path, has_old, can_exist = place
     children = [
         _Place(node["properties"][name] or {}, field, f"{path}.properties[{printable(name)}]", has_old)
         for name, field in schema.properties.items()
@@ -102,9 +111,11 @@ def _places_below(place: _Place) -> Iterator[_Place]:
         children.append(
             _Place(node["additionalProperties"], schema.values, f"{path}.additionalProperties", has_old)
         )
+    limit = schema.bounds.get("maxItems" if schema.items else "maxProperties", 1)
     for child in children:
-        yield child
-        yield from _places_below(child)
+        below = child._replace(can_exist=can_exist and limit > 0)
+        yield below
+        yield from _places_below(below)
 
 
 def _rules_faults(place: _Place) -> _Faults:
@@ -144,6 +155,34 @@ def _rule_faults(rule: ValidationRule, place: _Place) -> Iterator[tuple[str, str
             cel.compile_expression(expression, variables=VARIABLES, result=str, schemas=schemas)
         except cel.CompileError as error:
             yield "messageExpression", f"Invalid value: {shown(expression)}: compilation failed: {error}"
+
+
+def _cost_faults(place: _Place, tolerated: Callable[[], set[str]]) -> _Faults:
+    for index, field, expression in _over_budget(place.schema) if place.can_exist else ():
+        if expression not in tolerated():
+            yield FieldFault(
+                f"{place.path}.x-kubernetes-validations[{index}].{field}",
+                f"Forbidden: estimated {field} cost exceeds budget: its loops can take more than"
+                f" {MAX_TURNS:,} turns; simplify it, or add or lower maxItems and maxProperties of the lists"
+                " and maps that it goes through",
+            )
+
+
+def _over_budget(schema: Schema) -> Iterator[tuple[int, str, str]]:
+    """The index of the rule, its field, and the expression."""
+    for index, rule in enumerate(schema.rules):
+        for field, expression in (("rule", rule.rule), ("messageExpression", rule.message_expression)):
+            if expression and is_over_budget(expression, schema):
+                yield index, field, expression
+
+
+def _stored_over_budget(definition: bytes) -> set[str]:
+    return {
+        expression
+        for version in CustomResourceDefinition.FromString(definition).spec.versions
+        for schema in schema_of(version).nodes()
+        for _, _, expression in _over_budget(schema)
+    }
 
 
 def _default_faults(place: _Place) -> _Faults:

@@ -168,6 +168,64 @@ def test_faults_of_the_root(schema: str, fault: str) -> None:
     assert fault in faults(schema)[0]
 
 
+PAIRS = "self.l.all(a, self.l.exists_one(b, a == b))"
+HUGE = "type: object, required: [N], properties: {N: {type: string}}".replace("N", "n" * 1000)
+
+
+def looping(rule: str, limit: str = "", *, items: str = "type: string", field: str = "rule") -> str:
+    """An object with the rule, a list `l` and a map `m-n`."""
+    written = {"rule": "true", field: rule}
+    return f"""{{type: object, x-kubernetes-validations: [{written}], properties: {{
+      l: {{type: array, items: {{{items}}}, {limit}}},
+      m-n: {{type: object, additionalProperties: {{type: string}}}}}}}}"""
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        looping(PAIRS),
+        looping(PAIRS, "maxItems: 3200"),
+        looping("self.l.all(a, self.l.all(b, self.l.all(c, true)))", "maxItems: 250"),
+        looping("!has(self.l) || self.m__dash__n.filter(k, oldSelf.l.exists(a, a == k)).size() == 0"),
+        looping("[0, 1, 2, 3, 4, 5, 6, 7, 8, 9].all(x, " * 8 + "true" + ")" * 8),
+        looping("lists.range(5000).all(a, lists.range(5000).all(b, a != b))"),
+        looping(f"string({PAIRS})", field="messageExpression"),
+    ],
+    ids=range(7),
+)
+def test_a_rule_whose_loops_are_over_budget_is_refused(spec: str) -> None:
+    (found,) = faults(with_spec(spec))
+    assert found.startswith(".properties[spec].x-kubernetes-validations[0].")
+    assert "cost exceeds budget" in found
+    assert "maxItems" in found
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        looping(PAIRS, "maxItems: 3000"),
+        looping(PAIRS, items=HUGE),
+        looping("self.l.all(a, a != '') && self.l.map(a, a).all(a, a != '')"),
+        looping(f"has(self.l) ? {PAIRS} : {PAIRS}", "maxItems: 3000"),
+        looping("self.l.all(a, [{'l': [1]}].all(self, self.l.all(b, true)))"),
+        f"{{type: array, maxItems: 0, items: {looping(PAIRS)}}}",
+    ],
+    ids=range(6),
+)
+def test_a_rule_whose_loops_are_within_budget_is_accepted(spec: str) -> None:
+    assert faults(with_spec(spec)) == []
+
+
+def test_a_stored_rule_may_stay_over_budget_but_none_may_become_so() -> None:
+    def is_accepted(new: str, old: str) -> bool:
+        both = (definition(version(with_spec(spec))).SerializeToString() for spec in (new, old))
+        return not definitions.check_schemas(*both)
+
+    assert is_accepted(looping(PAIRS, "minItems: 1"), old=looping(PAIRS))
+    assert not is_accepted(looping(f"!{PAIRS}"), old=looping(PAIRS))
+    assert not is_accepted(looping(PAIRS), old=looping(PAIRS, "maxItems: 10"))
+
+
 def test_what_generators_write_is_accepted() -> None:
     spec = """{type: object, description: null, x-descriptors: [a], oneOf: [{required: [a]}, {required: [b]}],
       properties: {

@@ -274,7 +274,8 @@ def test_rules_that_cannot_be_evaluated_refuse_the_object() -> None:
     assert "no such key: a evaluating rule: self.a < 2" in faults(schema, {})[0]
     assert "some validation rules were not checked" in faults(schema, {"a": "1"})[1]
     endless = 'rule: "self.all(a, self.all(b, !a.contains(b + b)))"'
-    (fault,) = faults(ruled("type: array, items: {type: string}", endless, endless), ["x" * 10_000] * 100)
+    schema = ruled("type: array, maxItems: 100, items: {type: string}", endless, endless)
+    (fault,) = faults(schema, ["x" * 10_000] * 100)
     assert "cost" in fault
 
 

@@ -1,0 +1,92 @@
+"""Finds the CEL rules whose loops alone can turn more often than Kubernetes lets a rule cost.
+
+Kubernetes estimates the worst case of a whole rule, in which each turn costs at least one unit. What is
+counted here is never more than that, so no rule that Kubernetes accepts is over budget.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from h9s.api.cel.errors import CompileError
+from h9s.api.cel.library import FUNCTIONS
+from h9s.api.cel.syntax import (
+    Call,
+    Has,
+    Index,
+    ListOf,
+    Literal,
+    Macro,
+    MapOf,
+    Name,
+    Node,
+    Select,
+    parse,
+    property_name,
+)
+from h9s.api.custom_resources.rule_validation import VARIABLES
+from h9s.api.custom_resources.schema import Schema
+
+MAX_TURNS = 10_000_000
+#: Kubernetes gives a list or map without a limit as many of its shortest items as fit into a request.
+_REQUEST_BYTES = 3 * 2**20
+#: More than it assumes for the shortest value of any type, or for the key and comma around one.
+_VALUE_BYTES = 32
+
+
+def is_over_budget(expression: str, schema: Schema) -> bool:
+    """For an expression whose `self` has this schema. False if it does not compile."""
+    try:
+        return _turns(parse(expression, FUNCTIONS), dict.fromkeys(VARIABLES, schema)) > MAX_TURNS
+    except (CompileError, RecursionError):
+        return False
+
+
+def _turns(node: Node, scope: Mapping[str, Schema]) -> int:
+    """Of all loops in the node, for the largest values."""
+    parts: list[Node] = []
+    match node:
+        case Macro():
+            inner = {name: schema for name, schema in scope.items() if name not in node.variables}
+            each = 1 + sum(_turns(body, inner) for body in node.bodies)
+            return _turns(node.target, scope) + _length(node.target, scope) * each
+        case Call(function="?:", arguments=[condition, then, otherwise]):
+            return _turns(condition, scope) + max(_turns(then, scope), _turns(otherwise, scope))
+        case Call():
+            parts = node.arguments
+        case Select() | Has():
+            parts = [node.target]
+        case Index():
+            parts = [node.target, node.key]
+        case ListOf() | MapOf():
+            parts = [entry.value for entry in node.entries]
+    return sum(_turns(part, scope) for part in parts)
+
+
+def _length(node: Node, scope: Mapping[str, Schema]) -> int:
+    """How many items a list or map can have; 0 if that is not known."""
+    match node:
+        case ListOf():
+            return len(node.entries)
+        case Call(function="lists.range", arguments=[Literal(value=int(length))]):
+            return max(0, length)
+    schema = _schema_of(node, scope)
+    if schema is None or (item := schema.items or schema.values) is None:
+        return 0
+    limit = schema.bounds.get("maxItems" if schema.items else "maxProperties")
+    return _REQUEST_BYTES // (_shortest(item) + _VALUE_BYTES) if limit is None else max(0, int(limit))
+
+
+def _schema_of(node: Node, scope: Mapping[str, Schema]) -> Schema | None:
+    """Of `self.a.b`."""
+    if isinstance(node, Select) and not node.optional and (parent := _schema_of(node.target, scope)):
+        return parent.properties.get(property_name(node.field))
+    return scope.get(node.name) if isinstance(node, Name) else None
+
+
+def _shortest(schema: Schema) -> int:
+    """At least the bytes of the shortest value in JSON."""
+    required = (name for name in set(schema.required) if name in schema.properties)
+    return _VALUE_BYTES + sum(
+        len(name.encode()) + 4 + _shortest(schema.properties[name]) for name in required
+    )
