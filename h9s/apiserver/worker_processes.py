@@ -101,8 +101,9 @@ class WorkerProcesses:
             self._end(process)
         await asyncio.gather(*self._endings)
 
-    async def _run(self, job: bytes, seconds: float) -> Any:
-        process = self._process()
+    async def _run(self, job: bytes, seconds: float, *, fresh: bool = False) -> Any:
+        process = self._process(fresh=fresh)
+        is_first_job = not process.used
         try:
             async with time_limit(seconds + _GRACE_SECONDS):
                 result, error = pickle.loads(await process.exchange(job))
@@ -116,6 +117,9 @@ class WorkerProcesses:
             raise
         if isinstance(error, MemoryError):
             self._end(process)
+            if not is_first_job:
+                # What the jobs of others have left in its caches must not count against this one.
+                return await self._run(job, seconds, fresh=True)
             raise WorkerLimitError(f"stopped: it needs more than {MEMORY_BYTES >> 20} MiB of memory")
         if not self._closed:
             self._idle[process] = asyncio.get_running_loop().call_later(
@@ -128,10 +132,10 @@ class WorkerProcesses:
             raise error
         return result
 
-    def _process(self) -> _Process:
+    def _process(self, *, fresh: bool) -> _Process:
         if self._closed:
             raise UnavailableError("the apiserver is shutting down")
-        while self._idle:
+        while self._idle and not fresh:
             process, timer = self._idle.popitem()
             timer.cancel()
             if process.alive():
@@ -232,6 +236,10 @@ class _Process:
             except OSError:
                 self._socket.close()
                 raise
+
+    @property
+    def used(self) -> bool:
+        return self._streams is not None
 
     def alive(self) -> bool:
         return self._child.poll() is None

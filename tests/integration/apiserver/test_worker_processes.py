@@ -62,6 +62,12 @@ async def test_a_job_is_stopped_at_its_limits_and_the_next_one_runs(workers):
     assert await workers.run(abs, -1, seconds=5) == 1
 
 
+async def test_memory_that_earlier_jobs_have_kept_does_not_count_against_a_job(workers):
+    keep = "import sys; sys.kept = [bytes(300 * 2**20), *getattr(sys, 'kept', ())]"
+    for _ in range(2):
+        await workers.run(exec, keep, seconds=5)
+
+
 async def test_endless_jobs_of_several_queues_leave_a_process_to_the_others(workers, monkeypatch):
     monkeypatch.setattr(worker_processes, "SLOW_SECONDS", 0)
     monkeypatch.setattr(worker_processes, "QUEUE_LENGTH", 3)
