@@ -136,6 +136,7 @@ def _index(target: Code, key_code: Code, optional: bool) -> Code:
         if isinstance(value, list) and type(key) in NUMBERS and key % 1 == 0:
             found = value[int(key)] if 0 <= key < len(value) else _ABSENT
         elif type(value) in (dict, LazyFields) and type(key) in (*_KEYS, float):
+            frame[0].charge_comparisons(key)
             found = _field(value, key, key)
         elif value is None and (optional or wrapped):
             return NONE

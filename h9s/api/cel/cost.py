@@ -11,17 +11,20 @@ from h9s.api.cel.errors import CostError
 EXPRESSION_LIMIT = 1_000_000
 REQUEST_LIMIT = 10_000_000
 CHARACTERS_PER_UNIT = 10
+_COMPARED_PER_UNIT = 1000
 
 
 class Budget:
     """What several evaluations may cost together; each may cost EXPRESSION_LIMIT at most."""
 
-    __slots__ = ("floor", "left")
+    __slots__ = ("floor", "left", "patterns")
 
     def __init__(self, units: int = REQUEST_LIMIT) -> None:
         self.left = units
         #: The running evaluation is stopped below it.
         self.floor = 0
+        #: Those whose compilation has been charged.
+        self.patterns: set[str] = set()
 
     def charge(self, units: int) -> None:
         self.left -= units
@@ -34,3 +37,8 @@ class Budget:
 
     def charge_text(self, characters: int) -> None:
         self.charge(characters // CHARACTERS_PER_UNIT)
+
+    def charge_comparisons(self, value: object, count: int = 1) -> None:
+        """For comparing a scalar with others, also as a key. Only long strings and bytes cost something."""
+        if isinstance(value, (str, bytes)) and len(value) > _COMPARED_PER_UNIT:
+            self.charge(len(value) // _COMPARED_PER_UNIT * count)

@@ -42,7 +42,7 @@ def expand(name: str, target: Code, slots: list[int], bodies: list[Code], cost: 
         case "transformMapEntry":
             return lambda frame: _merged([body(frame) for _ in turns(frame)], frame)
     assert name == "sortBy"
-    return lambda frame: _sorted([(body(frame), item) for item in turns(frame)])
+    return lambda frame: _sorted([(body(frame), item) for item in turns(frame)], frame)
 
 
 def _turns(name: str, target: Code, slots: list[int], cost: int) -> _Turns:
@@ -115,6 +115,6 @@ def _merged(maps: list[Any], frame: Frame) -> dict[Any, Any]:
     return merged
 
 
-def _sorted(keyed: list[tuple[Any, Any]]) -> list[Any]:
-    check_comparable("sortBy", [key for key, _ in keyed])
+def _sorted(keyed: list[tuple[Any, Any]], frame: Frame) -> list[Any]:
+    check_comparable("sortBy", [key for key, _ in keyed], frame[0])
     return [item for _, item in sorted(keyed, key=lambda pair: pair[0])]

@@ -8,12 +8,17 @@ from typing import Protocol, cast
 
 import re2
 
-#: For one compiled pattern with its automata.
-_MEMORY_BYTES = 2 * 2**20
+#: For one compiled pattern with its automata, which grow to fill it. Only a pattern that does not fit into
+#: the first gets the second: RE2 matches bytes, so `\pL{1,256}`, which is small in Go, is large here.
+_MEMORY_BYTES = (2 * 2**20, 32 * 2**20)
 
 
 class PatternError(ValueError):
     """The text is no regular expression, or too large a one."""
+
+
+class PatternSizeError(PatternError):
+    """It is too large, and finding that out has taken about a second."""
 
 
 class Match(Protocol):
@@ -23,6 +28,9 @@ class Match(Protocol):
 
 
 class Pattern(Protocol):
+    #: The number of its instructions.
+    programsize: int
+
     def search(self, text: str) -> Match | None: ...
 
     def finditer(self, text: str) -> Iterator[Match]: ...
@@ -31,14 +39,23 @@ class Pattern(Protocol):
 @lru_cache(maxsize=256)
 def compile_pattern(pattern: str) -> Pattern:
     """Raises PatternError. As in Go, there are no backreferences and no lookarounds."""
+    usual, most = _MEMORY_BYTES
+    try:
+        return _compile(pattern, usual)
+    except PatternSizeError:
+        return _compile(pattern, most)
+
+
+def _compile(pattern: str, memory_bytes: int) -> Pattern:
     options = re2.Options()
     options.log_errors = False
     options.never_capture = True
-    options.max_mem = _MEMORY_BYTES
+    options.max_mem = memory_bytes
     try:
         return cast("Pattern", re2.compile(pattern, options))
     except re2.error as error:
         cause = error.args[0]
-        raise PatternError(
-            f"error parsing regexp: {cause.decode(errors='replace') if isinstance(cause, bytes) else cause}"
-        ) from None
+        text = cause.decode(errors="replace") if isinstance(cause, bytes) else cause
+        kind = PatternSizeError if text.startswith("pattern too large") else PatternError
+        # RE2 repeats the pattern.
+        raise kind(f"error parsing regexp: {text[:200]}") from None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 
@@ -19,11 +20,23 @@ _UNITS = {
     "m": 60 * SECOND,
     "h": 3600 * SECOND,
 }
-_DURATION_PART = re.compile(r"([0-9]{1,30}(?:\.[0-9]{0,30})?|\.[0-9]{1,30})(ns|[uµμm]s|s|m|h)")
+#: How the further units of OpenAPI's format `duration` begin.
+_UNIT_WORDS = {
+    "nano": 1,
+    "micro": 10**3,
+    "milli": 10**6,
+    "sec": SECOND,
+    "min": 60 * SECOND,
+    "h": 3600 * SECOND,
+    "d": 24 * 3600 * SECOND,
+    "w": 7 * 24 * 3600 * SECOND,
+}
+_DURATION_PART = re.compile(r"([0-9]{1,30}(?:\.[0-9]{0,30})?|\.[0-9]{1,30})([a-zµμ]+)")
 _TIMESTAMP = re.compile(
     r"(\d{4}-\d\d-\d\d)(?:T(\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d\d))?", re.ASCII | re.IGNORECASE
 )
 _OFFSET = re.compile(r"([+-]?)([01]?[0-9]|2[0-3]):([0-5][0-9])")
+_ZONE_NAME = re.compile(r"(?:[A-Za-z][A-Za-z_]{0,30}/){0,3}[A-Za-z][A-Za-z0-9_+-]{0,30}")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 #: The seconds of the years 1 to 9999.
 _YEARS = range(-62135596800, 253402300800)
@@ -38,15 +51,17 @@ class Duration:
             raise EvaluationError("duration overflow")
 
     @classmethod
-    def parse(cls, text: str) -> Duration:
-        """Go's notation: `1h30m`, `-1.5s`. Raises EvaluationError."""
+    def parse(cls, text: str, *, words: bool = False) -> Duration:
+        """Go's notation: `1h30m`, `-1.5s`; with `words` also `1d`, `2 weeks`. Raises EvaluationError."""
+        if words:
+            text = text.replace(" ", "")
         start = position = 1 if text[:1] in ("+", "-") else 0
         if text[start:] == "0":
             return cls(0)
         total = 0
-        while part := _DURATION_PART.match(text, position):
+        while (part := _DURATION_PART.match(text, position)) and (unit := _unit(part[2], words)):
             whole, _, fraction = part[1].partition(".")
-            total += int(whole + fraction) * _UNITS[part[2]] // 10 ** len(fraction)
+            total += int(whole + fraction) * unit // 10 ** len(fraction)
             position = part.end()
         if position == start or position != len(text):
             raise EvaluationError(f"{text[:80]!r} is not a duration: write it like 90s or 1h30m")
@@ -90,6 +105,13 @@ class Timestamp:
         return f"{self.local().isoformat()[:19]}{_fraction(self.nanoseconds % SECOND)}Z"
 
 
+def _unit(name: str, words: bool) -> int:
+    """In nanoseconds; 0 if there is no such unit."""
+    if name in _UNITS or not words:
+        return _UNITS.get(name, 0)
+    return next((unit for start, unit in _UNIT_WORDS.items() if name.startswith(start)), 0)
+
+
 def _fraction(nanoseconds: int) -> str:
     return f".{nanoseconds:09}".rstrip("0") if nanoseconds else ""
 
@@ -102,7 +124,8 @@ def _zone(name: str) -> tzinfo:
         return timezone(-distance if offset[1] == "-" else distance)
     from zoneinfo import ZoneInfo
 
-    try:
-        return ZoneInfo(name)
-    except (KeyError, ValueError, OSError):
-        raise EvaluationError(f"unknown time zone {name[:80]!r}") from None
+    # ZoneInfo takes other names for modules of the package tzdata, and tries to import them.
+    if _ZONE_NAME.fullmatch(name):
+        with suppress(KeyError, ValueError, OSError):
+            return ZoneInfo(name)
+    raise EvaluationError(f"unknown time zone {name[:80]!r}")

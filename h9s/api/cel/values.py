@@ -51,7 +51,7 @@ class UnorderedList(list[Any]):
         return found
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class LazyFields:
     """An object whose fields are computed when they are selected."""
 
@@ -105,8 +105,7 @@ def equal(a: Any, b: Any, budget: Budget) -> bool:
     """Numbers are equal across their types; other values of different types are not."""
     kind = type(a)
     if kind is str or kind is bytes:
-        if len(a) > 1000:
-            budget.charge_text(len(a) // 100)
+        budget.charge_comparisons(a)
         return kind is type(b) and bool(a == b)
     if kind in NUMBERS:
         return type(b) in NUMBERS and bool(a == b)
@@ -139,14 +138,19 @@ def hashable(value: Any, budget: Budget) -> Any:
         return frozenset((key, hashable(item, budget)) for key, item in value.items())
     if isinstance(value, list):
         return (list, *(hashable(item, budget) for item in value))
+    budget.charge_comparisons(value)
     return (Optional, hashable(value.value, budget)) if kind is Optional else value
 
 
-def check_comparable(function: str, values: Sequence[Any]) -> None:
-    """Raises EvaluationError unless Python's `<` orders the values as CEL's does."""
+def check_comparable(function: str, values: Sequence[Any], budget: Budget) -> None:
+    """Charges for ordering the values. Raises EvaluationError unless Python's `<` does it as CEL's does."""
+    budget.charge(len(values))
     kinds = set(map(type, values))
     if not (kinds.issubset(NUMBERS) or (len(kinds) == 1 and kinds.issubset(ORDERED))):
         raise no_overload(function, *{type(value): value for value in values}.values())
+    if kinds & {str, bytes}:
+        for value in values:
+            budget.charge_comparisons(value, len(values).bit_length())
 
 
 def to_json(value: Any, budget: Budget) -> Any:

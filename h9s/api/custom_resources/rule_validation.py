@@ -36,7 +36,7 @@ _PARSERS: dict[str, Callable[[str], Any]] = {
     "byte": base64.b64decode,
     "date": cel.Timestamp.parse,
     "date-time": lambda text: cel.Timestamp.parse(text.upper()),
-    "duration": cel.Duration.parse,
+    "duration": lambda text: cel.Duration.parse(text, words=True),
 }
 
 
@@ -92,7 +92,11 @@ class _Evaluation:
     def _check(
         self, rule: ValidationRule, value: Any, old: Any, schema: Schema, at: Location, unchanged: bool
     ) -> FieldFault | None:
-        program = cel.compile_expression(rule.rule, variables=VARIABLES, result=bool)
+        try:
+            program = cel.compile_expression(rule.rule, variables=VARIABLES, result=bool)
+        except cel.CompileError as error:
+            # It was stored by another version, or its nesting just fitted the stack when it was checked.
+            return FieldFault(path_text(at), f"Invalid value: rule compile error: {printable(str(error))}")
         is_transition = "oldSelf" in program.variables
         if (old is None and not rule.optional_old_self) if is_transition else unchanged:
             return None
@@ -117,10 +121,10 @@ class _Evaluation:
         fixed = rule.message.strip() or f"failed rule: {rule.rule.strip()}"
         if not rule.message_expression:
             return fixed
-        program = cel.compile_expression(rule.message_expression, variables=VARIABLES, result=str)
         try:
+            program = cel.compile_expression(rule.message_expression, variables=VARIABLES, result=str)
             text: str = program.evaluate(bindings, budget=self._budget).strip()
-        except cel.EvaluationError as error:
+        except (cel.CompileError, cel.EvaluationError) as error:
             return f"{fixed} (its messageExpression failed: {error})"
         return text if text and "\n" not in text and len(text) <= _MAX_MESSAGE else fixed
 

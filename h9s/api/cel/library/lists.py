@@ -34,13 +34,13 @@ def _linear(name: str, parameters: tuple[type, ...], result: type, call: Callabl
 
 
 def _ordering(name: str, result: type, call: Callable[[list[Any]], Any]) -> Overload:
-    def checked(items: list[Any]) -> Any:
-        check_comparable(name[1:], items)
+    def checked(budget: Budget, items: list[Any]) -> Any:
+        check_comparable(name[1:], items, budget)
         if not items and result is object:
             raise EvaluationError(f"{name[1:]} called on empty list")
         return call(items)
 
-    return _linear(name, (list,), result, checked)
+    return Overload(name, (list,), result, checked, metered=True)
 
 
 def _sets(name: str, test: Callable[[set[Any], set[Any]], bool]) -> Overload:

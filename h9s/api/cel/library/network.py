@@ -6,8 +6,9 @@ import ipaddress
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
-from urllib.parse import parse_qs, quote, unquote
+from urllib.parse import parse_qs, quote, unquote_to_bytes
 
+from h9s.api.cel.cost import Budget
 from h9s.api.cel.errors import EvaluationError
 from h9s.api.cel.library.overloads import Overload, succeeds
 from h9s.api.cel.values import TYPE_NAMES
@@ -63,10 +64,16 @@ def parse_url(text: str) -> URL:
     return URL(scheme.lower(), host, parts[1].strip("[]"), parts[2] or "", path, query)
 
 
-def _escaped_path(url: URL) -> str:
+def _query(budget: Budget, url: URL) -> dict[str, list[str]]:
+    budget.charge_text(len(url.query))
+    return parse_qs(url.query, keep_blank_values=True)
+
+
+def _escaped_path(budget: Budget, url: URL) -> str:
+    budget.charge_text(len(url.path))
     if quote(url.path, safe="/$&+,:;=@!'()*[]%") == url.path:
         return url.path
-    return quote(unquote(url.path), safe="/$&+,:;=@")
+    return quote(unquote_to_bytes(url.path), safe="/$&+,:;=@")
 
 
 def _ip(text: str) -> IP:
@@ -127,8 +134,8 @@ OVERLOADS = [
     Overload(".getHost", (URL,), str, lambda url: url.host),
     Overload(".getHostname", (URL,), str, lambda url: url.hostname),
     Overload(".getPort", (URL,), str, lambda url: url.port),
-    Overload(".getEscapedPath", (URL,), str, _escaped_path),
-    Overload(".getQuery", (URL,), dict, lambda url: parse_qs(url.query, keep_blank_values=True)),
+    Overload(".getEscapedPath", (URL,), str, _escaped_path, metered=True),
+    Overload(".getQuery", (URL,), dict, _query, metered=True),
     Overload("ip", (str,), IP, _ip),
     Overload("isIP", (str,), bool, succeeds(_ip)),
     Overload("ip.isCanonical", (str,), bool, lambda text: str(_ip(text).address) == text),

@@ -42,6 +42,8 @@ _DURATION_UNITS = {
     ".getSeconds": SECOND,
     ".getMilliseconds": SECOND // 1000,
 }
+#: A time zone may have to be read from its file.
+_ZONE_UNITS = 30
 
 
 def _quotient(a: int, b: int) -> int:
@@ -77,6 +79,11 @@ def _in_list(budget: Budget, value: Any, items: list[Any]) -> bool:
     return any(equal(value, item, budget) for item in items)
 
 
+def _in_map(budget: Budget, key: Any, entries: dict[Any, Any]) -> bool:
+    budget.charge_comparisons(key)
+    return isinstance(key, str | int | float) and key in entries
+
+
 def _value(optional: Optional) -> Any:
     if optional is NONE:
         raise EvaluationError("optional.none() dereference")
@@ -99,8 +106,12 @@ def _times(name: str, first: type, second: type, result: type) -> Overload:
 
 
 def _calendar(name: str, part: Callable[[datetime], int]) -> Iterator[Overload]:
+    def in_zone(budget: Budget, time: Timestamp, zone: str) -> int:
+        budget.charge(_ZONE_UNITS)
+        return part(time.local(zone))
+
     yield Overload(name, (Timestamp,), int, lambda time: part(time.local()))
-    yield Overload(name, (Timestamp, str), int, lambda time, zone: part(time.local(zone)))
+    yield Overload(name, (Timestamp, str), int, in_zone, metered=True)
     if unit := _DURATION_UNITS.get(name):
         yield Overload(name, (Duration,), int, lambda duration: _quotient(duration.nanoseconds, unit))
 
@@ -139,7 +150,7 @@ OVERLOADS = [
         for second in (NUMBERS if first in NUMBERS else (first,))
     ),
     Overload("in", (object, list), bool, _in_list, metered=True),
-    Overload("in", (object, dict), bool, lambda key, of: isinstance(key, str | int | float) and key in of),
+    Overload("in", (object, dict), bool, _in_map, metered=True),
     *(
         Overload(name, (kind,), int, lambda _, sized: len(sized), metered=True)
         for name in ("size", ".size")

@@ -12,7 +12,7 @@ from h9s.api.cel.cost import Budget
 from h9s.api.cel.errors import EvaluationError
 from h9s.api.cel.library.conversions import double_text
 from h9s.api.cel.library.overloads import Overload
-from h9s.api.cel.patterns import Pattern, PatternError, compile_pattern
+from h9s.api.cel.patterns import Pattern, PatternError, PatternSizeError, compile_pattern
 from h9s.api.cel.times import Duration, Timestamp
 from h9s.api.cel.values import NUMBERS, Type, UInt, no_overload, type_name
 
@@ -24,6 +24,9 @@ _SPACE = "\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map
 _CLAUSE = re.compile(r"%(?:\.([0-9]{1,3}))?(.?)", re.DOTALL)
 #: What one call into RE2 costs.
 _MATCH_UNITS = 6
+#: For compiling a pattern, and for failing to.
+_INSTRUCTIONS_PER_UNIT = 4
+_TOO_LARGE_UNITS = 600_000
 
 
 def _position(text: str, index: int) -> int:
@@ -36,6 +39,14 @@ def _substring(text: str, start: int, end: int | None = None) -> str:
     if end is not None and start > end:
         raise EvaluationError(f"invalid substring range. start: {start}, end: {end}")
     return text[_position(text, start) : None if end is None else _position(text, end)]
+
+
+def _last_index_of(text: str, part: str, start: int | None = None) -> int:
+    if start is not None:
+        text = text[: _position(text, start) + len(part)]
+    # `rfind` can take the product of the lengths, `find` cannot.
+    found = text[::-1].find(part[::-1])
+    return found if found < 0 else len(text) - len(part) - found
 
 
 def _replace(budget: Budget, text: str, old: str, new: str, limit: int = -1) -> str:
@@ -62,11 +73,18 @@ def _join(budget: Budget, items: list[Any], separator: str = "") -> str:
 
 def _pattern(budget: Budget, text: str, pattern: str) -> Pattern:
     budget.charge(_MATCH_UNITS)
-    budget.charge_text(len(text) + len(pattern))
+    # As in Kubernetes. At worst, each part of the pattern looks at each character.
+    budget.charge_text(len(text) * max(1, len(pattern) // 4) + len(pattern))
     try:
-        return compile_pattern(pattern)
+        compiled = compile_pattern(pattern)
     except PatternError as error:
+        if isinstance(error, PatternSizeError):
+            budget.charge(_TOO_LARGE_UNITS)
         raise EvaluationError(str(error)) from None
+    if pattern not in budget.patterns:
+        budget.charge(compiled.programsize // _INSTRUCTIONS_PER_UNIT)
+        budget.patterns.add(pattern)
+    return compiled
 
 
 def _matches(budget: Budget, text: str, pattern: str) -> bool:
@@ -168,13 +186,8 @@ OVERLOADS = [
     Overload(".charAt", (str, int), str, lambda text, index: text[_position(text, index) : index + 1]),
     Overload(".indexOf", (str, str), int, str.find),
     Overload(".indexOf", (str, str, int), int, lambda text, part, at: text.find(part, _position(text, at))),
-    Overload(".lastIndexOf", (str, str), int, str.rfind),
-    Overload(
-        ".lastIndexOf",
-        (str, str, int),
-        int,
-        lambda text, part, at: text.rfind(part, 0, _position(text, at) + len(part)),
-    ),
+    Overload(".lastIndexOf", (str, str), int, _last_index_of),
+    Overload(".lastIndexOf", (str, str, int), int, _last_index_of),
     Overload(".lowerAscii", (str,), str, lambda text: text.translate(_LOWER)),
     Overload(".upperAscii", (str,), str, lambda text: text.translate(_UPPER)),
     Overload(".trim", (str,), str, lambda text: text.strip(_SPACE)),

@@ -2,10 +2,12 @@
 
 import contextlib
 import itertools
+import time
 
 import pytest
 
 from h9s.api import cel
+from h9s.api.cel import patterns
 from h9s.api.cel.library import FUNCTIONS, dispatcher
 from h9s.api.cel.library.authorizer import Authorizer, Question
 
@@ -81,7 +83,7 @@ TRUE = {
         'ÄbC'.lowerAscii() == 'Äbc' && 'äbC'.upperAscii() == 'äBC' && ' \ta\n'.trim() == 'a'
         'abc'.charAt(1) == 'b' && 'abc'.charAt(3) == '' && 'abc'.reverse() == 'cba'
         'abab'.indexOf('b') == 1 && 'abab'.indexOf('b', 2) == 3 && 'abab'.indexOf('c') == -1
-        'abab'.lastIndexOf('ab') == 2 && 'abab'.lastIndexOf('ab', 1) == 0
+        'abab'.lastIndexOf('ab') == 2 && 'abab'.lastIndexOf('ab', 1) == 0 && 'ab'.lastIndexOf('ba') == -1
         'abc'.substring(1) == 'bc' && 'abc'.substring(1, 2) == 'b' && 'aaa'.replace('a', 'b', 2) == 'bba'
         'a,b,c'.split(',') == ['a', 'b', 'c'] && 'a,b,c'.split(',', 2) == ['a', 'b,c']
         'ab'.split('') == ['a', 'b'] && 'abc'.split('', 2) == ['a', 'bc'] && 'a'.split(',', 0) == []
@@ -89,6 +91,7 @@ TRUE = {
         '%s has %d, %.1f%% %x %b'.format(['a', 2, 1.25, 255, 5]) == 'a has 2, 1.2% ff 101'
         '%s %s %s'.format([['a', 1], {'k': true}, null]) == '["a", 1] {"k":true} null'
         self.name.matches('b-[0-9]') && !matches(self.name, '^b') && 'ä'.matches(r'^\pL$')
+        'äb'.matches(r'^[\p{L}\p{Z}\p{N}_.:/=+\-@]{1,128}$')
         !'a\n'.matches('^a$')
         'a12b3'.find('[0-9]+') == '12' && 'a'.find('b') == '' && 'a12b3'.findAll('([0-9])+') == ['12', '3']
         'a1b2'.findAll('[0-9]', 1) == ['1'] && 'a1'.findAll('[0-9]*') == ['', '1']
@@ -122,6 +125,7 @@ TRUE = {
         !isURL('https://a b/') && !isURL('/%zz') && url('HTTPS://u:p@a.example/').getScheme() == 'https'
         [url('https://[::1]:80/')].all(u, u.getHost() == '[::1]:80' && u.getHostname() == '::1')
         url('https://a:80/').getPort() == '80' && url('https://a/b c').getEscapedPath() == '/b%20c'
+        url('/%ff b').getEscapedPath() == '/%FF%20b'
         url('/?a=1&a=2&b').getQuery() == {'a': ['1', '2'], 'b': ['']}
         isIP('::1') && !isIP('1.2.3.04') && !isIP('::ffff:1.2.3.4') && !isIP('fe80::1%eth0')
         ip('10.0.0.1').family() == 4 && ip('10.0.0.1').isGlobalUnicast() && ip('::').isUnspecified()
@@ -167,6 +171,9 @@ ERRORS = """
     9223372036854775807 + self.min                 => integer overflow
     0u - 1u                                        => unsigned integer overflow
     int(1e19)                                      => integer overflow
+    int(-9223372036854775808.0)                    => integer overflow
+    duration('1' + 'd')                            => '1d' is not a duration
+    timestamp(0).getHours('__init__/x')            => unknown time zone
     1 / 0                                          => division by zero
     1 % 0                                          => modulus by zero
     int('1_0')                                     => type conversion error
@@ -215,9 +222,10 @@ def test_no_function_fails_with_anything_but_an_evaluation_error():
         bytes: [b"", b"\xff"],
         int: [0, -1, 2**63 - 1, -(2**63)],
         float: [0.0, float("nan"), float("-inf")],
-        list: [[], [None], [[], {}], ["a", "b"], [2**63 - 1, 1]],
+        list: [[], [None], [[], {}], ["a", "b"], [cel.LazyFields({}, str)], [2**63 - 1, 1]],
         dict: [{}, {"a": []}],
         bool: [True],
+        cel.LazyFields: [cel.LazyFields({"a": ""}, str)],
         cel.Timestamp: [cel.Timestamp.parse("0001-01-01"), cel.Timestamp.parse("9999-12-31T23:59:59Z")],
         cel.Duration: [cel.Duration(-(2**63))],
     }
@@ -285,6 +293,47 @@ def test_an_endless_expression_is_stopped(expression):
     program = cel.compile_expression(expression, variables=("self",))
     with pytest.raises(cel.CostError, match="too many steps"):
         program.evaluate({"self": list(range(1000))}, budget=cel.Budget(20_000))
+
+
+@pytest.mark.parametrize(
+    "expression",
+    [
+        "[url('/?' + text)].all(u, turns.all(i, u.getQuery() != {}))",
+        "[url('/' + text)].all(u, turns.all(i, u.getEscapedPath().size() > 0))",
+        "turns.all(i, keyed[text] == 1)",
+        "turns.all(i, text in keyed)",
+        "turns.map(i, text).distinct()",
+        "turns.map(i, text).sort()",
+        "turns.sortBy(i, text)",
+        "turns.all(i, timestamp(0).getHours('No/Where') == 0)",
+        r"turns.all(i, !''.matches(r'\pL{9}' + string(i)))",
+        "text.matches('(a|b)*a(a|b){20}(c|d)*c(c|d){20}(e|f)*e(e|f){20}')",
+    ],
+)
+def test_work_that_is_hidden_in_one_call_is_charged(expression):
+    text = "a" * 50_000
+    variables = {"text": text, "keyed": {text: 1}, "turns": list(range(1000))}
+    program = cel.compile_expression(expression, variables=tuple(variables))
+    with pytest.raises(cel.CostError):
+        program.evaluate(variables, budget=cel.Budget(25_000))
+
+
+def test_a_pattern_is_charged_for_its_compilation_once():
+    assert evaluate(r"lists.range(1000).all(i, !''.matches(r'\pL{9}'))") is True
+
+
+def test_a_pattern_that_is_too_large_is_not_tried_again_and_again(monkeypatch):
+    monkeypatch.setattr(patterns, "_MEMORY_BYTES", (1000, 2000))
+    with pytest.raises(cel.EvaluationError, match="pattern too large"):
+        evaluate("''.matches(self)", self="x{999}")
+    with pytest.raises(cel.CostError):
+        evaluate("[1, 2].all(i, ''.matches(self))", self="x{999}")
+
+
+def test_a_search_from_the_end_takes_linear_time():
+    half, start = "a" * 50_000, time.thread_time()
+    assert evaluate("text.lastIndexOf(part)", text=half * 6, part=f"{half}b{half}") == -1
+    assert time.thread_time() - start < 1
 
 
 def test_one_expression_cannot_use_up_the_budget_of_the_others():

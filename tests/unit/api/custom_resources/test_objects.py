@@ -237,6 +237,7 @@ def test_the_message_of_a_rule(more: str, message: str) -> None:
     [
         ("type: number", "self / 2.0 == 0.5", 1, 2),
         ("type: string, format: duration", "self > duration('1m')", "1h", "5s"),
+        ("type: string, format: duration", "self == duration('193h1ms')", "1w 1 day 1hr 1 milli", "8d"),
         (
             "type: string, format: date-time",
             "self.getFullYear() == 2030",
@@ -277,6 +278,13 @@ def test_rules_that_cannot_be_evaluated_refuse_the_object() -> None:
     schema = ruled("type: array, maxItems: 100, items: {type: string}", endless, endless)
     (fault,) = faults(schema, ["x" * 10_000] * 100)
     assert "cost" in fault
+
+
+def test_a_stored_expression_that_does_not_compile_is_a_fault() -> None:
+    schema = ruled("type: object", "rule: 'new()'", "rule: 'false', message: m, messageExpression: 'new()'")
+    first, second = faults_of(definition(version(schema)).spec.versions[0], {})
+    assert "rule compile error" in first
+    assert "m (its messageExpression failed: " in second
 
 
 def test_the_root_has_a_name_for_schema_and_rules() -> None:
