@@ -154,6 +154,7 @@ class ApiServer:
             encryption=self._encryption,
             rng=rng,
         )
+        self._tokens = Tokens(lambda: identity.current.ca, clock=clock, rng=rng)
         self._committer = Committer(
             store,
             clock=clock,
@@ -164,6 +165,7 @@ class ApiServer:
             extensions=Extensions(
                 self._authorizer.definitions, self._workers, self._admission, self._converter
             ),
+            tokens=self._tokens,
         )
         self._hub = WatchHub(store, bookmark_seconds=timings.bookmark_ms / 1000, encryption=self._encryption)
         #: Connections to the other replicas.
@@ -269,7 +271,7 @@ class ApiServer:
     def _services(self) -> list[tuple[Callable[[Any, grpc.aio.Server], None], object]]:
         """The services, each with the function that adds it to a server."""
         timings = self._settings.timings
-        tokens = Tokens(lambda: self._identity.current.ca, clock=self._clock, rng=self._rng)
+        tokens = self._tokens
         users = Users(self._store, encryption=self._encryption, clock=self._clock)
         authenticator = Authenticator(
             users=users, tokens=tokens, authorizer=self._authorizer, clock=self._clock

@@ -17,10 +17,8 @@ from typing import Any, NamedTuple
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
 
-from h9s._pb.config_pb2 import Secret
 from h9s.api.kinds import ApiObject
 
-_TOKEN_TYPE = "kubernetes.io/service-account-token"
 _CLUSTERS = "the status is the cluster's to say"
 _CLOUD = "volumes are hostPath, local, or made by the local-path provisioner"
 
@@ -166,7 +164,7 @@ IGNORED: dict[str, str] = {
     "ResourceRequirements.limits[ephemeral-storage]": "disk space is not measured",
     "ResourceRequirements.requests[ephemeral-storage]": "disk space is not measured",
     "RuntimeClass": "is stored, but selects no runtime: a node has only one",
-    "ServiceAccount.secrets": "tokens are not stored in Secrets",
+    "ServiceAccount.secrets": "a Secret with a token names its account itself",
     "ServiceSpec.ipFamilies": "services have IPv4 addresses",
     "ServiceSpec.ipFamilyPolicy": "services have one address",
     "ServiceSpec.trafficDistribution": "traffic goes to all endpoints, in all zones",
@@ -208,8 +206,6 @@ def ignored_fields(message: ApiObject) -> list[IgnoredField]:
     if (reason := IGNORED.get(message.DESCRIPTOR.name)) is not None:
         return [IgnoredField(WHOLE_KIND, reason)]
     _collect(message, "", found)
-    if isinstance(message, Secret) and message.type == _TOKEN_TYPE and "token" not in message.data:
-        found.append(IgnoredField("type", "no token is filled in: ask for one with `kubectl create token`"))
     return found
 
 

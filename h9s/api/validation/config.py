@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 
 from h9s._pb import config_pb2
-from h9s.api import quantity, quotas
+from h9s.api import quantity, quotas, tokens
 from h9s.api.validation.fields import amounts, enum, fault, required, unchanged
 from h9s.api.validation.metadata import REQUIRED, Faults
 from h9s.errors import FieldFault
@@ -22,8 +22,6 @@ _KEYS_OF_TYPE = {
     "kubernetes.io/ssh-auth": ("ssh-privatekey",),
     "kubernetes.io/tls": ("tls.crt", "tls.key"),
 }
-_TOKEN_TYPE = "kubernetes.io/service-account-token"
-_ACCOUNT_ANNOTATION = "kubernetes.io/service-account.name"
 _JSON_KEYS = frozenset({".dockercfg", ".dockerconfigjson"})
 SCOPES = (
     "Terminating",
@@ -61,8 +59,10 @@ def secret_faults(secret: config_pb2.Secret) -> Faults:
             faults.append(FieldFault(f"data[{key}]", f"required with type {secret.type}"))
         elif key in _JSON_KEYS:
             faults += _json_faults(key, secret)
-    if secret.type == _TOKEN_TYPE and not secret.metadata.annotations.get(_ACCOUNT_ANNOTATION):
-        place = f"metadata.annotations[{_ACCOUNT_ANNOTATION}]"
+    if secret.type == tokens.SECRET_TYPE and not secret.metadata.annotations.get(
+        tokens.ACCOUNT_NAME_ANNOTATION
+    ):
+        place = f"metadata.annotations[{tokens.ACCOUNT_NAME_ANNOTATION}]"
         faults.append(FieldFault(place, f"required with type {secret.type}"))
     if secret.type == "kubernetes.io/basic-auth" and not given & {"username", "password"}:
         faults.append(

@@ -1,12 +1,13 @@
 """Tokens: JWTs with Kubernetes' claims, signed with the key of the cluster's CA.
 
-Every replica has that key, so tokens are stored nowhere. All trusted CAs verify them, so they outlive the
+Every replica has that key, so tokens need not be stored. All trusted CAs verify them, so they outlive the
 change to another CA until the old one is removed.
 """
 
 from __future__ import annotations
 
 import json
+import math
 import random
 import uuid
 from collections.abc import Callable, Mapping, Sequence
@@ -58,14 +59,26 @@ class Tokens:
     ) -> tuple[str, int]:
         """A token for a User or ServiceAccount, and when it expires. `others`: the object that it is bound
         to, and a pod's node. Raises InvalidError if it would be too long."""
+        now = int(self._clock.wall())
+        claims = {**_subject_claims(owner, others), "aud": list(audiences), "exp": now + seconds}
+        return self._sign(claims, now), now + seconds
+
+    def sign_for_secret(self, account: ApiObject, secret: ApiObject) -> str:
+        """A token for the API that does not expire: it ends only with the account or the Secret."""
+        return self._sign({**_subject_claims(account, [secret]), "aud": [ISSUER]}, int(self._clock.wall()))
+
+    @property
+    def authorities(self) -> bytes:
+        """The certificates of the trusted CAs (PEM)."""
+        return self._ca().certificate
+
+    def _sign(self, own_claims: Mapping[str, Any], now: int) -> str:
         # Not at the top: a cluster without tokens starts faster.
         import jwt
 
-        now, keys = int(self._clock.wall()), self._current()
+        keys = self._current()
         claims = {
-            **_subject_claims(owner, others),
-            "aud": list(audiences),
-            "exp": now + seconds,
+            **own_claims,
             "iat": now,
             "iss": ISSUER,
             "jti": str(uuid.UUID(int=self._rng.getrandbits(128), version=4)),
@@ -76,7 +89,7 @@ class Tokens:
             raise InvalidError(
                 f"the token would have more than {MAX_TOKEN_BYTES} bytes: give fewer audiences"
             )
-        return token, now + seconds
+        return token
 
     def verify(self, text: str, audiences: Sequence[str] = (ISSUER,)) -> Token:
         """The content of a token of this cluster for one of the audiences. Raises UnauthenticatedError,
@@ -193,6 +206,6 @@ def _token_of(claims: Mapping[str, Any]) -> Token:
         uid=owner["uid"],
         groups=groups,
         extra=tuple((_EXTRA + key, (value,)) for key, value in extra.items()),
-        validity=Validity(expires_at=claims["exp"], objects=tuple(objects)),
+        validity=Validity(expires_at=claims.get("exp", math.inf), objects=tuple(objects)),
     )
     return Token(user, tuple(claims["aud"]), claims["nbf"])

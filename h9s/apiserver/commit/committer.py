@@ -34,6 +34,7 @@ from h9s.apiserver import metrics
 from h9s.apiserver.audit.log import AuditLog
 from h9s.apiserver.auth.authentication import author_of
 from h9s.apiserver.auth.authorizer import Authorizer
+from h9s.apiserver.auth.tokens import Tokens
 from h9s.apiserver.commit import ignored_fields
 from h9s.apiserver.commit.context import Context, OperationResult, Prepared, PreparedTransaction
 from h9s.apiserver.commit.deferred_calls import AnswerPendingError, DeferredCalls
@@ -158,6 +159,7 @@ class Committer:
         authorizer: Authorizer | None = None,
         audit: AuditLog | None = None,
         extensions: Extensions | None = None,
+        tokens: Tokens | None = None,
     ) -> None:
         self.store = store
         self.clock = clock
@@ -167,6 +169,7 @@ class Committer:
         self._authorizer = authorizer or Authorizer(store)
         self._audit = audit
         self._extensions = extensions
+        self._tokens = tokens
         self._flow_control = FlowControl(clock=clock)
         self._large_commits = asyncio.Lock()
         self._leadership = store.leadership()
@@ -295,6 +298,7 @@ class Committer:
             self._extensions,
             calls,
             request.dry_run,
+            self._tokens,
         )
         prepared = yield from build_in_steps(request.operations, encryption.view(view), context)
         if isinstance(prepared, PreparedTransaction):

@@ -11,6 +11,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from h9s._pb import api_pb2, log_pb2
 from h9s.api.kinds import ALL_KINDS_LEVEL
 from h9s.apiserver.auth.authorizer import Authorizer
+from h9s.apiserver.auth.tokens import Tokens
 from h9s.apiserver.commit.deferred_calls import DeferredCalls
 from h9s.apiserver.commit.extensions import Extensions
 from h9s.errors import H9sError
@@ -67,3 +68,5 @@ class Context(NamedTuple):
     #: The answers so far. None: no build of this commit has needed one.
     calls: DeferredCalls | None = None
     dry_run: bool = False
+    #: None: Secrets get no tokens.
+    tokens: Tokens | None = None

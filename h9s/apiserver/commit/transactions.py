@@ -22,6 +22,7 @@ from h9s._pb import api_pb2, log_pb2
 from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api.kinds import KINDS, RBAC_GROUP, Kind
 from h9s.apiserver.admission.role_warnings import role_warnings
+from h9s.apiserver.admission.token_secrets import fill_token_secrets
 from h9s.apiserver.commit.context import Context, OperationResult, Prepared, PreparedTransaction, Rejection
 from h9s.apiserver.commit.creates import Creates
 from h9s.apiserver.commit.deferred_calls import AnswerPendingError
@@ -101,6 +102,8 @@ def build_in_steps(operations: Sequence[api_pb2.Operation], view: View, context:
                 # Later operations may need calls too. They are made together.
                 with suppress(AnswerPendingError):
                     _add(draft, creates, index, operation)
+        if calls is None or not calls.are_pending:
+            yield from fill_token_secrets(draft, operations)
         prepared: Prepared = _finish(draft)
     except H9sError as error:
         if error.operation is None:

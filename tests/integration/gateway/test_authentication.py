@@ -8,7 +8,7 @@ import time
 import pytest
 
 from h9s._pb.access_pb2 import User
-from h9s._pb.config_pb2 import ServiceAccount
+from h9s._pb.config_pb2 import Secret, ServiceAccount
 from h9s.apiserver.rpc import user_streams
 from h9s.client import transport
 from h9s.client.transport import Method
@@ -103,12 +103,22 @@ async def test_bad_token_requests_are_told_why(client, https):
         assert cause in answer.json["message"]
 
 
-async def test_a_secret_for_a_token_is_accepted_with_a_warning(https):
+async def test_the_token_in_a_secret_holds_until_the_secret_is_deleted(client, https, anonymous, monkeypatch):
+    secrets = "/api/v1/namespaces/default/secrets"
     metadata = {"name": "a", "annotations": {"kubernetes.io/service-account.name": "app"}}
     secret = {"metadata": metadata, "type": "kubernetes.io/service-account-token"}
-    answer = await https.post("/api/v1/namespaces/default/secrets?fieldValidation=Strict", secret)
+    answer = await https.post(f"{secrets}?fieldValidation=Strict", secret)
     assert answer.status == 201
-    assert "no token is filled in" in answer.headers["Warning"]
+    assert "no token is filled in: create the service account" in answer.headers["Warning"]
+    await create_account(client, "app")
+    filled = await https.request("PUT", f"{secrets}/a", json=secret)
+    token = base64.b64decode(filled.json["data"]["token"]).decode()
+    with monkeypatch.context() as later:
+        later.setattr(CLOCK, "wall", lambda: time.time() + 2**33)
+        assert (await client.access.review_token(token)).user.username == APP
+    assert (await anonymous.get("/apis", headers=bearer(token))).status == 200
+    await client.delete(Secret, "a")
+    assert "Secret 'a' was deleted" in (await anonymous.get("/apis", headers=bearer(token))).json["message"]
 
 
 @pytest.mark.parametrize("end", ["revoked", "expired"])

@@ -1,0 +1,91 @@
+"""Fills Secrets of the type kubernetes.io/service-account-token.
+
+In Kubernetes a controller does that. Here control loops see no Secret's content, so it is part of the write.
+It comes after all operations of the commit: the account may follow its Secret, and webhooks get the same
+object in every build, although no two signatures are the same.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from h9s._pb import api_pb2
+from h9s._pb.config_pb2 import Secret
+from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, kind_of
+from h9s.api.objects import encode
+from h9s.api.token_volume import ROOT_CA_KEY
+from h9s.api.tokens import ACCOUNT_NAME_ANNOTATION, ACCOUNT_UID_ANNOTATION, SECRET_TYPE
+from h9s.apiserver.admission.service_accounts import SERVICE_ACCOUNT
+from h9s.apiserver.auth.attributes import Attributes
+from h9s.apiserver.commit.draft import Draft
+from h9s.apiserver.commit.read_write_set import TrackedKey
+
+_SECRET = kind_of(Secret)
+_TOKEN_KEY = "token"
+_CREATE, _UPDATE = api_pb2.Operation.CREATE, api_pb2.Operation.UPDATE
+
+
+def fill_token_secrets(draft: Draft, operations: Sequence[api_pb2.Operation]) -> Iterator[None]:
+    """Fill those that the operations write, or warn why not. Yields after each."""
+    for index, (kind, key) in enumerate(draft.results):
+        if kind is not _SECRET or key.value is None or operations[index].verb not in (_CREATE, _UPDATE):
+            continue
+        secret = Secret.FromString(key.value)
+        if secret.type == SECRET_TYPE:
+            if cause := _fill(draft, index, key, secret):
+                draft.warnings.append(api_pb2.Warning(operation=index, message=cause))
+            yield
+
+
+def _fill(draft: Draft, index: int, key: TrackedKey, secret: Secret) -> str:
+    """Store the Secret with a token if it needs one. Returns a warning, or ""."""
+    context, metadata = draft.context, secret.metadata
+    old = None if key.stored is None else Secret.FromString(key.stored.value)
+    if old is not None and old.metadata.uid != metadata.uid:
+        old = None
+    name = metadata.annotations[ACCOUNT_NAME_ANNOTATION]
+    kept = b"" if old is None or ACCOUNT_UID_ANNOTATION not in old.metadata.annotations else _token_of(old)
+    if old is not None and kept and old.metadata.annotations[ACCOUNT_NAME_ANNOTATION] != name:
+        return "the token stays that of the former service account: delete the Secret and create it again"
+    # The token in a copy of a filled Secret is bound to the original.
+    is_copy = old is None and ACCOUNT_UID_ANNOTATION in metadata.annotations
+    if _token_of(secret) and not is_copy:
+        return ""
+    account = draft.keys.read_object(SERVICE_ACCOUNT, metadata.namespace, name, index).decode(SERVICE_ACCOUNT)
+    if context.tokens is None or context.cluster_level() < EXTENSIONS_LEVEL:
+        return "no token is filled in: create the Secret again when all apiservers are upgraded"
+    if account is None:
+        return f"no token is filled in: create the service account {name!r} first, and then the Secret again"
+    if old is not None and old.immutable:
+        return "no token is filled in: the Secret is immutable; delete it and create it again"
+    # The answer to a write shows the object. In Kubernetes, the token has to be read afterwards.
+    reading = Attributes.of_kind("get", _SECRET, metadata.namespace, metadata.name)
+    if not context.authorizer.allows(context.caller, reading):
+        return "no token is filled in: that needs the permission to get the Secret"
+    if context.dry_run and not kept:
+        return ""
+    # One Secret has one token: a second one would leave the first valid, and nowhere to be seen.
+    token = kept or context.tokens.sign_for_secret(account, secret).encode()
+    secret.data.update(
+        {_TOKEN_KEY: token, ROOT_CA_KEY: context.tokens.authorities, "namespace": metadata.namespace.encode()}
+    )
+    _belong_to(secret, account)
+    key.value = encode(secret)
+    return ""
+
+
+def _token_of(secret: Secret) -> bytes:
+    return secret.data.get(_TOKEN_KEY, b"")
+
+
+def _belong_to(secret: Secret, account: ApiObject) -> None:
+    """Let the garbage collector delete the Secret with the account, in place. Not if it has another owner:
+    then it would outlive that one."""
+    metadata = secret.metadata
+    owners = metadata.owner_references
+    if [owner.uid for owner in owners] in ([], [metadata.annotations.get(ACCOUNT_UID_ANNOTATION)]):
+        del owners[:]
+        owners.add(
+            api_version="v1", kind=SERVICE_ACCOUNT.kind, name=account.metadata.name, uid=account.metadata.uid
+        )
+    metadata.annotations[ACCOUNT_UID_ANNOTATION] = account.metadata.uid
