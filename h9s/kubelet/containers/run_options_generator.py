@@ -36,6 +36,9 @@ from h9s.kubelet.volumes.volume_manager import VolumeManager
 
 logger = logging.getLogger(__name__)
 
+#: When to write a token again after a failure. The next renewal would come after the old one has expired.
+_RETRY_SECONDS = 30.0
+
 E = TypeVar("E", ContainerConfigError, VolumeError)
 
 
@@ -92,6 +95,8 @@ class RunOptionsGenerator:
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._changed: set[str] = set()
         self._wakeup = asyncio.Event()
+        #: Pods with a token that could not be written, and is to be written again.
+        self._retries: set[str] = set()
         #: The node's resources, once they are known.
         self.allocatable = Allocatable()
 
@@ -184,14 +189,28 @@ class RunOptionsGenerator:
             if not self._volumes.has_volumes(uid):
                 return
             used = volume_manager.used_volumes(pod)
-            try:
-                referenced = await self._shown(pod, used, [])
-            except VolumeError as error:
-                faults = [error]
-            else:
-                faults = await self._volumes.refresh(pod, referenced, self.allocatable)
-            for fault in faults:
-                self._recorder.record(pod, "Warning", fault.event_reason, fault.message)
+            # Each alone, and first: a token must not expire because another volume's Secret cannot be read.
+            for volume in filter(_has_tokens, used):
+                if not await self._refresh_volumes(pod, [volume]) and uid not in self._retries:
+                    self._retries.add(uid)
+                    asyncio.get_running_loop().call_later(_RETRY_SECONDS, self._retry, uid)
+            await self._refresh_volumes(pod, [volume for volume in used if not _has_tokens(volume)])
+
+    async def _refresh_volumes(self, pod: core_pb2.Pod, volumes: Sequence[volumes_pb2.Volume]) -> bool:
+        """Returns whether all are current now."""
+        try:
+            referenced = await self._shown(pod, volumes, [])
+        except VolumeError as error:
+            faults = [error]
+        else:
+            faults = await self._volumes.refresh(pod, volumes, referenced, self.allocatable)
+        for fault in faults:
+            self._recorder.record(pod, "Warning", fault.event_reason, fault.message)
+        return not faults
+
+    def _retry(self, uid: str) -> None:
+        self._retries.discard(uid)
+        self.touch(uid)
 
     async def sweep(self, wanted: Iterable[str]) -> None:
         """Remove the volumes of all pods but these."""
@@ -231,7 +250,7 @@ class RunOptionsGenerator:
                     if not (token_volume.is_automatic(volume) or isinstance(error, UnsupportedError)):
                         raise VolumeError(f"volume {volume.name!r} has no token: {error.message}") from error
                     no_token.append(f"{error.message}; volume {volume.name!r} gets it later")
-        root_ca = {token_volume.ROOT_CA_CONFIG_MAP: self._tokens.root_ca()}
+        root_ca = {token_volume.ROOT_CA_CONFIG_MAP: self._tokens.root_ca(pod.metadata.uid)}
         return replace(found, config_maps={**found.config_maps, **root_ca}, tokens=tokens)
 
     def _network_files(
@@ -277,6 +296,10 @@ class RunOptionsGenerator:
         except H9sError as error:
             raise error_class(error.message) from error
         return {name: obj for name, obj in zip(ordered, found, strict=True) if obj is not None}
+
+
+def _has_tokens(volume: volumes_pb2.Volume) -> bool:
+    return any(source.HasField("service_account_token") for source in volume.projected.sources)
 
 
 def _mounts_token(container: core_pb2.Container) -> bool:

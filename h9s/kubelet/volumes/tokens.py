@@ -6,6 +6,8 @@ A token is replaced only by a newer one, so a pod keeps its token while the apis
 from __future__ import annotations
 
 import asyncio
+import base64
+import json
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -32,8 +34,9 @@ _MAX_RETRY_SECONDS = 30.0
 class TokenReader(Protocol):
     """Gives the volumes of pods what they need to reach the API."""
 
-    def root_ca(self) -> config_pb2.ConfigMap:
-        """What the ConfigMap kube-root-ca.crt has, without reading it."""
+    def root_ca(self, uid: str) -> config_pb2.ConfigMap:
+        """What the ConfigMap kube-root-ca.crt has, without reading it. Until `release`, a change of it counts
+        as one of this pod's tokens."""
         ...
 
     async def get(self, pod: core_pb2.Pod, spec: TokenSpec, *, stored: Callable[[], bytes]) -> bytes:
@@ -64,12 +67,13 @@ class ServiceAccountTokens:
     """Implements `TokenReader`. Renews nothing before `run`."""
 
     def __init__(self, client: Client, *, on_change: Callable[[str], None]) -> None:
-        """`on_change` is called with the uid of a pod that has a new token."""
+        """`on_change` is called with the uid of a pod that has a new token, or gets other authorities."""
         self._client = client
         self._on_change = on_change
         self._tokens: dict[str, dict[TokenSpec, _Token]] = {}
 
-    def root_ca(self) -> config_pb2.ConfigMap:
+    def root_ca(self, uid: str) -> config_pb2.ConfigMap:
+        self._tokens.setdefault(uid, {})
         return config_pb2.ConfigMap(binary_data={ROOT_CA_KEY: self._client.config.ca})
 
     async def get(self, pod: core_pb2.Pod, spec: TokenSpec, *, stored: Callable[[], bytes]) -> bytes:
@@ -78,7 +82,7 @@ class ServiceAccountTokens:
         if token is None:
             # A stored token is due at once: the authority may have changed meanwhile.
             token = _Token(pod, spec, stored())
-            if not token.value:
+            if not token.value or _has_expired(token.value, self._client.clock.wall()):
                 await self._request(token)
             of_pod[spec] = token
         if not token.value and token.error is not None:
@@ -90,9 +94,14 @@ class ServiceAccountTokens:
 
     async def run(self) -> NoReturn:
         """Renew tokens, and ask again for those that are missing, until cancelled."""
+        known_ca = self._client.config.ca
         while True:
             await sleep_until_next(_CHECK_SECONDS)
             now, ca = self._client.clock.wall(), self._client.config.ca
+            if ca != known_ca:
+                known_ca = ca
+                for uid in self._tokens:
+                    self._on_change(uid)
             # By the wall clock, which goes on while the machine sleeps, and may be set back.
             due = [
                 token
@@ -103,14 +112,14 @@ class ServiceAccountTokens:
             await asyncio.gather(*map(self._renew, due))
 
     async def _renew(self, token: _Token) -> None:
-        ca, was_failing = token.ca, token.error is not None
+        was_failing = token.error is not None
         await self._request(token)
         pod = token.pod.metadata
         if token.error is not None and not was_failing:
             logger.warning(
                 "cannot renew the token of pod %s/%s: %s", pod.namespace, pod.name, token.error.message
             )
-        if (token.error is None or token.ca != ca) and pod.uid in self._tokens:
+        if token.error is None and pod.uid in self._tokens:
             self._on_change(pod.uid)
 
     async def _request(self, token: _Token) -> None:
@@ -138,3 +147,12 @@ class ServiceAccountTokens:
         except TimeoutError:
             raise UnavailableError("the apiservers are unavailable") from None
         return answer.token.encode()
+
+
+def _has_expired(token: bytes, now: float) -> bool:
+    """By what the JWT says of itself. One that cannot be read is replaced by the next renewal."""
+    try:
+        claims = json.loads(base64.urlsafe_b64decode(token.split(b".")[1] + b"=="))
+        return bool(claims["exp"] <= now)
+    except (LookupError, TypeError, ValueError):
+        return False

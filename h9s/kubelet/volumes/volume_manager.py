@@ -94,12 +94,16 @@ class VolumeManager:
         return volume_paths
 
     async def refresh(
-        self, pod: core_pb2.Pod, referenced: Referenced, allocatable: Allocatable
+        self,
+        pod: core_pb2.Pod,
+        volumes: Sequence[volumes_pb2.Volume],
+        referenced: Referenced,
+        allocatable: Allocatable,
     ) -> list[VolumeError]:
-        """Update the volumes that show API objects. Returns the errors; a volume with an error stays
+        """Update those of the volumes that show API objects. Returns the errors; a volume with an error stays
         unchanged."""
         faults = []
-        for volume in filter(payload.shows_objects, used_volumes(pod)):
+        for volume in filter(payload.shows_objects, volumes):
             try:
                 files = self._payload(pod, volume, referenced, allocatable)
                 if files != self._written.get(pod.metadata.uid, {}).get(volume.name):

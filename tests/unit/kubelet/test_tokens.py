@@ -8,16 +8,20 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, patch
 
+import jwt
 import pytest
 
 from h9s._pb import access_pb2, core_pb2, volumes_pb2
 from h9s.api import token_volume
+from h9s.client.object_watches import ObjectWatches
 from h9s.errors import ForbiddenError, H9sError, UnsupportedError
+from h9s.kubelet.containers import run_options_generator
 from h9s.kubelet.containers.environment import Referenced, TokenSpec
 from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.runtime import Mount
-from h9s.kubelet.volumes import linux_mounts, sub_paths
+from h9s.kubelet.volumes import linux_mounts, sub_paths, volume_manager
 from h9s.kubelet.volumes.payload import File, payload
 from h9s.kubelet.volumes.tokens import ServiceAccountTokens
 from h9s.testing.fake_api import FakeApi
@@ -81,10 +85,10 @@ def admitted(**spec: Any) -> core_pb2.Pod:
     return pod
 
 
-def with_own_token() -> core_pb2.Pod:
+def with_own_token(seconds: int = 50) -> core_pb2.Pod:
     pod = make_pod()
     token = pod.spec.volumes.add(name="vault").projected.sources.add().service_account_token
-    token.path, token.audience, token.expiration_seconds = "token", "vault", 50
+    token.path, token.audience, token.expiration_seconds = "token", "vault", seconds
     pod.spec.containers[0].volume_mounts.add(name="vault", mount_path="/vault")
     return pod
 
@@ -125,10 +129,58 @@ async def test_a_token_is_renewed_when_the_authorities_change():
         running = asyncio.create_task(tokens.run())
         get = partial(tokens.get, admitted(), TokenSpec("", 3600), stored=bytes)
         assert await get() == b"token-1"
+        tokens.root_ca("without-token")
         client.use(replace(client.config, ca=b"new"))
-        await until(lambda: changed == ["uid-1"], seconds=5)
-        assert (await get(), tokens.root_ca().binary_data["ca.crt"]) == (b"token-2", b"new")
+        await until(lambda: changed == ["uid-1", "without-token", "uid-1"], seconds=5)
+        assert (await get(), tokens.root_ca("uid-1").binary_data["ca.crt"]) == (b"token-2", b"new")
         running.cancel()
+
+
+@pytest.mark.parametrize(
+    ("seconds_left", "refusal", "is_replaced"),
+    [(-1, None, True), (-1, ForbiddenError("no"), False), (60, None, False)],
+)
+@virtual
+async def test_a_stored_token_that_has_expired_is_replaced_before_a_container_starts(
+    seconds_left: int, refusal: H9sError | None, is_replaced: bool
+):
+    api = Issuer()
+    api.refusal = refusal
+    async with new_client(api) as client:
+        stored = jwt.encode({"exp": client.clock.wall() + seconds_left}, "k" * 32).encode()
+        tokens = ServiceAccountTokens(client, on_change=lambda _: None)
+        found = await tokens.get(admitted(), TokenSpec("", 3600), stored=lambda: stored)
+        assert found == (b"token-1" if is_replaced else stored)
+
+
+@virtual
+async def test_a_token_is_renewed_although_another_volume_cannot_be_read(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    node, pod = TokenNode(tmp_path), with_own_token(5)
+    source = pod.spec.volumes.add(name="other").secret
+    source.secret_name, source.optional = "other", True
+    pod.spec.containers[0].volume_mounts.add(name="other", mount_path="/other")
+    async with node:
+        node.put(pod)
+        await until(lambda: bool(node.running()))
+        monkeypatch.setattr(ObjectWatches, "get", AsyncMock(side_effect=ForbiddenError("no key")))
+        await until(lambda: node.shown(volume="vault") == "token-2", seconds=7)
+        await until(lambda: node.warnings("FailedMount") == ["no key"])
+
+
+@virtual
+async def test_a_token_that_could_not_be_written_is_written_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr(run_options_generator, "_RETRY_SECONDS", 1.0)
+    node, pod = TokenNode(tmp_path), with_own_token(5)
+    async with node:
+        node.put(pod)
+        await until(lambda: bool(node.running()))
+        with patch.object(volume_manager, "write_payload", side_effect=OSError("the disk is full")):
+            await until(lambda: bool(node.warnings("FailedMount")), seconds=7)
+        await until(lambda: node.shown(volume="vault") == "token-2", seconds=2)
 
 
 @virtual

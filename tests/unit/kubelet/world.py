@@ -176,7 +176,7 @@ class FakeProbeManager(PodProbeManager):
 class NoTokens:
     """As with apiservers that issue none."""
 
-    def root_ca(self) -> config_pb2.ConfigMap:
+    def root_ca(self, uid: str) -> config_pb2.ConfigMap:
         return config_pb2.ConfigMap(data={"ca.crt": "the CA"})
 
     async def get(self, pod: core_pb2.Pod, spec: TokenSpec, *, stored: Callable[[], bytes]) -> bytes:
