@@ -11,10 +11,10 @@ import logging
 from typing import NoReturn
 
 from h9s._pb.config_pb2 import Secret
-from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject
+from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, is_unknown_kind
 from h9s.client import Client
 from h9s.client.informer import Informer
-from h9s.errors import H9sError
+from h9s.errors import H9sError, InvalidError
 
 logger = logging.getLogger(__name__)
 
@@ -34,7 +34,7 @@ class SecretMetadata:
         """Keep the metadata current until cancelled."""
         while True:
             try:
-                if await self._check_support():
+                if await self.is_supported():
                     await self.informer.run()
                 await asyncio.sleep(_UPGRADE_CHECK_SECONDS)
             except H9sError as error:
@@ -43,16 +43,20 @@ class SecretMetadata:
 
     async def read_dependents(self, owner: ApiObject) -> list[Secret]:
         """The Secrets that refer to the owner now, from an apiserver. Raises H9sError."""
-        if not await self._check_support():
-            return []
-        listing = await self._client.list(Secret, owner.metadata.namespace, metadata_only=True)
+        try:
+            listing = await self._client.list(Secret, owner.metadata.namespace, metadata_only=True)
+        except InvalidError as error:
+            if is_unknown_kind(error):
+                return []
+            raise
         return [
             secret
             for secret in listing.items
             if any(reference.uid == owner.metadata.uid for reference in secret.metadata.owner_references)
         ]
 
-    async def _check_support(self) -> bool:
+    async def is_supported(self) -> bool:
+        """Whether all apiservers are upgraded, so that Secrets can be collected. Raises H9sError."""
         if not self._is_supported:
             self._is_supported = (await self._client.cluster_status()).feature_level >= EXTENSIONS_LEVEL
         return self._is_supported

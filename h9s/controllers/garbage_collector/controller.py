@@ -17,8 +17,9 @@ from h9s.api.kinds import ApiObject, CustomKind, Kind, kind_of
 from h9s.client.cache import custom_key
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch
-from h9s.controllers.decision import NOTHING_TO_DO, Decision
+from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
 from h9s.controllers.garbage_collector.decide import (
+    ORPHAN_FINALIZER,
     OwnerKey,
     OwnerSnapshot,
     decide,
@@ -29,7 +30,7 @@ from h9s.controllers.garbage_collector.decide import (
 
 _SECRET = kind_of(config_pb2.Secret)
 #: When to look again if a source is behind, in seconds.
-_CACHE_SECONDS, _SECRETS_SECONDS = 0.25, 5.0
+_CACHE_SECONDS, _SECRETS_SECONDS, _UPGRADE_SECONDS = 0.25, 5.0, 60.0
 
 
 class GarbageCollector(Controller[OwnerKey]):
@@ -63,11 +64,25 @@ class GarbageCollector(Controller[OwnerKey]):
                 return Decision(requeue_after=_CACHE_SECONDS)
             is_last_step = all(each.metadata.uid in snapshot.waiting for each in snapshot.dependents)
             if is_last_step and self._secrets.revision < revision:
-                secrets = await self._cluster.secrets.read_dependents(owner)
-                if any(secret.metadata.uid not in snapshot.waiting for secret in secrets):
-                    # The informer enqueues the owner when it has them.
-                    return Decision(requeue_after=_SECRETS_SECONDS)
+                decision = await self._wait_for_secrets(owner, snapshot) or decision
         return replace(decision, is_in_cache=not all(map(_is_unseen_by_cache, decision.operations)))
+
+    async def _wait_for_secrets(self, owner: ApiObject, snapshot: OwnerSnapshot) -> Decision | None:
+        """None unless the owner has to wait for Secrets that the informer has not brought. That enqueues the
+        owner when it has them."""
+        is_supported = await self._cluster.secrets.is_supported()
+        if not is_supported and ORPHAN_FINALIZER not in owner.metadata.finalizers:
+            # Its Secrets are deleted after the upgrade.
+            return None
+        secrets = await self._cluster.secrets.read_dependents(owner)
+        if all(secret.metadata.uid in snapshot.waiting for secret in secrets):
+            return None
+        if is_supported:
+            return Decision(requeue_after=_SECRETS_SECONDS)
+        # They would keep their references, and be deleted after the upgrade.
+        message = "its Secrets cannot be orphaned until all apiservers are upgraded"
+        note = EventNote(owner, "Warning", "WaitingForUpgrade", message)
+        return Decision(event_notes=(note,), requeue_after=_UPGRADE_SECONDS)
 
     def _snapshot(self, key: OwnerKey) -> OwnerSnapshot:
         cluster = self._cluster

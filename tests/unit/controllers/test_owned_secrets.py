@@ -37,15 +37,23 @@ async def decided(api: FakeApi, owner: Any, *, level: int) -> Decision:
 
 
 @pytest.mark.parametrize(
-    ("has_secret", "level", "is_released"),
-    [(True, EXTENSIONS_LEVEL, False), (False, EXTENSIONS_LEVEL, True), (True, EXTENSIONS_LEVEL - 1, True)],
+    ("finalizer", "has_secret", "level", "is_released"),
+    [
+        ("orphan", True, EXTENSIONS_LEVEL, False),
+        ("orphan", False, EXTENSIONS_LEVEL, True),
+        ("foregroundDeletion", True, EXTENSIONS_LEVEL, False),
+        # During an upgrade, only an orphan must not keep its reference: it would be deleted afterwards.
+        ("orphan", True, EXTENSIONS_LEVEL - 1, False),
+        ("orphan", False, EXTENSIONS_LEVEL - 1, True),
+        ("foregroundDeletion", True, EXTENSIONS_LEVEL - 1, True),
+    ],
 )
 @virtual
 async def test_an_owner_waits_for_secrets_that_the_watch_has_not_brought(
-    has_secret: bool, level: int, is_released: bool
+    finalizer: str, has_secret: bool, level: int, is_released: bool
 ):
     api = FakeApi()
-    owner = config_pb2.ConfigMap(metadata=metadata("owner", finalizers=["orphan"]))
+    owner = config_pb2.ConfigMap(metadata=metadata("owner", finalizers=[finalizer]))
     owner.metadata.deletion_timestamp.seconds = 1
     if has_secret:
         api.objects.put(
@@ -55,6 +63,7 @@ async def test_an_owner_waits_for_secrets_that_the_watch_has_not_brought(
     decision = await decided(api, owner, level=level)
     assert [each.verb for each in decision.operations] == ([api_pb2.Operation.UPDATE] if is_released else [])
     assert (decision.requeue_after is None) is is_released
+    assert bool(decision.event_notes) is (level < EXTENSIONS_LEVEL and not is_released)
 
 
 @virtual
