@@ -18,6 +18,7 @@ from h9s.errors import (
     FutureRevisionError,
     H9sError,
     InternalError,
+    InvalidError,
     NotFoundError,
     OverloadedError,
     RequestExpiredError,
@@ -49,8 +50,22 @@ def format_error(error: H9sError) -> str:
     """Return the message for stderr."""
     if isinstance(error, _FROM_SERVER):
         return f"Error from server ({error.reason}): {printable(error.message)}"
+    if isinstance(error, InvalidError) and (resource := _too_new_resource(error.message)):
+        return f"error: the apiserver is too old for {resource}: upgrade it"
     hint = _resource_version_hint(error.message) if isinstance(error, FutureRevisionError) else ""
     return f"error: {printable(error.message)}{hint}"
+
+
+def _too_new_resource(message: str) -> str:
+    """Return the built-in resource of which an apiserver says that it does not know it, or ""."""
+    from h9s.api.kinds import KINDS
+
+    for kind in KINDS:
+        name = f"{kind.kind}.{kind.group}" if kind.group else kind.kind
+        on_write = f"{kind.message.DESCRIPTOR.full_name!r} is not a kind of object"
+        if kind.feature_level and message.startswith((f"unknown kind {name!r}", on_write)):
+            return kind.resource
+    return ""
 
 
 def _resource_version_hint(message: str) -> str:

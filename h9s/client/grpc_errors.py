@@ -46,6 +46,7 @@ _NOT_VALID_NOW = {
 }
 #: What gRPC says, with the code INTERNAL, of a write on a call whose connection is gone.
 _BROKEN_CALL = "Internal error from Core"
+_UNKNOWN_METHOD = "Method not found!"
 #: What it says if a connection ends during the TLS handshake, and of a key that it cannot use. A server that
 #: does not accept a client's certificate only closes the connection.
 _HANDSHAKE_FAILED = ("Socket closed", "Connection reset by peer", "Failed to create security handshaker")
@@ -101,6 +102,8 @@ def error_of_call(error: grpc.aio.AioRpcError, server: str) -> H9sError:
     details = error.details() or error.code().name
     if details == _BROKEN_CALL:
         return UnavailableError(f"{server}: the connection broke")
+    if details == _UNKNOWN_METHOD:
+        return UnsupportedError(f"{server} is too old for this request: upgrade it")
     if error.code() is grpc.StatusCode.UNAVAILABLE and _NO_CONNECTION in details:
         reason = details.partition("last error: ")[2] or details
         if any(sign in details for sign in _NOT_TRUSTED):

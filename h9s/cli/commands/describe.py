@@ -14,7 +14,14 @@ from h9s.cli.describe.describer import describe
 from h9s.cli.describe.related import read_related
 from h9s.cli.history.revisions import parse_past_options, past_options, revision_at
 from h9s.cli.options import command, pass_session, selector_option
-from h9s.cli.resources.read import Query, ReadResult, check_query, read_target, read_targets_or_errors
+from h9s.cli.resources.read import (
+    Query,
+    ReadResult,
+    check_query,
+    nothing_found,
+    read_target,
+    read_targets_or_errors,
+)
 from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session
 from h9s.errors import ForbiddenError
@@ -55,8 +62,7 @@ def COMMAND(
         found = await _read(client, wanted, replace(query, revision=revision))
         objects = [message for each in found for message in each.objects]
         if not objects:
-            where = "" if all_namespaces else f" in {session.namespace} namespace."
-            click.echo(f"No resources found{where}", err=True)
+            click.echo(nothing_found(found, query.namespace), err=True)
         related = await gather_bounded(read_related(client, message, revision) for message in objects)
         texts = [describe(message, each, session.now) for message, each in zip(objects, related, strict=True)]
         click.echo("\n\n".join(texts), nl=False)

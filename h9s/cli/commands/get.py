@@ -26,7 +26,7 @@ from h9s.cli.options import (
 from h9s.cli.printers.formats import Format, FormatType
 from h9s.cli.printers.objects import print_objects
 from h9s.cli.printers.table_printer import TableOptions, TablePrinter
-from h9s.cli.resources.read import Query, ReadResult, check_query, read_target_or_error
+from h9s.cli.resources.read import Query, ReadResult, check_query, nothing_found, read_target_or_error
 from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session
 from h9s.errors import NotFoundError, UsageError
@@ -173,6 +173,7 @@ def _printer(
 
         return template_printer(output, headers=style.headers, single=single)
     printer = TablePrinter(style, clock=session.clock)
+    namespace = "" if style.namespaces else session.namespace
 
     def show(found: Sequence[ReadResult], final: bool) -> None:
         objects: list[ApiObject] = [message for each in found for message in each.objects]
@@ -185,15 +186,9 @@ def _printer(
             else:
                 print_objects(objects, output, single=False)
         else:
-            printer.show(found, empty_message=_nothing_found(session, style) if final else "")
+            printer.show(found, empty_message=nothing_found(found, namespace) if final else "")
 
     return show
-
-
-def _nothing_found(session: Session, style: TableOptions) -> str:
-    return (
-        "No resources found" if style.namespaces else f"No resources found in {session.namespace} namespace."
-    )
 
 
 def sort_objects(objects: Sequence[ApiObject], path: str) -> tuple[ApiObject, ...]:

@@ -12,6 +12,7 @@ from h9s.cli.completion import complete_targets
 from h9s.cli.errors import CommandError
 from h9s.cli.options import HowbectlCommand, command, object_output_option, pass_session, selector_option
 from h9s.cli.printers.objects import object_name, print_objects, print_reports
+from h9s.cli.printers.tables import printable
 from h9s.cli.resources.labels import KeyChanges, is_change, parse_changes
 from h9s.cli.resources.read import Query, check_query, read_targets
 from h9s.cli.resources.targets import parse_targets
@@ -95,7 +96,7 @@ def _print_values(messages: Sequence[ApiObject], field: str) -> None:
             click.echo(f"{object_name(message)}:")
         indent = " " if len(messages) > 1 else ""
         for key, value in sorted(getattr(message.metadata, field).items()):
-            click.echo(f"{indent}{key}={value}")
+            click.echo(f"{indent}{key}={printable(value)}")
 
 
 def _change_metadata(changes: KeyChanges, message: ApiObject, field: str, overwrite: bool) -> None:

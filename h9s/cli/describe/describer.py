@@ -37,7 +37,6 @@ from h9s.cli.describe import (
 )
 from h9s.cli.describe.description import Description, Section
 from h9s.cli.describe.related import Related
-from h9s.cli.printers.tables import printable
 
 _Part = Callable[[Description, Any], None]
 
@@ -80,7 +79,7 @@ def _describe_fields(description: Description, message: ApiObject) -> None:
 
 def _add_fields(section: Section, fields: Mapping[str, Any]) -> None:
     for name, value in fields.items():
-        title = printable(_title(name))
+        title = _title(name)
         if isinstance(value, dict):
             _add_fields(section.add_section(title), value)
         elif isinstance(value, list):
@@ -99,7 +98,7 @@ def _add_list(section: Section, title: str, values: list[Any]) -> None:
 
 
 def _text(value: Any) -> str:
-    return printable(value if isinstance(value, str) else json.dumps(value, ensure_ascii=False))
+    return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
 
 def _title(name: str) -> str:

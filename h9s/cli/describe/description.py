@@ -14,7 +14,7 @@ from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.names import LAST_APPLIED
 from h9s.api.objects import controller_of
 from h9s.cli.describe.related import Related
-from h9s.cli.printers.tables import ColumnWidths
+from h9s.cli.printers.tables import ColumnWidths, printable
 
 _INDENT = "  "
 
@@ -57,7 +57,7 @@ class Section:
         self._entries.append((key, _Table(ColumnWidths().align([header, rule, *rows]))))
 
     def lines(self, indent: str = "") -> list[str]:
-        """Return the text, line by line."""
+        """Return the text, line by line, with control characters written out."""
         widths = [len(key) for key, value in self._entries if not isinstance(value, Section)]
         width = max(widths, default=0) + 3
         result: list[str] = []
@@ -69,7 +69,7 @@ class Section:
             else:
                 result.append((indent + title.ljust(width) + value[0]).rstrip())
                 result.extend((indent + " " * width + line).rstrip() for line in value[1:])
-        return result
+        return [printable(line) for line in result]
 
 
 class _Table(Section):

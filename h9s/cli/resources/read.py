@@ -62,6 +62,12 @@ def check_query(targets: Sequence[Target], query: Query) -> None:
         raise UsageError("an object's name is unique only in its namespace: leave out -A or the name")
 
 
+def nothing_found(results: Sequence[ReadResult], namespace: str) -> str:
+    """Return the message for empty results. `namespace`: "" for all."""
+    is_scoped = namespace and any(each.target.kind.namespaced for each in results)
+    return f"No resources found in {namespace} namespace." if is_scoped else "No resources found"
+
+
 async def as_served(client: Client, cls: ClassOrKind[M], stored: Sequence[M]) -> Sequence[M]:
     """Return stored objects in the version of a custom kind that has its definition; others as they are."""
     if not isinstance(cls, CustomKind) or cls.definition is None:

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from h9s.client.transport import RefusedCertificateError
+from h9s.errors import InvalidError
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.objects import pod
@@ -222,3 +223,30 @@ def test_an_expired_certificate_is_named_first(
     said = howbectl("get pods").stderr
     assert said.startswith(f"error: {cause}")
     assert "howbectl user issue" in said
+
+
+@pytest.mark.parametrize(
+    "answer",
+    ["unknown kind 'User.h9s.io'; `howbectl api-resources`", "'h9s.v1.User' is not a kind of object"],
+)
+def test_an_apiserver_without_a_built_in_kind_is_called_too_old(
+    cluster: FakeCluster, howbectl: Howbectl, monkeypatch: pytest.MonkeyPatch, answer: str
+) -> None:
+    async def refuse(*arguments: object, timeout: float) -> None:
+        raise InvalidError(answer)
+
+    monkeypatch.setattr(cluster, "unary", refuse)
+    assert howbectl("user list").stderr == "error: the apiserver is too old for users.h9s.io: upgrade it\n"
+
+
+@pytest.mark.parametrize("line", ["describe pod web", "annotate pod web --list", "set env pod/web --list"])
+def test_the_text_of_an_object_cannot_control_the_terminal(
+    cluster: FakeCluster, howbectl: Howbectl, line: str
+) -> None:
+    odd, text = pod(), "a\x1b]0;title\x07"
+    odd.metadata.annotations["note"] = text
+    odd.spec.containers[0].env.add(name="NOTE", value=text)
+    cluster.put(odd)
+    shown = howbectl(line).stdout
+    assert "a\\x1b]0;title\\x07" in shown
+    assert "\x1b" not in shown

@@ -145,7 +145,8 @@ def test_no_resources_is_a_message_on_stderr(howbectl: Howbectl) -> None:
     result = howbectl("get pods")
     assert (result.exit_code, result.stdout) == (0, "")
     assert result.stderr == "No resources found in default namespace.\n"
-    assert howbectl("get pods -A").stderr == "No resources found\n"
+    for line in ("get pods -A", "get crd", "describe users"):
+        assert howbectl(line).stderr == "No resources found\n"
 
 
 def test_missing_objects_are_errors_and_others_are_printed(cluster: FakeCluster, howbectl: Howbectl) -> None:

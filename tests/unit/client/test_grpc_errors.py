@@ -8,6 +8,7 @@ from h9s.client.grpc_errors import translate
 from h9s.client.transport import UntrustedServerError
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
+from h9s.errors import UnsupportedError
 
 CONFIG = ClientConfig(servers=("a:1",), ca=b"", certificate=b"", key=b"")
 
@@ -23,3 +24,11 @@ def test_a_wrong_clock_is_named(fault, words):
     translated = translate(error, "a:1", CONFIG, clock=SystemClock())
     assert isinstance(translated, UntrustedServerError)
     assert translated.message == f"the certificate of a:1 {words}, or this machine's clock is wrong"
+
+
+def test_a_server_without_the_method_is_called_too_old():
+    nothing = grpc.aio.Metadata()
+    error = grpc.aio.AioRpcError(grpc.StatusCode.UNIMPLEMENTED, nothing, nothing, details="Method not found!")
+    translated = translate(error, "a:1", CONFIG, clock=SystemClock())
+    assert isinstance(translated, UnsupportedError)
+    assert translated.message == "a:1 is too old for this request: upgrade it"

@@ -26,6 +26,7 @@ from h9s.cli.options import (
     pass_session,
     selector_option,
 )
+from h9s.cli.printers.tables import printable
 from h9s.cli.resources.labels import is_change, parse_changes
 from h9s.cli.resources.read import get_object
 from h9s.cli.session import Session
@@ -158,7 +159,7 @@ def _show(objects: Iterable[ApiObject], pattern: str) -> None:
         for container in matching_containers(message, pattern):
             click.echo(f"# {kind_of(message).kind} {message.metadata.name}, container {container.name}")
             for variable in container.env:
-                click.echo(_text(variable))
+                click.echo(printable(_text(variable)))
 
 
 def _text(variable: core_pb2.EnvVar) -> str:
