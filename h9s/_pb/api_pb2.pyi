@@ -538,7 +538,8 @@ class CommitResponse(_message.Message):
     @_builtins.property
     def objects(self) -> _containers.RepeatedCompositeFieldContainer[Global___Object]:
         """One per operation, in order. DELETE: the last state if it is gone, else the object with its
-        deletionTimestamp. Without `value` where a replayed answer's state has been compacted.
+        deletionTimestamp. Without `value` where a replayed answer's state has been compacted, and for
+        the custom objects beyond 4 MiB that were not created or replaced.
         """
 
     @_builtins.property

@@ -7,6 +7,7 @@ are selected by name, namespace and the `selectableFields` of their definition.
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 from dataclasses import dataclass
 from functools import lru_cache
 
@@ -90,9 +91,11 @@ class FieldSelector:
 
     def matches(self, message: ApiObject) -> bool:
         """Whether the object meets every requirement; a field that it cannot have counts as ""."""
+        if isinstance(message, extensions_pb2.CustomObject):
+            texts = field_texts(message, {each.path for each in self.requirements})
+            return all((texts[each.path] == each.value) is each.equal for each in self.requirements)
         return all(
-            (field_text(message, requirement.path) == requirement.value) is requirement.equal
-            for requirement in self.requirements
+            (_field_text(message, each.path) == each.value) is each.equal for each in self.requirements
         )
 
     def __bool__(self) -> bool:
@@ -102,12 +105,24 @@ class FieldSelector:
         return ",".join(map(str, self.requirements))
 
 
-def field_text(message: ApiObject, path: str) -> str:
+def is_in_content(path: str) -> bool:
+    """Whether a custom object has this field in its JSON."""
+    return path.partition(".")[0] not in _NOT_CONTENT
+
+
+def field_texts(message: extensions_pb2.CustomObject, paths: Collection[str]) -> dict[str, str]:
+    """The scalars at these paths, as selectors see them. Parses the content once, if a path is in it."""
+    content = content_of(message) if any(map(is_in_content, paths)) else {}
+    return {
+        path: _content_text(content, path) if is_in_content(path) else _field_text(message, path)
+        for path in paths
+    }
+
+
+def _field_text(message: ApiObject, path: str) -> str:
     """The scalar at a path, as text: `true` and `false` for booleans, "" where there is none."""
     if path == "source" and isinstance(message, core_pb2.Event):
         return message.source.component or message.reporting_component
-    if isinstance(message, extensions_pb2.CustomObject) and path.partition(".")[0] not in _NOT_CONTENT:
-        return _content_text(message, path)
     attributes = _attributes(message.DESCRIPTOR, path)
     if attributes is None:
         return ""
@@ -121,15 +136,9 @@ def _text(value: object) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def _content_text(message: extensions_pb2.CustomObject, path: str) -> str:
-    value = value_at(_parsed(message.content), field_names(path))
+def _content_text(content: object, path: str) -> str:
+    value = value_at(content, field_names(path))
     return _text(value) if isinstance(value, str | int) else ""
-
-
-@lru_cache(maxsize=1)
-def _parsed(content: bytes) -> object:
-    """The requirements of a selector share it."""
-    return content_of(extensions_pb2.CustomObject(content=content))
 
 
 def _selectable_paths(kind: CustomKind) -> tuple[str, ...]:

@@ -284,7 +284,12 @@ class ApiServer:
             request_timeout=timings.request_timeout_ms / 1000,
         )
         objects = ObjectsService(
-            self._store, committer=self._committer, hub=self._hub, encryption=self._encryption, **common
+            self._store,
+            committer=self._committer,
+            hub=self._hub,
+            encryption=self._encryption,
+            workers=self._workers,
+            **common,
         )
         nodes = NodesService(
             self._monitor,

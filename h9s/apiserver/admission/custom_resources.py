@@ -14,10 +14,11 @@ from typing import TypeVar
 from h9s._pb import api_pb2
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition, CustomResourceDefinitionVersion
 from h9s.api.custom_kinds import DEFINITION, CustomKinds, kind_of_definition, version_of
-from h9s.api.custom_resources import definitions, objects, versions
+from h9s.api.custom_resources import definitions, objects, scale, versions
 from h9s.api.kinds import ApiObject, CustomKind, unknown_kind
 from h9s.api.objects import encode, parse_key
 from h9s.apiserver import errors
+from h9s.apiserver.auth.subresources import changes_other_fields
 from h9s.apiserver.commit.deferred_calls import DeferredCalls
 from h9s.apiserver.commit.extensions import Extensions, answer_of
 from h9s.apiserver.commit.object_metadata import NAMESPACE
@@ -80,8 +81,13 @@ class CustomResources:
             faults += definitions.name_conflicts(new, [_definition(kind) for kind in others.values()])
         if not faults and definitions.schemas_changed(new, old):
             spec = encode(CustomResourceDefinition(spec=new.spec))
+            stored = b"" if old is None else encode(CustomResourceDefinition(spec=old.spec))
             faults += self._in_worker(
-                f"definition/{new.metadata.name}", _DEFINITION_SECONDS, definitions.check_schemas, spec
+                f"definition/{new.metadata.name}",
+                _DEFINITION_SECONDS,
+                definitions.check_schemas,
+                spec,
+                stored,
             )
         if faults:
             raise errors.invalid(DEFINITION, new.metadata.name, faults)
@@ -158,6 +164,16 @@ class CustomResources:
         if new.content != old.content:
             new.metadata.generation = old.metadata.generation + 1
 
+    def require_only_scaled(self, kind: CustomKind, sent: ApiObject, stored: ApiObject) -> None:
+        """Raise InvalidError if the contents differ in more than the replicas. Both are normalized, and in a
+        version that has the scale subresource."""
+        new, old = _custom(sent), _custom(stored)
+        version = CustomResourceDefinitionVersion(subresources=_version(kind, new).subresources)
+        if not self._on_json(
+            kind, _only_replicas_differ, version.SerializeToString(), new.content, old.content
+        ):
+            raise changes_other_fields(kind, "scale")
+
     def with_status(self, kind: CustomKind, stored: ApiObject, sent: ApiObject) -> CustomObject:
         """A copy of `stored` with the status of `sent`."""
         merged = copy.deepcopy(_custom(stored))
@@ -218,9 +234,13 @@ class CustomResources:
 
     def _status_from(self, kind: CustomKind, content: bytes, source: bytes) -> bytes:
         """The content with the status of another."""
-        if len(content) + len(source) <= _INLINE_JSON_BYTES:
-            return objects.with_status(content, source)
-        return self._in_worker(kind.resource, _OBJECT_SECONDS, objects.with_status, content, source)
+        return self._on_json(kind, objects.with_status, content, source)
+
+    def _on_json(self, kind: CustomKind, function: Callable[..., T], *arguments: bytes) -> T:
+        """Call a function that only parses and writes its arguments; in a worker if they are large."""
+        if sum(map(len, arguments)) <= _INLINE_JSON_BYTES:
+            return function(*arguments)
+        return self._in_worker(kind.resource, _OBJECT_SECONDS, function, *arguments)
 
     def _in_worker(self, queue: str, seconds: float, function: Callable[..., T], *arguments: object) -> T:
         run = partial(self._extensions.workers.run, function, *arguments, seconds=seconds, queue=queue)
@@ -231,6 +251,11 @@ class CustomResources:
                 f"{queue}: checking the schema's patterns and rules was {error.message}; simplify them, or "
                 "limit the values with maxLength and maxItems"
             ) from error
+
+
+def _only_replicas_differ(version: bytes, new: bytes, old: bytes) -> bool:
+    declared = CustomResourceDefinitionVersion.FromString(version)
+    return scale.only_replicas_differ(declared, CustomObject(content=new), CustomObject(content=old))
 
 
 def _custom(obj: ApiObject) -> CustomObject:

@@ -7,7 +7,6 @@ from typing import Any
 
 from h9s._pb import extensions_pb2
 from h9s.api.custom_kinds import version_of
-from h9s.api.custom_resources.scale import only_replicas_differ
 from h9s.api.kinds import ApiObject, CustomKind, Kind
 from h9s.errors import InvalidError
 
@@ -31,20 +30,29 @@ def reserved_changes(kind: Kind, new: Any, old: Any) -> list[str]:
 
 
 def require_within(subresource: str, kind: Kind, new: ApiObject, old: ApiObject) -> None:
-    """Raise InvalidError if the kind has no such subresource, or the update changes anything else. Custom
-    objects must be in the same version, and have its defaults."""
-    if isinstance(new, extensions_pb2.CustomObject) and isinstance(old, extensions_pb2.CustomObject):
-        is_within = _only_scales(subresource, kind, new, old)
+    """Raise InvalidError if the kind has no such subresource, or the update changes anything else.
+
+    The content of a custom object is not compared here, since that takes long: see `CustomResources`.
+    """
+    if isinstance(new, extensions_pb2.CustomObject):
+        if subresource != "scale" or not _has_scale(kind, new):
+            raise _unknown(kind, subresource)
+        is_within = True
     elif field := _FIELDS.get((kind.kind, subresource)):
         is_within = _spec_without(new, field) == _spec_without(old, field)
     else:
         raise _unknown(kind, subresource)
     if not is_within or _metadata(new, subresource) != _metadata(old, subresource):
-        raise InvalidError(
-            f"an update of {kind.plural}/{subresource} cannot change other fields of the {kind.kind}"
-        )
+        raise changes_other_fields(kind, subresource)
     if subresource == "binding" and not _binds(new, old):
         raise InvalidError("a binding gives a node to a pod that has none, and removes no annotations")
+
+
+def changes_other_fields(kind: Kind, subresource: str) -> InvalidError:
+    """The error of an update that is not within its subresource."""
+    return InvalidError(
+        f"an update of {kind.plural}/{subresource} cannot change other fields of the {kind.kind}"
+    )
 
 
 def _binds(new: Any, old: Any) -> bool:
@@ -52,19 +60,10 @@ def _binds(new: Any, old: Any) -> bool:
     return bool(new.spec.node_name) and not old.spec.node_name and keeps_annotations
 
 
-def _only_scales(
-    subresource: str, kind: Kind, new: extensions_pb2.CustomObject, old: extensions_pb2.CustomObject
-) -> bool:
+def _has_scale(kind: Kind, obj: extensions_pb2.CustomObject) -> bool:
     definition = kind.definition if isinstance(kind, CustomKind) else None
-    version = definition and version_of(definition, new.api_version)
-    if (
-        subresource != "scale"
-        or definition is None
-        or version is None
-        or not version.subresources.HasField("scale")
-    ):
-        raise _unknown(kind, subresource)
-    return only_replicas_differ(version, new, old)
+    version = definition and version_of(definition, obj.api_version)
+    return version is not None and version.subresources.HasField("scale")
 
 
 def _spec_without(obj: Any, field: str) -> object:

@@ -9,6 +9,7 @@ from typing import NamedTuple, TypeAlias
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, log_pb2
+from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api.kinds import ALL_KINDS_LEVEL
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.auth.tokens import Tokens
@@ -16,6 +17,8 @@ from h9s.apiserver.commit.deferred_calls import DeferredCalls
 from h9s.apiserver.commit.extensions import Extensions
 from h9s.errors import H9sError
 from h9s.pki import Identity
+
+CUSTOM_OBJECT_URL = "type.googleapis.com/" + CustomObject.DESCRIPTOR.full_name
 
 
 class OperationResult(NamedTuple):

@@ -19,11 +19,18 @@ from contextlib import suppress
 from typing import TypeAlias, cast
 
 from h9s._pb import api_pb2, log_pb2
-from h9s._pb.extensions_pb2 import CustomObject
-from h9s.api.kinds import KINDS, RBAC_GROUP, Kind
+from h9s.api.custom_kinds import DEFINITION
+from h9s.api.kinds import KINDS, RBAC_GROUP, Kind, is_custom_group
 from h9s.apiserver.admission.role_warnings import role_warnings
 from h9s.apiserver.admission.token_secrets import fill_token_secrets
-from h9s.apiserver.commit.context import Context, OperationResult, Prepared, PreparedTransaction, Rejection
+from h9s.apiserver.commit.context import (
+    CUSTOM_OBJECT_URL,
+    Context,
+    OperationResult,
+    Prepared,
+    PreparedTransaction,
+    Rejection,
+)
 from h9s.apiserver.commit.creates import Creates
 from h9s.apiserver.commit.deferred_calls import AnswerPendingError
 from h9s.apiserver.commit.deletes import add_check, add_delete
@@ -44,7 +51,8 @@ _STEP_OPERATIONS_WITH_CALLS = 10
 #: Each of these is a step of its own: a schema may take 5 ms, and the check of a role or binding as long.
 _SLOW_TYPES = frozenset(
     {
-        "type.googleapis.com/" + CustomObject.DESCRIPTOR.full_name,
+        CUSTOM_OBJECT_URL,
+        DEFINITION.type_url,
         *(kind.type_url for kind in KINDS if kind.group == RBAC_GROUP),
     }
 )
@@ -68,7 +76,14 @@ def needs_pauses(operations: Sequence[api_pb2.Operation], *, has_calls: bool) ->
     """Whether building all of them at once could stop the event loop for too long."""
     if len(operations) > (_STEP_OPERATIONS_WITH_CALLS if has_calls else _MAX_UNINTERRUPTED_OPERATIONS):
         return True
-    return len(operations) > 2 and any(each.object.type_url in _SLOW_TYPES for each in operations)
+    return len(operations) > 2 and any(map(_is_slow, operations))
+
+
+def _is_slow(operation: api_pb2.Operation) -> bool:
+    if type_url := operation.object.type_url:
+        return type_url in _SLOW_TYPES
+    # A short key can name a large object.
+    return is_custom_group(operation.key.group) or operation.key.kind == DEFINITION.kind
 
 
 def run_steps(steps: BuildSteps) -> Prepared:
@@ -93,7 +108,7 @@ def build_in_steps(operations: Sequence[api_pb2.Operation], view: View, context:
         if len(operations) > MAX_OPERATIONS:
             raise TooLargeError(f"the commit has {len(operations)} operations; the limit is {MAX_OPERATIONS}")
         for index, operation in enumerate(operations):
-            if index and (not index % step or operation.object.type_url in _SLOW_TYPES):
+            if index and (not index % step or _is_slow(operation)):
                 yield
             if calls is None:
                 _add(draft, creates, index, operation)

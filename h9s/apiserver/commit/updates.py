@@ -38,6 +38,10 @@ def add_update(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
         old = draft.custom.in_version_of(kind, stored, sent)
     new = _updated(draft, operation, kind, sent, old, has_revision=has_revision)
     draft.authorize_change(index, operation, kind, new, old)
+    # A gateway makes the object from the subresource itself.
+    is_scaling = operation.subresource and not status_only and draft.context.caller.request is None
+    if is_scaling and isinstance(kind, CustomKind):
+        draft.custom.require_only_scaled(kind, new, old)
     dynamic = draft.dynamic
     if dynamic is not None and dynamic.may_mutate(Change(index, operation, kind, new, old)):
         mutated = dynamic.mutate(Change(index, operation, kind, new, old, key.revision))

@@ -12,8 +12,9 @@ from h9s.api.objects import encode, from_any
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorization import sees_only_metadata
 from h9s.apiserver.auth.authorizer import Authorizer
-from h9s.apiserver.commit.context import OperationResult
+from h9s.apiserver.commit.context import CUSTOM_OBJECT_URL, OperationResult
 from h9s.apiserver.commit.targets import target_of
+from h9s.apiserver.reads.listing import MAX_PAGE_BYTES
 from h9s.apiserver.reads.metadata_only import metadata_only
 from h9s.errors import H9sError
 from h9s.pki import ROLE_COMPONENT, ROLE_USER, Identity
@@ -36,6 +37,8 @@ def visible_results(
     and so do all that are `replayed`: their operations need not be those that succeeded. For these it raises
     ForbiddenError if the operations are not allowed.
     """
+    if len(results) > 1:
+        results = _bounded(operations, results)
     if caller.role == ROLE_USER:
         if not replayed and (caller.request is not None or all(map(_shows_object, operations))):
             return results
@@ -55,6 +58,20 @@ def visible_results(
             for result in results
         ]
     return results
+
+
+def _bounded(
+    operations: Sequence[api_pb2.Operation], results: Sequence[OperationResult]
+) -> Sequence[OperationResult]:
+    """Without the custom objects beyond the size of a list's page, unless the caller has sent them. A small
+    commit that deletes a hundred can have an answer of 150 MB, which no client would take."""
+    bounded, size = list(results), 0
+    for index, result in enumerate(results):
+        if result.type_url == CUSTOM_OBJECT_URL and operations[index].verb not in (_Op.CREATE, _Op.UPDATE):
+            size += len(result.value)
+            if size > MAX_PAGE_BYTES:
+                bounded[index] = result._replace(value=b"")
+    return bounded
 
 
 def _shows_object(operation: api_pb2.Operation) -> bool:

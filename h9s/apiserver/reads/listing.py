@@ -12,7 +12,7 @@ import binascii
 from typing import NamedTuple
 
 from h9s._pb import api_pb2
-from h9s.apiserver.reads.selection import Selection, type_url_of_key
+from h9s.apiserver.reads.selection import Selection, is_custom_key, type_url_of_key
 from h9s.apiserver.secret_encryption import NO_ENCRYPTION, SecretEncryption
 from h9s.errors import CompactedError, InvalidError
 from h9s.store.history_view import OldRevisionView
@@ -111,7 +111,11 @@ async def fill_page(
             if not selection.covers(stored.key):
                 continue
             item = encryption.decrypt(stored)
-            if selection.selects is not None and not selection.selects(item):
+            if selection.custom is not None and is_custom_key(item.key):
+                is_selected = await selection.custom.selected(item) is not None
+            else:
+                is_selected = selection.selects is None or selection.selects(item)
+            if not is_selected:
                 after = item.key
                 continue
             if not remaining or size > MAX_PAGE_BYTES:

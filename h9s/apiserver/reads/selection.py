@@ -1,6 +1,6 @@
 """Which objects a List or a Watch selects: a key or a collection, with label and field selectors.
 
-Pure. Stored bytes are decoded only for selectors, and once for all requests.
+Stored bytes are decoded only for selectors, and once for all requests. Custom objects: see `custom_objects`.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from h9s.api.labels import Selector
 from h9s.api.objects import collection_prefix, decode, encode, object_key, parse_key
 from h9s.apiserver.auth.authorization import hidden_kinds, may_read_custom_objects, sees_only_metadata
 from h9s.apiserver.errors import require_scope
+from h9s.apiserver.reads.custom_objects import CustomObjectFilter, CustomObjectReads
 from h9s.apiserver.reads.metadata_only import metadata_only as metadata_only_of
 from h9s.errors import InvalidError
 from h9s.pki import Identity
@@ -49,12 +50,14 @@ class Selection:
 
     `prefix`: of all keys; with `exact`, the only key. `selects`: whether a value is selected; None: all are.
     `node_name`: only pods of this node are selected; "": the node does not matter. `custom_kind`: the
-    kind, if it is one; a watch ends with its definition.
+    kind, if it is one; a watch ends with its definition. `custom`: selects custom objects in place of
+    `selects`; None if there are none, or outside the event loop.
     """
 
     __slots__ = (
         "_hidden",
         "_hides_custom",
+        "custom",
         "custom_kind",
         "exact",
         "metadata_only",
@@ -74,11 +77,13 @@ class Selection:
         node_name: str = "",
         metadata_only: bool = False,
         custom_kind: CustomKind | None = None,
+        custom: CustomObjectFilter | None = None,
     ) -> None:
         """`hidden`: prefixes of keys that the caller may not read. `hides_custom`: nor any custom objects."""
         self._hides_custom = hides_custom
         self.metadata_only = metadata_only
         self.custom_kind = custom_kind
+        self.custom = custom
         self.node_name = node_name
         self.prefix = prefix
         self.exact = exact
@@ -94,7 +99,7 @@ class Selection:
         """Whether the key may be selected and read by the caller. If not, its value need not be decrypted."""
         if self.exact:
             return key == self.prefix
-        if self._hides_custom and not key.startswith(_BUILT_IN_PREFIXES):
+        if self._hides_custom and is_custom_key(key):
             return False
         return key.startswith(self.prefix) and not key.startswith(self._hidden)
 
@@ -110,6 +115,7 @@ def select(
     fields: str,
     caller: Identity,
     objects: ObjectCache,
+    custom_reads: CustomObjectReads | None = None,
     kind: Kind | None = None,
     metadata_only: bool = False,
 ) -> Selection:
@@ -119,6 +125,9 @@ def select(
     kind = kind or (kind_by(key.group, key.kind) if key.kind else None)
     predicate = _predicate(label_selector, field_selector, objects)
     metadata_only = metadata_only or sees_only_metadata(caller, kind)
+    custom = None
+    if custom_reads is not None and (kind is None or isinstance(kind, CustomKind)):
+        custom = CustomObjectFilter(custom_reads, label_selector, field_selector)
     if kind is None:
         if key.group or key.namespace or key.name:
             raise InvalidError("a key without a kind means every object: leave out group, namespace and name")
@@ -129,6 +138,7 @@ def select(
             hidden=tuple(map(collection_prefix, (*hidden_kinds(caller), *too_new))),
             hides_custom=key.feature_level < EXTENSIONS_LEVEL or not may_read_custom_objects(caller),
             metadata_only=metadata_only,
+            custom=custom,
         )
     field_selector.check(kind)
     if key.name or key.namespace:
@@ -140,7 +150,13 @@ def select(
         node_name=_node_name(field_selector) if kind is POD and not key.name else "",
         metadata_only=metadata_only,
         custom_kind=kind if isinstance(kind, CustomKind) else None,
+        custom=custom,
     )
+
+
+def is_custom_key(key: str) -> bool:
+    """Whether a custom object is stored under this key."""
+    return not key.startswith(_BUILT_IN_PREFIXES)
 
 
 def without_content(found: KeyValue) -> KeyValue:

@@ -18,10 +18,10 @@ from h9s.api.kinds import RBAC_GROUP, unknown_kind
 from h9s.api.objects import encode, from_any, object_key
 from h9s.apiserver import metrics
 from h9s.apiserver.reads.listing import write_object
-from h9s.apiserver.reads.selection import POD, Selection
+from h9s.apiserver.reads.selection import POD, Selection, is_custom_key
 from h9s.apiserver.secret_encryption import NO_ENCRYPTION, SecretEncryption
 from h9s.errors import CompactedError, HistoryNotHeldError, InvalidError, UnavailableError
-from h9s.store.model import Change
+from h9s.store.model import Change, KeyValue
 from h9s.store.protocol import Store, View
 
 #: How many revisions are read from the store at a time.
@@ -86,10 +86,10 @@ class Watcher:
                 raise UnavailableError(f"replica {self._hub.store.leadership().replica_id} has no leader")
             if self._is_undefined and (kind := self._selection.custom_kind):
                 raise InvalidError(unknown_kind(f"{kind.kind}.{kind.group}"))
-            response = self._read() if self._is_recent else await self._read_old()
+            response = await (self._read() if self._is_recent else self._read_old())
             if self.authorize is not None:
                 self.authorize()
-            if response.events or (self._bookmark_due and not self._next_revision):
+            if response.events or (self._bookmark_due and (not self._next_revision or self._is_slow)):
                 self._bookmark_due, self._silent_periods = False, 0
                 response.revision = self.revision
                 metrics.WATCH_EVENTS.inc(len(response.events))
@@ -120,6 +120,11 @@ class Watcher:
         return self._require_leader and self._hub.has_lost_leader
 
     @property
+    def _is_slow(self) -> bool:
+        """Whether catching up can take longer than a client waits for a silent watch."""
+        return self._selection.custom is not None and bool(self._selection.custom.content_paths)
+
+    @property
     def _after(self) -> int:
         """The revision to continue after: there is no change for this watch up to it."""
         return max(self.revision, self._next_revision - 1)
@@ -129,14 +134,17 @@ class Watcher:
         """Whether the next changes are in memory."""
         return not self._next_revision or self._after >= self._hub.store.oldest_recent_revision
 
-    def _read(self) -> api_pb2.WatchResponse:
+    async def _read(self) -> api_pb2.WatchResponse:
         response = api_pb2.WatchResponse()
         if not self._next_revision:
             self.revision = max(self.revision, self._hub.revision)
             return response
-        records = self._hub.store.changes(self._after, limit=_READ_REVISIONS)
-        if self._fill(response, records):
-            self._next_revision = self.revision + 1 if len(records) == _READ_REVISIONS else 0
+        store = self._hub.store
+        records, latest = store.changes(self._after, limit=_READ_REVISIONS), store.revision
+        if await self._fill(response, records):
+            # `notify` ignores what has changed while `_fill` waited.
+            has_more = len(records) == _READ_REVISIONS or store.revision > latest
+            self._next_revision = self.revision + 1 if has_more else 0
         return response
 
     async def _read_old(self) -> api_pb2.WatchResponse:
@@ -152,24 +160,35 @@ class Watcher:
         except HistoryNotHeldError as error:
             # Another replica may hold it, but the client can as well list again here.
             raise CompactedError(error.message) from error
-        if self._fill(response, [(record.revision, record.changes) for record in records]):
+        if await self._fill(response, [(record.revision, record.changes) for record in records]):
             if len(records) < _READ_OLD_REVISIONS:
                 self.revision = up_to
             self._next_revision = self.revision + 1
         return response
 
-    def _fill(
+    async def _fill(
         self, response: api_pb2.WatchResponse, records: Sequence[tuple[int, tuple[Change, ...]]]
     ) -> bool:
         """Add the records to the response until it is full. Returns whether it has all of them."""
-        size = 0
+        size, selection = 0, self._selection
+        custom = selection.custom
         for revision, changes in records:
             for change in changes:
-                if self._selection.covers(change.key):
-                    opened = self._hub.encryption.decrypt_change(change)
-                    size += add_event(response, opened, self._selection, previous=self._previous)
-                elif change.current is None and change.key == self.definition_key:
-                    self._is_undefined = revision > self._definition_revision
+                if not selection.covers(change.key):
+                    if change.current is None and change.key == self.definition_key:
+                        self._is_undefined = revision > self._definition_revision
+                    continue
+                opened = self._hub.encryption.decrypt_change(change)
+                current, before = opened.current, opened.previous
+                if custom is not None and is_custom_key(change.key):
+                    if self._is_slow:
+                        # Also what is not selected fills the response, so that a bookmark can follow.
+                        size += sum(len(each.value) for each in (current, before) if each is not None)
+                    current, before = await custom.selected(current), await custom.selected(before)
+                elif (selects := selection.selects) is not None:
+                    current = current if current is not None and selects(current) else None
+                    before = before if before is not None and selects(before) else None
+                size += self._add_event(response, opened, current, before)
             self.revision = revision
             if self._is_undefined:
                 return False
@@ -177,6 +196,32 @@ class Watcher:
                 self._next_revision = revision + 1 if revision < self._hub.store.revision else 0
                 return False
         return True
+
+    def _add_event(
+        self,
+        response: api_pb2.WatchResponse,
+        change: Change,
+        current: KeyValue | None,
+        before: KeyValue | None,
+    ) -> int:
+        """Add the event of a change, given those of its two values that are selected. Returns the size of
+        the value in bytes.
+
+        An object that comes into the selection is ADDED, one that leaves it is DELETED.
+        """
+        shown = before if current is None else current
+        if shown is None:
+            return 0
+        event = response.events.add()
+        write_object(event.object, self._selection.shown(shown))
+        if current is None:
+            event.type = api_pb2.WatchEvent.DELETED
+            event.object.mod_revision = change.revision
+        else:
+            event.type = api_pb2.WatchEvent.ADDED if before is None else api_pb2.WatchEvent.MODIFIED
+        if self._previous and change.previous is not None:
+            write_object(event.previous, self._selection.shown(change.previous))
+        return len(shown.value)
 
     async def _wait(self) -> None:
         self._woken = asyncio.get_running_loop().create_future()
@@ -364,33 +409,6 @@ class CurrentVersionFilter:
 
     def _is_visible(self, event: api_pb2.WatchEvent) -> bool:
         return event.type == api_pb2.WatchEvent.DELETED or event.object.mod_revision >= self._first
-
-
-def add_event(
-    response: api_pb2.WatchResponse, change: Change, selection: Selection, *, previous: bool
-) -> int:
-    """Add the event of a change, if it is selected. Returns the size of the value in bytes.
-
-    An object that comes into the selection is ADDED, one that leaves it is DELETED.
-    """
-    current, before = change.current, change.previous
-    selects = selection.selects
-    if selects is not None:
-        current = current if current is not None and selects(current) else None
-        before = before if before is not None and selects(before) else None
-    shown = before if current is None else current
-    if shown is None:
-        return 0
-    event = response.events.add()
-    write_object(event.object, selection.shown(shown))
-    if current is None:
-        event.type = api_pb2.WatchEvent.DELETED
-        event.object.mod_revision = change.revision
-    else:
-        event.type = api_pb2.WatchEvent.ADDED if before is None else api_pb2.WatchEvent.MODIFIED
-    if previous and change.previous is not None:
-        write_object(event.previous, selection.shown(change.previous))
-    return len(shown.value)
 
 
 def _nodes_of(change: Change) -> set[str]:

@@ -16,6 +16,7 @@ from h9s.apiserver.auth.tokens import Tokens
 from h9s.apiserver.auth.user_info import user_info
 from h9s.apiserver.auth.users import Users
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
+from h9s.apiserver.turn_budget import TurnBudget
 from h9s.errors import (
     InvalidError,
     UnauthenticatedError,
@@ -27,6 +28,8 @@ from h9s.store.protocol import Store
 _AUTHENTICATION, _AUTHORIZATION = "authentication.k8s.io", "authorization.k8s.io"
 #: Each item of a review takes some microseconds, and is quoted in refusals.
 _MAX_REVIEW_BYTES = 16 * 1024
+#: Of definitions without their schemas: a few milliseconds.
+_DESCRIPTIONS_PER_TURN = 100
 
 
 class AccessService(Service, access_pb2_grpc.AccessServicer):
@@ -46,6 +49,7 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
         self._credentials = credentials
         self._tokens = tokens
         self._users = users
+        self._descriptions = TurnBudget(_DESCRIPTIONS_PER_TURN)
 
     @grpc_method
     async def Identify(
@@ -162,7 +166,9 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
         response, wanted = access_pb2.DiscoverResponse(), set(request.with_schemas)
         for kind in self.authorizer.definitions.custom_kinds():
             assert kind.definition is not None
-            _describe(response.definitions.add(), kind.definition, kind.definition.metadata.name in wanted)
+            with_schemas = kind.definition.metadata.name in wanted
+            await self._descriptions.take(_DESCRIPTIONS_PER_TURN if with_schemas else 1)
+            _describe(response.definitions.add(), kind.definition, with_schemas)
         return response
 
     async def _authorize(self, caller: Identity, needed: Attributes, context: ServicerContext) -> None:

@@ -12,7 +12,7 @@ from h9s._pb import api_pb2, history_pb2, history_pb2_grpc
 from h9s.api.objects import parse_key
 from h9s.apiserver.auth.authorization import forbidden
 from h9s.apiserver.reads.access import ReadAccess
-from h9s.apiserver.reads.listing import ContinueToken, revision_at, write_object
+from h9s.apiserver.reads.listing import MAX_PAGE_BYTES, ContinueToken, revision_at, write_object
 from h9s.apiserver.reads.selection import ObjectCache, Selection, select
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
 from h9s.apiserver.secret_encryption import SecretEncryption
@@ -25,7 +25,7 @@ from h9s.store.protocol import Store
 #: Limits of one response; clients accept up to 64 MiB.
 _MAX_REVISIONS = 200
 _MAX_DIFFERENCES = 2000
-_MAX_BYTES = 8 << 20
+_MAX_BYTES = MAX_PAGE_BYTES
 #: Revisions in one read: each may be as large as a transaction.
 _READ_REVISIONS = 20
 

@@ -18,12 +18,14 @@ from h9s.apiserver.auth.authorization import (
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.errors import not_found, require_scope
 from h9s.apiserver.reads.access import Read, ReadAccess
+from h9s.apiserver.reads.custom_objects import CustomObjectReads
 from h9s.apiserver.reads.listing import ContinueToken, PagedListViews, fill_page, revision_at, write_object
 from h9s.apiserver.reads.selection import ObjectCache, Selection, select, without_content
 from h9s.apiserver.reads.watch_hub import CurrentVersionFilter, WatchHub
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
 from h9s.apiserver.rpc.commit_stream import CommitStreamSession
 from h9s.apiserver.secret_encryption import SecretEncryption
+from h9s.apiserver.worker_processes import Workers
 from h9s.errors import (
     ForbiddenError,
     FutureRevisionError,
@@ -47,6 +49,7 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         committer: Committer,
         hub: WatchHub,
         encryption: SecretEncryption,
+        workers: Workers,
         **common: Unpack[CommonArguments],
     ) -> None:
         super().__init__(**common)
@@ -56,6 +59,7 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         self._encryption = encryption
         self._access = ReadAccess(store, authorizer=self.authorizer, audit=self.audit)
         self._objects = ObjectCache()
+        self._custom_reads = CustomObjectReads(workers)
         self._old_views = PagedListViews(store)
 
     @grpc_method
@@ -252,6 +256,7 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
             fields=request.field_selector,
             caller=read.caller,
             objects=self._objects,
+            custom_reads=self._custom_reads,
             kind=read.kind,
             metadata_only=request.metadata_only,
         )

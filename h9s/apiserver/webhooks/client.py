@@ -12,6 +12,7 @@ import h11
 
 from h9s._pb import webhooks_pb2
 from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels
+from h9s.apiserver.turn_budget import TurnBudget
 from h9s.apiserver.webhooks.envelope import CallError, excerpt
 from h9s.apiserver.webhooks.routes import Location, Routes, location_of
 from h9s.client.http.endpoints import Endpoint
@@ -31,6 +32,8 @@ MAX_ANSWER_BYTES = 8 * 1024 * 1024
 MAX_SECONDS = 28
 #: New connections to one webhook at the same time: each takes the event loop a millisecond or two.
 _MAX_HANDSHAKES = 4
+#: Of the handshakes of all webhooks together, in one turn of the event loop. Each takes up to 2 ms.
+_STARTS_PER_TURN = 3
 _IDLE_SECONDS = 30.0
 #: The part of a call's time after which an endpoint that has not accepted gives way to the next one.
 _CONNECT_SHARE = 0.25
@@ -91,6 +94,7 @@ class WebhookClient:
     def __init__(self, store: Store, *, channels: HowbeletChannels, clock: Clock, rng: random.Random) -> None:
         self._routes = Routes(store, channels=channels, clock=clock)
         self._rng = rng
+        self._starts = TurnBudget(_STARTS_PER_TURN)
         self._pools: dict[tuple[str, bytes], _Pool] = {}
 
     async def post(
@@ -175,6 +179,7 @@ class WebhookClient:
     async def _connect(self, endpoint: Endpoint, context: ssl.SSLContext, host: str) -> _Link:
         connection = await self._routes.connect(endpoint)
         try:
+            await self._starts.take(1)
             return _Link(
                 endpoint, connection, Exchange(await TlsStream(connection, context, host).handshake())
             )

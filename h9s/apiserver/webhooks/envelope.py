@@ -45,7 +45,7 @@ class Envelope(NamedTuple):
     def wrap(self, request: bytes) -> bytes:
         """The review of a request, which is a JSON object with some fields but without uid."""
         head = f'{{"kind":"{self.kind}","apiVersion":"{self.api_version}","request":{{"uid":"{self.uid}",'
-        return b"".join((head.encode(), request[1:], b"}"))
+        return b"".join((head.encode(), memoryview(request)[1:], b"}"))
 
     def unwrap(self, answer: bytes) -> dict[str, Any]:
         """The response in a webhook's answer. Raises CallError."""

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from typing import TypeVar, TypeVarTuple
 
+from h9s.apiserver.turn_budget import TurnBudget
 from h9s.apiserver.worker_processes import Workers
 
 T = TypeVar("T")
@@ -24,7 +24,7 @@ class JsonWork:
 
     def __init__(self, workers: Workers) -> None:
         self._workers = workers
-        self._bytes_this_turn = 0
+        self._budget = TurnBudget(INLINE_BYTES)
 
     async def run(
         self, queue: str, size: int, function: Callable[[*Arguments], T], *arguments: *Arguments
@@ -32,12 +32,5 @@ class JsonWork:
         """Call a function whose time grows with `size`, in bytes. `queue`: see `WorkerProcesses.run`."""
         if size > INLINE_BYTES:
             return await self._workers.run(function, *arguments, seconds=_WORKER_SECONDS, queue=queue)
-        while self._bytes_this_turn > INLINE_BYTES:  # noqa: ASYNC110  the next turn resets it
-            await asyncio.sleep(0)
-        if not self._bytes_this_turn:
-            asyncio.get_running_loop().call_soon(self._next_turn)
-        self._bytes_this_turn += size + _JOB_BYTES
+        await self._budget.take(size + _JOB_BYTES)
         return function(*arguments)
-
-    def _next_turn(self) -> None:
-        self._bytes_this_turn = 0

@@ -202,3 +202,19 @@ class Cluster:
         kind, metadata = kind_of(message), message.metadata
         found = self.store.view().get(object_key(kind, metadata.namespace, metadata.name))
         return None if found is None else decode(kind, found.value, found.mod_revision)
+
+
+class Turns:
+    """Counts the turns of the event loop inside a `with` block. Virtual time stands still meanwhile."""
+
+    def __enter__(self) -> Turns:
+        self.number = 0
+        self._count()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._next.cancel()
+
+    def _count(self) -> None:
+        self.number += 1
+        self._next = asyncio.get_running_loop().call_soon(self._count)

@@ -16,6 +16,7 @@ from h9s.apiserver.admission.dynamic.responses import Response, read_response
 from h9s.apiserver.admission.dynamic.reviews import Reviews
 from h9s.apiserver.admission.policies.evaluation import ConditionError, Evaluator, Review
 from h9s.apiserver.stored_objects import DecodedObjects
+from h9s.apiserver.turn_budget import TurnBudget
 from h9s.apiserver.webhooks.client import WebhookClient
 from h9s.apiserver.webhooks.envelope import CallError, Envelope, internal_error
 from h9s.apiserver.webhooks.json_work import JsonWork
@@ -25,6 +26,9 @@ from h9s.errors import AdmissionError, InvalidError, TooLargeError
 from h9s.store.protocol import Store, View
 
 logger = logging.getLogger(__name__)
+
+#: Of reviews, in one turn of the event loop.
+_COPIED_BYTES = 1024 * 1024
 
 _Settings: TypeAlias = webhooks_pb2.MutatingWebhook | webhooks_pb2.ValidatingWebhook
 _Configuration: TypeAlias = (
@@ -93,6 +97,7 @@ class Webhooks:
         self._reviews = reviews
         self._evaluator = evaluator
         self._work = JsonWork(workers)
+        self._copies = TurnBudget(_COPIED_BYTES)
         self._rng = rng
         self._mutating = _Configured(webhooks_pb2.MutatingWebhookConfiguration, "mutating")
         self._validating = _Configured(webhooks_pb2.ValidatingWebhookConfiguration, "validating")
@@ -179,6 +184,8 @@ class Webhooks:
         envelope = Envelope.new(
             "admission.k8s.io", "AdmissionReview", settings.admission_review_versions, self._rng
         )
+        # Each webhook gets a copy, and the validating ones are all called at once.
+        await self._copies.take(len(shown))
         with observed(name, webhook.type):
             answer = await self._client.post(
                 webhook.key, settings.client_config, envelope.wrap(shown), seconds=settings.timeout_seconds

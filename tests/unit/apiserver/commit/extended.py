@@ -1,7 +1,10 @@
 """A committer with custom kinds, whose webhooks are functions of the test."""
 
 import random
-from typing import Any, cast
+from collections.abc import Callable
+from typing import Any, TypeVar, TypeVarTuple, cast
+
+import orjson
 
 from h9s.api.custom_kinds import content_of
 from h9s.api.kinds import custom_kind
@@ -12,6 +15,9 @@ from h9s.apiserver.commit.extensions import Extensions
 from h9s.apiserver.definitions import Definitions
 from h9s.apiserver.worker_processes import InlineWorkers, Workers
 from tests.unit.apiserver.support import Cluster
+
+R = TypeVar("R")
+Arguments = TypeVarTuple("Arguments")
 
 
 class Webhooks:
@@ -39,6 +45,43 @@ class Webhooks:
 
     async def convert(self, _definition, objects, api_version):
         return [self.converting(each, api_version) for each in objects]
+
+
+class WatchedWorkers:
+    """Runs jobs at once, and notes which JSON is parsed by them and which outside."""
+
+    def __init__(self) -> None:
+        self.is_working = False
+        self.arguments: list[Any] = []
+        #: The lengths of what was parsed since `watch_parsing`.
+        self.parsed: list[int] = []
+        self.parsed_in_loop: list[int] = []
+
+    async def begin_job(self) -> None:
+        pass
+
+    async def close(self):
+        pass
+
+    def watch_parsing(self, monkeypatch):
+        loads = orjson.loads
+
+        def watched(text):
+            (self.parsed if self.is_working else self.parsed_in_loop).append(len(text))
+            return loads(text)
+
+        monkeypatch.setattr(orjson, "loads", watched)
+
+    async def run(
+        self, function: Callable[[*Arguments], R], *arguments: *Arguments, seconds: float, queue: str = ""
+    ) -> R:
+        await self.begin_job()
+        self.is_working = True
+        self.arguments += arguments
+        try:
+            return await InlineWorkers().run(function, *arguments, seconds=seconds, queue=queue)
+        finally:
+            self.is_working = False
 
 
 async def extended_cluster(workers: Workers | None = None) -> tuple[Cluster, Webhooks]:

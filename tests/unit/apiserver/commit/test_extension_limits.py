@@ -1,21 +1,23 @@
 """Writes that must not get past a schema or a webhook, leave objects behind, or hold up the event loop."""
 
 import asyncio
-from collections.abc import Callable
-from typing import Any, TypeVar, TypeVarTuple
 
-import orjson
 import pytest
 
+from h9s._pb import api_pb2
 from h9s.api.custom_kinds import content_of, set_content
-from h9s.apiserver.worker_processes import InlineWorkers
+from h9s.apiserver.commit import transactions, visible_results
 from h9s.client.operations import create, delete, update, update_owners, update_status
 from h9s.errors import AdmissionError, InvalidError, RefusedError
-from tests.unit.apiserver.commit.extended import definition, extended_cluster, spec_of, version, widget
+from tests.unit.apiserver.commit.extended import (
+    WatchedWorkers,
+    definition,
+    extended_cluster,
+    spec_of,
+    version,
+    widget,
+)
 from tests.unit.apiserver.support import lease, namespace, replica_set, virtual
-
-R = TypeVar("R")
-Arguments = TypeVarTuple("Arguments")
 
 
 def held(obj):
@@ -102,22 +104,6 @@ async def test_a_definition_is_not_removed_before_the_objects_of_the_same_commit
         await cluster.commit(create(widget()), delete(definition()), update_owners(definition()))
 
 
-class WatchedWorkers:
-    def __init__(self) -> None:
-        self.is_working = False
-        self.arguments: list[Any] = []
-
-    async def run(
-        self, function: Callable[[*Arguments], R], *arguments: *Arguments, seconds: float, queue: str = ""
-    ) -> R:
-        self.is_working = True
-        self.arguments += arguments
-        try:
-            return await InlineWorkers().run(function, *arguments, seconds=seconds, queue=queue)
-        finally:
-            self.is_working = False
-
-
 @virtual
 async def test_only_workers_parse_a_large_object(monkeypatch):
     workers = WatchedWorkers()
@@ -128,20 +114,54 @@ async def test_only_workers_parse_a_large_object(monkeypatch):
         update_status(widget(status={"ready": True})),
         update(widget(spec={"text": "b" * 100_000})),
     ]
-    parsed_in_loop, loads = [0], orjson.loads
-
-    def watched(text):
-        parsed_in_loop.append(0 if workers.is_working else len(text))
-        return loads(text)
-
-    monkeypatch.setattr(orjson, "loads", watched)
+    workers.watch_parsing(monkeypatch)
     stored = [await cluster.commit_one(write) for write in writes]
-    assert max(parsed_in_loop) < 10_000
+    assert max(workers.parsed_in_loop, default=0) < 10_000
     assert [(content_of(each).get("status"), each.metadata.generation) for each in stored] == [
         (None, 1),
         ({"ready": True}, 1),
         ({"ready": True}, 2),
     ]
+
+
+@virtual
+async def test_only_workers_compare_a_large_object_that_is_scaled(monkeypatch):
+    workers = WatchedWorkers()
+    cluster, _ = await extended_cluster(workers)
+    scalable = version(text={"type": "string"})
+    scalable["subresources"]["scale"] = {
+        "specReplicasPath": ".spec.size",
+        "statusReplicasPath": ".status.size",
+    }
+    await cluster.commit(create(definition(scalable)), create(widget(spec={"text": "a" * 100_000})))
+    scaling, smuggling = (update(widget(spec={"text": each * 100_000, "size": 3})) for each in "ab")
+    scaling.subresource = smuggling.subresource = "scale"
+    workers.watch_parsing(monkeypatch)
+    with pytest.raises(InvalidError, match="widgets/scale cannot change other fields"):
+        await cluster.commit(smuggling)
+    scaled = await cluster.commit_one(scaling)
+    assert max(workers.parsed_in_loop, default=0) < 10_000
+    assert spec_of(scaled)["size"] == 3
+
+
+@virtual
+async def test_the_answer_to_many_deletions_is_bounded_also_for_a_retry(monkeypatch):
+    monkeypatch.setattr(visible_results, "MAX_PAGE_BYTES", 2500)
+    cluster, _ = await extended_cluster()
+    widgets = [widget(name, spec={"text": "a" * 1000}) for name in "abcde"]
+    await cluster.commit(create(definition(version(text={"type": "string"}))), *map(create, widgets[:4]))
+    request = cluster.request(*map(delete, widgets[:4]), create(widgets[4]))
+    for answer in (await cluster.send(request), await cluster.send(request)):
+        assert [each.HasField("value") for each in answer.objects] == [True, True, False, False, True]
+    assert not any(map(cluster.get, widgets[:4]))
+
+
+def test_a_commit_of_several_definitions_or_deletions_of_custom_objects_is_built_with_pauses():
+    def pauses(operation: api_pb2.Operation) -> bool:
+        return transactions.needs_pauses([operation] * 3, has_calls=False)
+
+    assert all(map(pauses, (create(definition()), delete(definition()), delete(widget()))))
+    assert not any(map(pauses, (create(lease()), delete(lease()))))
 
 
 @virtual
