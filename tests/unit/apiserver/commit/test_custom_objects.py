@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from h9s.api.custom_kinds import CLEANUP_FINALIZER, content_of, set_content
+from h9s.api.custom_resources import rule_cost
 from h9s.api.kinds import is_unknown_kind
 from h9s.client.operations import create, delete, update, update_owners, update_status
 from h9s.errors import AdmissionError, ForbiddenError, InvalidError
@@ -94,6 +95,21 @@ async def test_a_rule_that_does_not_compile_refuses_the_definition():
     broken = {"type": "string", "x-kubernetes-validations": [{"rule": "self =="}]}
     with pytest.raises(InvalidError, match="x-kubernetes-validations"):
         await cluster.commit(create(definition(version(colour=broken))))
+
+
+@virtual
+async def test_a_rule_over_budget_is_refused_but_a_stored_one_works_on(monkeypatch):
+    cluster, _ = await extended_cluster()
+    rule = {"rule": "self.all(a, self.exists_one(b, a == b))", "message": "has one twice"}
+    tags = {"type": "array", "items": {"type": "string"}, "x-kubernetes-validations": [rule]}
+    with pytest.raises(InvalidError, match="estimated rule cost exceeds budget"):
+        await cluster.commit(create(definition(version(tags=tags))))
+    with monkeypatch.context() as patch:
+        patch.setattr(rule_cost, "MAX_TURNS", 10**20)
+        await cluster.commit(create(definition(version(tags=tags))))
+    await cluster.commit(update(definition(version(tags=tags, colour=RULE))))
+    with pytest.raises(InvalidError, match="has one twice"):
+        await cluster.commit(create(widget(spec={"tags": ["a", "a"]})))
 
 
 @virtual
