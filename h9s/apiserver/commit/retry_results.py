@@ -13,10 +13,14 @@ from h9s._pb import api_pb2
 from h9s.api.kinds import Kind
 from h9s.api.objects import from_any, object_key
 from h9s.apiserver.auth.authorization import authorize_any_operation
+from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.commit.context import OperationResult
+from h9s.apiserver.commit.ignored_fields import warnings_of_creates
 from h9s.apiserver.commit.object_metadata import GENERATED_NAME_ATTEMPTS, generated_name
+from h9s.apiserver.commit.pending_commits import Committed, PendingCommit
 from h9s.apiserver.commit.targets import target_of
-from h9s.apiserver.secret_encryption import NO_ENCRYPTION, SecretEncryption
+from h9s.apiserver.commit.visible_results import visible_results
+from h9s.apiserver.secret_encryption import SecretEncryption
 from h9s.errors import CompactedError, H9sError, HistoryNotHeldError
 from h9s.pki import ROLE_USER, Identity
 from h9s.store.history_view import HistoryView
@@ -26,50 +30,52 @@ from h9s.store.protocol import Store
 _NO_OBJECT = OperationResult("", b"", 0, 0)
 
 
-def recent_results(
-    store: Store,
-    operations: Sequence[api_pb2.Operation],
-    caller: Identity,
-    *,
-    revision: int,
-    seed: bytes,
-    encryption: SecretEncryption = NO_ENCRYPTION,
-) -> list[OperationResult]:
-    """One result for each operation of a Commit that succeeded at `revision`, which must be in memory.
+class RetryResults:
+    """Answers commits whose first attempt has succeeded at some revision.
 
-    Raises ForbiddenError if the caller may not read such objects: the operations need not be those that
-    succeeded. What a user may see is left to `visible_results`.
+    Methods raise ForbiddenError if the caller may not read such objects: the operations need not be those
+    that succeeded.
     """
-    _authorize(operations, caller)
-    changes = {key: encryption.decrypt_change(change) for key, change in _changes_at(store, revision).items()}
 
-    def as_of(key: str) -> KeyValue | None:
-        found = _as_of(store, revision, changes, key)
-        return found and encryption.decrypt(found)
+    def __init__(self, store: Store, *, authorizer: Authorizer, encryption: SecretEncryption) -> None:
+        self._store = store
+        self._authorizer = authorizer
+        self._encryption = encryption
 
-    return _results(operations, seed, revision, changes, as_of)
+    def recent(self, commit: PendingCommit, revision: int) -> Committed:
+        """The result of a revision that is in memory."""
+        _authorize(commit.request.operations, commit.caller)
+        store, encryption = self._store, self._encryption
+        changes = {key: encryption.decrypt_change(each) for key, each in _changes_at(store, revision).items()}
 
+        def as_of(key: str) -> KeyValue | None:
+            found = _as_of(store, revision, changes, key)
+            return found and encryption.decrypt(found)
 
-def archived_results(
-    past: HistoryView,
-    operations: Sequence[api_pb2.Operation],
-    caller: Identity,
-    *,
-    revision: int,
-    seed: bytes,
-    encryption: SecretEncryption = NO_ENCRYPTION,
-) -> list[OperationResult]:
-    """The same from the whole history; empty results if the revision is compacted."""
-    _authorize(operations, caller)
+        return self._visible(commit, revision, _results(commit, revision, changes, as_of))
 
-    def as_of(key: str) -> KeyValue | None:
-        return encryption.view(past.view(revision, KeyRange.only(key))).get(key)
+    async def archived(self, commit: PendingCommit, revision: int) -> Committed:
+        """The same from the whole history; without objects if the revision is compacted."""
+        _authorize(commit.request.operations, commit.caller)
+        results = await self._store.read_history(lambda past: self._read_archive(past, commit, revision))
+        return self._visible(commit, revision, results)
 
-    try:
-        changes = {change.key: encryption.decrypt_change(change) for change in past.record(revision).changes}
-        return _results(operations, seed, revision, changes, as_of)
-    except (CompactedError, HistoryNotHeldError):
-        return [_NO_OBJECT] * len(operations)
+    def _read_archive(self, past: HistoryView, commit: PendingCommit, revision: int) -> list[OperationResult]:
+        encryption = self._encryption
+
+        def as_of(key: str) -> KeyValue | None:
+            return encryption.view(past.view(revision, KeyRange.only(key))).get(key)
+
+        try:
+            changes = {each.key: encryption.decrypt_change(each) for each in past.record(revision).changes}
+            return _results(commit, revision, changes, as_of)
+        except (CompactedError, HistoryNotHeldError):
+            return [_NO_OBJECT] * len(commit.request.operations)
+
+    def _visible(self, commit: PendingCommit, revision: int, results: Sequence[OperationResult]) -> Committed:
+        operations = commit.request.operations
+        visible = visible_results(self._authorizer, commit.caller, operations, results, replayed=True)
+        return Committed(revision, visible, replayed=True, warnings=warnings_of_creates(operations))
 
 
 def _authorize(operations: Sequence[api_pb2.Operation], caller: Identity) -> None:
@@ -84,15 +90,14 @@ def _authorize(operations: Sequence[api_pb2.Operation], caller: Identity) -> Non
 
 
 def _results(
-    operations: Sequence[api_pb2.Operation],
-    seed: bytes,
+    commit: PendingCommit,
     revision: int,
     changes: dict[str, Change],
     as_of: Callable[[str], KeyValue | None],
 ) -> list[OperationResult]:
     results = []
-    for index, operation in enumerate(operations):
-        kind, key = _key_of(operation, index, seed, changes)
+    for index, operation in enumerate(commit.request.operations):
+        kind, key = _key_of(operation, index, commit.seed, changes)
         found = as_of(key)
         change = changes.get(key)
         if found is not None:

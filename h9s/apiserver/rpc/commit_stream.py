@@ -14,7 +14,8 @@ from functools import partial
 
 from h9s._pb import api_pb2
 from h9s.apiserver import metrics
-from h9s.apiserver.commit.committer import Committed, Committer
+from h9s.apiserver.commit.committer import Committer
+from h9s.apiserver.commit.pending_commits import Committed
 from h9s.apiserver.errors import not_leader
 from h9s.apiserver.rpc.error_mapping import detail_of
 from h9s.errors import H9sError

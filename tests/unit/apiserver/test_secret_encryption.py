@@ -124,7 +124,7 @@ class TestStore:
     async def test_unless_it_is_under_another_key_than_the_one_of_today(self):
         cluster = await cluster_with(OLD)
         await cluster.commit(create(secret()))
-        cluster.committer._encryption = encryption(NEW, OLD)
+        cluster.committer.builder._encryption = encryption(NEW, OLD)
         before = cluster.store.revision
         written = await cluster.commit_one(update(secret()))
         assert written.metadata.resource_version == str(before + 1)

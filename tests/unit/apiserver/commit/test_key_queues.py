@@ -16,13 +16,13 @@ async def with_quota(monkeypatch, pods):
     quota.spec.hard["pods"] = str(pods)
     await cluster.commit(create(quota))
     built = []
-    build = cluster.committer.build
+    build = cluster.committer.builder.build
 
     def recorded(commit):
         built.append(commit.seed)
         return build(commit)
 
-    monkeypatch.setattr(cluster.committer, "build", recorded)
+    monkeypatch.setattr(cluster.committer.builder, "build", recorded)
     return cluster, built
 
 

@@ -154,7 +154,7 @@ async def test_a_broken_stream_does_not_undo_what_was_read():
 async def test_a_message_of_very_many_commits_lets_others_have_their_turn(monkeypatch):
     monkeypatch.setattr(commit_stream, "_SLICE", 10)
     cluster, stream = await Cluster.with_default_namespace(), Stream()
-    decide, decided, seen = cluster.committer.build, [], set()
+    decide, decided, seen = cluster.committer.builder.build, [], set()
 
     def counted(commit):
         decided.append(commit.request)
@@ -165,7 +165,7 @@ async def test_a_message_of_very_many_commits_lets_others_have_their_turn(monkey
             seen.add(len(decided))
             await asyncio.sleep(0)
 
-    monkeypatch.setattr(cluster.committer, "build", counted)
+    monkeypatch.setattr(cluster.committer.builder, "build", counted)
     stream.send(*[(i, cluster.request(create(pod(f"p{i}")))) for i in range(100)])
     stream.end()
     await asyncio.gather(look(), serve(cluster, stream))
