@@ -30,7 +30,7 @@ from h9s.controllers.garbage_collector.decide import (
 
 _SECRET = kind_of(config_pb2.Secret)
 #: When to look again if a source is behind, in seconds.
-_CACHE_SECONDS, _SECRETS_SECONDS, _UPGRADE_SECONDS = 0.25, 5.0, 60.0
+_CACHE_SECONDS, _SECRETS_SECONDS = 0.25, 5.0
 
 
 class GarbageCollector(Controller[OwnerKey]):
@@ -82,7 +82,7 @@ class GarbageCollector(Controller[OwnerKey]):
         # They would keep their references, and be deleted after the upgrade.
         message = "its Secrets cannot be orphaned until all apiservers are upgraded"
         note = EventNote(owner, "Warning", "WaitingForUpgrade", message)
-        return Decision(event_notes=(note,), requeue_after=_UPGRADE_SECONDS)
+        return Decision(event_notes=(note,), requeue_after=_SECRETS_SECONDS)
 
     def _snapshot(self, key: OwnerKey) -> OwnerSnapshot:
         cluster = self._cluster
