@@ -32,6 +32,7 @@ class Extension:
     def __init__(self):
         self.port = 0
         self.hangs = False
+        self.ends_watches = False
 
     async def handle(self, http):
         if self.hangs:
@@ -44,7 +45,7 @@ class Extension:
             await socket.prepare(http)
             await socket.send_str((await socket.receive_str()).upper())
             return socket
-        if "watch" in http.query:
+        if "watch" in http.query and not self.ends_watches:
             response = web.StreamResponse()
             await response.prepare(http)
             await response.write(b"first\n")

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import copy
 import time
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import grpc
@@ -16,7 +17,7 @@ from docs.access_table.cluster import NAME, NAMESPACE, NODE, definition
 from docs.access_table.entries import methods_of
 from docs.access_table.page import Call
 from h9s import pki
-from h9s._pb.api_pb2 import ObjectKey, Operation
+from h9s._pb.api_pb2 import CommitStreamRequest, ObjectKey, Operation
 from h9s.api.custom_kinds import kind_of_definition
 from h9s.api.kinds import KINDS, Kind
 from h9s.api.objects import to_any
@@ -85,54 +86,116 @@ _OBJECT_METHODS = {
     for method in methods_of("h9s.v1.Objects", "h9s.v1.History")
     if method.name != "Resolve"
 }
+#: Several calls in one turn of the event loop take less time than each in its own.
+_CALLS_AT_ONCE = 32
+
+_Answer = tuple[Call, str]
 
 
 class GrpcRequest(NamedTuple):
     call: Call
     method: MethodDescriptor
+    #: For CommitStream, those of one Commit.
     fields: Mapping[str, Any]
     #: The code that is expected in place of a success.
     failure: grpc.StatusCode | None = None
 
-    def send(self, channel: grpc.Channel, *, dry_run: bool) -> str:
-        """The outcome as the page names it; or a description of an answer that is none of them.
+    def message(self, *, dry_run: bool) -> Any:
+        method = _OBJECT_METHODS["Commit"] if self.method.name == "CommitStream" else self.method
+        message: Any = GetMessageClass(method.input_type)(**self.fields)
+        if hasattr(message, "dry_run"):
+            message.dry_run = dry_run
+        return message
 
-        It blocks: `grpc.aio` loses the status of a stream that is refused while its client writes.
-        """
-        try:
-            code, details = self._answer(channel, dry_run)
-        except grpc.RpcError as error:
-            code, details = error.code(), error.details() or ""
-            trailers: Any = error.trailing_metadata() or ()
-            if code is _Code.UNAVAILABLE and TRAILER not in dict(trailers):
-                return page.TLS
-        if code is (self.failure or _Code.OK):
-            return page.YES
-        return _REFUSALS.get(code, f"{code.name} {details}")
+    def answered(self, code: grpc.StatusCode = _Code.OK, details: str = "") -> _Answer:
+        """With the outcome as the page names it; or a description of an answer that is none of them."""
+        is_allowed = code is (self.failure or _Code.OK)
+        return self.call, page.YES if is_allowed else _REFUSALS.get(code, f"{code.name} {details}")
 
-    def _answer(self, channel: grpc.Channel, dry_run: bool) -> tuple[grpc.StatusCode, str]:
-        method = self.method
-        request: Any = GetMessageClass(method.input_type)(**self.fields)
-        writing = request.items[0].commit if method.name == "CommitStream" else request
-        if hasattr(writing, "dry_run"):
-            writing.dry_run = dry_run
-        shape = "_".join(
-            "stream" if each else "unary" for each in (method.client_streaming, method.server_streaming)
-        )
-        call = getattr(channel, shape)(
-            f"/{method.containing_service.full_name}/{method.name}",
-            type(request).SerializeToString,
-            GetMessageClass(method.output_type).FromString,
-        )
-        answer = call(iter([request]) if method.client_streaming else request, timeout=60)
-        if method.name == "CommitStream":
-            (item,) = (item for response in answer for item in response.items)
-            if item.HasField("error"):
-                return grpc.StatusCode[to_error(item.error).grpc_code], item.error.message
-        elif method.server_streaming:
+    def failed(self, error: Any) -> _Answer:
+        if error.code() is _Code.UNAVAILABLE and TRAILER not in dict(tuple(error.trailing_metadata() or ())):
+            return self.call, page.TLS
+        return self.answered(error.code(), error.details() or "")
+
+
+async def send_grpc(
+    address: str,
+    server_name: str,
+    credentials: grpc.ChannelCredentials,
+    requests: Sequence[GrpcRequest],
+    *,
+    dry_run: Callable[[Call], bool],
+) -> list[_Answer]:
+    """The outcome of each request."""
+    options = [("grpc.ssl_target_name_override", server_name), ("grpc.enable_http_proxy", 0)]
+    messages = [(each, each.message(dry_run=dry_run(each.call))) for each in requests]
+    streams = [each for each in messages if each[0].method.client_streaming]
+    commits = [each for each in streams if each[0].method.name == "CommitStream"]
+    streams = [each for each in streams if each[0].method.name != "CommitStream"]
+    others = (each for each in messages if not each[0].method.client_streaming)
+
+    async def send_others(channel: grpc.aio.Channel) -> list[_Answer]:
+        return [await _send(channel, *each) for each in others]
+
+    def send_streams() -> list[_Answer]:
+        # `grpc.aio` loses the status of a stream that is refused while its client writes.
+        with grpc.secure_channel(address, credentials, options) as channel:
+            return [*(_send_stream(channel, *each) for each in streams), *_send_commits(channel, commits)]
+
+    async with grpc.aio.secure_channel(address, credentials, options) as channel:
+        shares = await asyncio.gather(*(send_others(channel) for _ in range(_CALLS_AT_ONCE)))
+    return [answer for share in (*shares, await asyncio.to_thread(send_streams)) for answer in share]
+
+
+def _start(channel: Any, method: MethodDescriptor, message: Any) -> Any:
+    shape = "_".join(
+        "stream" if each else "unary" for each in (method.client_streaming, method.server_streaming)
+    )
+    call = getattr(channel, shape)(
+        f"/{method.containing_service.full_name}/{method.name}",
+        type(message).SerializeToString,
+        GetMessageClass(method.output_type).FromString,
+    )
+    return call(iter([message]) if method.client_streaming else message, timeout=60)
+
+
+async def _send(channel: grpc.aio.Channel, request: GrpcRequest, message: Any) -> _Answer:
+    call = _start(channel, request.method, message)
+    try:
+        answer = await (call.read() if request.method.server_streaming else call)
+    except grpc.RpcError as error:
+        return request.failed(error)
+    assert answer is not grpc.aio.EOF
+    call.cancel()
+    return request.answered()
+
+
+def _send_stream(channel: grpc.Channel, request: GrpcRequest, message: Any) -> _Answer:
+    try:
+        answer = _start(channel, request.method, message)
+        if request.method.server_streaming:
             next(answer)
             answer.cancel()
-        return _Code.OK, ""
+    except grpc.RpcError as error:
+        return request.failed(error)
+    return request.answered()
+
+
+def _send_commits(channel: grpc.Channel, commits: Sequence[tuple[GrpcRequest, Any]]) -> Iterator[_Answer]:
+    """In one CommitStream, which answers each by itself."""
+    if not commits:
+        return
+    items = [CommitStreamRequest.Item(tag=tag, commit=commit) for tag, (_, commit) in enumerate(commits)]
+    try:
+        responses = _start(channel, _OBJECT_METHODS["CommitStream"], CommitStreamRequest(items=items))
+        answers = {item.tag: item for response in responses for item in response.items}
+    except grpc.RpcError as error:
+        yield from (request.failed(error) for request, _ in commits)
+        return
+    for tag, (request, _) in enumerate(commits):
+        answer = answers[tag]
+        code = grpc.StatusCode[to_error(answer.error).grpc_code] if answer.HasField("error") else _Code.OK
+        yield request.answered(code, answer.error.message)
 
 
 def method_requests(table: str, services: list[str]) -> Iterator[GrpcRequest]:
@@ -188,4 +251,4 @@ def _writes(kind: Kind, key: ObjectKey, example: Any) -> Iterator[GrpcRequest]:
         call, commit = Call(page.OBJECTS, kind.kind, name), {"operations": [operation]}
         failure = _Code.ALREADY_EXISTS if name == "CREATE" and kind.kind in FIXED_NAMES else None
         yield GrpcRequest(call, _OBJECT_METHODS["Commit"], commit, failure)
-        yield GrpcRequest(call, _OBJECT_METHODS["CommitStream"], {"items": [{"commit": commit}]}, failure)
+        yield GrpcRequest(call, _OBJECT_METHODS["CommitStream"], commit, failure)

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator
+import asyncio
+import json
+import re
+import ssl
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import closing
 from typing import Any, NamedTuple
-
-import aiohttp
 
 from docs.access_table import page
 from docs.access_table.cluster import AGGREGATED_VERSION, NAME, NAMESPACE
 from docs.access_table.entries import path_pattern
 from docs.access_table.page import Call
+from h9s.client.http.streams import SocketConnection
+from h9s.client.http.tls import TlsStream
+from h9s.errors import UnavailableError
 from h9s.gateway.authentication import ISSUER_PATHS
 from h9s.gateway.health import CHECKS
 from h9s.gateway.resources import ALL_VERBS
@@ -44,6 +50,11 @@ _FAILURES = {
     "services/proxy": (503,),
     "nodes/proxy": (503, 405),
 }
+#: Several requests in one turn of the event loop take less time than each in its own.
+_CONNECTIONS = 16
+#: Its answer shows that the one before was complete.
+_LAST_REQUEST = b"GET /version HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n"
+_STATUS_LINE = re.compile(rb"HTTP/1\.1 (?=[0-9]{3} )")
 
 
 class RestRequest(NamedTuple):
@@ -53,22 +64,52 @@ class RestRequest(NamedTuple):
     #: The statuses that are expected in place of a success.
     failures: tuple[int, ...] = ()
 
-    async def send(self, https: Https, *, dry_run: bool) -> str:
-        """The outcome as the page names it; or a description of an answer that is none of them."""
-        method = _METHODS.get(self.call.action, "GET")
-        headers = {"Content-Type": "application/merge-patch+json"} if method == "PATCH" else {}
-        params = {"dryRun": "All"} if dry_run and method != "GET" else None
-        try:
-            async with https.session.request(
-                method, self.url, json=self.body, headers=headers, params=params, allow_redirects=False
-            ) as response:
-                status = response.status
-                text = "" if status == 200 and self.call.action == "watch" else await response.text()
-        except aiohttp.ClientConnectionError as error:
-            return page.TLS if "ALERT" in repr(error) else repr(error)
+    def encode(self, *, dry_run: bool) -> bytes:
+        method, url = _METHODS.get(self.call.action, "GET"), self.url
+        if dry_run and method != "GET":
+            url += f"{'&' if '?' in url else '?'}dryRun=All"
+        body = "" if self.body is None else json.dumps(self.body)
+        media_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        headers = f"Host: h\r\nContent-Type: {media_type}\r\nContent-Length: {len(body)}\r\n"
+        return f"{method} {url} HTTP/1.1\r\n{headers}\r\n{body}".encode()
+
+    def outcome(self, response: bytes) -> str:
+        """As the page names it; or a description of an answer that is none of them. `response` begins with
+        its status."""
+        status = int(response[:3])
         if status in self.failures or (not self.failures and 200 <= status < 300):
             return page.YES
-        return str(status) if status in (401, 403) else f"{status} {text[:300]}"
+        return str(status) if status in (401, 403) else repr(response[:500])
+
+
+async def send_rest(
+    port: int, context: ssl.SSLContext, requests: Sequence[RestRequest], *, dry_run: Callable[[Call], bool]
+) -> list[tuple[Call, str]]:
+    """The outcome of each request. Watches must end by themselves.
+
+    A connection sends all its requests together with the client's certificate, which TLS 1.3 allows. So the
+    gateway gets them even if it refuses the certificate, without a handshake of 8 ms for each.
+    """
+
+    async def send(share: Sequence[RestRequest]) -> list[tuple[Call, str]]:
+        received = bytearray()
+        with closing(await SocketConnection.open("127.0.0.1", port)) as connection:
+            stream = await TlsStream(connection, context, "127.0.0.1").handshake()
+            encoded = (each.encode(dry_run=dry_run(each.call)) for each in share)
+            await stream.write(b"".join([*encoded, _LAST_REQUEST]))
+            try:
+                while data := await stream.read():
+                    received += data
+            except UnavailableError as error:
+                if received or "ALERT" not in error.message:
+                    raise
+                return [(each.call, page.TLS) for each in share]
+        responses = _STATUS_LINE.split(received)[1:]
+        assert len(responses) == len(share) + 1, f"the connection has ended after {received[-500:]!r}"
+        return [(each.call, each.outcome(response)) for each, response in zip(share, responses, strict=False)]
+
+    shares = await asyncio.gather(*(send(requests[start::_CONNECTIONS]) for start in range(_CONNECTIONS)))
+    return [answer for share in shares for answer in share]
 
 
 async def rest_requests(admin: Https) -> AsyncIterator[RestRequest]:

@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from typing import Any
 from unittest.mock import AsyncMock
 
@@ -27,20 +28,25 @@ from h9s.apiserver.rpc.join_token_file import format_tokens
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.gateway.aggregation import availability
+from h9s.gateway.objects import watches
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
 from h9s.kubelet.server import server as howbelet
 from tests.integration.apiserver import serving
 from tests.integration.apiserver.serving import CA, CLOCK
 from tests.integration.apiserver.users import create_user, named
-from tests.integration.gateway.access.grpc_requests import JOIN_TOKENS, method_requests, object_requests
+from tests.integration.gateway.access.grpc_requests import (
+    JOIN_TOKENS,
+    method_requests,
+    object_requests,
+    send_grpc,
+)
 from tests.integration.gateway.access.objects import create_examples
-from tests.integration.gateway.access.rest_requests import rest_requests
+from tests.integration.gateway.access.rest_requests import rest_requests, send_rest
+from tests.integration.gateway.serving import client_context
 from tests.integration.gateway.test_aggregation import api_service, extension, register  # noqa: F401
 from tests.integration.ports import free_ports
 
 TABLE = page.parse(page.PAGE.read_text())
-#: Several requests in one turn of the event loop take less time than each in its own.
-_CONNECTIONS = 8
 
 
 @pytest.fixture
@@ -150,34 +156,29 @@ def require_complete(protocol, requests):
     }
 
 
-def require_as_on_the_page(answers):
+async def require_as_on_the_page(caller, send, requests):
+    answers = await send(requests, dry_run=lambda call: TABLE[call][caller] == page.YES)
+    assert len(answers) == len(requests)
     wrong = [
-        f"{caller}: {request.call}: {outcome}, not {TABLE[request.call][caller]}"
-        for caller, request, outcome in answers
-        if outcome != TABLE[request.call][caller]
+        f"{caller}: {call}: {outcome}, not {TABLE[call][caller]}"
+        for call, outcome in answers
+        if outcome != TABLE[call][caller]
     ]
     assert not wrong, "\n".join(wrong)
 
 
-async def test_every_rest_route(apiserver, gateway, https, callers, monkeypatch):
+async def test_every_rest_route(apiserver, gateway, https, extension, callers, monkeypatch):  # noqa: F811
     requests = [request async for request in rest_requests(https)]
     require_complete("REST", requests)
-
-    async def ask(caller, own, share):
-        return [
-            (caller, each, await each.send(own, dry_run=TABLE[each.call][caller] == page.YES))
-            for each in share
-        ]
-
-    # A TLS handshake takes as long as several requests. So the connection stays open after a 401 here; and
-    # callers whose handshake fails, before the gateway can know the route, try one of each table and verb.
+    # A TLS handshake takes as long as several requests. So a connection goes on after a 401, and after a
+    # watch, which ends as soon as the apiserver has accepted it.
     monkeypatch.setattr(web.StreamResponse, "force_close", lambda _: None)
-    few = list({(each.call.table, each.call.action): each for each in requests}.values())
+    monkeypatch.setattr(watches, "_DEFAULT_SECONDS", (0, 0))
+    extension.ends_watches = True
     for caller in page.CALLERS:
-        chosen = few if all(TABLE[each.call][caller] == page.TLS for each in requests) else requests
-        async with changing_nothing(apiserver), gateway.https(callers[caller]) as own:
-            shares = (ask(caller, own, chosen[start::_CONNECTIONS]) for start in range(_CONNECTIONS))
-            require_as_on_the_page(answer for share in await asyncio.gather(*shares) for answer in share)
+        send = partial(send_rest, gateway.port, client_context(callers[caller]))
+        async with changing_nothing(apiserver):
+            await require_as_on_the_page(caller, send, requests)
 
 
 async def test_every_grpc_method(apiserver, served, members, client, callers, howbelet_address):
@@ -194,24 +195,17 @@ async def test_every_grpc_method(apiserver, served, members, client, callers, ho
     }
     require_complete("gRPC", [request for requests in ports.values() for request in requests])
 
-    def ask(caller):
-        own, answers = callers[caller], []
+    async def ask(caller):
+        own = callers[caller]
         credentials = grpc.ssl_channel_credentials(CA.certificate, own and own.key, own and own.certificate)
         for (address, name), requests in ports.items():
-            options = [("grpc.ssl_target_name_override", name), ("grpc.enable_http_proxy", 0)]
-            with grpc.secure_channel(address, credentials, options) as channel:
-                answers += [
-                    (caller, each, each.send(channel, dry_run=TABLE[each.call][caller] == page.YES))
-                    for each in requests
-                ]
-        return answers
+            await require_as_on_the_page(caller, partial(send_grpc, address, name, credentials), requests)
 
-    # One at a time: the apiserver needs threads of the same pool.
     async with changing_nothing(apiserver):
         for caller in page.CALLERS:
             if caller != "admin":
-                require_as_on_the_page(await asyncio.to_thread(ask, caller))
+                await ask(caller)
     assert not members.mock_calls
     # Join tokens and changes of the replicas have no dry run.
-    require_as_on_the_page(await asyncio.to_thread(ask, "admin"))
+    await ask("admin")
     assert {name for name, *_ in members.mock_calls} == {"add", "promote", "remove", "transfer"}
