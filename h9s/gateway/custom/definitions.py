@@ -98,17 +98,19 @@ class Definitions:
         known, _ = await self._current(resource.definition.metadata.name)
         return known is not None and not _has_same_spec(known.definition, resource.definition)
 
-    async def until_outdated(self, resource: CustomResource) -> None:
-        """Return when the definition has another spec, is gone, or cannot be followed any longer."""
+    async def wait_for_change(self, resource: CustomResource) -> bool:
+        """Wait until the definition is no longer known to have the resource's spec. False if it is gone;
+        True if it has another spec, or cannot be followed any longer."""
         name = resource.definition.metadata.name
         try:
             while True:
                 known, revision = await self._current(name)
                 if known is None or not _has_same_spec(known.definition, resource.definition):
-                    return
+                    return known is not None
                 await self._next_change(name, revision)
         except H9sError as error:
             logger.info("a watch of %s ends, since its definition cannot be read: %s", name, error.message)
+            return True
 
     async def _next_change(self, name: str, revision: int) -> None:
         wanted = api_pb2.WatchRequest(

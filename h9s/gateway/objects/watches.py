@@ -42,14 +42,13 @@ from h9s.gateway.request import ApiRequest
 from h9s.gateway.resources import Resource
 from h9s.gateway.responses import add_warnings, chunks, drain
 from h9s.gateway.status import StatusError, status_of
+from h9s.gateway.streams.upgrades import require_protocol_beside_token, websocket_protocols
 from h9s.time_limit import time_limit
 
 BOOKMARK_SECONDS = 20.0
 #: A watch without timeoutSeconds ends after a time in this range, as in Kubernetes.
 _DEFAULT_SECONDS = (1800, 3600)
 _MAX_SECONDS = 365 * 86400
-#: The objects of a deleted definition go just before it, and clients must still get these events.
-_LAST_EVENTS_SECONDS = 1.0
 _BATCH_EVENTS = 100
 #: These end a watch without an event, and the client's next request gets the status. Kubernetes sends no
 #: event for them either, and kopf exits on one: it would whenever its pod's token expires.
@@ -101,8 +100,14 @@ async def _ending_with_definition(
     if not isinstance(resource, CustomResource):
         yield
         return
-    following = asyncio.create_task(definitions.until_outdated(resource))
-    following.add_done_callback(lambda _: events.end_within(_LAST_EVENTS_SECONDS))
+
+    async def follow() -> None:
+        # If it is gone, the apiserver ends the watch: after the deletions of its objects, which a slow
+        # client could get from no later watch.
+        if await definitions.wait_for_change(resource):
+            events.end()
+
+    following = asyncio.create_task(follow())
     try:
         yield
     finally:
@@ -130,7 +135,10 @@ async def _over_http(request: ApiRequest, media_type: str, forward: _Forward) ->
 
 
 async def _over_websocket(request: ApiRequest, media_type: str, forward: _Forward) -> web.StreamResponse:
-    socket = web.WebSocketResponse(compress=False, max_msg_size=4096)
+    # As in Kubernetes, any protocol is accepted. Browsers need one beside their token, and close without it.
+    protocols = websocket_protocols(request.http)
+    require_protocol_beside_token(request.http, protocols)
+    socket = web.WebSocketResponse(protocols=protocols, compress=False, max_msg_size=4096)
 
     async def send(events: Sequence[_Event]) -> None:
         for event in events:
@@ -184,12 +192,11 @@ class _Watch:
         self._version = options.version
         self._waiting: asyncio.Timeout | None = None
 
-    def end_within(self, seconds: float) -> None:
-        """End regularly after this time at the latest."""
-        now = self._clock.monotonic()
-        self._deadline = min(self._deadline, now + seconds)
+    def end(self) -> None:
+        """End regularly, without waiting for more changes."""
+        self._deadline = self._clock.monotonic()
         if self._waiting is not None and not self._waiting.expired():
-            self._waiting.reschedule(asyncio.get_running_loop().time() + self._deadline - now)
+            self._waiting.reschedule(0)
 
     async def batches(self) -> AsyncGenerator[list[_Event], None]:
         """The first batch comes as soon as the apiservers have accepted the watch, and may be empty. Most

@@ -36,6 +36,14 @@ def websocket_protocols(http: web.BaseRequest) -> list[str]:
     return [protocol for protocol in offered if not protocol.startswith(TOKEN_PROTOCOL)]
 
 
+def require_protocol_beside_token(http: web.BaseRequest, supported: Sequence[str]) -> None:
+    """Before a WebSocket is accepted. aiohttp reads only the header's first line, and logs it if it has none
+    of the supported protocols. Raises StatusError."""
+    line = http.headers.get("Sec-WebSocket-Protocol", "")
+    if TOKEN_PROTOCOL in line and not any(each.strip() in supported for each in line.split(",")):
+        raise bad_request("a token in Sec-WebSocket-Protocol needs a real protocol beside it")
+
+
 def wanted_upgrade(http: web.BaseRequest) -> str:
     """The protocol that the client wants to switch to, in lower case; "" if none."""
     if "upgrade" not in map(str.lower, header_values(http, "Connection")):
@@ -88,9 +96,7 @@ class WebSocket:
         """Upgrade, with the client's first choice among `protocols`. Raises StatusError."""
         if offered := websocket_protocols(http):
             _negotiate(offered, protocols)
-        elif header_values(http, "Sec-WebSocket-Protocol"):
-            # aiohttp would log the token as a protocol that it does not know.
-            raise bad_request("a token in Sec-WebSocket-Protocol needs a real protocol beside it")
+        require_protocol_beside_token(http, protocols)
         response = _WebSocketResponse(
             protocols=protocols,
             compress=False,

@@ -88,6 +88,21 @@ async def test_a_token_is_requested_used_reviewed_and_expires(client, https, ano
     assert "authenticated" not in (await https.post(reviews, {"spec": {"token": token}})).json["status"]
 
 
+async def test_a_browser_watches_with_a_token_that_is_never_logged(client, https, anonymous, caplog):
+    await create_account(client, "app")
+    await allow(client, APP, "watch", "configmaps")
+    token = (await https.post(TOKEN, {})).json["status"]["token"]
+    encoded = base64.urlsafe_b64encode(token.encode()).decode().rstrip("=")
+    protocol, path = f"base64url.bearer.authorization.k8s.io.{encoded}", f"{MAPS}?watch=1"
+    async with anonymous.session.ws_connect(path, protocols=[protocol, "binary.k8s.io"]) as socket:
+        assert socket.protocol == "binary.k8s.io"
+    upgrade = [("Connection", "Upgrade"), ("Upgrade", "websocket")]
+    for lines in ([protocol], [protocol, "binary.k8s.io"]):
+        headers = [*upgrade, *(("Sec-WebSocket-Protocol", line) for line in lines)]
+        assert "needs a real protocol" in (await anonymous.get(path, headers=headers)).json["message"]
+    assert encoded not in caplog.text
+
+
 async def test_bad_token_requests_are_told_why(client, https):
     assert (await https.post(TOKEN, {})).status == 404
     await create_account(client, "app")

@@ -33,7 +33,8 @@ _HOP_BY_HOP = frozenset(
     }
 )
 #: Credentials and identities are for the cluster. Only the gateway names a user to another server.
-_WITHHELD = ("authorization", "impersonate-", "x-remote-", "sec-websocket-protocol", "expect")
+_WITHHELD = ("authorization", "sec-websocket-protocol", "expect")
+_WITHHELD_PREFIXES = ("impersonate-", "x-remote-")
 
 
 def forwarded_headers(http: web.BaseRequest) -> CIMultiDict[str]:
@@ -71,7 +72,8 @@ async def relay(
 
 def _is_withheld(name: str) -> bool:
     # Some servers do not tell `_` from `-`.
-    return name.lower().replace("_", "-").startswith(_WITHHELD)
+    name = name.lower().replace("_", "-")
+    return name in _WITHHELD or name.startswith(_WITHHELD_PREFIXES)
 
 
 def _end_to_end(pairs: Iterable[tuple[str, str]]) -> CIMultiDict[str]:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 
 import pytest
 
+from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.negotiation import PROTOBUF
+from h9s.gateway.objects import watches
+from h9s.gateway.responses import drain
 from tests.integration.gateway.custom.widgets import (
     DEFINITION,
     OLD_WIDGETS,
@@ -148,8 +152,7 @@ async def test_a_changed_definition_acts_at_once_on_another_gateway(https, apise
         assert (await https.get(path)).status == 404
 
 
-async def test_a_watch_ends_with_its_definition_and_only_then(https, monkeypatch):
-    monkeypatch.setattr("h9s.gateway.objects.watches._LAST_EVENTS_SECONDS", 0.0)
+async def test_a_watch_ends_with_its_definition_and_only_then(https):
     async with https.session.get(OLD_WIDGETS, params={"watch": "1"}) as response:
         await patch(https, DEFINITION, {"metadata": {"labels": {"a": "b"}}})
         await created(https, WIDGETS, widget())
@@ -164,6 +167,30 @@ async def test_a_watch_ends_with_its_definition_and_only_then(https, monkeypatch
         await patch(https, DEFINITION, {"metadata": {"finalizers": None}})
         assert await response.read() == b""
     assert (await https.get(WIDGETS)).status == 404
+
+
+async def test_a_slow_watch_gets_the_last_deletions_after_its_definition_has_gone(https, monkeypatch):
+    is_gone, wait_for_change = asyncio.Event(), Definitions.wait_for_change
+
+    async def notice(*arguments):
+        try:
+            return await wait_for_change(*arguments)
+        finally:
+            is_gone.set()
+
+    async def send_slowly(write):
+        await drain(write)
+        await is_gone.wait()
+
+    monkeypatch.setattr(Definitions, "wait_for_change", notice)
+    monkeypatch.setattr(watches, "drain", send_slowly)
+    async with https.session.get(WIDGETS, params={"watch": "1"}) as response:
+        await created(https, WIDGETS, widget())
+        assert json.loads(await response.content.readline())["type"] == "ADDED"
+        await https.request("DELETE", WIDGET)
+        await https.request("DELETE", DEFINITION)
+        await patch(https, DEFINITION, {"metadata": {"finalizers": None}})
+        assert [json.loads(line)["type"] async for line in response.content] == ["DELETED"]
 
 
 async def test_a_watch_sends_no_object_that_is_newer_than_its_schema(https):

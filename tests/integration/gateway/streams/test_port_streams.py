@@ -119,10 +119,11 @@ async def test_the_proxy_passes_a_request_on_as_it_is(https, ports, target):
     body, path = random.Random(1).randbytes(500_000), "/a%2Fb//c/?watch=1&x=%20+"
     url = URL(f"{NAMESPACE}/{target.format(**ports)}/proxy{path}", encoded=True)
     headers = {"X-Mine": "1", "Authorization": "Bearer secret", "Connection": "X-Hop", "X-Hop": "1"}
+    headers |= {"Expected-Version": "1", "Impersonate_User": "a"}
     answer = await https.request("PUT", url, data=body, headers=headers, expect100=True)
     assert answer.status == 202, answer.body
     seen = answer.json
-    assert seen.pop("headers").keys() & {"X-Mine", "Authorization", "X-Hop"} == {"X-Mine"}
+    assert seen.pop("headers").keys() & {*headers, "Expect"} == {"X-Mine", "Expected-Version", "Connection"}
     digest = hashlib.sha256(body).hexdigest()
     assert seen == {"method": "PUT", "path": path, "tls": "https" in target, "body": digest}
 
