@@ -68,27 +68,33 @@ class Aggregator:
         await self._until_loaded()
         return [each.version for _, each in sorted(self._services.items()) if each.is_remote]
 
-    async def find(self, raw_path: str) -> APIService | None:
+    async def find(self, raw_path: str) -> Availability | None:
         """The APIService whose Service serves this path, if there is one."""
         root, group, version = [*raw_path.removeprefix("/openapi/v3").split("/", 4)[1:4], "", "", ""][:3]
         if root != "apis" or "." not in group or "." in version:
             return None
         await self._until_loaded()
         found = self._services.get(f"{version}.{group}")
-        return found.service if found is not None and found.is_remote else None
+        return found if found is not None and found.is_remote else None
 
     async def serve(
-        self, http: web.BaseRequest, service: APIService, delegation: Delegation
+        self, http: web.BaseRequest, found: Availability, delegation: Delegation
     ) -> web.StreamResponse:
         """Pass a request on, if the apiservers allow it. Raises StatusError, H9sError."""
-        client, is_revocable = self._client.delegated(delegation), not has_fixed_role(delegation)
-        return await forward(http, service, client, connections=self._connections, is_revocable=is_revocable)
+        return await forward(
+            http,
+            found.service,
+            self._client.delegated(delegation),
+            connections=self._connections,
+            is_revocable=not has_fixed_role(delegation),
+            failure=found.failure,
+        )
 
     def _use(self, services: Iterable[APIService], tasks: asyncio.TaskGroup) -> None:
         current = {service.metadata.name: service for service in services}
         for name, known in list(self._services.items()):
             if name in current and known.is_about(current[name]):
-                known.service = current.pop(name)
+                known.follow(current.pop(name))
             else:
                 del self._services[name]
                 self._checks.pop(name).cancel()

@@ -1,14 +1,15 @@
-"""Checks whether the Service of an APIService answers, and keeps its condition Available."""
+"""Asks the Service of an APIService what it serves, and keeps the condition Available."""
 
 from __future__ import annotations
 
 import asyncio
 import copy
 import logging
-from typing import Any
+import math
+from collections.abc import Sequence
+from contextlib import suppress
 
 import h11
-import orjson
 from google.protobuf.timestamp_pb2 import Timestamp
 from multidict import CIMultiDict
 
@@ -16,35 +17,32 @@ from h9s._pb.access_pb2 import UserInfo
 from h9s._pb.extensions_pb2 import APIService
 from h9s._pb.meta_pb2 import Condition
 from h9s.api import conditions
-from h9s.client.http.endpoints import Endpoint
-from h9s.errors import ConflictError, H9sError, NotFoundError, RefusedError, UnavailableError
+from h9s.client.http.endpoints import Endpoint, ready_endpoints
+from h9s.errors import ConflictError, H9sError, NotFoundError, UnavailableError
+from h9s.gateway.aggregation.answers import openapi_hash_in, resources_in
 from h9s.gateway.aggregation.connections import Connections
 from h9s.gateway.aggregation.forwarding import name_user
-from h9s.gateway.discovery.groups import RemoteVersion
+from h9s.gateway.discovery.groups import Document, RemoteVersion
+from h9s.gateway.discovery.openapi import V3
 from h9s.gateway.negotiation import JSON
+from h9s.gateway.streams.byte_streams import running
 from h9s.gateway.streams.proxy.relay import request_head
 from h9s.time_limit import time_limit
 
 logger = logging.getLogger(__name__)
 
-_Resources = list[dict[str, Any]]
-
+_AVAILABLE = "Available"
 #: As in Kubernetes.
 _USER = UserInfo(username="system:kube-aggregator", groups=["system:masters"])
 #: Between two checks, while the Service is available and while it is not.
 _AVAILABLE_SECONDS, _UNAVAILABLE_SECONDS = 10.0, 2.0
+#: Between two reads of the index of OpenAPI, as in Kubernetes.
+_OPENAPI_SECONDS = 60.0
 _ANSWER_SECONDS = 5.0
-_MAX_BYTES = 1024 * 1024
-#: The fields of an APIResource, with their types.
-_REQUIRED = {"name": str, "kind": str, "namespaced": bool}
-_OPTIONAL = {
-    "singularName": str,
-    "group": str,
-    "version": str,
-    "verbs": list,
-    "shortNames": list,
-    "categories": list,
-}
+#: So many endpoints are asked at once. One good answer is enough.
+_ENDPOINTS = 3
+#: An adapter for custom metrics lists each metric as a resource.
+_MAX_BYTES = 8 * 1024 * 1024
 
 
 class Availability:
@@ -53,8 +51,14 @@ class Availability:
     def __init__(self, service: APIService, connections: Connections) -> None:
         #: As it was seen last.
         self.service = service
+        #: Why the Service is not available; "" if it is, or may be.
+        self.failure = ""
         self._connections = connections
-        self._resources: _Resources | None = None
+        self._resources: list[Document] | None = None
+        #: The answer that `_resources` are from.
+        self._listed = b""
+        self._openapi_hash: str | None = None
+        self._read_openapi_at = -math.inf
 
     @property
     def is_remote(self) -> bool:
@@ -66,7 +70,12 @@ class Availability:
         """For discovery."""
         spec = self.service.spec
         return RemoteVersion(
-            spec.group, spec.version, spec.group_priority_minimum, spec.version_priority, self._resources
+            spec.group,
+            spec.version,
+            spec.group_priority_minimum,
+            spec.version_priority,
+            self._resources,
+            self._openapi_hash,
         )
 
     def is_about(self, service: APIService) -> bool:
@@ -76,6 +85,13 @@ class Availability:
             for name in ("service", "ca_bundle", "insecure_skip_tls_verify")
         ) and (self.service.metadata.uid == service.metadata.uid)
 
+    def follow(self, service: APIService) -> None:
+        """Take a later state that it `is_about`."""
+        if _is_available(service) and not _is_available(self.service):
+            # Another gateway has reached the Service, and clients that waited for that come at once.
+            self.failure = ""
+        self.service = service
+
     async def run(self) -> None:
         """Check periodically, until cancelled. Every gateway does, and writes only what differs."""
         while True:
@@ -83,36 +99,82 @@ class Availability:
             try:
                 reason, message = await self._check()
                 is_available = reason in ("Passed", "Local")
+                self.failure = "" if is_available else message
+                if not is_available:
+                    self._resources = self._openapi_hash = None
                 await self._report(
-                    Condition(type="Available", status=str(is_available), reason=reason, message=message)
+                    Condition(type=_AVAILABLE, status=str(is_available), reason=reason, message=message)
                 )
             except H9sError as error:
                 # The apiservers do not answer, which says nothing about the Service.
+                self.failure = ""
                 logger.info("cannot check the APIService %s: %s", self.service.metadata.name, error.message)
             await asyncio.sleep(_AVAILABLE_SECONDS if is_available else _UNAVAILABLE_SECONDS)
 
     async def _check(self) -> tuple[str, str]:
-        """The reason and the message of the condition."""
+        """The reason and the message of the condition. Raises H9sError if the apiservers fail."""
         if not self.is_remote:
             return "Local", "Local APIServices are always available"
         reference = self.service.spec.service
         try:
-            endpoints = await self._connections.endpoints(reference)
+            service, endpoints = await self._connections.look_up(reference)
         except NotFoundError:
-            self._resources = None
             return "ServiceNotFound", f'service/{reference.name} in "{reference.namespace}" is not present'
-        except UnavailableError as error:
-            self._resources = None
-            return "MissingEndpoints", error.message
         try:
-            self._resources = await self._discover(self._connections.client.rng.choice(endpoints))
-        except (NotFoundError, RefusedError, UnavailableError) as error:
-            self._resources = None
+            ready = ready_endpoints(service, endpoints, reference.port)
+        except UnavailableError as error:
+            return "MissingEndpoints", error.message
+        await self._connections.credential()
+        try:
+            endpoint, body = await self._discover(ready)
+            if self._resources is None or body != self._listed:
+                self._resources, self._listed = await asyncio.to_thread(resources_in, body), body
+                self._read_openapi_at = -math.inf
+        except H9sError as error:
             return "FailedDiscoveryCheck", f"failing or missing response: {error.message}"
+        await self._read_openapi(endpoint)
         return "Passed", "all checks passed"
 
-    async def _discover(self, endpoint: Endpoint) -> _Resources:
+    async def _discover(self, ready: Sequence[Endpoint]) -> tuple[Endpoint, bytes]:
+        """The first endpoint that sends its list of resources, and that list."""
         spec = self.service.spec
+
+        async def ask(endpoint: Endpoint) -> tuple[Endpoint, bytes]:
+            status, body = await self._get(endpoint, f"/apis/{spec.group}/{spec.version}")
+            if not 200 <= status < 300:
+                raise UnavailableError(f"discovery was answered with the status {status}")
+            return endpoint, body
+
+        # Sorted, so that the same failures give the same message, which is then not written again.
+        chosen = sorted(self._connections.client.rng.sample(ready, min(len(ready), _ENDPOINTS)))
+        async with running(*map(ask, chosen)) as tasks:
+            for finished in asyncio.as_completed(tasks):
+                with suppress(H9sError):
+                    return await finished
+            # All have failed, so this raises.
+            return tasks[0].result()
+
+    async def _read_openapi(self, endpoint: Endpoint) -> None:
+        """If it is time. After a failure, the Service stays available with the hash that it had."""
+        spec, now = self.service.spec, self._connections.client.clock.monotonic()
+        if now < self._read_openapi_at:
+            return
+        try:
+            status, body = await self._get(endpoint, V3)
+            if status == 200:
+                version = f"{spec.group}/{spec.version}"
+                self._openapi_hash = await asyncio.to_thread(openapi_hash_in, body, version)
+            elif status == 404:
+                self._openapi_hash = None
+            else:
+                raise UnavailableError(f"{V3} was answered with the status {status}")
+        except H9sError as error:
+            logger.info("cannot read the OpenAPI of %s: %s", self.service.metadata.name, error.message)
+        else:
+            self._read_openapi_at = now + _OPENAPI_SECONDS
+
+    async def _get(self, endpoint: Endpoint, path: str) -> tuple[int, bytes]:
+        """The status and the body."""
         headers = CIMultiDict(Accept=JSON, Connection="close")
         name_user(headers, self.service, _USER)
         body = bytearray()
@@ -121,17 +183,15 @@ class Availability:
                 time_limit(_ANSWER_SECONDS),
                 self._connections.open(self.service, endpoint) as exchange,
             ):
-                head = request_head("GET", f"/apis/{spec.group}/{spec.version}", headers)
-                await exchange.send(head, h11.EndOfMessage())
-                if not 200 <= (status := (await exchange.read_head()).status_code) < 300:
-                    raise UnavailableError(f"discovery was answered with the status {status}")
+                await exchange.send(request_head("GET", path, headers), h11.EndOfMessage())
+                status = (await exchange.read_head()).status_code
                 while data := await exchange.read_body():
                     body += data
                     if len(body) > _MAX_BYTES:
-                        raise UnavailableError(f"the list of resources has more than {_MAX_BYTES} bytes")
+                        raise UnavailableError(f"the answer has more than {_MAX_BYTES} bytes")
         except TimeoutError:
             raise UnavailableError(f"no answer within {_ANSWER_SECONDS:g} s") from None
-        return resources_in(bytes(body))
+        return status, bytes(body)
 
     async def _report(self, condition: Condition) -> None:
         changed, client = copy.deepcopy(self.service), self._connections.client
@@ -143,27 +203,5 @@ class Availability:
                 logger.debug("the APIService has changed during its check: %s", error.message)
 
 
-def resources_in(body: bytes) -> _Resources:
-    """The entries of an APIResourceList. Raises UnavailableError unless they have the right types: they
-    become part of the discovery of the whole cluster, which clients could not read otherwise."""
-    try:
-        document = orjson.loads(body)
-    except orjson.JSONDecodeError:
-        raise UnavailableError("the answer to discovery is not JSON") from None
-    entries = (document.get("resources") or []) if isinstance(document, dict) else None
-    if not isinstance(entries, list) or not all(map(_is_resource, entries)):
-        raise UnavailableError("the answer to discovery is not an APIResourceList")
-    known = (*_REQUIRED, *_OPTIONAL)
-    return [
-        {"singularName": "", "verbs": [], **{key: each[key] for key in known if each.get(key) is not None}}
-        for each in entries
-    ]
-
-
-def _is_resource(entry: object) -> bool:
-    if not isinstance(entry, dict):
-        return False
-    fields = _REQUIRED | {key: cls for key, cls in _OPTIONAL.items() if entry.get(key) is not None}
-    return all(isinstance(entry.get(key), cls) for key, cls in fields.items()) and all(
-        isinstance(item, str) for key, cls in fields.items() if cls is list for item in entry[key]
-    )
+def _is_available(service: APIService) -> bool:
+    return conditions.is_true(service.status.conditions, _AVAILABLE)

@@ -12,7 +12,7 @@ from functools import lru_cache
 from h9s._pb import services_pb2
 from h9s._pb.extensions_pb2 import APIService, APIServiceReference
 from h9s.client import Client
-from h9s.client.http.endpoints import Endpoint, ready_endpoints, server_name
+from h9s.client.http.endpoints import Endpoint, server_name
 from h9s.client.http.exchange import Exchange
 from h9s.client.http.streams import ByteStream, SocketConnection
 from h9s.client.http.tls import TlsStream, client_context
@@ -45,12 +45,14 @@ class Connections:
         """Calls as `AGGREGATOR`."""
         return self._own.on_behalf_of(AGGREGATOR)
 
-    async def endpoints(self, reference: APIServiceReference) -> list[Endpoint]:
-        """The ready endpoints. Raises NotFoundError without the Service, UnavailableError without any."""
+    async def look_up(
+        self, reference: APIServiceReference
+    ) -> tuple[services_pb2.Service, services_pb2.Endpoints | None]:
+        """Raises NotFoundError without the Service."""
         client = self.client
         service = await client.get(services_pb2.Service, reference.name, reference.namespace)
         endpoints, _ = await client.look_up(services_pb2.Endpoints, reference.name, reference.namespace)
-        return ready_endpoints(service, endpoints, reference.port)
+        return service, endpoints
 
     @asynccontextmanager
     async def open(self, service: APIService, endpoint: Endpoint) -> AsyncIterator[Exchange]:
@@ -59,7 +61,7 @@ class Connections:
         async with AsyncExitStack() as stack:
             try:
                 async with time_limit(_CONNECT_SECONDS):
-                    credential = await self._current_credential()
+                    credential = await self.credential()
                     verify = not spec.insecure_skip_tls_verify
                     context = await asyncio.to_thread(_context, spec.ca_bundle, verify, credential)
                     stream = await self._connect(endpoint, stack)
@@ -76,8 +78,8 @@ class Connections:
             connect(self.client, endpoint.namespace, endpoint.pod, endpoint.port)
         )
 
-    async def _current_credential(self) -> tuple[bytes, bytes]:
-        """The certificate and its key, which never leaves this process."""
+    async def credential(self) -> tuple[bytes, bytes]:
+        """The front proxy's certificate and its key, which never leaves this process."""
         async with self._renewal:
             if self._own.clock.monotonic() >= self._renew_at:
                 key, request = make_csr(FRONT_PROXY_NAME)

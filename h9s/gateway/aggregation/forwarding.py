@@ -13,7 +13,7 @@ from h9s._pb.access_pb2 import UserInfo
 from h9s._pb.extensions_pb2 import APIService
 from h9s.api.front_proxy import EXTRA_PREFIX, GROUP_HEADER, UID_HEADER, USER_HEADER
 from h9s.client import Client
-from h9s.client.http.endpoints import server_name
+from h9s.client.http.endpoints import ready_endpoints, server_name
 from h9s.client.http.exchange import Exchange
 from h9s.errors import NotFoundError, RefusedError, UnavailableError
 from h9s.gateway.aggregation.connections import Connections
@@ -43,10 +43,14 @@ async def forward(
     *,
     connections: Connections,
     is_revocable: bool,
+    failure: str,
 ) -> web.StreamResponse:
-    """`client` is delegated for the request. A revocable request ends when it is not allowed any more."""
+    """`client` is delegated for the request. A revocable request ends when it is not allowed any more.
+    `failure`: why the Service is known not to be available, if it is."""
     user = await check(client)
     _require_unambiguous(http.rel_url.raw_path)
+    if failure:
+        raise _not_available(service, failure)
     passing = _pass_on(http, service, user, connections)
     return await (run_with(passing, _while_allowed(client)) if is_revocable else passing)
 
@@ -77,16 +81,20 @@ async def _pass_on(
 
     try:
         async with time_limit(None if wanted_upgrade(http) else _ANSWER_SECONDS) as limit:
-            endpoint = connections.client.rng.choice(await connections.endpoints(service.spec.service))
+            reference = service.spec.service
+            ready = ready_endpoints(*await connections.look_up(reference), reference.port)
+            endpoint = connections.client.rng.choice(ready)
             async with connections.open(service, endpoint) as exchange:
                 return await relay(http, head, exchange, on_response)
     except (NotFoundError, RefusedError, UnavailableError) as error:
-        raise unavailable(
-            f"the APIService {service.metadata.name} is not available: {error.message}"
-        ) from error
+        raise _not_available(service, error.message) from error
     except TimeoutError:
         message = f"the APIService {service.metadata.name} has not answered within {_ANSWER_SECONDS:g} s"
         raise StatusError(504, "Timeout", message) from None
+
+
+def _not_available(service: APIService, cause: str) -> StatusError:
+    return unavailable(f"the APIService {service.metadata.name} is not available: {cause}")
 
 
 async def _while_allowed(client: Client) -> NoReturn:

@@ -72,15 +72,15 @@ class Discovery:
         return self._bodies[path, media_type].response(http)
 
     async def _refresh(self, path: str) -> None:
-        is_custom, remote = is_custom_group(_group_in(path)), self._groups.remote
+        is_custom = is_custom_group(_group_in(path))
         try:
             if is_custom or path in _SUMMARIES:
                 await self._definitions.refresh()
-            remote = tuple(await self._remote_versions())
         except H9sError as error:
             if is_custom:
                 raise
             logger.warning("%s may lack recent extensions of the API: %s", path or "/", error.message)
+        remote = tuple(await self._remote_versions())
         custom = self._definitions.last_known()
         if (custom, remote) != (self._groups.custom, self._groups.remote):
             self._groups, self._bodies = Groups(custom, remote), {}

@@ -20,6 +20,12 @@ _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 _OTHER_PATHS = ("/healthz", "/livez", "/readyz", "/openapi/v2", "/openapi/v3")
 #: Of custom groups and their versions, and of built-in versions, as in Kubernetes.
 _CUSTOM_GROUP_PRIORITY, _CUSTOM_VERSION_PRIORITY, _BUILT_IN_VERSION_PRIORITY = 1000, 100, 15
+#: For a resource that has only subresources, as in Kubernetes. Some Go clients crash without a kind.
+_ONLY_SUBRESOURCES = {
+    "responseKind": {"group": "", "version": "", "kind": ""},
+    "verbs": (),
+    "singularResource": "",
+}
 
 
 @dataclass(frozen=True)
@@ -32,6 +38,13 @@ class RemoteVersion:
     version_priority: int
     #: The `resources` of its APIResourceList; None if its server does not answer.
     resources: Sequence[Document] | None = None
+    #: Of its document of OpenAPI v3; "" if that has no hash, None if there is no such document.
+    openapi_hash: str | None = None
+
+    @property
+    def path(self) -> str:
+        """`/apis/GROUP/VERSION`."""
+        return f"/apis/{self.group}/{self.version}"
 
 
 class _Version(NamedTuple):
@@ -73,7 +86,7 @@ class Groups:
     def plain(self, path: str) -> Document:
         """The document at one of `paths`, but for `/api`."""
         if not path:
-            remote = (f"/apis/{each.group}/{each.version}" for each in self.remote)
+            remote = (each.path for each in self.remote)
             return {"paths": sorted({*self.paths, *remote, *_OTHER_PATHS} - {""})}
         if path == "/version":
             return version_info()
@@ -203,7 +216,7 @@ def _aggregated(group: str, version: str, entries: Sequence[Document] | None) ->
             "verbs": entry.get("verbs") or (),
         }
         scope = "Namespaced" if entry.get("namespaced") else "Cluster"
-        resource = resources.setdefault(plural, {"resource": plural, "scope": scope, "verbs": ()})
+        resource = resources.setdefault(plural, {"resource": plural, "scope": scope, **_ONLY_SUBRESOURCES})
         if below:
             resource.setdefault("subresources", []).append({"subresource": below, **described})
         else:

@@ -29,7 +29,7 @@ async def discard(source: ByteStream) -> None:
 
 
 @asynccontextmanager
-async def running(*work: Coroutine[Any, Any, object]) -> AsyncIterator[list[asyncio.Task[object]]]:
+async def running(*work: Coroutine[Any, Any, T]) -> AsyncIterator[list[asyncio.Task[T]]]:
     """Tasks that end with the block. The block has to ask them for their errors."""
     tasks = [asyncio.create_task(each) for each in work]
     try:

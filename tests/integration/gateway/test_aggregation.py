@@ -15,7 +15,6 @@ from yarl import URL
 from h9s import pki
 from h9s._pb.access_pb2 import User
 from h9s._pb.config_pb2 import ConfigMap
-from h9s.errors import UnavailableError
 from h9s.gateway.aggregation import availability, forwarding
 from tests.integration.apiserver.users import allow, create_user
 
@@ -31,12 +30,19 @@ class Extension:
 
     def __init__(self):
         self.port = 0
-        self.hangs = False
+        #: Requests hang if their path begins with one of these.
+        self.hanging: tuple[str, ...] = ()
         self.ends_watches = False
 
     async def handle(self, http):
-        if self.hangs:
+        if http.path.startswith(self.hanging):
             await asyncio.Event().wait()
+        if http.path == "/openapi/v3":
+            paths = (BASE, "/apis/apps/v1")
+            index = {path[1:]: {"serverRelativeURL": f"/openapi/v3{path}?hash=A1"} for path in paths}
+            return web.json_response({"paths": index})
+        if http.path.startswith("/openapi/v3/"):
+            return web.json_response({"openapi": "3.0.0", "info": {"title": http.path_qs}})
         if http.path.count("/") == 3:
             resource = {"name": "flunders", "kind": "Flunder", "namespaced": True, "verbs": ["list"]}
             return web.json_response({"kind": "APIResourceList", "resources": [resource]})
@@ -110,6 +116,12 @@ async def discovered(https, group="wardle.example.com"):
     return version["freshness"], [each["resource"] for each in version.get("resources", ())]
 
 
+async def schemas(https):
+    """The URLs in the index of OpenAPI v3."""
+    paths = (await https.get("/openapi/v3")).json["paths"]
+    return {path: entry["serverRelativeURL"] for path, entry in paths.items()}
+
+
 async def test_authorized_requests_reach_the_service_with_their_user(
     gateway, client, https, extension, monkeypatch
 ):
@@ -120,9 +132,12 @@ async def test_authorized_requests_reach_the_service_with_their_user(
     async with https.session.ws_connect(f"{FLUNDERS}/a/shell") as socket:
         await socket.send_str("hello")
         assert await socket.receive_str() == "HELLO"
+    urls = await schemas(https)
+    assert urls["apis/apps/v1"] != "/openapi/v3/apis/apps/v1?hash=A1"
     await allow(client, "bob", "create watch", "flunders")
     async with gateway.https(await create_user(client, "bob", "dev")) as bob:
         assert (await bob.get(BASE)).json["resources"][0]["name"] == "flunders"
+        assert (await bob.get(urls[BASE[1:]])).json["info"]["title"] == f"/openapi/v3{BASE}?hash=A1"
         assert 'cannot list resource "flunders"' in (await bob.get(FLUNDERS)).json["message"]
         forged = {
             "X-Remote-User": "root",
@@ -155,12 +170,16 @@ async def test_a_service_that_fails_delays_no_discovery(https, extension, monkey
     for group in "ab":
         assert (await https.get(f"/apis/{group}.example.com/v1/things")).status == 503
     await register(https, api_service(port=extension.port))
-    monkeypatch.setattr(availability, "_ANSWER_SECONDS", 0.1)
     monkeypatch.setattr(forwarding, "_ANSWER_SECONDS", 0.1)
-    extension.hangs = True
+    extension.hanging = (FLUNDERS,)
+    assert (await https.get(FLUNDERS)).status == 504
+    monkeypatch.setattr(availability, "_ANSWER_SECONDS", 0.1)
+    extension.hanging = ("/",)
     await condition(https, "FailedDiscoveryCheck")
     assert await discovered(https) == ("Stale", [])
-    assert (await https.get(FLUNDERS)).status == 504
+    assert BASE[1:] not in await schemas(https)
+    # Older clients ask for every version by itself.
+    assert (await https.get(BASE)).status == 503
 
 
 async def test_of_the_built_in_groups_only_metrics_can_be_replaced(https, extension):
@@ -177,10 +196,5 @@ async def test_of_the_built_in_groups_only_metrics_can_be_replaced(https, extens
         assert cause in answer.json["message"]
     await register(https, api_service("metrics.k8s.io", "v1beta1", port=extension.port))
     assert await discovered(https, "metrics.k8s.io") == ("Current", ["flunders"])
+    assert "apis/metrics.k8s.io/v1beta1" not in await schemas(https)
     assert (await https.get("/apis/metrics.k8s.io/v1beta1/nodes")).json["client"] == pki.FRONT_PROXY_NAME
-
-
-@pytest.mark.parametrize("body", [b"<html>", b"[]", b'{"resources": [1]}', b'{"resources": [{"name": 1}]}'])
-def test_nonsense_does_not_become_part_of_discovery(body):
-    with pytest.raises(UnavailableError):
-        availability.resources_in(body)

@@ -75,6 +75,13 @@ def test_values_in_protobuf_are_yaml_whatever_their_characters():
     assert yaml.safe_load(encoded[encoded.index(b'"') :]) == "ü\x7f\x85"
 
 
+def test_a_resource_with_only_subresources_has_an_empty_kind():
+    entries = [{"name": "pods/requests", "kind": "MetricValueList", "namespaced": True, "verbs": ["get"]}]
+    groups = Groups((), (RemoteVersion("custom.metrics.k8s.io", "v1", 100, 10, entries),))
+    (pods,) = groups.aggregated("v2", core=False)["items"][-1]["versions"][0]["resources"]
+    assert (pods["responseKind"]["kind"], pods["subresources"][0]["subresource"]) == ("", "requests")
+
+
 def test_groups_and_versions_are_in_the_order_of_their_priorities():
     entries = [{"name": "flunders", "kind": "Flunder", "namespaced": True, "verbs": ["get"]}]
     remote = (

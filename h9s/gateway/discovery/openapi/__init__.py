@@ -1,7 +1,7 @@
 """OpenAPI v2 and v3, which clients read to explain, validate and patch objects.
 
 A document is made in a thread when a client first asks for it. After a definition has changed, only its own
-part is made again.
+part is made again. Of the documents of APIServices, only the entries in the index are made here.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache
+from urllib.parse import quote
 from weakref import WeakKeyDictionary
 
 import orjson
@@ -69,18 +70,24 @@ class OpenApi:
     def _v3(self, groups: Groups, path: str) -> StaticBody:
         """The document of `/apis/apps/v1` and so on; for "", the index."""
         if not path:
-            self._v3_bodies = {key: made for key, made in self._v3_bodies.items() if key in groups.resources}
-            index = {
-                each[1:]: {"serverRelativeURL": f"{V3}{each}?hash={self._v3(groups, each).hash}"}
-                for each in groups.resources
-            }
-            return StaticBody(orjson.dumps({"paths": index}))
+            return self._index(groups)
         if path in VERSIONS:
             return _built_in_v3(path)
         resources, made = groups.resources[path], self._v3_bodies.get(path)
         if made is None or made[0] != resources:
             made = self._v3_bodies[path] = resources, StaticBody(orjson.dumps(documents.v3(resources)))
         return made[1]
+
+    def _index(self, groups: Groups) -> StaticBody:
+        self._v3_bodies = {key: made for key, made in self._v3_bodies.items() if key in groups.resources}
+        remote = {each.path: each.openapi_hash for each in groups.remote}
+        own = {path: self._v3(groups, path).hash for path in groups.resources if path not in remote}
+        index = {
+            path[1:]: {"serverRelativeURL": V3 + path + (digest and f"?hash={quote(digest, safe='')}")}
+            for path, digest in (own | remote).items()
+            if digest is not None
+        }
+        return StaticBody(orjson.dumps({"paths": index}))
 
 
 @cache
