@@ -46,7 +46,7 @@ A Node gets its pod range at once, and volumes and claims get their finalizers f
 Nodes that are not ready have no taint, and pods no default tolerations:
 - {path: body.spec.(taints|tolerations), kubernetes: .*node.kubernetes.io/not-ready.*}
 h9s warns of a binding to a role that does not exist:
-- {case: rbac\..*, path: warnings, h9s: '.*roleRef. grants nothing until .*'}
+- {case: rbac\..*, path: warnings, h9s: '.*roleRef. the .* does not exist yet.*'}
 PriorityClasses and RuntimeClasses have no effect, and h9s warns of that:
 - {case: (scheduling|node)\..*, path: warnings, h9s: '.* is stored, but .*'}
 - {case: "v1 Pod: .*", path: body.spec.(priority|preemptionPolicy), h9s: absent}

@@ -35,7 +35,8 @@ def role_faults(role: rbac_pb2.Role | rbac_pb2.ClusterRole) -> Faults:
 def _rule_faults(rule: rbac_pb2.PolicyRule, path: str, *, namespaced: bool) -> Faults:
     faults = required(f"{path}.verbs", rule.verbs)
     if not rule.non_resource_urls:
-        faults += required(f"{path}.apiGroups", rule.api_groups)
+        if not rule.api_groups:
+            faults += fault(f"{path}.apiGroups", 'required; the core group, that of pods, is [""]')
         faults += required(f"{path}.resources", rule.resources)
     elif namespaced:
         faults += fault(f"{path}.nonResourceURLs", "only a ClusterRole can have them")

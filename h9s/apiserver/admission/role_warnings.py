@@ -1,4 +1,4 @@
-"""Warnings about roles and bindings that grant nothing, which is mostly a slip in a name. Pure.
+"""Warnings about roles and bindings with parts that grant nothing, which is mostly a slip in a name. Pure.
 
 They are no errors, as in Kubernetes: a role may come after its binding, and a chart may name kinds that h9s
 does not have.
@@ -9,13 +9,22 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterator
 
-from h9s._pb import api_pb2, rbac_pb2
+from h9s._pb import rbac_pb2
 from h9s.api.kinds import KINDS, ApiObject, is_custom_group, kind_of
+from h9s.api.manifests.conversion import CONVERTED
 from h9s.api.suggestions import suggestion
 from h9s.api.validation.rbac import VERBS
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
+from h9s.errors import FieldFault
 
-_RESOURCES = {(kind.group, kind.plural) for kind in KINDS} | {("", "bindings"), ("", "groups"), ("", "users")}
+_PLURALS = {kind.kind: kind.plural for kind in KINDS}
+#: With their groups, also those of old versions.
+_RESOURCES = {
+    *((kind.group, kind.plural) for kind in KINDS),
+    *((version.rpartition("/")[0], _PLURALS[kind]) for version, kind, _ in CONVERTED),
+    *(("", plural) for plural in ("bindings", "groups", "users")),
+}
+_URL_VERBS = (*VERBS, "head", "options", "post", "put")
 #: Their resources are not all stored kinds.
 _OPEN_GROUPS = (
     "*",
@@ -28,36 +37,57 @@ _MAX_WARNINGS = 3
 _MAX_NAME_LENGTH = 64
 
 
-def role_warnings(obj: ApiObject, keys: ReadWriteSet, operation: int) -> Iterator[api_pb2.Warning]:
-    """The warnings about a valid role or binding, after all operations of its transaction."""
+def role_warnings(obj: ApiObject, keys: ReadWriteSet) -> list[FieldFault]:
+    """The first warnings about a valid role or binding, after all operations of its transaction."""
+    found: Iterator[FieldFault] = iter(())
     if isinstance(obj, rbac_pb2.RoleBinding | rbac_pb2.ClusterRoleBinding):
-        role = obj.role_ref
-        kind = kind_of(rbac_pb2.Role if role.kind == "Role" else rbac_pb2.ClusterRole)
-        if not keys.exists(kind, obj.metadata.namespace if kind.namespaced else "", role.name):
-            message = f"grants nothing until the {role.kind} {role.name!r} exists"
-            yield api_pb2.Warning(operation=operation, path="roleRef", message=message)
+        found = _of_binding(obj, keys)
     elif isinstance(obj, rbac_pb2.Role | rbac_pb2.ClusterRole):
-        causes = ((index, _what_is_unknown(rule)) for index, rule in enumerate(obj.rules[:_MAX_ITEMS]))
-        for index, cause in itertools.islice((each for each in causes if each[1]), _MAX_WARNINGS):
-            yield api_pb2.Warning(
-                operation=operation, path=f"rules[{index}]", message=f"grants nothing: {cause}"
-            )
+        found = _of_role(obj)
+    return list(itertools.islice(found, _MAX_WARNINGS))
 
 
-def _what_is_unknown(rule: rbac_pb2.PolicyRule) -> str:
-    """Why the rule matches no request; "" if it may. Custom groups may get their kinds later."""
-    groups = rule.api_groups
-    if rule.non_resource_urls or max(len(groups), len(rule.resources), len(rule.verbs)) > _MAX_ITEMS:
-        return ""
-    if any(group in _OPEN_GROUPS or is_custom_group(group) for group in groups):
-        return ""
-    resources = [resource.partition("/")[0] for resource in rule.resources]
-    if "*" not in resources and _RESOURCES.isdisjoint(itertools.product(groups, resources)):
-        group, resource = groups[0][:_MAX_NAME_LENGTH], resources[0][:_MAX_NAME_LENGTH]
-        others = [f", but there is in {each!r}" for each, plural in sorted(_RESOURCES) if plural == resource]
-        hint = others[0] if others else suggestion(resource, [plural for _, plural in _RESOURCES])
-        return f"there is no resource {resource!r} in the API group {group!r}{hint}"
-    if not any(verb in VERBS for verb in rule.verbs):
-        verb = rule.verbs[0][:_MAX_NAME_LENGTH]
-        return f"there is no verb {verb!r}{suggestion(verb, VERBS)}"
-    return ""
+def _of_binding(
+    binding: rbac_pb2.RoleBinding | rbac_pb2.ClusterRoleBinding, keys: ReadWriteSet
+) -> Iterator[FieldFault]:
+    role = binding.role_ref
+    kind = kind_of(rbac_pb2.Role if role.kind == "Role" else rbac_pb2.ClusterRole)
+    if not keys.exists(kind, binding.metadata.namespace if kind.namespaced else "", role.name):
+        yield FieldFault("roleRef", f"the {role.kind} {role.name!r} does not exist yet")
+    if not binding.subjects:
+        yield FieldFault("", f"the {kind_of(binding).kind} has no subjects, so it grants nothing")
+
+
+def _of_role(role: rbac_pb2.Role | rbac_pb2.ClusterRole) -> Iterator[FieldFault]:
+    if not role.rules and not (isinstance(role, rbac_pb2.ClusterRole) and role.HasField("aggregation_rule")):
+        yield FieldFault("", f"the {kind_of(role).kind} has no rules, so it grants nothing")
+    for index, rule in enumerate(role.rules[:_MAX_ITEMS]):
+        if max(map(len, (rule.api_groups, rule.resources, rule.verbs, rule.non_resource_urls))) <= _MAX_ITEMS:
+            yield from _of_rule(rule, f"rules[{index}]")
+
+
+def _of_rule(rule: rbac_pb2.PolicyRule, path: str) -> Iterator[FieldFault]:
+    groups = set(rule.api_groups)
+    # Custom groups may get their kinds later.
+    is_open = any(group in _OPEN_GROUPS or is_custom_group(group) for group in groups)
+    known = {"*", *(plural for group, plural in _RESOURCES if group in groups)}
+    for index, written in enumerate(() if is_open else rule.resources):
+        if (resource := written.partition("/")[0]) not in known:
+            yield FieldFault(f"{path}.resources[{index}]", _no_resource(rule.api_groups[0], resource))
+    for index, url in enumerate(rule.non_resource_urls):
+        if not url.startswith(("/", "*")):
+            yield FieldFault(f"{path}.nonResourceURLs[{index}]", "a path begins with /")
+    verbs = _URL_VERBS if rule.non_resource_urls else VERBS
+    unknown = [(index, verb[:_MAX_NAME_LENGTH]) for index, verb in enumerate(rule.verbs) if verb not in verbs]
+    # Extensions may ask for verbs of their own, so there only a near miss counts.
+    for index, verb in unknown[:1] if is_open else unknown:
+        hint = suggestion(verb, verbs) if verb else ""
+        if hint or not is_open:
+            yield FieldFault(f"{path}.verbs[{index}]", f"there is no verb {verb!r}{hint}")
+
+
+def _no_resource(group: str, resource: str) -> str:
+    group, resource = group[:_MAX_NAME_LENGTH], resource[:_MAX_NAME_LENGTH]
+    others = [f", but there is in {each!r}" for each, plural in sorted(_RESOURCES) if plural == resource]
+    hint = others[0] if others else suggestion(resource, [plural for _, plural in _RESOURCES])
+    return f"there is no resource {resource!r} in the API group {group!r}{hint}"

@@ -15,6 +15,7 @@ from h9s.api.objects import encode
 from h9s.apiserver import errors
 from h9s.apiserver.admission.chain import Admission
 from h9s.apiserver.admission.custom_resources import CustomResources
+from h9s.apiserver.admission.role_warnings import role_warnings
 from h9s.apiserver.commit import ignored_fields
 from h9s.apiserver.commit.context import Context
 from h9s.apiserver.commit.extensions import AdmissionCalls, Extensions, require_valid_expressions
@@ -146,6 +147,19 @@ class Draft:
         if key.value is None:
             key.value = encode(event)
             self.admission.charge_quota(None, event, index, enforce=False)
+
+    def report_slips(self, index: int) -> None:
+        """Warn the caller about what grants nothing in the role or binding of an operation, after the last
+        operation. Raises InvalidError if the request is strict."""
+        obj = self.granting[index]
+        found = role_warnings(obj, self.keys)
+        if found and self.context.strict:
+            error = errors.invalid(kind_of(obj), obj.metadata.name, found)
+            error.operation = index
+            raise error
+        self.warnings += (
+            api_pb2.Warning(operation=index, path=each.path, message=each.message) for each in found
+        )
 
 
 def _custom_kinds(extensions: Extensions | None, view: View) -> CustomKinds:

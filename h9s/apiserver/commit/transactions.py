@@ -13,7 +13,6 @@ together.
 
 from __future__ import annotations
 
-import itertools
 from collections.abc import Generator, Sequence
 from contextlib import suppress
 from typing import TypeAlias, cast
@@ -21,7 +20,6 @@ from typing import TypeAlias, cast
 from h9s._pb import api_pb2, log_pb2
 from h9s.api.custom_kinds import DEFINITION
 from h9s.api.kinds import KINDS, RBAC_GROUP, Kind, is_custom_group
-from h9s.apiserver.admission.role_warnings import role_warnings
 from h9s.apiserver.admission.token_secrets import fill_token_secrets
 from h9s.apiserver.commit.context import (
     CUSTOM_OBJECT_URL,
@@ -56,8 +54,6 @@ _SLOW_TYPES = frozenset(
         *(kind.type_url for kind in KINDS if kind.group == RBAC_GROUP),
     }
 )
-#: So many roles and bindings of a commit are checked for slips. This happens in one step.
-_MAX_WARNED_ROLES = 25
 _CREATE = api_pb2.Operation.CREATE
 _CHECK = api_pb2.Operation.CHECK
 _UPDATES = (api_pb2.Operation.UPDATE, api_pb2.Operation.UPDATE_STATUS, api_pb2.Operation.UPDATE_OWNERS)
@@ -119,6 +115,9 @@ def build_in_steps(operations: Sequence[api_pb2.Operation], view: View, context:
                     _add(draft, creates, index, operation)
         if calls is None or not calls.are_pending:
             yield from fill_token_secrets(draft, operations)
+        for granting in draft.granting:
+            yield
+            draft.report_slips(granting)
         prepared: Prepared = _finish(draft)
     except H9sError as error:
         if error.operation is None:
@@ -147,8 +146,6 @@ def _add(draft: Draft, creates: Creates, index: int, operation: api_pb2.Operatio
 def _finish(draft: Draft) -> PreparedTransaction:
     """The transaction and its results."""
     draft.admission.finish()
-    for index, obj in itertools.islice(draft.granting.items(), _MAX_WARNED_ROLES):
-        draft.warnings += role_warnings(obj, draft.keys, index)
     transaction = log_pb2.Transaction()
     draft.keys.write_to(transaction)
     size = transaction.ByteSize()

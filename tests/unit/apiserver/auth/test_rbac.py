@@ -386,37 +386,3 @@ async def test_default_roles_wait_for_all_replicas_and_leave_the_roles_of_others
     )
     await SystemRoles(cluster.store, cluster.committer).check()
     assert len(cluster.get(role("cluster-admin", ns="")).rules) == 2
-
-
-@pytest.mark.parametrize(
-    ("objects", "warning"),
-    [
-        (
-            [role("r", rule("get", "pod"))],
-            "rules[0]: grants nothing: there is no resource 'pod' in the API group '', did you mean 'pods'?",
-        ),
-        (
-            [role("r", rule("get", "deployments"))],
-            "rules[0]: grants nothing: there is no resource 'deployments' in the API group '', "
-            "but there is in 'apps'",
-        ),
-        (
-            [role("r", rule("gett", "pods"))],
-            "rules[0]: grants nothing: there is no verb 'gett', did you mean 'get'?",
-        ),
-        ([binding("b", "ghost")], "roleRef: grants nothing until the Role 'ghost' exists"),
-        (
-            [
-                binding("b", "r"),
-                role("r", rule("get", "pods/log nothing"), rule("get", "widgets", "example.com")),
-            ],
-            "",
-        ),
-    ],
-)
-@virtual
-async def test_a_role_or_binding_that_names_nothing_is_stored_with_a_warning(objects, warning):
-    cluster, _ = await cluster_with()
-    response = await cluster.send(cluster.request(*map(create, objects)))
-    assert "".join(f"{each.path}: {each.message}" for each in response.warnings) == warning
-    assert cluster.get(objects[0]) is not None

@@ -1,0 +1,83 @@
+"""Roles and bindings that name nothing: Kubernetes stores them, so h9s does too, but says so."""
+
+import pytest
+
+from h9s._pb import rbac_pb2
+from h9s.client.operations import create
+from h9s.errors import InvalidError
+from tests.unit.apiserver.auth.roles import binding, role, rule
+from tests.unit.apiserver.support import Cluster, virtual
+
+
+def without_subjects(made):
+    del made.subjects[:]
+    return made
+
+
+def aggregating(made):
+    made.aggregation_rule.cluster_role_selectors.add(match_labels={"a": "b"})
+    return made
+
+
+def urls(verb, url):
+    return role("r", rbac_pb2.PolicyRule(verbs=[verb], non_resource_urls=[url]), ns="")
+
+
+@pytest.mark.parametrize(
+    ("objects", "warning"),
+    [
+        (
+            [role("r", rule("get", "secrets pod"))],
+            "rules[0].resources[1]: there is no resource 'pod' in the API group '', did you mean 'pods'?",
+        ),
+        (
+            [role("r", rule("get", "deployments"))],
+            "rules[0].resources[0]: there is no resource 'deployments' in the API group '', "
+            "but there is in 'apps'",
+        ),
+        (
+            [role("r", rule("list gett", "pods"))],
+            "rules[0].verbs[1]: there is no verb 'gett', did you mean 'get'?",
+        ),
+        (
+            [role("r", rule("gett", "widgets", "example.com"))],
+            "rules[0].verbs[0]: there is no verb 'gett', did you mean 'get'?",
+        ),
+        ([urls("get", "metrics")], "rules[0].nonResourceURLs[0]: a path begins with /"),
+        ([role("r")], ": the Role has no rules, so it grants nothing"),
+        ([binding("b", "ghost")], "roleRef: the Role 'ghost' does not exist yet"),
+        (
+            [without_subjects(binding("b", "r")), role("r", rule("*", "*"))],
+            ": the RoleBinding has no subjects, so it grants nothing",
+        ),
+        ([binding("b", "r"), role("r", rule("get", "pods/log */scale"))], ""),
+        ([role("r", rule("get synchronize", "widgets", "example.com"))], ""),
+        ([role("r", rule("get", "ingresses", "extensions"))], ""),
+        ([aggregating(role("r", ns=""))], ""),
+        ([urls("post", "/a/*")], ""),
+    ],
+)
+@virtual
+async def test_a_role_or_binding_that_names_nothing_is_stored_with_a_warning(objects, warning):
+    cluster = await Cluster.with_default_namespace()
+    response = await cluster.send(cluster.request(*map(create, objects)))
+    assert "".join(f"{each.path}: {each.message}" for each in response.warnings) == warning
+    assert cluster.get(objects[0]) is not None
+
+
+@virtual
+async def test_each_role_of_a_large_commit_gets_its_first_warnings():
+    cluster = await Cluster.with_default_namespace()
+    roles = [*(role(f"r{each}") for each in range(29)), role("last", rule("a b c d", "pods"))]
+    response = await cluster.send(cluster.request(*map(create, roles)))
+    assert [each.operation for each in response.warnings] == [*range(29), 29, 29, 29]
+
+
+@virtual
+async def test_a_strict_commit_is_refused_instead():
+    cluster = await Cluster.with_default_namespace()
+    objects = binding("b", "ghost"), role("r", rule("get", "pods"))
+    with pytest.raises(InvalidError, match="roleRef: the Role 'ghost' does not exist yet") as refused:
+        await cluster.send(cluster.request(*map(create, objects), strict=True))
+    assert refused.value.operation == 0
+    assert not any(map(cluster.get, objects))
