@@ -18,7 +18,7 @@ from h9s.apiserver.webhooks.routes import Location, Routes, location_of
 from h9s.client.http.endpoints import Endpoint
 from h9s.client.http.exchange import Exchange
 from h9s.client.http.streams import CHUNK_BYTES, Connection
-from h9s.client.http.tls import TlsStream, client_context
+from h9s.client.http.tls import TlsClient, TlsStream
 from h9s.clock import Clock
 from h9s.errors import H9sError, TooLargeError, UnavailableError
 from h9s.store.protocol import Store
@@ -55,7 +55,7 @@ class _Pool:
     def __init__(self) -> None:
         self.slots = asyncio.Semaphore(MAX_CALLS)
         self.calls = 0
-        self.context: ssl.SSLContext | None = None
+        self.tls: TlsClient | None = None
         self.handshakes = asyncio.Semaphore(_MAX_HANDSHAKES)
         #: The endpoints that have not accepted a connection.
         self.failed: set[Endpoint] = set()
@@ -161,22 +161,22 @@ class WebhookClient:
         self, pool: _Pool, endpoints: list[Endpoint], ca_bundle: bytes, host: str, seconds: int
     ) -> _Link:
         """Those that have failed come last. Raises the error of the last one."""
-        if pool.context is None:
-            pool.context = await asyncio.to_thread(client_context, ca_bundle)
-        context = pool.context
+        if pool.tls is None:
+            pool.tls = await asyncio.to_thread(TlsClient, ca_bundle)
+        tls = pool.tls
         pool.failed.intersection_update(endpoints)
         *others, last = sorted(endpoints, key=lambda each: (each in pool.failed, self._rng.random()))
         for endpoint in others:
             try:
                 async with time_limit(seconds * _CONNECT_SHARE):
-                    return await self._connect(endpoint, context, host)
+                    return await tls.connect(partial(self._connect, endpoint, host))
             except (H9sError, TimeoutError):
                 pool.failed.add(endpoint)
                 # A failure need not have waited for anything.
                 await asyncio.sleep(0)
-        return await self._connect(last, context, host)
+        return await tls.connect(partial(self._connect, last, host))
 
-    async def _connect(self, endpoint: Endpoint, context: ssl.SSLContext, host: str) -> _Link:
+    async def _connect(self, endpoint: Endpoint, host: str, context: ssl.SSLContext) -> _Link:
         connection = await self._routes.connect(endpoint)
         try:
             await self._starts.take(1)

@@ -2,22 +2,72 @@
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import os
 import ssl
+from collections.abc import Awaitable, Callable
+from datetime import UTC, datetime
+from typing import TypeVar
 
+from h9s.client.http.issuers import has_issued
 from h9s.client.http.streams import CHUNK_BYTES, ByteStream
 from h9s.errors import UnavailableError
 
+T = TypeVar("T")
 
-def client_context(
+#: OpenSSL's X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT.
+_SELF_SIGNED = 18
+
+
+class TlsClient:
+    """Trusts the certificates of the bundle (PEM); without any, the machine's authorities."""
+
+    def __init__(
+        self, ca_bundle: bytes, *, verify: bool = True, credential: tuple[bytes, bytes] | None = None
+    ) -> None:
+        """`credential`: the client's certificate and key.
+
+        Can take tens of milliseconds. Raises UnavailableError if the bundle has no certificate.
+        """
+        self._credential = credential
+        self._context = _client_context(ca_bundle, verify=verify, credential=credential)
+
+    async def connect(self, attempt: Callable[[ssl.SSLContext], Awaitable[T]]) -> T:
+        """The result of `attempt`, which opens a connection and does a TlsStream's handshake in it.
+
+        OpenSSL takes a certificate with the name of its issuer and no key identifier for self-signed. Go,
+        and so Kubernetes, checks the signature. If that is good, a second attempt trusts this certificate.
+        """
+        try:
+            return await attempt(self._context)
+        except _SelfSignedError as error:
+            context = await asyncio.to_thread(self._context_if_issued, error.certificate)
+            if context is None:
+                raise
+        return await attempt(context)
+
+    def _context_if_issued(self, certificate: bytes) -> ssl.SSLContext | None:
+        """With it, OpenSSL still checks the certificate's names, dates and usages."""
+        pem, now = certificate.decode(), datetime.now(UTC)
+        issued = ssl.PEM_cert_to_DER_cert(pem)
+        if not any(
+            has_issued(each, issued, now=now) for each in self._context.get_ca_certs(binary_form=True)
+        ):
+            return None
+        context = _client_context(certificate, credential=self._credential)
+        # It must not become an authority for others.
+        return None if context.get_ca_certs() else context
+
+
+class _SelfSignedError(UnavailableError):
+    #: The server's, in PEM.
+    certificate: bytes
+
+
+def _client_context(
     ca_bundle: bytes, *, verify: bool = True, credential: tuple[bytes, bytes] | None = None
 ) -> ssl.SSLContext:
-    """Trusts the certificates of the bundle (PEM); without any, the machine's authorities. `credential`: the
-    client's certificate and key.
-
-    Can take tens of milliseconds. Raises UnavailableError if the bundle has no certificate.
-    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if verify:
         # As in Go: any certificate of the bundle can end a chain, and a common name is no host name.
@@ -47,7 +97,7 @@ def _trust(context: ssl.SSLContext, ca_bundle: bytes) -> None:
 
 @functools.cache
 def _unchecked_context() -> ssl.SSLContext:
-    return client_context(b"", verify=False)
+    return _client_context(b"", verify=False)
 
 
 class TlsStream:
@@ -73,6 +123,8 @@ class TlsStream:
                 self._tls.do_handshake()
             except ssl.SSLWantReadError:
                 await self._receive()
+            except ssl.SSLCertVerificationError as error:
+                raise self._not_trusted(error) from error
             except ssl.SSLError as error:
                 raise _failed(error) from error
             else:
@@ -105,8 +157,16 @@ class TlsStream:
         else:
             self._incoming.write_eof()
 
+    def _not_trusted(self, error: ssl.SSLCertVerificationError) -> UnavailableError:
+        message = f"the server's certificate is not trusted: {error.verify_message}"
+        if error.verify_code != _SELF_SIGNED:
+            return UnavailableError(message)
+        failure = _SelfSignedError(message)
+        # Only Python 3.13 has a public method for this.
+        chain = self._tls._sslobj.get_unverified_chain()  # type: ignore[attr-defined]
+        failure.certificate = chain[0].public_bytes().encode()
+        return failure
+
 
 def _failed(error: ssl.SSLError) -> UnavailableError:
-    if isinstance(error, ssl.SSLCertVerificationError):
-        return UnavailableError(f"the server's certificate is not trusted: {error.verify_message}")
     return UnavailableError(f"TLS with the server failed: {error.reason or error}")

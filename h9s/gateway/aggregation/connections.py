@@ -15,7 +15,7 @@ from h9s.client import Client
 from h9s.client.http.endpoints import Endpoint, server_name
 from h9s.client.http.exchange import Exchange
 from h9s.client.http.streams import ByteStream, SocketConnection
-from h9s.client.http.tls import TlsStream, client_context
+from h9s.client.http.tls import TlsClient, TlsStream
 from h9s.errors import UnavailableError
 from h9s.gateway.streams.pod_calls import connect
 from h9s.pki import FRONT_PROXY_NAME, ROLE_ADMIN, Identity, make_csr
@@ -58,15 +58,20 @@ class Connections:
     async def open(self, service: APIService, endpoint: Endpoint) -> AsyncIterator[Exchange]:
         """A connection for one request, to a server whose certificate is checked as the APIService says."""
         spec = service.spec
+        name = server_name(spec.service.namespace, spec.service.name)
         async with AsyncExitStack() as stack:
+
+            async def attempt(context: ssl.SSLContext) -> TlsStream:
+                # A server may serve nobody else until a connection whose handshake failed is closed.
+                await stack.aclose()
+                return await TlsStream(await self._connect(endpoint, stack), context, name).handshake()
+
             try:
                 async with time_limit(_CONNECT_SECONDS):
                     credential = await self.credential()
                     verify = not spec.insecure_skip_tls_verify
-                    context = await asyncio.to_thread(_context, spec.ca_bundle, verify, credential)
-                    stream = await self._connect(endpoint, stack)
-                    name = server_name(spec.service.namespace, spec.service.name)
-                    secured = await TlsStream(stream, context, name).handshake()
+                    tls = await asyncio.to_thread(_tls_client, spec.ca_bundle, verify, credential)
+                    secured = await tls.connect(attempt)
             except TimeoutError:
                 raise UnavailableError(f"no connection within {_CONNECT_SECONDS:g} s") from None
             yield Exchange(secured)
@@ -90,5 +95,5 @@ class Connections:
 
 
 @lru_cache(maxsize=64)
-def _context(ca_bundle: bytes, verify: bool, credential: tuple[bytes, bytes]) -> ssl.SSLContext:
-    return client_context(ca_bundle, verify=verify, credential=credential)
+def _tls_client(ca_bundle: bytes, verify: bool, credential: tuple[bytes, bytes]) -> TlsClient:
+    return TlsClient(ca_bundle, verify=verify, credential=credential)
