@@ -21,6 +21,8 @@ T = TypeVar("T")
 
 #: The pods that a controller creates in one commit do not wait for each other's webhooks.
 _MAX_CONCURRENT_CALLS = 101
+#: A call compares its object with all webhooks and policies before it first waits.
+_STARTS_PER_TURN = 20
 
 
 class AnswerPendingError(Exception):
@@ -71,7 +73,9 @@ class DeferredCalls:
         waiting = list(reversed(self._pending.items()))
         self._pending = {}
 
-        async def work() -> None:
+        async def work(number: int) -> None:
+            for _ in range(number // _STARTS_PER_TURN):
+                await asyncio.sleep(0)
             while waiting:
                 key, call = waiting.pop()
                 try:
@@ -80,4 +84,4 @@ class DeferredCalls:
                     self._answers[key] = as_h9s_error(error, doing="admitting an object")
                     waiting.clear()
 
-        await asyncio.gather(*(work() for _ in range(min(len(waiting), _MAX_CONCURRENT_CALLS))))
+        await asyncio.gather(*map(work, range(min(len(waiting), _MAX_CONCURRENT_CALLS))))

@@ -32,8 +32,8 @@ MAX_ANSWER_BYTES = 8 * 1024 * 1024
 MAX_SECONDS = 28
 #: New connections to one webhook at the same time: each takes the event loop a millisecond or two.
 _MAX_HANDSHAKES = 4
-#: Of the handshakes of all webhooks together, in one turn of the event loop. Each takes up to 2 ms.
-_STARTS_PER_TURN = 3
+#: Of the handshakes of all webhooks together, in one turn of the event loop. Each takes 2 to 4 ms.
+_HANDSHAKE_STEPS_PER_TURN = 1
 _IDLE_SECONDS = 30.0
 #: The part of a call's time after which an endpoint that has not accepted gives way to the next one.
 _CONNECT_SHARE = 0.25
@@ -47,6 +47,24 @@ class _Link:
     connection: Connection
     exchange: Exchange
     is_new: bool = True
+
+
+class _PacedStream:
+    """While it has a budget, what it has read waits for that. The costly step of a handshake is the one
+    after the server's answer, and many answers can come at once."""
+
+    def __init__(self, connection: Connection, budget: TurnBudget) -> None:
+        self._connection = connection
+        self.budget: TurnBudget | None = budget
+
+    async def read(self) -> bytes:
+        data = await self._connection.read()
+        if self.budget is not None:
+            await self.budget.take(1)
+        return data
+
+    async def write(self, data: bytes) -> None:
+        await self._connection.write(data)
 
 
 class _Pool:
@@ -94,7 +112,7 @@ class WebhookClient:
     def __init__(self, store: Store, *, channels: HowbeletChannels, clock: Clock, rng: random.Random) -> None:
         self._routes = Routes(store, channels=channels, clock=clock)
         self._rng = rng
-        self._starts = TurnBudget(_STARTS_PER_TURN)
+        self._handshake_steps = TurnBudget(_HANDSHAKE_STEPS_PER_TURN)
         self._pools: dict[tuple[str, bytes], _Pool] = {}
 
     async def post(
@@ -179,10 +197,11 @@ class WebhookClient:
     async def _connect(self, endpoint: Endpoint, host: str, context: ssl.SSLContext) -> _Link:
         connection = await self._routes.connect(endpoint)
         try:
-            await self._starts.take(1)
-            return _Link(
-                endpoint, connection, Exchange(await TlsStream(connection, context, host).handshake())
-            )
+            await self._handshake_steps.take(1)
+            stream = _PacedStream(connection, self._handshake_steps)
+            tls = await TlsStream(stream, context, host).handshake()
+            stream.budget = None
+            return _Link(endpoint, connection, Exchange(tls))
         except BaseException:
             connection.close()
             raise

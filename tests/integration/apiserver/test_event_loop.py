@@ -38,12 +38,12 @@ async def test_a_field_selector_parses_no_large_object_on_the_loop(monkeypatch):
 
 async def test_the_calls_of_many_webhooks_begin_in_different_turns(monkeypatch):
     monkeypatch.setattr(webhooks, "_COPIED_BYTES", 1)
-    monkeypatch.setattr(webhook_client, "_STARTS_PER_TURN", 0)
+    monkeypatch.setattr(webhook_client, "_HANDSHAKE_STEPS_PER_TURN", 0)
     async with serving_webhooks() as hooks, serving() as api, api.client() as client:
         await client.create(validating(*(hooks.webhook(f"v{each}", "leases") for each in range(6))))
         with Turns() as turns:
             copies = count_by_turn(monkeypatch, turns, Envelope, "wrap")
-            handshakes = count_by_turn(monkeypatch, turns, webhook_client, "TlsStream")
+            handshakes = count_by_turn(monkeypatch, turns, webhook_client, "Exchange")
             await client.create(lease())
     assert copies.total() == handshakes.total() == 6
     assert max(*copies.values(), *handshakes.values()) <= 2

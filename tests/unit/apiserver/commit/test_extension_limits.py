@@ -1,6 +1,7 @@
 """Writes that must not get past a schema or a webhook, leave objects behind, or hold up the event loop."""
 
 import asyncio
+from collections import Counter
 
 import pytest
 
@@ -17,7 +18,7 @@ from tests.unit.apiserver.commit.extended import (
     version,
     widget,
 )
-from tests.unit.apiserver.support import lease, namespace, replica_set, virtual
+from tests.unit.apiserver.support import Turns, lease, namespace, replica_set, virtual
 
 
 def held(obj):
@@ -154,6 +155,22 @@ async def test_the_answer_to_many_deletions_is_bounded_also_for_a_retry(monkeypa
     for answer in (await cluster.send(request), await cluster.send(request)):
         assert [each.HasField("value") for each in answer.objects] == [True, True, False, False, True]
     assert not any(map(cluster.get, widgets[:4]))
+
+
+@virtual
+async def test_the_webhook_calls_of_a_large_commit_begin_in_several_turns():
+    cluster, webhooks = await extended_cluster()
+    starts = Counter[int]()
+
+    async def note(_request):
+        starts[turns.number] += 1
+        await asyncio.sleep(0)
+
+    webhooks.kind, webhooks.validating = "Lease", note
+    with Turns() as turns:
+        await cluster.commit(*(create(lease(f"l{each}")) for each in range(50)))
+    assert starts.total() == 50
+    assert max(starts.values()) <= 40
 
 
 def test_a_commit_of_several_definitions_or_deletions_of_custom_objects_is_built_with_pauses():
