@@ -14,8 +14,8 @@ from h9s.apiserver.auth.attributes import ANY, Attributes
 from h9s.errors import InvalidError
 from h9s.store.protocol import View
 
-#: So many objects are decoded in one turn of the event loop.
-_SLICE = 100
+#: So many objects, or bytes, are decoded in one turn of the event loop.
+_SLICE, _SLICE_BYTES = 100, 1 << 20
 _POLICIES = {
     pb.ValidatingAdmissionPolicyBinding: pb.ValidatingAdmissionPolicy,
     pb.MutatingAdmissionPolicyBinding: pb.MutatingAdmissionPolicy,
@@ -79,11 +79,17 @@ async def find_params(view: View, kind: Kind, reference: pb.ParamRef, namespace:
 
 async def _selected(view: View, kind: Kind, namespace: str, selector: Selector) -> list[ApiObject]:
     selected: list[ApiObject] = []
-    after = ""
+    after, size = "", 0
     while True:
         stored = view.scan(collection_prefix(kind, namespace), after=after, limit=_SLICE)
-        objects = (decode(kind, found.value, found.mod_revision) for found in stored)
-        selected += (obj for obj in objects if selector.matches(obj.metadata.labels))
+        for found in stored:
+            obj = decode(kind, found.value, found.mod_revision)
+            if selector.matches(obj.metadata.labels):
+                selected.append(obj)
+            size += len(found.value)
+            if size > _SLICE_BYTES:
+                size = 0
+                await asyncio.sleep(0)
         if len(stored) < _SLICE:
             return selected
         after = stored[-1].key
