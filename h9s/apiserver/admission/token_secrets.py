@@ -15,10 +15,12 @@ from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, kind_of
 from h9s.api.objects import encode
 from h9s.api.token_volume import ROOT_CA_KEY
 from h9s.api.tokens import ACCOUNT_NAME_ANNOTATION, ACCOUNT_UID_ANNOTATION, SECRET_TYPE
+from h9s.apiserver import errors
 from h9s.apiserver.admission.service_accounts import SERVICE_ACCOUNT
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.commit.draft import Draft
 from h9s.apiserver.commit.read_write_set import TrackedKey
+from h9s.errors import FieldFault, InvalidError
 
 _SECRET = kind_of(Secret)
 _TOKEN_KEY = "token"
@@ -26,13 +28,19 @@ _CREATE, _UPDATE = api_pb2.Operation.CREATE, api_pb2.Operation.UPDATE
 
 
 def fill_token_secrets(draft: Draft, operations: Sequence[api_pb2.Operation]) -> Iterator[None]:
-    """Fill those that the operations write, or warn why not. Yields after each."""
+    """Fill those that the operations write, or warn why not. Yields after each.
+
+    Raises InvalidError if a filled one changes its account, and in place of a warning if the request is
+    strict.
+    """
     for index, (kind, key) in enumerate(draft.results):
         if kind is not _SECRET or key.value is None or operations[index].verb not in (_CREATE, _UPDATE):
             continue
         secret = Secret.FromString(key.value)
         if secret.type == SECRET_TYPE:
             if cause := _fill(draft, index, key, secret):
+                if draft.context.strict:
+                    raise _invalid(secret, index, FieldFault("", cause))
                 draft.warnings.append(api_pb2.Warning(operation=index, message=cause))
             yield
 
@@ -44,9 +52,10 @@ def _fill(draft: Draft, index: int, key: TrackedKey, secret: Secret) -> str:
     if old is not None and old.metadata.uid != metadata.uid:
         old = None
     name = metadata.annotations[ACCOUNT_NAME_ANNOTATION]
-    kept = b"" if old is None or ACCOUNT_UID_ANNOTATION not in old.metadata.annotations else _token_of(old)
-    if old is not None and kept and old.metadata.annotations[ACCOUNT_NAME_ANNOTATION] != name:
-        return "the token stays that of the former service account: delete the Secret and create it again"
+    filled = old if old is not None and _is_filled(old) else None
+    if filled is not None:
+        _keep_account(secret, filled, index)
+        key.value = encode(secret)
     # The token in a copy of a filled Secret is bound to the original.
     is_copy = old is None and ACCOUNT_UID_ANNOTATION in metadata.annotations
     if _token_of(secret) and not is_copy:
@@ -62,9 +71,12 @@ def _fill(draft: Draft, index: int, key: TrackedKey, secret: Secret) -> str:
     reading = Attributes.of_kind("get", _SECRET, metadata.namespace, metadata.name)
     if not context.authorizer.allows(context.caller, reading):
         return "no token is filled in: that needs the permission to get the Secret"
+    # One Secret has one valid token: a second one would leave the first nowhere to be seen.
+    kept = b""
+    if filled is not None and filled.metadata.annotations[ACCOUNT_UID_ANNOTATION] == account.metadata.uid:
+        kept = _token_of(filled)
     if context.dry_run and not kept:
         return ""
-    # One Secret has one token: a second one would leave the first valid, and nowhere to be seen.
     token = kept or context.tokens.sign_for_secret(account, secret).encode()
     secret.data.update(
         {_TOKEN_KEY: token, ROOT_CA_KEY: context.tokens.authorities, "namespace": metadata.namespace.encode()}
@@ -76,6 +88,28 @@ def _fill(draft: Draft, index: int, key: TrackedKey, secret: Secret) -> str:
 
 def _token_of(secret: Secret) -> bytes:
     return secret.data.get(_TOKEN_KEY, b"")
+
+
+def _is_filled(secret: Secret) -> bool:
+    return bool(_token_of(secret)) and ACCOUNT_UID_ANNOTATION in secret.metadata.annotations
+
+
+def _keep_account(secret: Secret, filled: Secret, index: int) -> None:
+    """Let an update name the account whose token the Secret has, in place. Raises InvalidError if it names
+    another one: readers would take the token for that one's."""
+    annotations, before = secret.metadata.annotations, filled.metadata.annotations
+    name = before[ACCOUNT_NAME_ANNOTATION]
+    if annotations[ACCOUNT_NAME_ANNOTATION] != name:
+        cause = f"the token is that of {name!r}: delete the Secret and create it again"
+        raise _invalid(secret, index, FieldFault(f"metadata.annotations[{ACCOUNT_NAME_ANNOTATION}]", cause))
+    if ACCOUNT_UID_ANNOTATION not in annotations:
+        annotations[ACCOUNT_UID_ANNOTATION] = before[ACCOUNT_UID_ANNOTATION]
+
+
+def _invalid(secret: Secret, index: int, fault: FieldFault) -> InvalidError:
+    error = errors.invalid(_SECRET, secret.metadata.name, [fault])
+    error.operation = index
+    return error
 
 
 def _belong_to(secret: Secret, account: ApiObject) -> None:

@@ -17,6 +17,7 @@ from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.secret_encryption import SecretEncryption, SecretKey
 from h9s.client.operations import create, delete, update
 from h9s.clock import SystemClock
+from h9s.errors import InvalidError
 from tests.unit.apiserver.auth.roles import ALICE, granted, rule
 from tests.unit.apiserver.support import ADMIN, Cluster, copy_of, meta, virtual
 
@@ -65,8 +66,36 @@ async def test_it_is_filled_also_before_its_account_and_keeps_its_token():
     filled, account = await cluster.commit(create(secret()), create(ACCOUNT))
     assert_filled(filled, account)
     assert await cluster.commit_one(update(secret())) == filled
-    filled.metadata.annotations[ACCOUNT_NAME_ANNOTATION] = "default"
-    assert "former service account" in await warning_of(cluster, update(filled))
+    # Also after a manifest that has the token, but not what was filled in beside it.
+    await cluster.commit(update(secret(data=filled.data)))
+    assert (await cluster.commit_one(update(secret()))).data == filled.data
+
+
+@virtual
+async def test_it_cannot_name_another_account_than_its_token():
+    cluster = await new_cluster(ACCOUNT, ServiceAccount(metadata=meta("other", "default")))
+    filled = await cluster.commit_one(create(secret()))
+    for data in (None, filled.data):
+        with pytest.raises(InvalidError, match="the token is that of 'ci'") as refused:
+            await cluster.commit(update(secret("other", data=data)), update(ACCOUNT))
+        assert refused.value.operation == 0
+
+
+@virtual
+async def test_the_token_of_an_earlier_account_of_that_name_is_not_kept():
+    cluster = await new_cluster(ACCOUNT, secret())
+    _, account = await cluster.commit(delete(ACCOUNT), create(ACCOUNT))
+    assert_filled(await cluster.commit_one(update(secret())), account)
+
+
+@virtual
+async def test_a_strict_commit_is_refused_if_it_would_stay_empty():
+    cluster = await new_cluster()
+    operations = create(secret()), create(ServiceAccount(metadata=meta("other", "default")))
+    with pytest.raises(InvalidError, match="create the service account 'ci' first") as refused:
+        await cluster.send(cluster.request(*operations, strict=True))
+    assert refused.value.operation == 0
+    await cluster.send(cluster.request(*operations, create(ACCOUNT), strict=True))
 
 
 @virtual
