@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import click
 
 from h9s._pb import api_pb2
+from h9s._pb.rbac_pb2 import ClusterRoleBinding, RoleBinding
 from h9s.api.manifests.unsupported_fields import WHOLE_KIND
 from h9s.api.objects import from_any, kind_of_any
 from h9s.cli.printers.objects import key_name, object_name, print_warning
@@ -23,6 +24,7 @@ _MAX_OPERATIONS = 1000
 _MAX_BYTES = 1400 * 1024
 _NAMESPACE = "/h9s.v1.Namespace"
 _DEFINITION = "/h9s.v1.CustomResourceDefinition"
+_ROLES = ("/h9s.v1.Role", "/h9s.v1.ClusterRole")
 
 
 class Batch(NamedTuple):
@@ -101,13 +103,17 @@ async def commit_in_batches(
 def _prerequisites(
     earlier: Sequence[api_pb2.Operation], part: Sequence[api_pb2.Operation]
 ) -> list[api_pb2.Operation]:
-    """Return the operations that write namespaces, and the definitions of the kinds in `part`."""
+    """Return the operations that write namespaces, the definitions of the kinds in `part`, and the roles of
+    its bindings."""
     kinds = {kind_of_any(each.object).resource for each in part if each.HasField("object")}
+    sent = (from_any(each.object) for each in part if each.HasField("object"))
+    roles = {each.role_ref.name for each in sent if isinstance(each, RoleBinding | ClusterRoleBinding)}
     return [
         each
         for each in earlier
         if each.object.type_url.endswith(_NAMESPACE)
         or (each.object.type_url.endswith(_DEFINITION) and from_any(each.object).metadata.name in kinds)
+        or (each.object.type_url.endswith(_ROLES) and from_any(each.object).metadata.name in roles)
     ]
 
 

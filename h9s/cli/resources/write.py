@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
+from h9s._pb.rbac_pb2 import ClusterRole, Role
 from h9s.api.kinds import ApiObject, ClassOrKind, Kind, M, class_of, kind_of
 from h9s.api.objects import from_object
 from h9s.api.resource_versions import object_revision
@@ -227,7 +228,9 @@ def equal_except_revision(one: ApiObject, other: ApiObject) -> bool:
     return one == other
 
 
-def creation_order(message: ApiObject) -> tuple[bool, bool]:
+def creation_order(message: ApiObject) -> tuple[bool, bool, bool]:
     """Sort key: definitions come first, then cluster-scoped objects such as Namespaces, so that one
-    transaction can create them and their objects."""
-    return not isinstance(message, CustomResourceDefinition), kind_of(message).namespaced
+    transaction can create them and their objects. Roles come before their bindings, which are checked
+    against them."""
+    is_definition = isinstance(message, CustomResourceDefinition)
+    return not is_definition, kind_of(message).namespaced, not isinstance(message, Role | ClusterRole)

@@ -9,7 +9,7 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from h9s._pb import apps_pb2, config_pb2, core_pb2, services_pb2
+from h9s._pb import api_pb2, apps_pb2, config_pb2, core_pb2, services_pb2
 from h9s.api.names import LAST_APPLIED
 from h9s.cli.resources.manifests import with_explicit_zeros
 from tests.unit.cli.conftest import Howbectl
@@ -266,6 +266,25 @@ def test_too_many_objects_are_applied_in_several_transactions(
         assert result.stderr == "4 objects are too many for one transaction: using several\n"
     assert _commits(cluster) >= 8  # a slow answer is asked for again
     assert howbectl("delete -f -", stdin=boards).stderr == ""
+
+
+@pytest.mark.parametrize("options", ["", "--dry-run=server"])
+def test_a_binding_sees_its_role_also_in_another_transaction(
+    cluster: FakeCluster, howbectl: Howbectl, monkeypatch: pytest.MonkeyPatch, options: str
+) -> None:
+    monkeypatch.setattr("h9s.cli.resources.commits._MAX_OPERATIONS", 1)
+    commit, sent = cluster.commit, []
+
+    def recorded(server: str, request: api_pb2.CommitRequest) -> api_pb2.CommitResponse:
+        sent.append([each.object.type_url.rpartition(".")[2] for each in request.operations])
+        return commit(server, request)
+
+    monkeypatch.setattr(cluster, "commit", recorded)
+    head = "apiVersion: rbac.authorization.k8s.io/v1, metadata: {name: a}"
+    binding = f"{{{head}, kind: RoleBinding, roleRef: {{kind: Role, name: a}}}}"
+    result = howbectl(f"apply -f - {options}", stdin=f"{binding}\n---\n{{{head}, kind: Role}}")
+    assert result.exit_code == 0, result.stderr
+    assert (sent[0], sent[-1]) == (["Role"], ["Role", "RoleBinding"] if options else ["RoleBinding"])
 
 
 def test_an_error_says_how_much_earlier_transactions_wrote(cluster: FakeCluster, howbectl: Howbectl) -> None:
