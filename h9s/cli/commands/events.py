@@ -70,7 +70,7 @@ def COMMAND(
         )
         if watch:
             await watch_query(
-                client, found, query, lambda event: show([event], "") if is_wanted(event) else None
+                client, found, query, lambda event, _: show([event], "") if is_wanted(event) else None
             )
 
     session.run(work)

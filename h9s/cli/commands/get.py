@@ -145,7 +145,7 @@ def COMMAND(
                 client,
                 objects[0],
                 places[0][1],
-                lambda message: show([ReadResult(wanted[0], (message,))], False),
+                lambda message, _: show([ReadResult(wanted[0], (message,))], False),
             )
 
     session.run(work)

@@ -12,7 +12,7 @@ from h9s.api.objects import from_object
 from h9s.cli.concurrency import MAX_WATCHES, gather_bounded
 from h9s.cli.errors import CommandError
 from h9s.cli.resources.commits import commit_in_batches
-from h9s.cli.resources.read import Query, ReadResult, read_target_or_error, watch_object
+from h9s.cli.resources.read import Query, ReadResult, read_target_or_error, split_fields, watch_object
 from h9s.cli.resources.targets import Target
 from h9s.errors import ConflictError, ForbiddenError, NotFoundError
 from h9s.time_limit import time_limit
@@ -82,7 +82,8 @@ async def _read(client: Client, wanted: Sequence[tuple[Target, Query]]) -> Delet
 async def _read_target(client: Client, target: Target, query: Query) -> ReadResult | NotFoundError:
     from h9s.client import operations
 
-    if isinstance(target.kind, CustomKind):
+    _, needs_conversion = split_fields(target.kind, query.field_selector)
+    if isinstance(target.kind, CustomKind) and not needs_conversion:
         # As they are stored: objects can be deleted while their conversion webhook is down.
         target = replace(target, kind=replace(target.kind, definition=None))
     try:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from h9s.api.fields import FieldSelector
-from h9s.api.kinds import ApiObject, ClassOrKind, CustomKind, M, is_unknown_kind, kind_of
+from h9s.api.kinds import ApiObject, ClassOrKind, CustomKind, Kind, M, is_unknown_kind, kind_of
 from h9s.api.labels import Selector
 from h9s.cli.concurrency import gather_bounded
 from h9s.cli.resources.targets import Target
@@ -54,12 +54,23 @@ def check_query(targets: Sequence[Target], query: Query) -> None:
     Selector.parse(query.label_selector)
     fields = FieldSelector.parse(query.field_selector)
     for target in targets:
+        split_fields(target.kind, query.field_selector)
         fields.check(target.kind)
     named = any(target.name for target in targets)
     if named and query.selects:
         raise UsageError("give names or a selector, not both")
     if named and not query.namespace and any(target.kind.namespaced for target in targets):
         raise UsageError("an object's name is unique only in its namespace: leave out -A or the name")
+
+
+def split_fields(kind: Kind, field_selector: str) -> tuple[str, FieldSelector]:
+    """Return the part of a selector for the apiservers, and the part for objects as they are served."""
+    if not field_selector or not isinstance(kind, CustomKind):
+        return field_selector, FieldSelector()
+    from h9s.api.custom_resources.field_selection import split_selector
+
+    stored, served = split_selector(kind, FieldSelector.parse(field_selector))
+    return str(stored), served
 
 
 def nothing_found(results: Sequence[ReadResult], namespace: str) -> str:
@@ -124,14 +135,12 @@ async def read_target(client: Client, target: Target, query: Query) -> ReadResul
     if target.name:
         found = await get_object(client, cls, target.name, namespace, revision=query.revision)
         return ReadResult(target, (found,))
+    stored, served = split_fields(cls, query.field_selector)
     listing = await client.list(
-        cls,
-        namespace,
-        label_selector=query.label_selector,
-        field_selector=query.field_selector,
-        revision=query.revision,
+        cls, namespace, label_selector=query.label_selector, field_selector=stored, revision=query.revision
     )
-    return ReadResult(target, tuple(await as_served(client, cls, listing.items)), listing.revision)
+    objects = await as_served(client, cls, listing.items)
+    return ReadResult(target, tuple(filter(served.matches, objects) if served else objects), listing.revision)
 
 
 async def read_targets(client: Client, targets: Sequence[Target], query: Query) -> list[ReadResult]:
@@ -159,10 +168,10 @@ async def read_target_or_error(client: Client, target: Target, query: Query) -> 
 
 
 async def watch_query(
-    client: Client, found: ReadResult, query: Query, changed: Callable[[ApiObject], None]
+    client: Client, found: ReadResult, query: Query, changed: Callable[[ApiObject, str], None]
 ) -> None:
-    """Call `changed` with every change after `found` was read, without end. For a deleted object, pass its
-    last state.
+    """Call `changed` with every change after `found` was read, without end: with the object, and ADDED,
+    MODIFIED or DELETED. For a deleted object, pass its last state.
 
     If the history of the cluster no longer has the last revision, list the objects again and go on.
     """
@@ -171,32 +180,40 @@ async def watch_query(
     namespace = query.namespace if target.kind.namespaced else ""
     if target.name:
         query = replace(query, field_selector=f"metadata.name={target.name}")
-    seen = {_identity(message): message.metadata.resource_version for message in found.objects}
+    stored, served = split_fields(cls, query.field_selector)
+    seen = _versions(found.objects)
     revision = found.revision
     while True:
         if not revision:
-            listing = await client.list(
-                cls, namespace, label_selector=query.label_selector, field_selector=query.field_selector
-            )
-            revision = listing.revision
-            for message in await as_served(client, cls, listing.items):
-                if seen.get(_identity(message)) != message.metadata.resource_version:
-                    changed(message)
+            listed = await read_target(client, Target(cls), replace(query, revision=0))
+            revision, before, seen = listed.revision, seen, _versions(listed.objects)
+            for message in listed.objects:
+                if before.get(_identity(message)) != message.metadata.resource_version:
+                    changed(message, "MODIFIED" if _identity(message) in before else "ADDED")
         changes = client.watch(
             cls,
             namespace,
             label_selector=query.label_selector,
-            field_selector=query.field_selector,
+            field_selector=stored,
             after_revision=revision,
         )
         try:
             async with aclosing(changes) as batches:
                 async for batch in batches:
-                    for message in await as_served(client, cls, [event.object for event in batch.events]):
-                        seen[_identity(message)] = message.metadata.resource_version
-                        changed(message)
+                    messages = await as_served(client, cls, [event.object for event in batch.events])
+                    for event, message in zip(batch.events, messages, strict=True):
+                        was_in = seen.pop(_identity(message), None) is not None
+                        if event.type.name != "DELETED" and (not served or served.matches(message)):
+                            seen[_identity(message)] = message.metadata.resource_version
+                            changed(message, "MODIFIED" if was_in else "ADDED")
+                        elif was_in or not served:
+                            changed(message, "DELETED")
         except CompactedError:
             revision = 0
+
+
+def _versions(objects: Sequence[ApiObject]) -> dict[str, str]:
+    return {_identity(message): message.metadata.resource_version for message in objects}
 
 
 def _identity(message: ApiObject) -> str:

@@ -9,10 +9,9 @@ from typing import Any, TypeVar
 
 from h9s._pb import api_pb2
 from h9s.api import resource_versions
-from h9s.api.fields import FieldSelector
 from h9s.api.kubernetes.documents import stored_field_selector
 from h9s.gateway.custom.resources import CustomResource
-from h9s.gateway.custom.selection import split_selector
+from h9s.gateway.custom.selection import ServedSelector, split_selector
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.status import bad_request, invalid_option
 
@@ -58,7 +57,7 @@ class ListOptions:
     label_selector: str
     field_selector: str
     #: The part of the field selector that the gateway applies itself.
-    after_conversion: FieldSelector
+    after_conversion: ServedSelector | None
     limit: int
     continue_token: str
     #: See `requested_version`. The list must not be older; if `exact`, not newer either.
@@ -79,7 +78,7 @@ class ListOptions:
             raise invalid_option("ListOptions", "resourceVersionMatch", fault)
         if token and version:
             raise bad_request("a resourceVersion cannot be given together with continue")
-        fields, after_conversion = query.get("fieldSelector", ""), FieldSelector()
+        fields, after_conversion = query.get("fieldSelector", ""), None
         if isinstance(resource, CustomResource):
             fields, after_conversion = split_selector(resource, fields)
         return cls(

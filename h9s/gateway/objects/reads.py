@@ -13,7 +13,6 @@ from h9s.api import resource_versions
 from h9s.clock import Clock
 from h9s.errors import FutureRevisionError
 from h9s.gateway.custom.conversion import convert
-from h9s.gateway.custom.selection import is_selected
 from h9s.gateway.objects.cache import SerializationCache
 from h9s.gateway.objects.options import ListOptions, key_of, requested_version
 from h9s.gateway.objects.rendering import Renderer, rendered, time_sliced
@@ -98,7 +97,7 @@ async def list_pages(request: ApiRequest, options: ListOptions) -> AsyncGenerato
                 selected = [
                     each
                     async for each in time_sliced(page.objects, request.client.clock)
-                    if is_selected(selector, each)
+                    if selector.is_selected(each)
                 ]
                 page = api_pb2.ListResponse(
                     revision=page.revision, continue_token=page.continue_token, objects=selected

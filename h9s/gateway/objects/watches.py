@@ -31,7 +31,6 @@ from h9s.errors import (
 from h9s.gateway.custom.conversion import convert
 from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.custom.resources import CustomResource
-from h9s.gateway.custom.selection import select_event
 from h9s.gateway.encoding import protobuf
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
 from h9s.gateway.objects.cache import SerializationCache, SerializedObject
@@ -266,11 +265,11 @@ class _Watch:
         return bool(response.events) and await self._definitions.has_changed(self._request.resource)
 
     async def _advance(self, response: api_pb2.WatchResponse) -> list[_Event]:
-        changes = []
+        changes, selector = [], self._options.after_conversion
         previous = (event.previous for event in response.events if event.HasField("previous"))
         await convert(self._request, [*(event.object for event in response.events), *previous])
         async for event in time_sliced(response.events, self._clock):
-            if not select_event(self._options.after_conversion, event):
+            if selector and not selector.select_event(event):
                 continue
             deleted = event.type == api_pb2.WatchEvent.DELETED
             entry = self._cache.get(self._request.resource, event.object, deleted=deleted)

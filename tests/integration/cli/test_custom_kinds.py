@@ -190,6 +190,24 @@ def test_wait_and_watch(howbectl: Howbectl, run: Run, start: Callable[..., subpr
     run("wait crd/widgets.example.com --for=condition=Established")
 
 
+def test_a_selector_sees_a_default_that_came_later(
+    run: Run, start: Callable[..., subprocess.Popen[str]]
+) -> None:
+    without = DEFINITION.replace("required: [color]", "required: []")
+    run("apply -f -", stdin=renamed(without + widget("a", "") + widget("b", "color: blue"), "d"))
+    run("apply -f -", stdin=renamed(without.replace("description: What", "default: red, title: What"), "d"))
+    with start("get widgetds -w --no-headers --field-selector spec.color=red") as watch:
+        try:
+            assert watch.stdout is not None
+            assert watch.stdout.readline().split() == ["a", "red"]
+            for name, color in (("b", "pink"), ("a", "green"), ("a", "blue"), ("b", "red")):
+                run(f"patch widgetd {name} -p", f"spec: {{color: {color}}}")
+            assert [watch.stdout.readline().split() for _ in "ab"] == [["a", "green"], ["b", "red"]]
+        finally:
+            watch.kill()
+    assert run("delete widgetds --field-selector spec.color!=red -o name") == "widgetd.d.org/a\n"
+
+
 @pytest.mark.usefixtures("widgets")
 def test_the_past(run: Run) -> None:
     revision = read(run)["metadata"]["resourceVersion"]

@@ -27,8 +27,9 @@ spec:
     name: v1
     served: true
     storage: true
+    selectableFields: [{jsonPath: .old}]
     schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
-  - {<<: *v1, name: v2, storage: false}
+  - {<<: *v1, name: v2, storage: false, selectableFields: [{jsonPath: .new}]}
 """
 
 
@@ -90,6 +91,16 @@ def test_objects_can_be_deleted_while_the_webhook_fails(
     cluster.errors[ConvertRequest] = InternalError("the webhook is down")
     assert "the webhook is down" in howbectl("get services.example.com a").stderr
     assert howbectl("delete services.example.com a").stdout == 'service.example.com "a" deleted\n'
+
+
+def test_a_selector_sees_the_fields_of_the_version_that_is_shown(howbectl: Howbectl) -> None:
+    assert howbectl("get services.example.com --field-selector new=3 -o name").stdout.split() == [
+        "service.example.com/c"
+    ]
+    refused = howbectl("delete services.example.com --field-selector old!=1")
+    assert "of version v2 can be selected by metadata.name, metadata.namespace, new" in refused.stderr
+    deleted = howbectl("delete services.example.com --field-selector new!=1,metadata.name!=b -o name")
+    assert deleted.stdout.split() == ["service.example.com/c"]
 
 
 def test_a_built_in_kind_goes_before_a_custom_one_of_its_name(howbectl: Howbectl) -> None:

@@ -216,3 +216,13 @@ async def test_a_custom_kind_may_have_the_name_of_a_built_in_one(https):
         assert (await created(https, path, document))["spec"] == {"colour": "red"}
         assert (await https.get(f"{path}/a", headers={"Accept": PROTOBUF})).status == 406
         assert (await https.request("DELETE", f"{path}/a")).json["status"] == "Success"
+
+
+async def test_a_selector_sees_a_default_that_came_later(https):
+    await redefine(https, "versions/1/selectableFields", [{"jsonPath": ".spec.size"}])
+    await created(https, WIDGETS, widget("a"))
+    await created(https, WIDGETS, widget("b", size=3))
+    await redefine(https, f"{SPEC_FIELDS}/size/default", 7)
+    assert names_in((await https.get(WIDGETS, params={"fieldSelector": "spec.size=7"})).json) == ["a"]
+    deleted = await https.request("DELETE", WIDGETS, params={"fieldSelector": "spec.size!=7"})
+    assert names_in(deleted.json) == ["b"]

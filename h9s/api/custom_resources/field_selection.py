@@ -1,0 +1,56 @@
+"""Divides a field selector of a custom kind between the apiservers and the reader.
+
+Apiservers select by the stored object. A reader sees it converted, and with today's defaults. Where that can
+change a field, the reader selects by it.
+"""
+
+from __future__ import annotations
+
+from h9s._pb.extensions_pb2 import CustomResourceDefinition
+from h9s.api.custom_resources.json_values import field_names
+from h9s.api.custom_resources.schema import Schema, schema_of
+from h9s.api.custom_resources.versions import declared_version
+from h9s.api.fields import FieldRequirement, FieldSelector
+from h9s.api.kinds import CustomKind
+from h9s.errors import InvalidError
+
+_METADATA = ("metadata.name", "metadata.namespace")
+
+
+def split_selector(kind: CustomKind, selector: FieldSelector) -> tuple[FieldSelector, FieldSelector]:
+    """The part for stored objects, and that for objects in the kind's version. Raises InvalidError for a
+    field that this version does not declare as selectable."""
+    definition, version = kind.definition, declared_version(kind)
+    if definition is None or version is None:
+        return selector, FieldSelector()
+    known = (*_METADATA, *(each.json_path.removeprefix(".") for each in version.selectable_fields))
+    stored: list[FieldRequirement] = []
+    served: list[FieldRequirement] = []
+    for each in selector.requirements:
+        if each.path not in known:
+            raise InvalidError(
+                f"field label not supported: {each.path}; {kind.resource} of version {kind.version} can be "
+                f"selected by {', '.join(known)}"
+            )
+        (stored if _is_read_as_stored(definition, each.path) else served).append(each)
+    return FieldSelector(tuple(stored)), FieldSelector(tuple(served))
+
+
+def _is_read_as_stored(definition: CustomResourceDefinition, path: str) -> bool:
+    if path in _METADATA:
+        return True
+    if definition.spec.conversion.strategy == "Webhook":
+        return False
+    return not any(_has_default(schema_of(version), path) for version in definition.spec.versions)
+
+
+def _has_default(schema: Schema, path: str) -> bool:
+    """Whether the field, or an object around it, has a default."""
+    for name in field_names(path):
+        below = schema.properties.get(name) or schema.values
+        if below is None:
+            return False
+        if below.default:
+            return True
+        schema = below
+    return False
