@@ -58,7 +58,7 @@ def COMMAND(
     (target, *others) = parse_named_targets(targets, session.kinds)
     version = custom_version(target.kind)
     if version is not None and not version.subresources.HasField("scale"):
-        raise UsageError(f"a {target.kind.singular} has no replicas to scale")
+        raise UsageError(f"{target.kind.plural} have no replicas to scale")
     if others or (version is None and target.kind.kind not in _SCALABLE):
         raise UsageError(f"name one {', '.join(_SCALABLE[:-1])} or {_SCALABLE[-1]}")
     if cpu_percent and cpu:

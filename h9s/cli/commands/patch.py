@@ -74,7 +74,7 @@ def COMMAND(
     for target in wanted:
         if patch_type == "strategic" and isinstance(target.kind, CustomKind) and _needs_strategy(patch):
             raise UsageError(
-                f"lists of a {target.kind.singular} cannot be merged by a strategic patch: --type=merge"
+                f"lists of {target.kind.plural} cannot be merged by a strategic patch: --type=merge"
                 " replaces them, --type=json changes single items"
             )
 

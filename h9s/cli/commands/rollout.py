@@ -57,10 +57,10 @@ def _parse_workloads(
     for target in targets:
         if target.kind.message not in _KINDS:
             raise UsageError(
-                f"only Deployments, StatefulSets and DaemonSets have rollouts, not a {target.kind.singular}"
+                f"only Deployments, StatefulSets and DaemonSets have rollouts, not {target.kind.plural}"
             )
         if only_deployments and target.kind.message is not apps_pb2.Deployment:
-            raise UsageError(f"only Deployments can be {only_deployments}, not a {target.kind.singular}")
+            raise UsageError(f"only Deployments can be {only_deployments}, not {target.kind.plural}")
     check_query(targets, Query(session.namespace, selector))
     return targets
 

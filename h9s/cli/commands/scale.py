@@ -59,7 +59,7 @@ def COMMAND(
     check_query(wanted, query)
     for target in wanted:
         if not _can_scale(target):
-            raise UsageError(f"a {target.kind.singular} has no replicas to scale")
+            raise UsageError(f"{target.kind.plural} have no replicas to scale")
 
     def change(message: Any) -> None:
         before = _exchange_replicas(message, session.kinds.of(message), replicas)

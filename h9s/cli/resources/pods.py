@@ -42,7 +42,7 @@ def pod_selector(message: Any) -> str:
     CommandError for a Service without a selector."""
     kind = kind_of(message).singular
     if not hasattr(getattr(message, "spec", None), "selector"):
-        raise UsageError(f"a {kind} has no pods")
+        raise UsageError(f"{kind_of(message).plural} have no pods")
     selector = message.spec.selector
     if not isinstance(selector, meta_pb2.LabelSelector):
         selector = meta_pb2.LabelSelector(match_labels=selector)

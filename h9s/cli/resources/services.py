@@ -47,7 +47,7 @@ def new_service(message: ApiObject, wanted: ServiceOptions) -> services_pb2.Serv
     """Make a Service for an object's pods. Raises UsageError for a kind that cannot be exposed and for
     invalid options, CommandError if the object has no ports or no labels."""
     if not isinstance(message, _EXPOSABLE):
-        raise UsageError(f"a {kind_of(message).singular} cannot be exposed")
+        raise UsageError(f"{kind_of(message).plural} cannot be exposed")
     service = services_pb2.Service()
     service.metadata.name = wanted.name or message.metadata.name
     service.metadata.namespace = message.metadata.namespace

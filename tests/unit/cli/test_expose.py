@@ -89,7 +89,7 @@ def test_a_dry_run_creates_nothing(cluster: FakeCluster, howbectl: Howbectl) -> 
         ("expose deploy web", 'error: deployment "web" declares no ports: name them with --port'),
         ("expose pod bare --port=80", 'error: pod "bare" has no labels for the selector of a Service'),
         ("expose node n1 --port=80", 'Error from server (NotFound): nodes "n1" not found'),
-        ("expose ns default --port=80", "error: a namespace cannot be exposed"),
+        ("expose ns default --port=80", "error: namespaces cannot be exposed"),
         ("expose deploy web --port=http", "error: 'http' is not a port"),
         ("expose deploy web --port=80 --target-port=99999", "error: '99999' is not a port"),
         (

@@ -77,7 +77,7 @@ def test_one_of_the_selected_pods_is_used(cluster: FakeCluster, howbectl: Howbec
         ("port-forward nobody 80", 'Error from server (NotFound): pods "nobody" not found'),
         ("port-forward done 80", 'error: pod "done" is not running: its status is Succeeded'),
         ("port-forward svc/alone 80", 'error: service "alone" has no selector, and so no pods of its own'),
-        ("port-forward ns/default 80", "error: a namespace has no pods"),
+        ("port-forward ns/default 80", "error: namespaces have no pods"),
         ("port-forward web http", "error: pod \"web\" has no TCP port named 'http'; the names are: none"),
         (
             "port-forward late 80 --pod-running-timeout 1ms",

@@ -119,7 +119,7 @@ def test_a_stateful_set_is_scaled(cluster: FakeCluster, howbectl: Howbectl) -> N
     assert howbectl("scale sts db --replicas=5").stdout == "statefulset.apps/db scaled\n"
     assert cluster.stored(apps_pb2.StatefulSet, "db").spec.replicas == 5
     cluster.put(daemon_set())
-    assert "has no replicas to scale" in howbectl("scale ds/agent --replicas=5").stderr
+    assert "daemonsets have no replicas to scale" in howbectl("scale ds/agent --replicas=5").stderr
 
 
 def test_all_of_a_kind_or_several_are_restarted_at_once(cluster: FakeCluster, howbectl: Howbectl) -> None:

@@ -93,7 +93,7 @@ def test_a_dry_run_changes_nothing(cluster: FakeCluster, howbectl: Howbectl) -> 
         ("env deploy/web A=1 -c x", "has no container 'x'; there are: app, log"),
         ("env deploy/web LEVEL=x --overwrite=false", "LEVEL is set already in container app"),
         ("env deploy/web --from=node/n1", "write configmap/NAME or secret/NAME"),
-        ("env node/n1 A=1", "a node has no containers"),
+        ("env node/n1 A=1", "nodes have no containers"),
         ("resources deploy/web", "say what to set"),
         ("resources deploy/web --limits=cpu", "expected NAME=AMOUNT, got 'cpu'"),
         ("resources deploy/nobody --limits=cpu=1", '"nobody" not found'),

@@ -28,7 +28,7 @@ def parse_pod_targets(arguments: Sequence[str]) -> list[Target]:
     targets = parse_targets(arguments)
     for target in targets:
         if pod_spec_of(target.kind.message()) is None:
-            raise UsageError(f"a {target.kind.singular} has no containers")
+            raise UsageError(f"{target.kind.plural} have no containers")
     return targets
 
 
