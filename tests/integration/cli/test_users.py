@@ -178,3 +178,10 @@ def test_custom_kinds_need_no_permission_for_definitions(howbectl: Howbectl, run
     run(f"{own} apply -f -", stdin=widget())
     assert run(f"{own} get wd --no-headers").split() == ["a", "red"]
     assert "color" in run(f"{own} explain wd.spec")
+
+
+@pytest.mark.parametrize("kind", ["role", "clusterrole"])
+@pytest.mark.parametrize("dry_run", ["client", "server"])
+def test_a_mistyped_verb_gets_one_warning(howbectl: Howbectl, kind: str, dry_run: str) -> None:
+    said = howbectl(f"create {kind} typo --verb=gett --resource=pods --dry-run={dry_run}").stderr
+    assert said.count("did you mean 'get'?") == 1

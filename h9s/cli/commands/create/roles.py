@@ -74,7 +74,9 @@ def _role(
     """
     if not resources:
         raise UsageError("name the resources with --resource")
-    role = rbac_pb2.Role(rules=_resource_rules(session, _parse_verbs(verbs), resources, names))
+    wanted = _parse_verbs(verbs)
+    role = rbac_pb2.Role(rules=_resource_rules(session, wanted, resources, names))
+    _warn_of_verbs(wanted, dry_run)
     role.metadata.name, role.metadata.namespace = name, session.namespace
     create_and_report(session, [role], output, dry_run, strict=strict)
 
@@ -129,6 +131,8 @@ def _cluster_role(
     else:
         wanted = _parse_verbs(verbs)
         role.rules.extend(_resource_rules(session, wanted, resources, names))
+        if resources:
+            _warn_of_verbs(wanted, dry_run)
         if urls:
             role.rules.append(_url_rule(wanted, _split(urls)))
     create_and_report(session, [role], output, dry_run, strict=strict)
@@ -146,6 +150,13 @@ def _parse_verbs(texts: Sequence[str]) -> list[str]:
     if not verbs:
         raise UsageError("say what may be done with --verb, as in --verb=get,list")
     return ["*"] if "*" in verbs else verbs
+
+
+def _warn_of_verbs(verbs: Sequence[str], dry_run: str) -> None:
+    """Warn of unknown verbs if the cluster, which would do so, does not get the role."""
+    for verb in verbs if dry_run == "client" else ():
+        if verb not in VERBS:
+            print_warning(f"{verb!r} is not a known verb{suggestion(verb, VERBS)}")
 
 
 def _resource_rules(
@@ -167,9 +178,6 @@ def _resource_rules(
             print_warning(f"the cluster has no definition of {kind}")
             found = Resource(group, plural, True)
         by_group.setdefault(found.group, []).append(found.plural + slash + subresource)
-    for verb in verbs if by_group else ():
-        if verb not in VERBS:
-            print_warning(f"{verb!r} is not a known verb{suggestion(verb, VERBS)}")
     return [
         rbac_pb2.PolicyRule(
             verbs=verbs, api_groups=[group], resources=plurals, resource_names=dict.fromkeys(names)
