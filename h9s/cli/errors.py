@@ -7,6 +7,8 @@ error of the cluster, `error: ...` for everything else.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import ClassVar
 
 from h9s.cli.printers.tables import printable
@@ -44,6 +46,16 @@ class CommandError(H9sError):
     """howbectl understands the command but cannot do what it asks."""
 
     reason: ClassVar[str] = "Command"
+
+
+@contextmanager
+def naming_duration_option() -> Iterator[None]:
+    """If the cluster refuses the lifetime of a credential, name the option that set it, not the field."""
+    try:
+        yield
+    except InvalidError as error:
+        error.message = error.message.replace("spec.expirationSeconds:", "--duration:")
+        raise
 
 
 def format_error(error: H9sError) -> str:

@@ -57,7 +57,7 @@ def test_a_new_user_has_files_that_work_until_revoked(howbectl: Howbectl, run: R
     [
         ("--dir taken", "taken/kubeconfig exists"),
         ("--dir taken/kubeconfig/below", "cannot write the files"),
-        ("--duration 1m", "10 minutes"),
+        ("--duration 1m", "error: --duration: may not specify a duration less than 10 minutes"),
         ("--address nowhere", "HOST:PORT"),
     ],
 )
@@ -185,3 +185,10 @@ def test_custom_kinds_need_no_permission_for_definitions(howbectl: Howbectl, run
 def test_a_mistyped_verb_gets_one_warning(howbectl: Howbectl, kind: str, dry_run: str) -> None:
     said = howbectl(f"create {kind} typo --verb=gett --resource=pods --dry-run={dry_run}").stderr
     assert said.count("did you mean 'get'?") == 1
+
+
+def test_a_refused_lifetime_of_a_token_names_the_option(howbectl: Howbectl, run: Run) -> None:
+    run("user create brief")
+    run("create serviceaccount brief")
+    for line in ("user token brief --duration=1m", "create token brief --duration=2000000h"):
+        assert howbectl(line).stderr.startswith("error: --duration: may not")

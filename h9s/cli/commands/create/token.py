@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from h9s._pb.access_pb2 import BoundObject, CreateTokenResponse
+from h9s.cli.errors import naming_duration_option
 from h9s.cli.options import LIFETIME, command, output_option, pass_session
 from h9s.cli.printers.objects import print_document
 from h9s.cli.session import Session
@@ -54,11 +55,12 @@ def COMMAND(
         raise UsageError("a bound object needs both --bound-object-kind and --bound-object-name")
     bound = BoundObject(kind=kind, name=object_name, uid=uid) if kind else None
     namespace = session.namespace
-    answer = session.run(
-        lambda client: client.access.create_token(
-            name, namespace, audiences=audiences, expiration_seconds=duration or 0, bound_object=bound
+    with naming_duration_option():
+        answer = session.run(
+            lambda client: client.access.create_token(
+                name, namespace, audiences=audiences, expiration_seconds=duration or 0, bound_object=bound
+            )
         )
-    )
     if output:
         print_document(_token_request(name, namespace, answer), output)
     else:

@@ -16,7 +16,7 @@ from h9s._pb.access_pb2 import User
 from h9s.api.kinds import kind_of
 from h9s.cli.commands.user.files import UserFiles
 from h9s.cli.completion import complete_users
-from h9s.cli.errors import format_error
+from h9s.cli.errors import format_error, naming_duration_option
 from h9s.cli.options import LIFETIME, group, object_output_option, pass_session
 from h9s.cli.printers.objects import print_objects, print_reports, print_warning
 from h9s.cli.printers.table_printer import TableOptions, TablePrinter
@@ -165,9 +165,10 @@ def _revoke(session: Session, names: tuple[str, ...]) -> None:
 @pass_session
 def _token(session: Session, name: str, duration: int | None) -> None:
     """Print a bearer token of a user, for the REST API."""
-    answer = session.run(
-        lambda client: client.access.create_token(name, "", expiration_seconds=duration or 0)
-    )
+    with naming_duration_option():
+        answer = session.run(
+            lambda client: client.access.create_token(name, "", expiration_seconds=duration or 0)
+        )
     click.echo(answer.token)
 
 
@@ -233,7 +234,8 @@ async def _find_addresses(client: Client, order: _Order) -> _Addresses:
 async def _issue_files(client: Client, order: _Order, addresses: _Addresses) -> float:
     """Write the files; return when their certificate ends."""
     key, request = make_csr(order.name)
-    answer = await client.access.issue_certificate(order.name, request, expiration_seconds=order.seconds)
+    with naming_duration_option():
+        answer = await client.access.issue_certificate(order.name, request, expiration_seconds=order.seconds)
     config = ClientConfig(
         servers=tuple(addresses.servers),
         ca=answer.trusted_ca_pem,
