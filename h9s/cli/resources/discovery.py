@@ -8,10 +8,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from h9s._pb.extensions_pb2 import CustomResourceDefinition, CustomResourceDefinitionVersion
-from h9s.api.kinds import KINDS, ApiObject, CustomKind, Kind, find_kind, kind_of, unknown_kind
+from h9s._pb.extensions_pb2 import APIService, CustomResourceDefinition, CustomResourceDefinitionVersion
+from h9s.api.kinds import (
+    KINDS,
+    ApiObject,
+    CustomKind,
+    Kind,
+    find_kind,
+    is_unknown_kind,
+    kind_of,
+    unknown_kind,
+)
 from h9s.api.suggestions import suggestion
-from h9s.errors import H9sError, InvalidError, UnsupportedError
+from h9s.errors import ForbiddenError, H9sError, InvalidError, UnsupportedError
 
 if TYPE_CHECKING:
     from h9s.cli.session import Session
@@ -52,6 +61,15 @@ async def discover(client: Client, with_schemas: Iterable[str] = ()) -> Sequence
         return ()  # no definition can be stored while the cluster has a replica of such a version
 
 
+async def _readable_api_services(client: Client) -> Sequence[APIService]:
+    try:
+        return (await client.list(APIService)).items
+    except H9sError as error:
+        if isinstance(error, ForbiddenError) or is_unknown_kind(error):  # the latter: an older apiserver
+            return ()
+        raise
+
+
 class Discovery:
     """The kinds of a session's cluster; without a session or a configuration, only the built-in ones.
 
@@ -76,6 +94,11 @@ class Discovery:
         kind = built_in_kind(name) or self._custom_kind(name)
         if kind is not None:
             return kind
+        if service := self._api_service_of(name.lower().partition(".")[2]):
+            raise InvalidError(
+                f"unknown kind {name!r}: the APIService {service.metadata.name} serves the group"
+                f" {service.spec.group}, which kubectl reaches and howbectl does not"
+            )
         names = [text for each in self.custom_kinds() for text in each.names]
         hint = suggestion(name.partition(".")[0], names)
         raise InvalidError(f"unknown kind {name!r}{hint}" if hint else unknown_kind(name))
@@ -150,6 +173,15 @@ class Discovery:
             choices = " or ".join(kind.resource for kind in found)
             raise InvalidError(f"{name!r} may be {choices}: name the group")
         return found[0] if found else None
+
+    def _api_service_of(self, group: str) -> APIService | None:
+        """Return an APIService whose own server has this `GROUP` or `VERSION.GROUP`, if the user sees one."""
+        if not group or self._session is None or not self._session.has_config:
+            return None
+        for each in self._session.run(_readable_api_services):
+            if each.spec.HasField("service") and group in (each.spec.group, each.metadata.name):
+                return each
+        return None
 
     def _definitions(self) -> list[CustomResourceDefinition]:
         if self._listed is None:

@@ -7,10 +7,16 @@ from typing import Any
 import pytest
 from google.protobuf.message import Message
 
-from h9s._pb import access_pb2
-from h9s._pb.extensions_pb2 import ConvertRequest, ConvertResponse, CustomObject, CustomResourceDefinition
+from h9s._pb import access_pb2, api_pb2
+from h9s._pb.extensions_pb2 import (
+    APIService,
+    ConvertRequest,
+    ConvertResponse,
+    CustomObject,
+    CustomResourceDefinition,
+)
 from h9s.api.manifests.codec import load_manifests
-from h9s.errors import H9sError, InternalError, UnsupportedError
+from h9s.errors import ForbiddenError, H9sError, InternalError, InvalidError, UnsupportedError
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
 
@@ -131,3 +137,16 @@ def test_commands_that_need_no_cluster_warn_if_it_gives_no_definitions(
         assert (result.exit_code, "configmap" in result.stdout) == (0, True)
         assert "custom kinds are not known: broken" in result.stderr
     assert howbectl("create --skip-unknown -f -", stdin=text).exit_code == 1
+
+
+def test_a_kind_of_an_api_service_is_left_to_kubectl(cluster: ConvertingCluster, howbectl: Howbectl) -> None:
+    service = APIService()
+    service.metadata.name, service.spec.group, service.spec.version = "v1.w.io", "w.io", "v1"
+    service.spec.service.name = "w"
+    cluster.put(service)
+    for name in ("fl.w.io", "fl.v1.w.io"):
+        assert "v1.w.io serves the group w.io, which kubectl reaches" in howbectl(f"get {name}").stderr
+    assert "APIService" not in howbectl("get fl.other.io").stderr
+    for error in (ForbiddenError("no"), InvalidError("unknown kind 'APIService.apiregistration.k8s.io'")):
+        cluster.errors[api_pb2.ListRequest] = error
+        assert howbectl("get fl.w.io").stderr.startswith("error: unknown kind 'fl.w.io'; ")
