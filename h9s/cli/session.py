@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from h9s.cli.errors import CommandError
 from h9s.clock import Clock, SystemClock, system_random
-from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError, UsageError
+from h9s.errors import TimeoutExpiredError, UnavailableError, UsageError
 
 if TYPE_CHECKING:
     from h9s.cli.resources.discovery import Discovery
@@ -59,7 +59,7 @@ def open_client(
     from h9s.client.retry import DEFAULT_POLICY
     from h9s.client.transport import CallObserver
 
-    policy = replace(DEFAULT_POLICY, deadline=deadline)
+    policy = replace(DEFAULT_POLICY, deadline=deadline, waits_despite_refusal=False)
     return Client(config, clock=clock, rng=rng, retry=policy, name="howbectl", observer=CallObserver())
 
 
@@ -171,7 +171,11 @@ class Session:
                 servers = (*client.servers, *config.servers)
                 return await _fail_early_if_unreachable(work(self._impersonating(client)), servers)
             except (UnavailableError, TimeoutExpiredError) as error:
-                raise CommandError(_connection_error(error, client.servers)) from error
+                from h9s.cli.connection_errors import explain
+
+                raise CommandError(
+                    explain(error, client.servers, config.certificate, now=self.now)
+                ) from error
 
     def _impersonating(self, client: Client) -> Client:
         if not self.impersonates:
@@ -182,21 +186,6 @@ class Session:
 
         user = UserInfo(username=self.as_user, groups=self.as_groups, uid=self.as_uid)
         return client.delegated(Delegation(impersonate=user))
-
-
-def _connection_error(error: H9sError, servers: tuple[str, ...]) -> str:
-    from h9s.client.transport import RefusedCertificateError
-
-    if isinstance(error, RefusedCertificateError):
-        return f"{error.message}. A user gets a new one from an administrator: `howbectl user issue NAME`"
-    if "CERTIFICATE_VERIFY_FAILED" in error.message:
-        return (
-            f"the servers at {', '.join(servers)} are not the cluster of this configuration: their"
-            " certificate is from another CA. If the cluster was created again, use its new howbectl.yaml"
-        )
-    if all(server in error.message for server in servers):
-        return f"{error.message}; `howbectl cluster status` shows the state of the replicas"
-    return f"no answer from the cluster (tried {', '.join(servers)}): {error.message}"
 
 
 async def _fail_early_if_unreachable(work: Coroutine[Any, Any, T], servers: tuple[str, ...]) -> T:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from typing import TypeVar
@@ -26,6 +26,7 @@ from h9s.client.transport import (
     ClientClosedError,
     Method,
     NotConnectedError,
+    RefusedCertificateError,
     Transport,
     UntrustedServerError,
 )
@@ -70,6 +71,30 @@ class WriteAttempts:
         """An attempt failed with `error`."""
         if not isinstance(error, _NOT_EXECUTED) and not retry_after(error):
             self.maybe_executed = True
+
+
+class _Refusals:
+    """Finds out during one call that no server will take this client's certificate.
+
+    One refusal does not prove that: a server that is stopping closes the connection in the same way, and the
+    clock by which the certificate has ended may be wrong.
+    """
+
+    def __init__(self) -> None:
+        self._refusal: RefusedCertificateError | None = None
+        self._not_connected: set[str] = set()
+
+    def record(self, server: str, error: H9sError) -> None:
+        if isinstance(error, RefusedCertificateError):
+            self._refusal = error
+        if isinstance(error, NotConnectedError):
+            self._not_connected.add(server)
+        else:
+            self._not_connected.discard(server)
+
+    def final(self, servers: Sequence[str]) -> RefusedCertificateError | None:
+        """The refusal, if there was one and none of `servers` took a connection."""
+        return self._refusal if self._not_connected.issuperset(servers) else None
 
 
 class Calls:
@@ -170,6 +195,7 @@ class Calls:
         tried: set[str] = set()
         last: H9sError | None = None
         untrusted: set[str] = set()
+        refusals = _Refusals()
         not_held: HistoryNotHeldError | None = None
         timeouts = 0
         while True:
@@ -190,6 +216,10 @@ class Calls:
                 answer = await self.transport.unary(server, method, request, timeout=limit)
             except H9sError as error:
                 attempts.record(error)
+                refusals.record(server, error)
+                if not self.policy.waits_despite_refusal and (refusal := refusals.final(self.servers.known)):
+                    self._observe(method, refusal.reason, started)
+                    raise refusal from None
                 if isinstance(error, UntrustedServerError):
                     untrusted.add(server)
                 if isinstance(error, HistoryNotHeldError):

@@ -40,6 +40,8 @@ class RetryPolicy:
     deadline: float = 30.0
     #: How long a watch stream may be silent. Servers send a bookmark every two seconds.
     liveness: float = 5.0
+    #: Whether to wait for servers that cannot be reached, when all others refuse this client's certificate.
+    waits_despite_refusal: bool = True
 
     def __post_init__(self) -> None:
         if not (0 < self.initial <= self.maximum and self.factor >= 1 and 0 <= self.jitter < 1):

@@ -1,4 +1,5 @@
 import asyncio
+import random
 import time
 from contextlib import aclosing
 from functools import partial
@@ -7,6 +8,7 @@ import pytest
 
 from h9s import pki
 from h9s._pb import api_pb2, core_pb2, meta_pb2
+from h9s.cli.session import open_client
 from h9s.client import BatchingClient, Client, RetryPolicy, operations
 from h9s.client.transport import ClientClosedError, RefusedCertificateError, UntrustedServerError
 from h9s.clock import SystemClock
@@ -223,6 +225,16 @@ async def test_a_rejected_client_certificate_is_an_error_at_once(cluster, creden
         ):
             await client.get(core_pb2.Pod, "web")
     assert not cluster.api.requests
+
+
+async def test_howbectl_does_not_wait_for_a_dead_server_if_the_others_refuse_its_certificate(cluster):
+    ended = cluster.config(pki.issue(CA, common_name="me", organization=pki.ROLE_ADMIN, clock=LongAgo()))
+    cluster.wire(ended.servers[0]).cut()
+    async with open_client(ended, clock=SystemClock(), rng=random.Random(1), deadline=10) as client:
+        with pytest.raises(RefusedCertificateError):
+            await client.list(core_pb2.Pod)
+        with pytest.raises(RefusedCertificateError):
+            await client.create(pod("web"))
 
 
 async def test_all_concurrent_writes_fail_if_the_certificate_is_rejected(cluster):

@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from h9s import pki
+from h9s.cli.connection_errors import explain
 from h9s.client.transport import RefusedCertificateError
 from h9s.errors import InvalidError
 from tests.unit.cli.conftest import Howbectl
@@ -224,6 +226,21 @@ def test_an_expired_certificate_is_named_first(
     said = howbectl("get pods").stderr
     assert said.startswith(f"error: {cause}")
     assert "howbectl user issue" in said
+
+
+@pytest.mark.parametrize(
+    ("role", "advice"),
+    [
+        (pki.ROLE_USER, "`howbectl user issue ann`"),
+        (pki.ROLE_ADMIN, "/etc/h9s"),
+        (pki.ROLE_NODE, "component"),
+    ],
+)
+def test_the_advice_for_an_expired_certificate_fits_its_role(role: str, advice: str) -> None:
+    own = pki.issue(pki.create_ca("ca"), common_name="ann", organization=role)
+    said = explain(RefusedCertificateError("it ended on 1969-12-31"), ("a:1",), own.certificate, now=0)
+    assert "this machine's clock says 1970-01-01 00:00 UTC" in said
+    assert advice in said
 
 
 @pytest.mark.parametrize(

@@ -4,6 +4,7 @@ import pytest
 
 from h9s._pb import core_pb2
 from h9s.client import BatchingClient, Client, RetryPolicy, operations
+from h9s.client.transport import NotConnectedError, RefusedCertificateError
 from h9s.errors import (
     AlreadyExistsError,
     ConflictError,
@@ -381,3 +382,24 @@ async def test_concurrent_writes_through_many_failovers_are_executed_once(cls):
         await until(trouble.done)
     assert api.objects.revision == len(names)
     assert len(api.objects.objects) == len(names)
+
+
+@pytest.mark.parametrize(
+    ("policy", "meanwhile"),
+    [(RetryPolicy(), NotConnectedError), (RetryPolicy(waits_despite_refusal=False), UnavailableError)],
+    ids=["a daemon waits for a dead server", "everybody waits for a server that takes the certificate"],
+)
+@virtual
+async def test_a_refused_certificate_does_not_end_a_call_that_may_succeed(policy, meanwhile):
+    api, back_at = FakeApi(), now() + 2
+
+    def intercept(server, _method, _request):
+        if server != "a:1":
+            raise RefusedCertificateError("it ended")
+        if now() < back_at:
+            raise meanwhile("not now")
+
+    api.intercept = intercept
+    async with new_client(api, retry=policy) as client:
+        assert not (await client.list(core_pb2.Pod)).items
+    assert now() >= back_at

@@ -1,0 +1,40 @@
+"""Says why the cluster gave no answer, and what helps. Pure."""
+
+from __future__ import annotations
+
+import shlex
+
+from h9s.certificates import date_of
+from h9s.client.transport import RefusedCertificateError
+from h9s.errors import H9sError, InvalidError
+from h9s.pki import ROLE_ADMIN, ROLE_USER, Identity
+
+
+def explain(error: H9sError, servers: tuple[str, ...], certificate: bytes, *, now: float) -> str:
+    """Return the message for a failed connection. `certificate`: the client's own, in PEM."""
+    if isinstance(error, RefusedCertificateError):
+        clock = f" (this machine's clock says {date_of(now)})" if "it ended on" in error.message else ""
+        return f"{error.message}{clock}. {_way_to_a_new(certificate)}"
+    if "CERTIFICATE_VERIFY_FAILED" in error.message:
+        return (
+            f"the servers at {', '.join(servers)} are not the cluster of this configuration: their"
+            " certificate is from another CA. If the cluster was created again, use its new howbectl.yaml"
+        )
+    if all(server in error.message for server in servers):
+        return f"{error.message}; `howbectl cluster status` shows the state of the replicas"
+    return f"no answer from the cluster (tried {', '.join(servers)}): {error.message}"
+
+
+def _way_to_a_new(certificate: bytes) -> str:
+    try:
+        holder = Identity.of_certificate(certificate)
+    except InvalidError:
+        holder = Identity("NAME", ROLE_USER)
+    if holder.role == ROLE_USER:
+        return f"An administrator writes new files for you: `howbectl user issue {shlex.quote(holder.name)}`"
+    if holder.role == ROLE_ADMIN:
+        return (
+            "Take a valid howbectl.yaml from another administrator, from /etc/h9s on a server, or from the"
+            " state directory of `h9s up`"
+        )
+    return "This is the configuration of a component: use an administrator's or a user's howbectl.yaml"
