@@ -24,7 +24,7 @@ from h9s.cli.options import (
     show_managed_fields_option,
 )
 from h9s.cli.printers.formats import Format, FormatType
-from h9s.cli.printers.objects import print_objects
+from h9s.cli.printers.objects import print_objects, print_watch_event
 from h9s.cli.printers.table_printer import TableOptions, TablePrinter
 from h9s.cli.resources.read import Query, ReadResult, check_query, nothing_found, read_target_or_error
 from h9s.cli.resources.targets import Target, parse_targets
@@ -50,6 +50,7 @@ _PATH = re.compile(r"\{?\.?([A-Za-z0-9_-]+(?:\.[A-Za-z0-9_-]+)*)\}?")
 )
 @click.option("-w", "--watch", is_flag=True, help="Keep printing every change.")
 @click.option("--watch-only", is_flag=True, help="As --watch, but without the current objects.")
+@click.option("--output-watch-events", is_flag=True, help="With --watch: say ADDED, MODIFIED or DELETED.")
 @selector_option
 @click.option(
     "--field-selector", default="", metavar="SELECTOR", help="Fields: spec.nodeName=n1,status.phase!=Running."
@@ -72,6 +73,7 @@ def COMMAND(
     given_format: Format | None,
     watch: bool,
     watch_only: bool,
+    output_watch_events: bool,
     selector: str,
     field_selector: str,
     all_namespaces: bool,
@@ -106,6 +108,8 @@ def COMMAND(
     wanted = [target for target, _ in places]
     check_query(wanted, query)
     watch = watch or watch_only
+    if output_watch_events and not watch:
+        raise UsageError("--output-watch-events needs --watch or --watch-only")
     if watch and len(wanted) > 1:
         raise UsageError("--watch follows one kind, or one object")
     point = parse_past_options(at_revision, at, now=session.now)
@@ -133,7 +137,7 @@ def COMMAND(
         objects = [replace(each, objects=_sort(each.objects, sort_by)) for each in objects]
         show = _printer(session, style, given_format, single=_is_single(wanted))
         if not watch_only:
-            show(objects, not watch and not missing)
+            show(objects, not watch and not missing, "ADDED" if output_watch_events else "")
         if missing and not ignore_not_found:
             for error in missing:
                 click.echo(format_error(error), err=True)
@@ -145,7 +149,9 @@ def COMMAND(
                 client,
                 objects[0],
                 places[0][1],
-                lambda message, _: show([ReadResult(wanted[0], (message,))], False),
+                lambda message, event: show(
+                    [ReadResult(wanted[0], (message,))], False, event if output_watch_events else ""
+                ),
             )
 
     session.run(work)
@@ -166,8 +172,9 @@ def _is_single(wanted: Sequence[Target]) -> bool:
 
 def _printer(
     session: Session, style: TableOptions, output: Format | None, *, single: bool
-) -> Callable[[Sequence[ReadResult], bool], None]:
-    """Return a function that prints objects. Its flag says whether this is the whole result."""
+) -> Callable[[Sequence[ReadResult], bool, str], None]:
+    """Return a function that prints objects. Its flag says whether this is the whole result; its text is the
+    type of the watch event to print them in, or ""."""
     if output is not None and not isinstance(output, str):
         from h9s.cli.printers.templates import template_printer
 
@@ -175,9 +182,12 @@ def _printer(
     printer = TablePrinter(style, clock=session.clock)
     namespace = "" if style.namespaces else session.namespace
 
-    def show(found: Sequence[ReadResult], final: bool) -> None:
+    def show(found: Sequence[ReadResult], final: bool, event: str) -> None:
         objects: list[ApiObject] = [message for each in found for message in each.objects]
-        if output in ("yaml", "json", "name"):
+        if event and output in ("yaml", "json"):
+            for message in objects:
+                print_watch_event(event, message, output)
+        elif output in ("yaml", "json", "name"):
             if single or not final:
                 for number, message in enumerate(objects):
                     if output == "yaml" and (number or not final):
@@ -186,7 +196,7 @@ def _printer(
             else:
                 print_objects(objects, output, single=False)
         else:
-            printer.show(found, empty_message=nothing_found(found, namespace) if final else "")
+            printer.show(found, empty_message=nothing_found(found, namespace) if final else "", event=event)
 
     return show
 

@@ -65,9 +65,26 @@ def print_objects(messages: Sequence[ApiObject], output: str, *, single: bool) -
     else:
         from h9s.api.manifests.codec import to_json, to_yaml
 
-        context = click.get_current_context(silent=True)
-        session = context.find_object(Session) if context else None
-        if session is None or not session.show_managed_fields:
-            messages = [without_managed_fields(message) for message in messages]
+        messages = [_as_shown(message) for message in messages]
         write = to_yaml if output == "yaml" else to_json
         click.echo(write(messages[0]) if single else write(messages), nl=False)
+
+
+def print_watch_event(event: str, message: ApiObject, output: str) -> None:
+    """Print an object with the type of its change: as a yaml document, or as one line of json."""
+    import json
+
+    from h9s.api.manifests.codec import to_dict
+    from h9s.api.manifests.yaml_text import dump
+
+    document = {"type": event, "object": to_dict(_as_shown(message))}
+    if output == "yaml":
+        click.echo(f"---\n{dump(document)}", nl=False)
+    else:
+        click.echo(json.dumps(document, separators=(",", ":"), ensure_ascii=False))
+
+
+def _as_shown(message: ApiObject) -> ApiObject:
+    context = click.get_current_context(silent=True)
+    session = context.find_object(Session) if context else None
+    return message if session and session.show_managed_fields else without_managed_fields(message)

@@ -37,8 +37,11 @@ class TablePrinter:
         self._clock = clock
         self._widths: dict[Kind, ColumnWidths] = {}
 
-    def show(self, found: Sequence[ReadResult], *, empty_message: str = "") -> None:
-        """Print one table for each kind that has objects. If none has, print `empty_message` on stderr."""
+    def show(self, found: Sequence[ReadResult], *, empty_message: str = "", event: str = "") -> None:
+        """Print one table for each kind that has objects. If none has, print `empty_message` on stderr.
+
+        `event`: the type of a watch event, for a first column.
+        """
         by_kind: dict[Kind, list[ApiObject]] = {}
         for each in found:
             by_kind.setdefault(each.target.kind, []).extend(each.objects)
@@ -48,14 +51,16 @@ class TablePrinter:
         for number, (kind, objects) in enumerate(tables):
             if number:
                 click.echo()
-            self._show_kind(kind, objects)
+            self._show_kind(kind, objects, event)
 
-    def _show_kind(self, kind: Kind, objects: Sequence[ApiObject]) -> None:
+    def _show_kind(self, kind: Kind, objects: Sequence[ApiObject], event: str) -> None:
         first = kind not in self._widths
         widths = self._widths.setdefault(kind, ColumnWidths())
-        rows = [self._row(kind, message) for message in objects]
+        # As wide as the longest type, so that later rows do not shift.
+        before = [event.ljust(len("MODIFIED"))] if event else []
+        rows = [before + self._row(kind, message) for message in objects]
         if first and self._style.headers:
-            rows.insert(0, self._header(kind))
+            rows.insert(0, (["EVENT"] if event else []) + self._header(kind))
         click.echo("".join(f"{line}\n" for line in widths.align(rows)), nl=False)
 
     def _header(self, kind: Kind) -> list[str]:

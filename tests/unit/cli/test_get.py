@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import json
 
+import pytest
 import yaml
 
 from tests.unit.cli.conftest import Howbectl
@@ -183,6 +184,24 @@ def test_watching_one_object(cluster: FakeCluster, howbectl: Howbectl) -> None:
     )
     result = howbectl("get pod web -w -o name")
     assert result.lines == ["pod/web", "pod/web"]
+
+
+@pytest.mark.parametrize(
+    ("output", "starts"),
+    [
+        ("wide", ["EVENT      NAME", "ADDED      web ", "MODIFIED   web ", "DELETED    web "]),
+        ("json", [f'{{"type":"{each}","object":{{' for each in ("ADDED", "MODIFIED", "DELETED")]),
+        ("yaml", ["---", "type: ADDED", "object:", "  apiVersion: v1"]),
+        ("jsonpath={.type}/{.object.metadata.name},", ["ADDED/web,MODIFIED/web,DELETED/web,"]),
+    ],
+)
+def test_watch_events(cluster: FakeCluster, howbectl: Howbectl, output: str, starts: list[str]) -> None:
+    cluster.put(pod("web", phase="Pending"))
+    cluster.while_watched(
+        lambda: cluster.put(pod("web")), lambda: cluster.remove(cluster.stored(type(pod()), "web")), interrupt
+    )
+    lines = howbectl("get pods -w --output-watch-events -o", output).lines
+    assert [line[: len(start)] for line, start in zip(lines, starts, strict=False)] == starts
 
 
 def test_a_watch_lists_again_after_compaction(cluster: FakeCluster, howbectl: Howbectl) -> None:
