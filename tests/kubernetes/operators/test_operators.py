@@ -1,18 +1,21 @@
-"""A kopf operator, Dask's operator and Patroni run in pods, and go on working when the leader is killed."""
+"""A kopf operator, Dask's operator, Pepr and Patroni run in pods, and go on when the leader is killed."""
 
 import base64
 import json
 import shlex
 import uuid
 from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from tests.kubernetes import tools
 from tests.kubernetes.faults import Faults
-from tests.kubernetes.operators.image import IMAGE, dask_chart, ensure_image
+from tests.kubernetes.operators.charts import dask_chart, pepr_chart
+from tests.kubernetes.operators.image import IMAGE, ensure_image
 from tests.kubernetes.programs import Kubectl, Program, until
 
 # Pods have DNS names and Services on low ports only if root starts the cluster.
@@ -20,20 +23,27 @@ pytestmark = pytest.mark.lab
 
 HERE = Path(__file__).parent
 ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
-OPERATORS = {"passwords": "app=passwords", "dask": "app.kubernetes.io/name=dask-kubernetes-operator"}
+PODS = {
+    "kopf": "pods -l app=passwords",
+    "dask": "pods -l app.kubernetes.io/name=dask-kubernetes-operator",
+    "pepr": "pods -l pepr.dev/controller -n pepr-system",
+    "patroni": "pods -l app=patroni",
+}
 DEFINITIONS = (
     "passwords.example.h9s.io",
+    "peprstores.pepr.dev",
     *(f"dask{name}.kubernetes.dask.org" for name in ("autoscalers", "clusters", "jobs", "workergroups")),
 )
 
-#: Prints the status and the body of the answer to a GET with the pod's token.
+#: Prints the status and the body of the answer to each GET with the pod's token.
 GET = f"""
-import http.client, ssl, sys
+import http.client, json, ssl, sys
 trust = ssl.create_default_context(cafile="{ACCOUNT}/ca.crt")
 api = http.client.HTTPSConnection("kubernetes.default.svc", context=trust)
-api.request("GET", sys.argv[1], headers={{"Authorization": "Bearer " + open("{ACCOUNT}/token").read()}})
-answer = api.getresponse()
-print(answer.status, answer.read().decode())
+for path in sys.argv[1:]:
+    api.request("GET", path, headers={{"Authorization": "Bearer " + open("{ACCOUNT}/token").read()}})
+    answer = api.getresponse()
+    print(json.dumps([answer.status, json.load(answer)]))
 """
 #: Waits for so many workers, and prints what each of them computes.
 COMPUTE = """
@@ -46,65 +56,116 @@ with distributed.Client("localhost:8786", timeout=60) as client:
 
 
 @pytest.fixture(scope="module")
-def kubectl(kubeconfig, tmp_path_factory) -> Iterator[Kubectl]:
-    """For a namespace in which all three are installed, and start side by side."""
-    ensure_image()
+def kubectl(kubeconfig, tmp_path_factory) -> Kubectl:
     home, namespace = tmp_path_factory.mktemp("operators"), f"operators-{uuid.uuid4().hex[:8]}"
-    kubectl = Kubectl(tools.kubectl(), home, kubeconfig, namespace)
-    helm = Program(tools.helm(), home, kubeconfig, namespace)
-    name, _, tag = IMAGE.rpartition(":")
-    with ExitStack() as cleanup:
-        kubectl(f"create namespace {namespace}")
-        cleanup.callback(kubectl, f"delete namespace {namespace} --wait=false")
-        cleanup.callback(remove_definitions, kubectl)
-        cleanup.callback(helm, "uninstall dask passwords --ignore-not-found")
-        # pytest shows this if a test has failed.
-        cleanup.callback(print_state, kubectl)
-        helm(f"install dask {shlex.quote(str(dask_chart()))} --set image.name={name},image.tag={tag}")
-        kubectl("apply -f -", (HERE / "dask.yaml").read_text())
-        helm(f"install passwords {shlex.quote(str(HERE / 'passwords'))}")
-        kubectl("apply -f -", (HERE / "patroni.yaml").read_text())
-        yield kubectl
-
-
-def remove_definitions(kubectl):
-    """Without its operator, nobody else removes an object's finalizers."""
-    for definition in kubectl(f"get crd {' '.join(DEFINITIONS)} --ignore-not-found -o name").split():
-        for name in kubectl(f"get {definition.partition('/')[2]} -o name").split():
-            kubectl.run(f'patch {name} --type=merge -p \'{{"metadata": {{"finalizers": null}}}}\'')
-    kubectl(f"delete crd {' '.join(DEFINITIONS)} --ignore-not-found")
-
-
-def print_state(kubectl):
-    print(kubectl.run("get pods,endpoints,events -o wide").stdout)
-    print(kubectl.run("logs --selector=!none --prefix --tail=40 --ignore-errors").stdout)
+    return Kubectl(tools.kubectl(), home, kubeconfig, namespace)
 
 
 @pytest.fixture(scope="module")
-def working(kubectl: Kubectl) -> Kubectl:
-    """All three have finished their start."""
-    until(lambda: kubectl.run("create -f - --dry-run=server", password("trial")).returncode == 0)
-    until(lambda: kubectl.field("daskcluster sums", ".status.phase") in ("Pending", "Running"))
-    until(
-        lambda: ready(kubectl, "dask.org/component=scheduler") and ready(kubectl, "dask.org/component=worker")
-    )
-    until(lambda: len(ready(kubectl, "app=patroni")) == 2)
-    until(lambda: sql(kubectl, "select count(*) from pg_stat_replication where state = 'streaming'") == "1")
+def helm(request, kubeconfig, kubectl) -> Iterator[Program]:
+    """For a new namespace. Afterwards, all that the operators brought is removed."""
+    helm = Program(tools.helm(), kubectl.home, kubeconfig, kubectl.namespace)
+    failed_before = request.session.testsfailed
+    with ExitStack() as cleanup:
+        kubectl(f"create namespace {kubectl.namespace}")
+        cleanup.callback(kubectl, f"delete namespace {kubectl.namespace} --wait=false")
+        cleanup.callback(remove_definitions, kubectl)
+        cleanup.callback(helm, "uninstall dask passwords pepr --ignore-not-found")
+        yield helm
+        if request.session.testsfailed > failed_before:
+            print_state(kubectl)
+
+
+@pytest.fixture(scope="module")
+def working(kubectl: Kubectl, helm) -> Kubectl:
+    """All four have finished their start. They start side by side."""
+    with ThreadPoolExecutor() as pool:
+        pool.submit(pepr_chart)
+        ensure_image()
+        starts = (start_pepr, start_dask, start_kopf, start_patroni)
+        for started in [pool.submit(start, kubectl, helm) for start in starts]:
+            started.result()
     return kubectl
 
 
 @pytest.fixture(scope="module")
-def before_the_kill(cluster, working) -> Iterator[dict[str, object]]:
-    """Kills the leader, which stays down. Yields the containers of each operator as they were before."""
-    before = {name: containers(working, selector) for name, selector in OPERATORS.items()}
-    before |= {"patroni": containers(working, "app=patroni"), "primary": primary(working)}
+def after_the_kill(cluster, working) -> Iterator[dict[str, Future[None]]]:
+    """Kills the leader, which stays down. Yields the checks of the operators, which run side by side."""
+    before = {name: containers(working, name) for name in PODS}
+    first_primary = primary(working)
+
+    def go_on(name, check):
+        check(working)
+        assert containers(working, name) == before[name]
+
+    def keep_primary_then_fail_over():
+        go_on("patroni", check_that_patroni_never_promoted)
+        assert primary(working) == first_primary
+        check_that_patroni_fails_over(working)
+
     faults = Faults(cluster)
     try:
         faults.kill_leader()
         until(lambda: working.run("annotate serviceaccount default leader=new --overwrite").returncode == 0)
-        yield before
+        with ThreadPoolExecutor() as pool:
+            yield {
+                "kopf": pool.submit(go_on, "kopf", partial(check_the_life_of_a_password, name="second")),
+                "dask": pool.submit(go_on, "dask", check_that_dask_scales_and_computes),
+                "pepr": pool.submit(go_on, "pepr", check_that_pepr_guards_a_host),
+                "patroni": pool.submit(keep_primary_then_fail_over),
+            }
     finally:
         faults.repair()
+
+
+def start_kopf(kubectl, helm):
+    helm(f"install passwords {shlex.quote(str(HERE / 'passwords'))}")
+    wait(kubectl, "deploy/passwords", "condition=Available")
+    until(lambda: kubectl.run("create -f - --dry-run=server", password("trial")).returncode == 0)
+
+
+def start_dask(kubectl, helm):
+    name, _, tag = IMAGE.rpartition(":")
+    helm(f"install dask {shlex.quote(str(dask_chart()))} --set image.name={name},image.tag={tag}")
+    kubectl("apply -f -", (HERE / "dask.yaml").read_text())
+    wait(kubectl, "deploy/sums-scheduler", "create", "condition=Available")
+    until(lambda: kubectl.field("deploy -l dask.org/component=worker", ".items[*].status.readyReplicas"))
+
+
+def start_pepr(kubectl, helm):
+    # The chart's schema allows only those fields of a probe that have a default there.
+    values = f"--values {shlex.quote(str(HERE / 'pepr-values.yaml'))} --skip-schema-validation"
+    helm(f"install pepr {shlex.quote(str(pepr_chart()))} {values}")
+    wait(kubectl, "deploy/pepr-hosts -n pepr-system", "jsonpath={.status.readyReplicas}=2")
+    wait(kubectl, "deploy/pepr-hosts-watcher -n pepr-system", "jsonpath={.status.readyReplicas}=1")
+    until(
+        lambda: kubectl.run("create ingress trial --rule=trial.test/=web:80 --dry-run=server").returncode == 0
+    )
+
+
+def start_patroni(kubectl, _helm):
+    kubectl("apply -f -", (HERE / "patroni.yaml").read_text())
+    wait(kubectl, "statefulset/postgres", "jsonpath={.status.readyReplicas}=2")
+    until(lambda: sql(kubectl, "select count(*) from pg_stat_replication where state = 'streaming'") == "1")
+
+
+def remove_definitions(kubectl):
+    """Without its operator, nobody else removes an object's finalizers."""
+    if kinds := kubectl.names(f"crd {' '.join(DEFINITIONS)} --ignore-not-found"):
+        if left := kubectl(f"get {','.join(kinds)} -o name").split():
+            kubectl.run(f'patch {" ".join(left)} --type=merge -p \'{{"metadata": {{"finalizers": null}}}}\'')
+        kubectl(f"delete crd {' '.join(kinds)}")
+
+
+def print_state(kubectl):
+    for namespace in (kubectl.namespace, "pepr-system"):
+        print(kubectl.run(f"-n {namespace} get pods,endpoints,events -o wide").stdout)
+        print(kubectl.run(f"-n {namespace} logs --selector=!none --prefix --tail=40 --ignore-errors").stdout)
+
+
+def wait(kubectl, target, *conditions):
+    """Watches. Starting kubectl again and again would take the processors from the pods."""
+    kubectl(f"wait {target} --timeout=140s " + shlex.join(f"--for={each}" for each in conditions))
 
 
 def password(name, **spec):
@@ -112,24 +173,11 @@ def password(name, **spec):
     return json.dumps({**kind, "metadata": {"name": name}, "spec": spec})
 
 
-def ready(kubectl, selector):
-    """The names of the pods that are ready."""
-    return [
-        pod["metadata"]["name"]
-        for pod in kubectl.json(f"get pods -l {selector}")["items"]
-        if any(each["ready"] for each in pod["status"].get("containerStatuses", []))
-    ]
-
-
-def containers(kubectl, selector):
+def containers(kubectl, operator):
     """A restart gives a container another ID."""
-    found = kubectl.field(f"pods -l {selector}", ".items[*].status.containerStatuses[*].containerID").split()
+    found = kubectl.field(PODS[operator], ".items[*].status.containerStatuses[*].containerID").split()
     assert found
     return found
-
-
-def get_as(kubectl, workload, path):
-    return kubectl(f"exec {workload} -- python3 -c {shlex.quote(GET)} {path}")
 
 
 def compute(kubectl, *, workers):
@@ -147,13 +195,16 @@ def primary(kubectl):
     return kubectl.field("endpoints postgres", ".metadata.annotations.leader")
 
 
+def user(kubectl):
+    return kubectl.json("auth whoami")["status"]["userInfo"]["username"]
+
+
 def check_the_life_of_a_password(kubectl, name):
     assert "a password needs at least 12 characters" in kubectl.fails("create -f -", password(name, length=4))
     created = kubectl.json("create -f -", password(name))
-    user = kubectl.json("auth whoami")["status"]["userInfo"]["username"]
-    assert created["metadata"]["annotations"] == {"example.h9s.io/creator": user}
+    assert created["metadata"]["annotations"] == {"example.h9s.io/creator": user(kubectl)}
 
-    until(lambda: kubectl.field(f"password {name}", ".status.secret") == name)
+    wait(kubectl, f"password/{name}", f"jsonpath={{.status.secret}}={name}")
     assert kubectl(f"get password {name} --no-headers").split() == [name, "24", name]
     secret = kubectl.json(f"get secret {name}")
     assert len(base64.b64decode(secret["data"]["password"])) == 24
@@ -166,6 +217,38 @@ def check_the_life_of_a_password(kubectl, name):
     until(lambda: kubectl.names(f"events --field-selector=reason=Withdrawn,involvedObject.name={name}"))
 
 
+def check_that_dask_scales_and_computes(kubectl):
+    kubectl("scale daskworkergroup sums-default --replicas=2")
+    assert compute(kubectl, workers=2) == [5050, 5050]
+
+    owned = "daskworkergroups,deployments,services -l dask.org/cluster-name=sums"
+    assert len(kubectl.names(owned)) == 5
+    kubectl("delete daskcluster sums")
+    until(lambda: not kubectl.names(owned))
+
+
+def check_that_pepr_guards_a_host(kubectl):
+    created = kubectl.json("create ingress first --rule=shop.test/=web:80")
+    assert created["metadata"]["annotations"]["example.h9s.io/creator"] == user(kubectl)
+    wait(kubectl, "peprstore/pepr-hosts-store -n pepr-system", r"jsonpath={.data.hosts-v2-shop\.test}=first")
+    second = "create ingress second --rule=shop.test/=web:80 --dry-run=server"
+    assert "shop.test belongs to first" in until(lambda: kubectl.run(second).stderr)
+
+
+def check_that_patroni_never_promoted(kubectl):
+    assert sql(kubectl, "create table kept as select 42 as answer") == "SELECT 1"
+    # Patroni starts a new timeline with each promotion.
+    assert sql(kubectl, "select left(pg_walfile_name(pg_current_wal_lsn()), 8)") == "00000001"
+
+
+def check_that_patroni_fails_over(kubectl):
+    old = primary(kubectl)
+    (replica,) = {"postgres-0", "postgres-1"} - {old}
+    kubectl(f"delete pod {old} --wait=false")
+    wait(kubectl, "endpoints/postgres", f"jsonpath={{.metadata.annotations.leader}}={replica}")
+    until(lambda: sql(kubectl, "select answer from kept where not pg_is_in_recovery()") == "42")
+
+
 def test_kopf_admits_a_password_and_its_secret_is_collected_with_it(working):
     check_the_life_of_a_password(working, "first")
 
@@ -173,45 +256,26 @@ def test_kopf_admits_a_password_and_its_secret_is_collected_with_it(working):
 @pytest.mark.parametrize(
     ("workload", "account", "allowed"),
     [
-        ("deploy/passwords", "passwords", "/apis/example.h9s.io/v1/namespaces/{}/passwords"),
-        ("deploy/dask-dask-kubernetes-operator", "dask-dask-kubernetes-operator", "/api/v1/services"),
-        ("pod/postgres-0", "patroni", "/api/v1/namespaces/{}/endpoints"),
+        ("deploy/passwords", "{}:passwords", "/apis/example.h9s.io/v1/namespaces/{}/passwords"),
+        ("deploy/dask-dask-kubernetes-operator", "{}:dask-dask-kubernetes-operator", "/api/v1/services"),
+        (
+            "deploy/pepr-hosts-watcher -n pepr-system",
+            "pepr-system:pepr-hosts",
+            "/apis/pepr.dev/v1/namespaces/pepr-system/peprstores/pepr-hosts-store",
+        ),
+        ("pod/postgres-0", "{}:patroni", "/api/v1/namespaces/{}/endpoints"),
     ],
-    ids=["kopf", "dask", "patroni"],
+    ids=["kopf", "dask", "pepr", "patroni"],
 )
 def test_an_operator_has_only_the_rights_of_its_role(working, workload, account, allowed):
-    namespace = working.namespace
-    assert get_as(working, workload, allowed.format(namespace)).startswith("200 ")
-    status, _, body = get_as(working, workload, f"/api/v1/namespaces/{namespace}/secrets").partition(" ")
-    assert status == "403"
-    refusal = f'"system:serviceaccount:{namespace}:{account}" cannot list resource "secrets"'
-    assert refusal in json.loads(body)["message"]
+    account = account.format(working.namespace)
+    paths = f"{allowed.format(working.namespace)} /api/v1/namespaces/{account.partition(':')[0]}/secrets"
+    answers = working(f"exec {workload} -- python3 -c {shlex.quote(GET)} {paths}")
+    (granted, _), (refused, status) = map(json.loads, answers.splitlines())
+    assert (granted, refused) == (200, 403)
+    assert f'"system:serviceaccount:{account}" cannot list resource "secrets"' in status["message"]
 
 
-def test_kopf_goes_on_after_the_kill(working, before_the_kill):
-    check_the_life_of_a_password(working, "second")
-    assert containers(working, OPERATORS["passwords"]) == before_the_kill["passwords"]
-
-
-def test_dask_scales_and_computes_after_the_kill(working, before_the_kill):
-    working("scale daskworkergroup sums-default --replicas=2")
-    assert compute(working, workers=2) == [5050, 5050]
-
-    owned = "daskworkergroups,deployments,services -l dask.org/cluster-name=sums"
-    assert len(working.names(owned)) == 5
-    working("delete daskcluster sums")
-    until(lambda: not working.names(owned))
-    assert containers(working, OPERATORS["dask"]) == before_the_kill["dask"]
-
-
-def test_patroni_keeps_its_primary_through_the_kill_and_fails_over_afterwards(working, before_the_kill):
-    assert sql(working, "create table kept as select 42 as answer") == "SELECT 1"
-    # Patroni starts a new timeline with each promotion.
-    assert sql(working, "select left(pg_walfile_name(pg_current_wal_lsn()), 8)") == "00000001"
-    assert containers(working, "app=patroni") == before_the_kill["patroni"]
-    assert primary(working) == before_the_kill["primary"]
-
-    (replica,) = {"postgres-0", "postgres-1"} - {primary(working)}
-    working(f"delete pod {primary(working)} --wait=false")
-    until(lambda: primary(working) == replica)
-    until(lambda: sql(working, "select answer from kept where not pg_is_in_recovery()") == "42")
+@pytest.mark.parametrize("operator", PODS)
+def test_an_operator_goes_on_after_the_kill(after_the_kill, operator):
+    after_the_kill[operator].result()
