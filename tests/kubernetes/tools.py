@@ -146,7 +146,17 @@ def _install_wheels(folder: Path, *arguments: str) -> None:
 
     uv = cached(_UV.replace("==", "-"), install_uv) / "bin/uv"
     options = ("--target=.", "--only-binary=:all:", "--no-deps", "--no-cache", f"--python={sys.executable}")
-    _run(folder, str(uv), "pip", "install", *options, *arguments)
+    _run(
+        folder,
+        "env",
+        "UV_HTTP_TIMEOUT=180",
+        str(uv),
+        "pip",
+        "install",
+        "--system-certs",
+        *options,
+        *arguments,
+    )
 
 
 def _unpack_node(scratch: Path, folder: Path) -> None:
