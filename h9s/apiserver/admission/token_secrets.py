@@ -24,6 +24,8 @@ from h9s.errors import FieldFault, InvalidError
 
 _SECRET = kind_of(Secret)
 _TOKEN_KEY = "token"
+#: To apply the same manifest again is not enough: kubectl sends no write if nothing differs.
+_CREATE_AGAIN = "delete the Secret and create it again"
 _CREATE, _UPDATE = api_pb2.Operation.CREATE, api_pb2.Operation.UPDATE
 
 
@@ -62,9 +64,9 @@ def _fill(draft: Draft, index: int, key: TrackedKey, secret: Secret) -> str:
         return ""
     account = draft.keys.read_object(SERVICE_ACCOUNT, metadata.namespace, name, index).decode(SERVICE_ACCOUNT)
     if context.tokens is None or context.cluster_level() < EXTENSIONS_LEVEL:
-        return "no token is filled in: create the Secret again when all apiservers are upgraded"
+        return f"no token is filled in: when all apiservers are upgraded, {_CREATE_AGAIN}"
     if account is None:
-        return f"no token is filled in: create the service account {name!r} first, and then the Secret again"
+        return f"no token is filled in: create the service account {name!r} first, then {_CREATE_AGAIN}"
     if old is not None and old.immutable:
         return "no token is filled in: the Secret is immutable; delete it and create it again"
     # The answer to a write shows the object. In Kubernetes, the token has to be read afterwards.
