@@ -24,6 +24,7 @@ _RESOURCES = {
     *((version.rpartition("/")[0], _PLURALS[kind]) for version, kind, _ in CONVERTED),
     *(("", plural) for plural in ("bindings", "groups", "users")),
 }
+_GROUPS = {group for group, _ in _RESOURCES}
 _URL_VERBS = (*VERBS, "head", "options", "post", "put")
 #: Their resources are not all stored kinds.
 _OPEN_GROUPS = (
@@ -33,18 +34,22 @@ _OPEN_GROUPS = (
 )
 #: Of a role's rules and of their lists. The rest is not looked at, so the size of a role does not matter.
 _MAX_ITEMS = 50
-_MAX_WARNINGS = 3
+_MAX_WARNINGS = 4
 _MAX_NAME_LENGTH = 64
 
 
 def role_warnings(obj: ApiObject, keys: ReadWriteSet) -> list[FieldFault]:
-    """The first warnings about a valid role or binding, after all operations of its transaction."""
+    """The first warnings about a valid role or binding, after all operations of its transaction. If there
+    are more, the last one says so."""
     found: Iterator[FieldFault] = iter(())
     if isinstance(obj, rbac_pb2.RoleBinding | rbac_pb2.ClusterRoleBinding):
         found = _of_binding(obj, keys)
     elif isinstance(obj, rbac_pb2.Role | rbac_pb2.ClusterRole):
         found = _of_role(obj)
-    return list(itertools.islice(found, _MAX_WARNINGS))
+    first = list(itertools.islice(found, _MAX_WARNINGS + 1))
+    if len(first) > _MAX_WARNINGS:
+        first[_MAX_WARNINGS - 1 :] = [FieldFault("", "more parts grant nothing: correct these to see them")]
+    return first
 
 
 def _of_binding(
@@ -67,13 +72,15 @@ def _of_role(role: rbac_pb2.Role | rbac_pb2.ClusterRole) -> Iterator[FieldFault]
 
 
 def _of_rule(rule: rbac_pb2.PolicyRule, path: str) -> Iterator[FieldFault]:
-    groups = set(rule.api_groups)
-    # Custom groups may get their kinds later.
-    is_open = any(group in _OPEN_GROUPS or is_custom_group(group) for group in groups)
+    for index, group in enumerate(rule.api_groups):
+        if group not in _GROUPS and not _is_open(group):
+            yield FieldFault(f"{path}.apiGroups[{index}]", _no_group(group))
+    groups = [group for group in rule.api_groups if group in _GROUPS]
+    is_open = any(map(_is_open, rule.api_groups))
     known = {"*", *(plural for group, plural in _RESOURCES if group in groups)}
-    for index, written in enumerate(() if is_open else rule.resources):
+    for index, written in enumerate(rule.resources if groups and not is_open else ()):
         if (resource := written.partition("/")[0]) not in known:
-            yield FieldFault(f"{path}.resources[{index}]", _no_resource(rule.api_groups[0], resource))
+            yield FieldFault(f"{path}.resources[{index}]", _no_resource(groups[0], resource))
     for index, url in enumerate(rule.non_resource_urls):
         if not url.startswith(("/", "*")):
             yield FieldFault(f"{path}.nonResourceURLs[{index}]", "a path begins with /")
@@ -86,8 +93,25 @@ def _of_rule(rule: rbac_pb2.PolicyRule, path: str) -> Iterator[FieldFault]:
             yield FieldFault(f"{path}.verbs[{index}]", f"there is no verb {verb!r}{hint}")
 
 
+def _is_open(group: str) -> bool:
+    # Custom groups may get their kinds later.
+    return group in _OPEN_GROUPS or is_custom_group(group)
+
+
+def _no_group(group: str) -> str:
+    group = group[:_MAX_NAME_LENGTH]
+    name, slash, _ = group.partition("/")
+    if name in ("v1", "core"):
+        hint = ", the core group is written ''"
+    elif slash:
+        hint = ", a group is written without a version"
+    else:
+        hint = suggestion(group, _GROUPS)
+    return f"there is no API group {group!r}{hint}"
+
+
 def _no_resource(group: str, resource: str) -> str:
-    group, resource = group[:_MAX_NAME_LENGTH], resource[:_MAX_NAME_LENGTH]
+    resource = resource[:_MAX_NAME_LENGTH]
     others = [f", but there is in {each!r}" for each, plural in sorted(_RESOURCES) if plural == resource]
     hint = others[0] if others else suggestion(resource, [plural for _, plural in _RESOURCES])
     return f"there is no resource {resource!r} in the API group {group!r}{hint}"

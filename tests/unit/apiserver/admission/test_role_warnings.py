@@ -68,9 +68,44 @@ async def test_a_role_or_binding_that_names_nothing_is_stored_with_a_warning(obj
 @virtual
 async def test_each_role_of_a_large_commit_gets_its_first_warnings():
     cluster = await Cluster.with_default_namespace()
-    roles = [*(role(f"r{each}") for each in range(29)), role("last", rule("a b c d", "pods"))]
+    roles = [*(role(f"r{each}") for each in range(29)), role("last", rule("a b c d e", "pods"))]
     response = await cluster.send(cluster.request(*map(create, roles)))
-    assert [each.operation for each in response.warnings] == [*range(29), 29, 29, 29]
+    assert [each.operation for each in response.warnings] == [*range(29), 29, 29, 29, 29]
+    assert [each.path for each in response.warnings[29:]] == [*(f"rules[0].verbs[{n}]" for n in range(3)), ""]
+    assert response.warnings[-1].message.startswith("more parts grant nothing")
+
+
+@pytest.mark.parametrize(
+    ("groups", "warnings"),
+    [
+        (
+            ["v1", "apps/v1", "core", "app"],
+            [
+                "rules[0].apiGroups[0]: there is no API group 'v1', the core group is written ''",
+                "rules[0].apiGroups[1]: there is no API group 'apps/v1', "
+                "a group is written without a version",
+                "rules[0].apiGroups[2]: there is no API group 'core', the core group is written ''",
+                "rules[0].apiGroups[3]: there is no API group 'app', did you mean 'apps'?",
+            ],
+        ),
+        (
+            ["nothing", "apps"],
+            [
+                "rules[0].apiGroups[0]: there is no API group 'nothing'",
+                "rules[0].resources[0]: there is no resource 'pods' in the API group 'apps', "
+                "but there is in ''",
+            ],
+        ),
+        (["", "apps", "autoscaling", "batch", "extensions", "policy"], []),
+        (["*", "example.com", "metrics.k8s.io", "storage.k8s.io"], []),
+    ],
+)
+@virtual
+async def test_each_group_that_cannot_exist_gets_a_warning(groups, warnings):
+    cluster = await Cluster.with_default_namespace()
+    written = role("r", rbac_pb2.PolicyRule(verbs=["get"], api_groups=groups, resources=["pods"]))
+    response = await cluster.send(cluster.request(create(written)))
+    assert [f"{each.path}: {each.message}" for each in response.warnings] == warnings
 
 
 @virtual
