@@ -6,6 +6,7 @@ counted here is never more than that, so no rule that Kubernetes accepts is over
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Mapping
 
 from h9s.api.cel.errors import CompileError
@@ -34,24 +35,26 @@ _REQUEST_BYTES = 3 * 2**20
 _VALUE_BYTES = 32
 
 
-def is_over_budget(expression: str, schema: Schema) -> bool:
-    """For an expression whose `self` has this schema. False if it does not compile."""
+def estimated_turns(expression: str, schema: Schema, *, max_items: int = sys.maxsize) -> int:
+    """For an expression whose `self` has this schema, if no list or map in `self` has more than `max_items`.
+    0 if it does not compile."""
     try:
-        return _turns(parse(expression, FUNCTIONS), dict.fromkeys(VARIABLES, schema)) > MAX_TURNS
+        return _turns(parse(expression, FUNCTIONS), dict.fromkeys(VARIABLES, schema), max_items)
     except (CompileError, RecursionError):
-        return False
+        return 0
 
 
-def _turns(node: Node, scope: Mapping[str, Schema]) -> int:
+def _turns(node: Node, scope: Mapping[str, Schema], max_items: int) -> int:
     """Of all loops in the node, for the largest values."""
     parts: list[Node] = []
     match node:
         case Macro():
             inner = {name: schema for name, schema in scope.items() if name not in node.variables}
-            each = 1 + sum(_turns(body, inner) for body in node.bodies)
-            return _turns(node.target, scope) + _length(node.target, scope) * each
+            each = 1 + sum(_turns(body, inner, max_items) for body in node.bodies)
+            return _turns(node.target, scope, max_items) + _length(node.target, scope, max_items) * each
         case Call(function="?:", arguments=[condition, then, otherwise]):
-            return _turns(condition, scope) + max(_turns(then, scope), _turns(otherwise, scope))
+            longer = max(_turns(branch, scope, max_items) for branch in (then, otherwise))
+            return _turns(condition, scope, max_items) + longer
         case Call():
             parts = node.arguments
         case Select() | Has():
@@ -60,10 +63,10 @@ def _turns(node: Node, scope: Mapping[str, Schema]) -> int:
             parts = [node.target, node.key]
         case ListOf() | MapOf():
             parts = [entry.value for entry in node.entries]
-    return sum(_turns(part, scope) for part in parts)
+    return sum(_turns(part, scope, max_items) for part in parts)
 
 
-def _length(node: Node, scope: Mapping[str, Schema]) -> int:
+def _length(node: Node, scope: Mapping[str, Schema], max_items: int) -> int:
     """How many items a list or map can have; 0 if that is not known."""
     match node:
         case ListOf():
@@ -74,7 +77,8 @@ def _length(node: Node, scope: Mapping[str, Schema]) -> int:
     if schema is None or (item := schema.items or schema.values) is None:
         return 0
     limit = schema.bounds.get("maxItems" if schema.items else "maxProperties")
-    return _REQUEST_BYTES // (_shortest(item) + _VALUE_BYTES) if limit is None else max(0, int(limit))
+    most = _REQUEST_BYTES // (_shortest(item) + _VALUE_BYTES) if limit is None else max(0, int(limit))
+    return min(most, max_items)
 
 
 def _schema_of(node: Node, scope: Mapping[str, Schema]) -> Schema | None:

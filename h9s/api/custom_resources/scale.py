@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinitionVersion
+from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition, CustomResourceDefinitionVersion
 from h9s.api.custom_kinds import content_of, set_content
 from h9s.api.custom_resources.json_values import field_names, same, shown, value_at
+from h9s.api.custom_resources.pruning import prune
+from h9s.api.custom_resources.schema import schema_of
 from h9s.errors import FieldFault, InvalidError
 
 _MAX_REPLICAS = 2**31 - 1
@@ -64,6 +66,17 @@ def scale_faults(
         if demand:
             faults.append(FieldFault(path.removeprefix("."), f"Invalid value: {shown(value)}: {demand}"))
     return faults
+
+
+def scale_warnings(definition: bytes) -> list[FieldFault]:
+    """About the versions of a valid, serialized definition whose schema prunes the wanted replicas."""
+    found = []
+    for index, version in enumerate(CustomResourceDefinition.FromString(definition).spec.versions):
+        path = version.subresources.scale.spec_replicas_path
+        if path and prune(_with_replicas(version, CustomObject(), 1), schema_of(version)):
+            message = f"the schema has no field {shown(path)}, so scaling changes nothing"
+            found.append(FieldFault(f"spec.versions[{index}].subresources.scale.specReplicasPath", message))
+    return found
 
 
 def _at(content: dict[str, Any], path: str) -> Any:

@@ -14,7 +14,7 @@ from h9s.api import cel
 from h9s.api.custom_resources.json_values import MAX_REPORTED, field_names, is_deeper, printable, shown
 from h9s.api.custom_resources.keywords import keyword_faults
 from h9s.api.custom_resources.pruning import prune, with_defaults
-from h9s.api.custom_resources.rule_cost import MAX_TURNS, is_over_budget
+from h9s.api.custom_resources.rule_cost import MAX_TURNS, estimated_turns
 from h9s.api.custom_resources.rule_validation import REASONS, VARIABLES, field_path_names, rule_faults
 from h9s.api.custom_resources.schema import Schema, ValidationRule, schema_of
 from h9s.api.custom_resources.structure import Node, node_faults, root_faults
@@ -26,6 +26,7 @@ MAX_SCHEMA_DEPTH = 100
 #: Of one version. Gateways and howbectl read a schema in one step.
 MAX_SCHEMA_NODES = 20_000
 
+_MAX_SHOWN_TURNS = 10**18
 _STRING = {"type": "string"}
 #: What rules see of any resource.
 _RESOURCE_PROPERTIES = {
@@ -162,17 +163,25 @@ def _cost_faults(place: _Place, tolerated: Callable[[], set[str]]) -> _Faults:
         if expression not in tolerated():
             yield FieldFault(
                 f"{place.path}.x-kubernetes-validations[{index}].{field}",
-                f"Forbidden: estimated {field} cost exceeds budget: its loops can take more than"
-                f" {MAX_TURNS:,} turns; simplify it, or add or lower maxItems and maxProperties of the lists"
-                " and maps that it goes through",
+                f"Forbidden: estimated {field} cost exceeds budget: {_cost_cause(expression, place.schema)}",
             )
+
+
+def _cost_cause(expression: str, schema: Schema) -> str:
+    turns = estimated_turns(expression, schema)
+    count = f"{turns:,}" if turns <= _MAX_SHOWN_TURNS else f"more than {_MAX_SHOWN_TURNS:,}"
+    if estimated_turns(expression, schema, max_items=1) > MAX_TURNS:
+        advice = "shorten the ranges and list literals that it goes through"
+    else:
+        advice = "add or lower maxItems and maxProperties of the lists and maps that it goes through"
+    return f"its loops can take {count} turns, and the limit is {MAX_TURNS:,}; simplify it, or {advice}"
 
 
 def _over_budget(schema: Schema) -> Iterator[tuple[int, str, str]]:
     """The index of the rule, its field, and the expression."""
     for index, rule in enumerate(schema.rules):
         for field, expression in (("rule", rule.rule), ("messageExpression", rule.message_expression)):
-            if expression and is_over_budget(expression, schema):
+            if expression and estimated_turns(expression, schema) > MAX_TURNS:
                 yield index, field, expression
 
 

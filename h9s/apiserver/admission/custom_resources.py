@@ -72,7 +72,8 @@ class CustomResources:
     def check_definition(
         self, new: CustomResourceDefinition, old: CustomResourceDefinition | None, index: int
     ) -> None:
-        """Check names and schemas of a definition that is valid otherwise. Raises InvalidError."""
+        """Check names and schemas of a definition that is valid otherwise. Raises InvalidError, also in place
+        of a warning if the request is strict."""
         faults: list[FieldFault] = []
         if old is None or old.spec.names != new.spec.names:
             # Two definitions must not take a name at the same time: each writes this key, so one comes first.
@@ -82,13 +83,17 @@ class CustomResources:
         if not faults and definitions.schemas_changed(new, old):
             spec = encode(CustomResourceDefinition(spec=new.spec))
             stored = b"" if old is None else encode(CustomResourceDefinition(spec=old.spec))
-            faults += self._in_worker(
-                f"definition/{new.metadata.name}",
-                _DEFINITION_SECONDS,
-                definitions.check_schemas,
-                spec,
-                stored,
-            )
+            queue = f"definition/{new.metadata.name}"
+            faults += self._in_worker(queue, _DEFINITION_SECONDS, definitions.check_schemas, spec, stored)
+            if not faults and any(version.subresources.HasField("scale") for version in new.spec.versions):
+                found = self._in_worker(queue, _DEFINITION_SECONDS, scale.scale_warnings, spec)
+                if self._strict:
+                    faults += found
+                else:
+                    self._warnings.extend(
+                        api_pb2.Warning(operation=index, path=each.path, message=each.message)
+                        for each in found
+                    )
         if faults:
             raise errors.invalid(DEFINITION, new.metadata.name, faults)
 

@@ -169,6 +169,7 @@ def test_faults_of_the_root(schema: str, fault: str) -> None:
 
 
 PAIRS = "self.l.all(a, self.l.exists_one(b, a == b))"
+RANGES = "lists.range(5000).all(a, lists.range(5000).all(b, a != b))"
 HUGE = "type: object, required: [N], properties: {N: {type: string}}".replace("N", "n" * 1000)
 
 
@@ -188,7 +189,7 @@ def looping(rule: str, limit: str = "", *, items: str = "type: string", field: s
         looping("self.l.all(a, self.l.all(b, self.l.all(c, true)))", "maxItems: 250"),
         looping("!has(self.l) || self.m__dash__n.filter(k, oldSelf.l.exists(a, a == k)).size() == 0"),
         looping("[0, 1, 2, 3, 4, 5, 6, 7, 8, 9].all(x, " * 8 + "true" + ")" * 8),
-        looping("lists.range(5000).all(a, lists.range(5000).all(b, a != b))"),
+        looping(RANGES),
         looping(f"string({PAIRS})", field="messageExpression"),
     ],
     ids=range(7),
@@ -197,7 +198,27 @@ def test_a_rule_whose_loops_are_over_budget_is_refused(spec: str) -> None:
     (found,) = faults(with_spec(spec))
     assert found.startswith(".properties[spec].x-kubernetes-validations[0].")
     assert "cost exceeds budget" in found
-    assert "maxItems" in found
+
+
+@pytest.mark.parametrize(
+    ("spec", "turns", "advice"),
+    [
+        (looping(PAIRS, "maxItems: 4000"), "16,004,000", "maxItems"),
+        (
+            looping("self.l.all(a, lists.range(4999).all(b, true))", "maxItems: 4000"),
+            "20,000,000",
+            "maxItems",
+        ),
+        (looping(PAIRS, f"maxItems: {10**12}"), f"more than {10**18:,}", "maxItems"),
+        (looping(RANGES), "25,005,000", "ranges"),
+        (looping(f"self.l.all(c, {RANGES})", "maxItems: 2"), "50,010,002", "ranges"),
+    ],
+    ids=range(5),
+)
+def test_the_refusal_has_the_turns_and_advice_that_can_help(spec: str, turns: str, advice: str) -> None:
+    (found,) = faults(with_spec(spec))
+    assert f"can take {turns} turns, and the limit is 10,000,000" in found
+    assert [word for word in ("maxItems", "ranges") if word in found] == [advice]
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from h9s.api.custom_kinds import CLEANUP_FINALIZER, content_of, set_content
-from h9s.api.custom_resources import rule_cost
+from h9s.api.custom_resources import schema_validation
 from h9s.api.kinds import is_unknown_kind
 from h9s.client.operations import create, delete, update, update_owners, update_status
 from h9s.errors import AdmissionError, ForbiddenError, InvalidError
@@ -105,11 +105,35 @@ async def test_a_rule_over_budget_is_refused_but_a_stored_one_works_on(monkeypat
     with pytest.raises(InvalidError, match="estimated rule cost exceeds budget"):
         await cluster.commit(create(definition(version(tags=tags))))
     with monkeypatch.context() as patch:
-        patch.setattr(rule_cost, "MAX_TURNS", 10**20)
+        patch.setattr(schema_validation, "MAX_TURNS", 10**20)
         await cluster.commit(create(definition(version(tags=tags))))
     await cluster.commit(update(definition(version(tags=tags, colour=RULE))))
     with pytest.raises(InvalidError, match="has one twice"):
         await cluster.commit(create(widget(spec={"tags": ["a", "a"]})))
+
+
+@virtual
+async def test_a_scale_path_that_the_schema_prunes_gets_a_warning():
+    cluster, _ = await extended_cluster()
+
+    def scaled(path):
+        paths = {"specReplicasPath": path, "statusReplicasPath": ".status.size"}
+        declared = version(free={"x-kubernetes-preserve-unknown-fields": True})
+        return definition(declared | {"subresources": {"scale": paths}})
+
+    async def warnings(operation, *, strict=False):
+        response = await cluster.send(cluster.request(operation, strict=strict))
+        return [f"{each.path}: {each.message}" for each in response.warnings]
+
+    with pytest.raises(InvalidError, match="scaling changes nothing"):
+        await warnings(create(scaled(".spec.nope")), strict=True)
+    assert await warnings(create(scaled(".spec.nope"))) == [
+        "spec.versions[0].subresources.scale.specReplicasPath: "
+        'the schema has no field ".spec.nope", so scaling changes nothing'
+    ]
+    assert await warnings(update(scaled(".spec.size"))) == []
+    assert await warnings(update(scaled(".spec.free.any.size"))) == []
+    assert len(await warnings(update(scaled(".spec.size.below")))) == 1
 
 
 @virtual
