@@ -111,6 +111,7 @@ class WebhookClient:
 
     def __init__(self, store: Store, *, channels: HowbeletChannels, clock: Clock, rng: random.Random) -> None:
         self._routes = Routes(store, channels=channels, clock=clock)
+        self._clock = clock
         self._rng = rng
         self._handshake_steps = TurnBudget(_HANDSHAKE_STEPS_PER_TURN)
         self._pools: dict[tuple[str, bytes], _Pool] = {}
@@ -180,7 +181,7 @@ class WebhookClient:
     ) -> _Link:
         """Those that have failed come last. Raises the error of the last one."""
         if pool.tls is None:
-            pool.tls = await asyncio.to_thread(TlsClient, ca_bundle)
+            pool.tls = await asyncio.to_thread(TlsClient, ca_bundle, clock=self._clock)
         tls = pool.tls
         pool.failed.intersection_update(endpoints)
         *others, last = sorted(endpoints, key=lambda each: (each in pool.failed, self._rng.random()))

@@ -12,6 +12,7 @@ from typing import TypeVar
 
 from h9s.client.http.issuers import has_issued
 from h9s.client.http.streams import CHUNK_BYTES, ByteStream
+from h9s.clock import Clock
 from h9s.errors import UnavailableError
 
 T = TypeVar("T")
@@ -24,12 +25,18 @@ class TlsClient:
     """Trusts the certificates of the bundle (PEM); without any, the machine's authorities."""
 
     def __init__(
-        self, ca_bundle: bytes, *, verify: bool = True, credential: tuple[bytes, bytes] | None = None
+        self,
+        ca_bundle: bytes,
+        *,
+        clock: Clock,
+        verify: bool = True,
+        credential: tuple[bytes, bytes] | None = None,
     ) -> None:
         """`credential`: the client's certificate and key.
 
         Can take tens of milliseconds. Raises UnavailableError if the bundle has no certificate.
         """
+        self._clock = clock
         self._credential = credential
         self._context = _client_context(ca_bundle, verify=verify, credential=credential)
 
@@ -49,7 +56,7 @@ class TlsClient:
 
     def _context_if_issued(self, certificate: bytes) -> ssl.SSLContext | None:
         """With it, OpenSSL still checks the certificate's names, dates and usages."""
-        pem, now = certificate.decode(), datetime.now(UTC)
+        pem, now = certificate.decode(), datetime.fromtimestamp(self._clock.wall(), UTC)
         issued = ssl.PEM_cert_to_DER_cert(pem)
         if not any(
             has_issued(each, issued, now=now) for each in self._context.get_ca_certs(binary_form=True)
