@@ -114,10 +114,9 @@ def test_top(kubectl):
     until(lambda: name in kubectl.run("top pod").stdout)
     assert re.search(rf"{name} +main +\d+m +\d+Mi", kubectl(f"top pod {name} --containers"))
     assert name in kubectl("top pod -A -l app=web --sort-by=memory")
-    assert re.findall(r"(n\d) +\d+m +\d+% +[1-9]\d*Mi", kubectl("top node --no-headers")) in (
-        ["n1", "n2"],
-        ["n2", "n1"],
-    )
+    # As with the pod: a node is left out until its howbelet has measured it in time.
+    row = re.compile(r"(n\d) +\d+m +\d+% +[1-9]\d*Mi")
+    until(lambda: sorted(row.findall(kubectl("top node --no-headers"))) == ["n1", "n2"])
     assert "n2" not in kubectl("top node n1")
 
 
