@@ -1,6 +1,6 @@
 """Finding a policy's parameters leaves the event loop to others."""
 
-from h9s._pb import admission_policies_pb2, config_pb2, log_pb2
+from h9s._pb import admission_policies_pb2, config_pb2, log_pb2, meta_pb2
 from h9s.api.kinds import kind_of
 from h9s.api.objects import encode, object_key
 from h9s.apiserver.admission.policies.params import find_params
@@ -16,7 +16,9 @@ async def test_each_large_object_has_a_turn_of_its_own():
         transaction = log_pb2.Transaction()
         transaction.mutations.add(key=object_key(kind, "default", name), value=encode(obj))
         await store.propose(transaction, timeout=1)
-    reference = admission_policies_pb2.ParamRef(selector={"match_labels": {"used": "True"}})
+    reference = admission_policies_pb2.ParamRef(
+        selector=meta_pb2.LabelSelector(match_labels={"used": "True"})
+    )
 
     with Turns() as turns:
         found = await find_params(store.view(), kind, reference, "default")
