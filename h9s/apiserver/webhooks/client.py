@@ -181,19 +181,19 @@ class WebhookClient:
     ) -> _Link:
         """Those that have failed come last. Raises the error of the last one."""
         if pool.tls is None:
-            pool.tls = await asyncio.to_thread(TlsClient, ca_bundle, clock=self._clock)
+            pool.tls = await asyncio.to_thread(TlsClient, ca_bundle)
         tls = pool.tls
         pool.failed.intersection_update(endpoints)
         *others, last = sorted(endpoints, key=lambda each: (each in pool.failed, self._rng.random()))
         for endpoint in others:
             try:
                 async with time_limit(seconds * _CONNECT_SHARE):
-                    return await tls.connect(partial(self._connect, endpoint, host))
+                    return await tls.connect(partial(self._connect, endpoint, host), now=self._clock.wall())
             except (H9sError, TimeoutError):
                 pool.failed.add(endpoint)
                 # A failure need not have waited for anything.
                 await asyncio.sleep(0)
-        return await tls.connect(partial(self._connect, last, host))
+        return await tls.connect(partial(self._connect, last, host), now=self._clock.wall())
 
     async def _connect(self, endpoint: Endpoint, host: str, context: ssl.SSLContext) -> _Link:
         connection = await self._routes.connect(endpoint)

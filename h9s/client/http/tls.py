@@ -12,7 +12,6 @@ from typing import TypeVar
 
 from h9s.client.http.issuers import has_issued
 from h9s.client.http.streams import CHUNK_BYTES, ByteStream
-from h9s.clock import Clock
 from h9s.errors import UnavailableError
 
 T = TypeVar("T")
@@ -25,23 +24,18 @@ class TlsClient:
     """Trusts the certificates of the bundle (PEM); without any, the machine's authorities."""
 
     def __init__(
-        self,
-        ca_bundle: bytes,
-        *,
-        clock: Clock,
-        verify: bool = True,
-        credential: tuple[bytes, bytes] | None = None,
+        self, ca_bundle: bytes, *, verify: bool = True, credential: tuple[bytes, bytes] | None = None
     ) -> None:
         """`credential`: the client's certificate and key.
 
         Can take tens of milliseconds. Raises UnavailableError if the bundle has no certificate.
         """
-        self._clock = clock
         self._credential = credential
         self._context = _client_context(ca_bundle, verify=verify, credential=credential)
 
-    async def connect(self, attempt: Callable[[ssl.SSLContext], Awaitable[T]]) -> T:
-        """The result of `attempt`, which opens a connection and does a TlsStream's handshake in it.
+    async def connect(self, attempt: Callable[[ssl.SSLContext], Awaitable[T]], *, now: float) -> T:
+        """The result of `attempt`, which opens a connection and does a TlsStream's handshake in it. `now`:
+        seconds since 1970.
 
         OpenSSL takes a certificate with the name of its issuer and no key identifier for self-signed. Go,
         and so Kubernetes, checks the signature. If that is good, a second attempt trusts this certificate.
@@ -49,17 +43,17 @@ class TlsClient:
         try:
             return await attempt(self._context)
         except _SelfSignedError as error:
-            context = await asyncio.to_thread(self._context_if_issued, error.certificate)
+            context = await asyncio.to_thread(self._context_if_issued, error.certificate, now)
             if context is None:
                 raise
         return await attempt(context)
 
-    def _context_if_issued(self, certificate: bytes) -> ssl.SSLContext | None:
+    def _context_if_issued(self, certificate: bytes, now: float) -> ssl.SSLContext | None:
         """With it, OpenSSL still checks the certificate's names, dates and usages."""
-        pem, now = certificate.decode(), datetime.fromtimestamp(self._clock.wall(), UTC)
+        pem, time = certificate.decode(), datetime.fromtimestamp(now, UTC)
         issued = ssl.PEM_cert_to_DER_cert(pem)
         if not any(
-            has_issued(each, issued, now=now) for each in self._context.get_ca_certs(binary_form=True)
+            has_issued(each, issued, now=time) for each in self._context.get_ca_certs(binary_form=True)
         ):
             return None
         context = _client_context(certificate, credential=self._credential)

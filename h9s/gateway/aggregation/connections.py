@@ -16,7 +16,6 @@ from h9s.client.http.endpoints import Endpoint, server_name
 from h9s.client.http.exchange import Exchange
 from h9s.client.http.streams import ByteStream, SocketConnection
 from h9s.client.http.tls import TlsClient, TlsStream
-from h9s.clock import Clock
 from h9s.errors import UnavailableError
 from h9s.gateway.streams.pod_calls import connect
 from h9s.pki import FRONT_PROXY_NAME, ROLE_ADMIN, Identity, make_csr
@@ -71,10 +70,8 @@ class Connections:
                 async with time_limit(_CONNECT_SECONDS):
                     credential = await self.credential()
                     verify = not spec.insecure_skip_tls_verify
-                    tls = await asyncio.to_thread(
-                        _tls_client, spec.ca_bundle, verify, credential, self._own.clock
-                    )
-                    secured = await tls.connect(attempt)
+                    tls = await asyncio.to_thread(_tls_client, spec.ca_bundle, verify, credential)
+                    secured = await tls.connect(attempt, now=self._own.clock.wall())
             except TimeoutError:
                 raise UnavailableError(f"no connection within {_CONNECT_SECONDS:g} s") from None
             yield Exchange(secured)
@@ -98,5 +95,5 @@ class Connections:
 
 
 @lru_cache(maxsize=64)
-def _tls_client(ca_bundle: bytes, verify: bool, credential: tuple[bytes, bytes], clock: Clock) -> TlsClient:
-    return TlsClient(ca_bundle, clock=clock, verify=verify, credential=credential)
+def _tls_client(ca_bundle: bytes, verify: bool, credential: tuple[bytes, bytes]) -> TlsClient:
+    return TlsClient(ca_bundle, verify=verify, credential=credential)

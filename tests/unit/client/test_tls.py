@@ -12,7 +12,6 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from h9s.client.http.tls import TlsClient, TlsStream
-from h9s.clock import SystemClock
 from h9s.errors import UnavailableError
 
 CA_KEY, SERVER_KEY, OTHER_KEY = (ec.generate_private_key(ec.SECP256R1()) for _ in range(3))
@@ -62,7 +61,7 @@ async def connect(folder, bundle, *chains):
         own.load_cert_chain(folder / "server.pem")
         await TlsStream(Server(own), context, HOST).handshake()
 
-    await TlsClient(bundle, clock=SystemClock()).connect(attempt)
+    await TlsClient(bundle).connect(attempt, now=datetime.now(UTC).timestamp())
 
 
 @pytest.mark.parametrize("name", ["O=hooks", ""])
