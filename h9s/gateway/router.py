@@ -24,6 +24,7 @@ from h9s.gateway.objects.writes import Writes
 from h9s.gateway.request import ApiRequest, ResourcePath, custom_resource_in, parse_path
 from h9s.gateway.responses import add_warnings
 from h9s.gateway.status import StatusError, bad_request, status_of, status_response, unknown_path
+from h9s.gateway.web import Page, is_for_page
 from h9s.pki import Identity
 from h9s.time_limit import time_limit
 
@@ -45,6 +46,7 @@ class Router:
 
     def __init__(self, client: Client, *, clock: Clock) -> None:
         self._client = client
+        self._page = Page()
         cache = SerializationCache()
         self._definitions = Definitions(client, on_outdated=cache.forget)
         #: Whoever serves requests runs it too.
@@ -80,6 +82,8 @@ class Router:
         try:
             if _first_segment(http) in (*health.CHECKS, "version"):
                 return await self._serve_other(http)
+            if is_for_page(http):
+                return await self._page.serve(http)
             delegation = authentication.delegation_of(http, user)
             if service := await self.aggregator.find(http.rel_url.raw_path):
                 return await self.aggregator.serve(http, service, delegation)

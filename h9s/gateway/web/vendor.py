@@ -1,0 +1,18 @@
+"""Files of other Python distributions that the page loads from /ui/vendor/."""
+
+from __future__ import annotations
+
+from importlib import metadata
+from pathlib import Path
+
+#: By the name below /ui/: the distribution, and the file's path in it.
+FILES: dict[str, tuple[str, str]] = {}
+
+
+def locate(name: str) -> Path:
+    """Where one of `FILES` is installed. Raises FileNotFoundError if its distribution is not."""
+    distribution, path = FILES[name]
+    try:
+        return Path(str(metadata.distribution(distribution).locate_file(path)))
+    except metadata.PackageNotFoundError:
+        raise FileNotFoundError(f"the Python package {distribution} is not installed") from None
