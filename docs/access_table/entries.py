@@ -31,7 +31,7 @@ from h9s.gateway.authentication import ISSUER_PATHS
 from h9s.gateway.custom.resources import resources_of
 from h9s.gateway.discovery import openapi
 from h9s.gateway.discovery.groups import Groups
-from h9s.gateway.resources import ALL_VERBS, RESOURCES, Resource
+from h9s.gateway.resources import ALL_VERBS, OWN_RESOURCES, RESOURCES, Resource
 from h9s.pki import ROLE_ADMIN, ROLE_NODE, ROLE_USER, Identity
 
 #: Raises ForbiddenError or returns.
@@ -97,6 +97,8 @@ _FOR_FIXED_ROLES: dict[str, tuple[str, _Decision]] = {
         ("to be a gateway", authorization.authorize_announcement),
     ),
 }
+#: For each of `OWN_RESOURCES`: the permissions that the calls of its handler need.
+_OWN_PERMISSIONS: dict[str, tuple[Attributes, ...]] = {}
 _CONNECTIONS = ("exec", "attach", "portforward")
 
 
@@ -250,7 +252,13 @@ def _resources(authorizer: Authorizer) -> Iterator[Entry]:
                 namespace=needed.namespace,
                 name=needed.name,
             )
-            outcomes = _decide(_through_gateway, partial(_require, authorizer, Attributes.of_request(info)))
+            permissions: tuple[Attributes, ...] = (Attributes.of_request(info),)
+            if resource in OWN_RESOURCES:
+                own = _OWN_PERMISSIONS[resource.plural]
+                permissions = tuple(each._replace(namespace=asked.namespace) for each in own)
+            outcomes = _decide(
+                _through_gateway, *(partial(_require, authorizer, each) for each in permissions)
+            )
             table = page.NAMESPACED if asked.namespace else page.CLUSTER_WIDE
             yield Entry(Call(table, _resource_name(asked), asked.verb), "", (*_STRANGERS_OF_REST, *outcomes))
 

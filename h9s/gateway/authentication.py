@@ -15,7 +15,7 @@ from h9s.client import Client
 from h9s.errors import UnsupportedError
 from h9s.gateway.negotiation import JSON
 from h9s.gateway.request import split_path
-from h9s.gateway.resources import RESOURCES
+from h9s.gateway.resources import OWN_RESOURCES, RESOURCES, Resource
 from h9s.gateway.status import StatusError, bad_request, unknown_path
 from h9s.gateway.streams.upgrades import TOKEN_PROTOCOL
 from h9s.pki import ROLE_USER, Identity
@@ -45,7 +45,10 @@ _MAX_AGENT_LENGTH = 200
 
 def delegation_of(http: web.BaseRequest, holder: Identity | None) -> Delegation:
     """The request's user, with its RequestInfo. `holder`: the owner of the client's certificate, which
-    counts before a token, as in Kubernetes. Raises StatusError."""
+    counts before a token, as in Kubernetes. Raises StatusError.
+
+    For `OWN_RESOURCES` it has no RequestInfo, so the apiservers check each call as they check howbectl's.
+    """
     if holder is None:
         delegation = Delegation(token=_token(http))
     else:
@@ -55,6 +58,8 @@ def delegation_of(http: web.BaseRequest, holder: Identity | None) -> Delegation:
     if any(name.lower().startswith("impersonate-") for name in http.headers):
         delegation.impersonate.CopyFrom(_impersonated(http))
     _describe(delegation.request, http)
+    if _built_in_resource(delegation.request) in OWN_RESOURCES:
+        delegation.ClearField("request")
     if delegation.ByteSize() > _MAX_DELEGATION_BYTES:
         message = f"token, path and impersonation have more than {_MAX_DELEGATION_BYTES} bytes together"
         raise StatusError(431, "RequestEntityTooLarge", message)
@@ -74,7 +79,7 @@ def needs_check(delegation: Delegation) -> bool:
     if has_fixed_role(delegation):
         return False
     info = delegation.request
-    resource = RESOURCES.get((f"{info.api_group}/{info.api_version}".removeprefix("/"), info.resource))
+    resource = _built_in_resource(info)
     return info.verb not in ("get", "list") or bool(info.subresource) or not (resource and resource.stored)
 
 
@@ -101,6 +106,10 @@ async def serve_issuer(http: web.BaseRequest, client: Client) -> web.StreamRespo
         "id_token_signing_alg_values_supported": ["ES256"],
     }
     return web.Response(body=orjson.dumps(configuration), content_type=JSON)
+
+
+def _built_in_resource(info: RequestInfo) -> Resource | None:
+    return RESOURCES.get((f"{info.api_group}/{info.api_version}".removeprefix("/"), info.resource))
 
 
 def _token(http: web.BaseRequest) -> str:

@@ -133,6 +133,9 @@ _NOT_STORED = (
     Resource("metrics.k8s.io/v1beta1", "NodeMetrics", "nodes", False, ("get", "list")),
     Resource("metrics.k8s.io/v1beta1", "PodMetrics", "pods", True, ("get", "list")),
 )
+OWN_VERSION = "h9s.io/v1"
+#: Those that `own_api` serves.
+OWN_RESOURCES: tuple[Resource, ...] = ()
 
 
 def _resource(kind: Kind, api_version: str) -> Resource:
@@ -163,6 +166,7 @@ def _resources() -> Iterator[Resource]:
     for api_version, name in sorted(other_versions):
         yield _resource(kinds[name], api_version)
     yield from _NOT_STORED
+    yield from OWN_RESOURCES
 
 
 #: By API version and plural. Preferred groups and versions come first: clients take the first match.

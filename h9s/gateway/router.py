@@ -12,7 +12,7 @@ from aiohttp import web
 from h9s.client import Client
 from h9s.clock import Clock
 from h9s.errors import H9sError
-from h9s.gateway import authentication, health, resource_metrics, reviews, streams
+from h9s.gateway import authentication, health, own_api, resource_metrics, reviews, streams
 from h9s.gateway.aggregation import Aggregator
 from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.discovery import Discovery
@@ -74,6 +74,7 @@ class Router:
             "NodeMetrics": resource_metrics.serve,
             "PodMetrics": resource_metrics.serve,
             **dict.fromkeys(reviews.KINDS, reviews.review),
+            **own_api.handlers(cache, clock=clock),
         }
 
     async def handle(self, http: web.BaseRequest, user: Identity | None) -> web.StreamResponse:

@@ -22,7 +22,7 @@ from h9s.api.manifests.json_writer import map_value
 from h9s.api.manifests.unsupported_fields import DROPPED, IGNORED, REFUSED
 from h9s.gateway.encoding.protobuf import SAME_MESSAGES
 from h9s.gateway.encoding.protobuf_schema import INLINE, LIST, MAP, SCALARS, Field, messages
-from h9s.gateway.resources import RESOURCES
+from h9s.gateway.resources import OWN_VERSION, RESOURCES
 
 META = "meta"
 
@@ -86,7 +86,7 @@ def object_type(type_name: str) -> ObjectType:
 
 @cache
 def data_file(name: str) -> Any:
-    """The content of `required.yaml` or `descriptions.yaml`."""
+    """The content of `required.yaml`, `descriptions.yaml` or `own_types.yaml`."""
     text = files(__package__).joinpath(f"{name}.yaml").read_bytes()
     return yaml.load(text, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
 
@@ -100,8 +100,16 @@ def _fields(type_name: str) -> Iterator[Field]:
     elif name.endswith("List"):
         yield Field(1, "metadata", "", "meta.ListMeta")
         yield Field(2, "items", LIST, type_name.removesuffix("List"))
+    elif name in data_file("own_types"):
+        yield from (_listed_field(key, written) for key, (written, _) in data_file("own_types")[name].items())
     else:
         yield from (_own_field(field, api_version) for field in _own_messages()[name].fields)
+
+
+def _listed_field(name: str, written: str) -> Field:
+    shape = written[:2] if written.startswith((LIST, MAP)) else ""
+    base = written.removeprefix(shape)
+    return Field(0, name, shape, base if base in SCALARS or "." in base else f"{OWN_VERSION}.{base}")
 
 
 def _own_field(field: FieldDescriptor, api_version: str) -> Field:
@@ -126,6 +134,7 @@ def _field_keywords(owner: str, key: str) -> dict[str, Any]:
     text = texts["fields"].get(message.name if message else owner, {}).get(key) or texts["common"].get(
         key, ""
     )
+    _, text = data_file("own_types").get(owner, {}).get(key, ("", text))
     remarks = (f"{words}: {table[path]}." for words, table in _REMARKS if path in table)
     keywords: dict[str, Any] = {"description": " ".join([text, *remarks]).strip()}
     for field in message.fields if message else ():

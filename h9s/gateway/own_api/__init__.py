@@ -1,0 +1,23 @@
+"""The resources of h9s.io/v1 that are not stored: what Kubernetes has no API for.
+
+No role names them. Their handlers call the apiservers as howbectl would for the same user, and each of these
+calls needs its own permission (see `authentication.delegation_of`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from aiohttp import web
+
+from h9s.clock import Clock
+from h9s.gateway.objects.cache import SerializationCache
+from h9s.gateway.request import ApiRequest
+
+Handler = Callable[[ApiRequest], Awaitable[web.StreamResponse]]
+
+
+def handlers(cache: SerializationCache, *, clock: Clock) -> dict[str, Handler]:
+    """The handler of each of `resources.OWN_RESOURCES`, by its kind. It serves all verbs."""
+    del cache, clock
+    return {}
