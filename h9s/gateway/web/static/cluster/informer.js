@@ -1,0 +1,123 @@
+// Fills caches from the gateway's stream of changes, and resumes it when it breaks.
+
+import { ApiError, linesOf, send } from "../core/api.js";
+import { sleep } from "../core/async.js";
+import { redraw } from "../core/dom.js";
+import { Cache } from "./cache.js";
+import { RESOURCES } from "./resources.js";
+
+const PATH = "/apis/h9s.io/v1/changes";
+const KINDS = new Map([...RESOURCES.values()].map((resource) => [resource.name, resource.kind]));
+const resources = [...KINDS.keys()].join(",");
+// The gateway sends a line at least every 2 s.
+const SILENCE_MS = 6000;
+const REDRAW_MS = 50;
+const WORK_MS = 8;
+const RETRY_MS = [0, 100, 250, 500, 1000, 2000];
+
+/** The messages of one stream. Throws ApiError if it reports an error, breaks or falls silent. */
+async function* messages(query, signal) {
+  const ended = new AbortController();
+  let timer = setTimeout(() => ended.abort(), SILENCE_MS);
+  let pausedAt = performance.now();
+  try {
+    const response = await send(PATH, { query: { resources, ...query }, signal: AbortSignal.any([signal, ended.signal]) });
+    for await (const line of linesOf(response)) {
+      clearTimeout(timer);
+      const message = JSON.parse(line);
+      if (message.type === "ERROR") throw new ApiError(message.status.code, message.status.message, message.status);
+      yield message;
+      if (performance.now() - pausedAt > WORK_MS) {
+        await nextTask();
+        pausedAt = performance.now();
+      }
+      timer = setTimeout(() => ended.abort(), SILENCE_MS);
+    }
+  } catch (error) {
+    throw error instanceof ApiError ? error : new ApiError(0, "The gateway does not answer.");
+  } finally {
+    clearTimeout(timer);
+    ended.abort();
+  }
+}
+
+// Lets the browser draw a frame. Unlike a timer, a message is not delayed in a hidden tab.
+function nextTask() {
+  return new Promise((resolve) => {
+    const { port1, port2 } = new MessageChannel();
+    port1.onmessage = () => resolve(port1.close());
+    port2.postMessage(null);
+  });
+}
+
+function apply(cache, message) {
+  if (message.type === "LIST") for (const object of message.items) cache.put(object);
+  for (const { type, object } of message.events ?? []) {
+    if (type === "DELETED") cache.delete(object);
+    else cache.put(object);
+  }
+  if (message.type === "SYNCED") {
+    cache.time = Date.parse(message.time);
+    cache.forbidden = new Set(message.forbidden?.map((name) => KINDS.get(name)));
+  }
+  cache.revision = message.revision ?? cache.revision;
+}
+
+/** The cluster as it was at a revision. Throws ApiError. */
+export async function loadRevision(revision, signal) {
+  const cache = new Cache();
+  for await (const message of messages({ at: revision }, signal)) {
+    apply(cache, message);
+    if (message.type === "SYNCED") return cache;
+  }
+  throw new ApiError(0, "The gateway does not answer.");
+}
+
+/** Follows the cluster until `signal` aborts. */
+export class Informer {
+  /** Null until the first lists are complete. While the stream is broken, it keeps the last state. */
+  cache = null;
+  /** Why the stream is broken; null while it works. */
+  error = null;
+  #failures = 0;
+  #canResume = false;
+  #drawnAt = 0;
+  #isDrawPending = false;
+
+  async run(signal) {
+    while (!signal.aborted) {
+      try {
+        await this.#follow(signal);
+      } catch (error) {
+        if (error.code === 410) this.#canResume = false;
+        // One failure is only the change to another gateway.
+        if (this.#failures > 0) this.error = error;
+        redraw();
+      }
+      await sleep(RETRY_MS[Math.min(this.#failures++, RETRY_MS.length - 1)], signal);
+    }
+  }
+
+  async #follow(signal) {
+    const cache = this.#canResume ? this.cache : new Cache();
+    for await (const message of messages(this.#canResume ? { after: cache.revision } : {}, signal)) {
+      apply(cache, message);
+      if (message.type === "LIST") continue;
+      if (message.type !== "SYNCED") this.#failures = 0;
+      Object.assign(this, { cache, error: null });
+      this.#canResume = true;
+      this.#redrawSoon();
+    }
+  }
+
+  // The first change shows at once, a burst of them once in `REDRAW_MS`.
+  #redrawSoon() {
+    if (this.#isDrawPending) return;
+    this.#isDrawPending = true;
+    setTimeout(() => {
+      this.#isDrawPending = false;
+      this.#drawnAt = performance.now();
+      redraw();
+    }, this.#drawnAt + REDRAW_MS - performance.now());
+  }
+}

@@ -1,0 +1,97 @@
+// Dialogs and toasts: what stands above the page.
+
+import { h, redraw } from "../core/dom.js";
+import { capitalized } from "../core/format.js";
+import { button, notice, text } from "./basics.js";
+import { icon } from "./icons.js";
+
+const TOAST_MS = 5000;
+let dialog = null;
+let toasts = [];
+let serial = 0;
+
+/** Show a component in a modal dialog. It gets `props` and `close`. Escape closes it, and the focus returns. */
+export function openDialog(label, component, props = {}) {
+  dialog = { key: ++serial, label, component, props };
+  redraw();
+}
+
+export function closeDialog() {
+  document.querySelector("dialog")?.close();
+}
+
+/**
+ * Ask before an action. `body()` returns the dialog's content at each redraw; its inputs are part of a form.
+ * `action()` may be async. If it throws, the dialog stays and shows why. A string that it returns is a toast.
+ * `isReady()` may hold the button back.
+ */
+export function confirmAction(options) {
+  openDialog(options.title, Confirmation, options);
+}
+
+function Confirmation({ title, body, label, danger, action, isReady = () => true, close }, signal) {
+  let [isBusy, error] = [false, null];
+
+  async function onsubmit(event) {
+    event.preventDefault();
+    if (isBusy || !isReady()) return;
+    [isBusy, error] = [true, null];
+    try {
+      const result = await action();
+      if (typeof result === "string") toast(result);
+      if (!signal.aborted) close();
+    } catch (failure) {
+      error = failure;
+      if (signal.aborted) toast(capitalized(failure.message), "error");
+    }
+    isBusy = false;
+  }
+
+  return () =>
+    h(
+      "form",
+      { class: "stack dialog-body", onsubmit },
+      h("h2", null, text(title)),
+      h("div", { class: "stack" }, body()),
+      error && notice("error", text(capitalized(error.message))),
+      h(
+        "div",
+        { class: "row end" },
+        button("Cancel", { onclick: close }),
+        button(label, { type: "submit", kind: danger ? "danger" : "primary", "aria-disabled": isBusy || !isReady() }),
+      ),
+    );
+}
+
+/** Report the outcome of an action. `level` is ok, warning or error. */
+export function toast(message, level = "ok") {
+  const entry = { key: ++serial, message, level };
+  toasts = [...toasts.slice(-2), entry];
+  redraw();
+  setTimeout(() => {
+    toasts = toasts.filter((each) => each !== entry);
+    redraw();
+  }, level === "ok" ? TOAST_MS : 2 * TOAST_MS);
+}
+
+export function overlays() {
+  const shown = dialog;
+  const onclose = () => {
+    if (dialog === shown) dialog = null;
+  };
+  return [
+    shown &&
+      h(
+        "dialog",
+        { key: shown.key, "aria-label": shown.label, ref: (element) => element.showModal(), onclose },
+        h(shown.component, { ...shown.props, close: closeDialog }),
+      ),
+    h(
+      "div",
+      { class: "toasts", role: "status" },
+      toasts.map(({ key, message, level }) => h("p", { key, class: ["toast", level] }, icon(level), text(message))),
+    ),
+  ];
+}
+
+addEventListener("hashchange", closeDialog);

@@ -1,0 +1,5 @@
+import { pageHeader } from "../components/basics.js";
+
+export default function Page() {
+  return () => pageHeader("Object");
+}

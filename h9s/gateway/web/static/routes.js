@@ -1,0 +1,21 @@
+// The pages, by the first segment of their path. Those with a `section` are in the navigation.
+
+import { lazy } from "./components/lazy.js";
+
+const page = (title, load, section, icon) => ({ title, component: lazy(load), section, icon });
+
+export const PAGES = new Map([
+  ["", page("Overview", () => import("./pages/overview.js"), "Cluster", "overview")],
+  ["nodes", page("Nodes", () => import("./pages/nodes.js"), "Cluster", "nodes")],
+  ["events", page("Events", () => import("./pages/events.js"), "Cluster", "events")],
+  ["workloads", page("Workloads", () => import("./pages/workloads.js"), "Applications", "workloads")],
+  ["pods", page("Pods", () => import("./pages/pods.js"), "Applications", "pods")],
+  ["jobs", page("Jobs", () => import("./pages/jobs.js"), "Applications", "jobs")],
+  ["services", page("Services", () => import("./pages/services.js"), "Applications", "services")],
+  ["configuration", page("Configuration", () => import("./pages/configuration.js"), "Applications", "configuration")],
+  ["storage", page("Storage", () => import("./pages/storage.js"), "Applications", "storage")],
+  ["raft", page("Raft", () => import("./pages/raft.js"), "Control plane", "raft")],
+  ["history", page("History", () => import("./pages/history.js"), "Control plane", "history")],
+  ["run", page("Run", () => import("./pages/run.js"))],
+  ["object", page("Object", () => import("./pages/object.js"))],
+]);

@@ -1,0 +1,66 @@
+// Redeems a sign-in link, or takes a bearer token.
+
+import { button, loadingState, notice, text } from "../components/basics.js";
+import { request, send } from "../core/api.js";
+import { h, redraw } from "../core/dom.js";
+import { capitalized } from "../core/format.js";
+import { navigate } from "../core/router.js";
+import { session } from "../core/session.js";
+
+/** End the session on all gateways, then here. Throws ApiError, and stays signed in, if that fails. */
+export async function signOut() {
+  await send("/ui/session", { method: "DELETE" });
+  session.end();
+}
+
+export function SignIn({ code }) {
+  let [token, error] = ["", ""];
+  document.title = "Sign in · h9s";
+
+  async function redeem() {
+    try {
+      session.begin((await request("/ui/session", { method: "POST", body: { code } })).token);
+    } catch (failure) {
+      error = failure.message;
+    }
+    // Whoever opens a used link again, and is still signed in, only wants the page.
+    if (session.token) navigate("#/", { replace: true });
+    redraw();
+  }
+
+  function onsubmit(event) {
+    event.preventDefault();
+    const pasted = token.trim().replace(/^Bearer\s+/i, "");
+    if (pasted.includes("#/sign-in/")) return navigate(pasted.slice(pasted.indexOf("#")), { replace: true });
+    if (!/^[\x21-\x7e]+$/.test(pasted)) return void (error = "This is no token: copy it whole.");
+    if (code) navigate("#/", { replace: true });
+    session.begin(pasted);
+  }
+
+  if (code) redeem();
+  return () => {
+    const problem = error || session.reason;
+    const input = { type: "password", required: true, autocomplete: "off", value: token };
+    return h(
+      "main",
+      { class: "sign-in" },
+      h(
+        "div",
+        { class: "stack" },
+        h("img", { src: "icon.svg", alt: "", width: 40, height: 40 }),
+        h("h1", null, "Sign in to h9s"),
+        code && !error
+          ? loadingState("Signing in")
+          : h(
+              "form",
+              { class: "stack", onsubmit },
+              problem && notice("warning", text(capitalized(problem))),
+              h("p", { class: "muted" }, "This command prints a link that signs you in once, with your own rights:"),
+              h("pre", { class: "code" }, "howbectl web"),
+              h("label", { class: "field" }, "Or paste a token", h("input", { ...input, oninput: (event) => (token = event.target.value) })),
+              button("Sign in", { type: "submit", kind: "primary" }),
+            ),
+      ),
+    );
+  };
+}
