@@ -74,7 +74,9 @@ _PERMISSIONS = {
     "PortForward": _POD._replace(subresource="portforward"),
     "Evict": _POD._replace(subresource="eviction"),
     "InspectNode": Attributes("get", "", "nodes", "proxy", name=NAME),
-    "Usage": Attributes("list", METRICS_GROUP, "pods", namespace=NAMESPACE),
+    **dict.fromkeys(
+        ("Usage", "UsageHistory"), Attributes("list", METRICS_GROUP, "pods", namespace=NAMESPACE)
+    ),
     "Convert": Attributes.of_kind("get", kind_of_definition(cluster.definition()), NAMESPACE, NAME),
     "IssueCertificate": certificate_attributes(access_pb2.IssueCertificateRequest(user=NAME)),
     "CreateToken": token_attributes(access_pb2.CreateTokenRequest(namespace=NAMESPACE, name=NAME)),
@@ -98,7 +100,10 @@ _FOR_FIXED_ROLES: dict[str, tuple[str, _Decision]] = {
     ),
 }
 #: For each of `OWN_RESOURCES`: the permissions that the calls of its handler need.
-_OWN_PERMISSIONS: dict[str, tuple[Attributes, ...]] = {}
+_OWN_PERMISSIONS: dict[str, tuple[Attributes, ...]] = {
+    "nodeusages": (Attributes("list", METRICS_GROUP, "nodes"),),
+    "podusages": (Attributes("list", METRICS_GROUP, "pods"),),
+}
 _CONNECTIONS = ("exec", "attach", "portforward")
 
 

@@ -1399,6 +1399,149 @@ class ContainerUsage(_message.Message):
 Global___ContainerUsage: _TypeAlias = ContainerUsage  # noqa: Y015
 
 @_typing.final
+class UsageHistoryRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_NAME_FIELD_NUMBER: _builtins.int
+    POD_UIDS_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    node_name: _builtins.str
+    namespace: _builtins.str
+    """Pods of other namespaces are left out. Empty: none are."""
+    @_builtins.property
+    def pod_uids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Empty: the node itself."""
+
+    def __init__(
+        self,
+        *,
+        node_name: _builtins.str = ...,
+        pod_uids: _abc.Iterable[_builtins.str] | None = ...,
+        namespace: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "node_name", b"node_name", "pod_uids", b"pod_uids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UsageHistoryRequest: _TypeAlias = UsageHistoryRequest  # noqa: Y015
+
+@_typing.final
+class UsageHistoryResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_FIELD_NUMBER: _builtins.int
+    PODS_FIELD_NUMBER: _builtins.int
+    INTERVAL_SECONDS_FIELD_NUMBER: _builtins.int
+    MISSING_FIELD_NUMBER: _builtins.int
+    interval_seconds: _builtins.int
+    """The usual time between two points."""
+    missing: _builtins.str
+    """Why the node could not be asked; empty if it has answered."""
+    @_builtins.property
+    def node(self) -> Global___UsageSeries: ...
+    @_builtins.property
+    def pods(self) -> _containers.RepeatedCompositeFieldContainer[Global___PodUsageHistory]: ...
+    def __init__(
+        self,
+        *,
+        node: Global___UsageSeries | None = ...,
+        pods: _abc.Iterable[Global___PodUsageHistory] | None = ...,
+        interval_seconds: _builtins.int = ...,
+        missing: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["interval_seconds", b"interval_seconds", "missing", b"missing", "node", b"node", "pods", b"pods"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UsageHistoryResponse: _TypeAlias = UsageHistoryResponse  # noqa: Y015
+
+@_typing.final
+class PodUsageHistory(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class ContainersEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___UsageSeries: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___UsageSeries | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    UID_FIELD_NUMBER: _builtins.int
+    CONTAINERS_FIELD_NUMBER: _builtins.int
+    uid: _builtins.str
+    @_builtins.property
+    def containers(self) -> _containers.MessageMap[_builtins.str, Global___UsageSeries]:
+        """By name."""
+
+    def __init__(
+        self,
+        *,
+        uid: _builtins.str = ...,
+        containers: _abc.Mapping[_builtins.str, Global___UsageSeries] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["containers", b"containers", "uid", b"uid"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PodUsageHistory: _TypeAlias = PodUsageHistory  # noqa: Y015
+
+@_typing.final
+class UsageSeries(_message.Message):
+    """Points, the oldest first; the three lists have the same length."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TIMES_FIELD_NUMBER: _builtins.int
+    CPU_MICROS_FIELD_NUMBER: _builtins.int
+    MEMORY_KIBIBYTES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def times(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """Seconds since 1970."""
+
+    @_builtins.property
+    def cpu_micros(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """Millionths of a core: the average since the point before."""
+
+    @_builtins.property
+    def memory_kibibytes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The working set."""
+
+    def __init__(
+        self,
+        *,
+        times: _abc.Iterable[_builtins.int] | None = ...,
+        cpu_micros: _abc.Iterable[_builtins.int] | None = ...,
+        memory_kibibytes: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cpu_micros", b"cpu_micros", "memory_kibibytes", b"memory_kibibytes", "times", b"times"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UsageSeries: _TypeAlias = UsageSeries  # noqa: Y015
+
+@_typing.final
 class EvictRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -698,6 +698,11 @@ class MetricsStub(object):
                 request_serializer=h9s_dot_v1_dot_api__pb2.UsageRequest.SerializeToString,
                 response_deserializer=h9s_dot_v1_dot_api__pb2.UsageResponse.FromString,
                 _registered_method=True)
+        self.UsageHistory = channel.unary_unary(
+                '/h9s.v1.Metrics/UsageHistory',
+                request_serializer=h9s_dot_v1_dot_api__pb2.UsageHistoryRequest.SerializeToString,
+                response_deserializer=h9s_dot_v1_dot_api__pb2.UsageHistoryResponse.FromString,
+                _registered_method=True)
 
 
 class MetricsServicer(object):
@@ -711,6 +716,13 @@ class MetricsServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def UsageHistory(self, request, context):
+        """What one node, or pods on it, have used in the last hour.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_MetricsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -718,6 +730,11 @@ def add_MetricsServicer_to_server(servicer, server):
                     servicer.Usage,
                     request_deserializer=h9s_dot_v1_dot_api__pb2.UsageRequest.FromString,
                     response_serializer=h9s_dot_v1_dot_api__pb2.UsageResponse.SerializeToString,
+            ),
+            'UsageHistory': grpc.unary_unary_rpc_method_handler(
+                    servicer.UsageHistory,
+                    request_deserializer=h9s_dot_v1_dot_api__pb2.UsageHistoryRequest.FromString,
+                    response_serializer=h9s_dot_v1_dot_api__pb2.UsageHistoryResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -748,6 +765,33 @@ class Metrics(object):
             '/h9s.v1.Metrics/Usage',
             h9s_dot_v1_dot_api__pb2.UsageRequest.SerializeToString,
             h9s_dot_v1_dot_api__pb2.UsageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UsageHistory(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/h9s.v1.Metrics/UsageHistory',
+            h9s_dot_v1_dot_api__pb2.UsageHistoryRequest.SerializeToString,
+            h9s_dot_v1_dot_api__pb2.UsageHistoryResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -227,6 +227,8 @@ class MetricsStub:
     def __new__(cls, channel: _aio.Channel) -> MetricsAsyncStub: ...
     Usage: _grpc.UnaryUnaryMultiCallable[_api_pb2.UsageRequest, _api_pb2.UsageResponse]
     """What containers use now."""
+    UsageHistory: _grpc.UnaryUnaryMultiCallable[_api_pb2.UsageHistoryRequest, _api_pb2.UsageHistoryResponse]
+    """What one node, or pods on it, have used in the last hour."""
 
 @_typing.type_check_only
 class MetricsAsyncStub(MetricsStub):
@@ -235,6 +237,8 @@ class MetricsAsyncStub(MetricsStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     Usage: _aio.UnaryUnaryMultiCallable[_api_pb2.UsageRequest, _api_pb2.UsageResponse]  # type: ignore[assignment]
     """What containers use now."""
+    UsageHistory: _aio.UnaryUnaryMultiCallable[_api_pb2.UsageHistoryRequest, _api_pb2.UsageHistoryResponse]  # type: ignore[assignment]
+    """What one node, or pods on it, have used in the last hour."""
 
 class MetricsServicer(metaclass=_abc_1.ABCMeta):
     """Served by every howbelet for its own pods, and by every apiserver, which asks the howbelets."""
@@ -246,6 +250,14 @@ class MetricsServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_api_pb2.UsageResponse, _abc.Awaitable[_api_pb2.UsageResponse]]:
         """What containers use now."""
+
+    @_abc_1.abstractmethod
+    def UsageHistory(
+        self,
+        request: _api_pb2.UsageHistoryRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_api_pb2.UsageHistoryResponse, _abc.Awaitable[_api_pb2.UsageHistoryResponse]]:
+        """What one node, or pods on it, have used in the last hour."""
 
 def add_MetricsServicer_to_server(servicer: MetricsServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 

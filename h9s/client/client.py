@@ -366,6 +366,14 @@ class Client:
         request = api_pb2.UsageRequest(namespace=namespace, node_name=node_name)
         return await self._calls.call_any(methods.USAGE, request)
 
+    async def usage_history(
+        self, node_name: str, namespace: str = "", *, pod_uids: Sequence[str] = ()
+    ) -> api_pb2.UsageHistoryResponse:
+        """What these pods of a node have used in the last hour; without any, the node itself. `missing` in
+        the answer says why the node did not answer."""
+        request = api_pb2.UsageHistoryRequest(node_name=node_name, namespace=namespace, pod_uids=pod_uids)
+        return await self._calls.call_any(methods.USAGE_HISTORY, request)
+
     async def inspect_node(
         self, name: str, *, metrics: bool = False, pods: bool = False
     ) -> api_pb2.InspectNodeResponse:

@@ -58,6 +58,9 @@ ATTACH = Method("/h9s.v1.Pods/Attach", api_pb2.ExecRequest, api_pb2.ExecResponse
 PORT_FORWARD = Method("/h9s.v1.Pods/PortForward", api_pb2.PortForwardRequest, api_pb2.PortForwardResponse)
 INSPECT_NODE = Method("/h9s.v1.Pods/InspectNode", api_pb2.InspectNodeRequest, api_pb2.InspectNodeResponse)
 USAGE = Method("/h9s.v1.Metrics/Usage", api_pb2.UsageRequest, api_pb2.UsageResponse)
+USAGE_HISTORY = Method(
+    "/h9s.v1.Metrics/UsageHistory", api_pb2.UsageHistoryRequest, api_pb2.UsageHistoryResponse
+)
 EVICT = Method("/h9s.v1.Evictions/Evict", api_pb2.EvictRequest, api_pb2.EvictResponse)
 #: The server answers once, at the end.
 REPORT = Method("/h9s.v1.Proxies/Report", network_pb2.ProxyReport, network_pb2.ProxyReportResponse)

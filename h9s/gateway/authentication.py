@@ -35,6 +35,8 @@ _VERBS = {
 _COLLECTION_VERBS = {**_VERBS, "GET": "list", "HEAD": "list", "DELETE": "deletecollection"}
 #: WebSockets ask for these with GET, but reading pods must not be enough to run commands in them.
 _CONNECTIONS = frozenset({"exec", "attach", "portforward"})
+#: These are authorized as the resources of metrics.k8s.io that `kubectl top` reads.
+_MEASURED = {("h9s.io", "podusages"): "pods", ("h9s.io", "nodeusages"): "nodes"}
 _SELECTED_NAME = re.compile(r"(?:^|,)metadata\.name==?([^,]+)")
 _EXTRA_HEADER = "impersonate-extra-"
 #: A Delegation must fit into the 8 KiB of a call's metadata. No object has a longer name than a field may.
@@ -58,7 +60,10 @@ def delegation_of(http: web.BaseRequest, holder: Identity | None) -> Delegation:
     if any(name.lower().startswith("impersonate-") for name in http.headers):
         delegation.impersonate.CopyFrom(_impersonated(http))
     _describe(delegation.request, http)
-    if _built_in_resource(delegation.request) in OWN_RESOURCES:
+    info = delegation.request
+    if measured := _MEASURED.get((info.api_group, info.resource)):
+        info.api_group, info.api_version, info.resource = "metrics.k8s.io", "v1beta1", measured
+    elif _built_in_resource(info) in OWN_RESOURCES:
         delegation.ClearField("request")
     if delegation.ByteSize() > _MAX_DELEGATION_BYTES:
         message = f"token, path and impersonation have more than {_MAX_DELEGATION_BYTES} bytes together"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import orjson
@@ -20,19 +20,31 @@ from h9s.gateway.status import not_found
 
 Document = dict[str, Any]
 _Usage = api_pb2.NodeUsage | api_pb2.ContainerUsage
+_COLUMNS = {"Name": "name", "cpu": "quantity", "memory": "quantity", "Window": "duration"}
 
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
     """Get or list NodeMetrics or PodMetrics. What is not measured is left out; a warning names each node
     that did not answer."""
+    items = await (_pods(request) if request.resource.namespaced else _nodes(request))
+    if request.name and not items:
+        raise not_found(request.resource, request.name)
+    return await respond(request, items, _COLUMNS, _cells)
+
+
+async def respond(
+    request: ApiRequest,
+    items: list[Document],
+    columns: Mapping[str, str],
+    cells: Callable[[Document], list[str]],
+) -> web.StreamResponse:
+    """Answer a get or a list in the form that the client accepts. For a table, `columns` has the format of
+    each column by its name, and `cells` makes an item's row."""
     accepted = negotiate(request.http.headers.get("Accept", ""))
     resource = request.resource
-    items = await (_pods(request) if resource.namespaced else _nodes(request))
-    if request.name and not items:
-        raise not_found(resource, request.name)
     kind, api_version = accepted.form or resource.kind, accepted.form_version or resource.api_version
     if kind == TABLE:
-        content = _table(items, api_version)
+        content = _table(items, columns, cells, api_version)
     else:
         if accepted.form:
             items = [_partial(item, api_version) for item in items]
@@ -44,23 +56,23 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
 
 
 async def _nodes(request: ApiRequest) -> list[Document]:
-    nodes = await _selected(request, core_pb2.Node)
+    nodes = await selected(request, core_pb2.Node)
     usage = await _measure(request, {node.metadata.name for node in nodes})
     by_name = {each.name: each for each in usage.nodes}
     return [
-        {"metadata": _metadata(node.metadata), **_period(used), "usage": _amounts(used)}
+        {"metadata": metadata_of(node.metadata), **_period(used), "usage": _amounts(used)}
         for node in nodes
         if (used := by_name.get(node.metadata.name)) is not None
     ]
 
 
 async def _pods(request: ApiRequest) -> list[Document]:
-    pods = await _selected(request, core_pb2.Pod)
+    pods = await selected(request, core_pb2.Pod)
     usage = await _measure(request, {pod.spec.node_name for pod in pods if pod.spec.node_name})
     by_uid = {each.uid: each.containers for each in usage.pods}
     return [
         {
-            "metadata": _metadata(pod.metadata),
+            "metadata": metadata_of(pod.metadata),
             **_period(containers[0]),
             "containers": [{"name": each.name, "usage": _amounts(each)} for each in containers],
         }
@@ -69,7 +81,8 @@ async def _pods(request: ApiRequest) -> list[Document]:
     ]
 
 
-async def _selected(request: ApiRequest, cls: type[M]) -> Sequence[M]:
+async def selected(request: ApiRequest, cls: type[M]) -> Sequence[M]:
+    """The pods or nodes that the request names or selects. Raises StatusError."""
     if request.name:
         try:
             return [await request.client.get(cls, request.name, request.namespace)]
@@ -95,7 +108,8 @@ async def _measure(request: ApiRequest, nodes: set[str]) -> api_pb2.UsageRespons
     return usage
 
 
-def _metadata(metadata: meta_pb2.ObjectMeta) -> Document:
+def metadata_of(metadata: meta_pb2.ObjectMeta) -> Document:
+    """What a measurement shows of its pod or node."""
     fields = {
         "name": metadata.name,
         "namespace": metadata.namespace,
@@ -121,13 +135,17 @@ def _partial(item: Document, api_version: str) -> Document:
     return {"kind": "PartialObjectMetadata", "apiVersion": api_version, "metadata": item["metadata"]}
 
 
-def _table(items: list[Document], api_version: str) -> Document:
-    formats = {"Name": "name", "cpu": "quantity", "memory": "quantity", "Window": "duration"}
+def _table(
+    items: list[Document],
+    formats: Mapping[str, str],
+    cells: Callable[[Document], list[str]],
+    api_version: str,
+) -> Document:
     columns = [
         {"name": name, "type": "string", "format": form, "description": "", "priority": 0}
         for name, form in formats.items()
     ]
-    rows = [{"cells": _cells(item), "object": _partial(item, api_version)} for item in items]
+    rows = [{"cells": cells(item), "object": _partial(item, api_version)} for item in items]
     return {"metadata": {}, "columnDefinitions": columns, "rows": rows}
 
 

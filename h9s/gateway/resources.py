@@ -135,7 +135,10 @@ _NOT_STORED = (
 )
 OWN_VERSION = "h9s.io/v1"
 #: Those that `own_api` serves.
-OWN_RESOURCES: tuple[Resource, ...] = ()
+OWN_RESOURCES: tuple[Resource, ...] = (
+    Resource(OWN_VERSION, "NodeUsage", "nodeusages", False, ("get", "list")),
+    Resource(OWN_VERSION, "PodUsage", "podusages", True, ("get", "list")),
+)
 
 
 def _resource(kind: Kind, api_version: str) -> Resource:

@@ -289,7 +289,7 @@ async def _serve(
         )
         service = PodsServer(howbelet.desired, prepared.runtime, clock=clock, is_secure=bool(config.ca))
         host = f"[{address}]" if ":" in address else address
-        metrics = MetricsServer(howbelet.usage, is_secure=bool(config.ca))
+        metrics = MetricsServer(howbelet.usage, howbelet.usage_history, is_secure=bool(config.ca))
         server = await serve(
             service, metrics, address=f"{host}:{arguments.port}", config=lambda: client.config
         )

@@ -32,6 +32,7 @@ from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.node.cluster_network import ClusterNetworkWatch
 from h9s.kubelet.node.node_status import NodeStatusManager
 from h9s.kubelet.node.usage import UsageMeter
+from h9s.kubelet.node.usage_history import UsageHistory
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
 from h9s.kubelet.pods.endpoint_withdrawal import ApiEndpointWithdrawals
 from h9s.kubelet.pods.observed import ObservedPod
@@ -136,6 +137,7 @@ class Howbelet:
         self._workers: dict[str, PodWorker] = {}
         #: The usage of the node's containers.
         self.usage = UsageMeter(runtime, self._observed, node_name=settings.node_name, clock=clock)
+        self.usage_history = UsageHistory(runtime, self._observed, clock=clock)
         self._group: asyncio.TaskGroup | None = None
         #: Set from when workers may run.
         self._loaded = asyncio.Event()
@@ -176,6 +178,7 @@ class Howbelet:
             group.create_task(self._run_options.run(), name="volumes")
             group.create_task(self._follow_runtime(), name="runtime events")
             group.create_task(self._resync(), name="resync")
+            group.create_task(self.usage_history.run(), name="usage history")
         raise AssertionError("a howbelet does not end")
 
     async def _load_desired_pods(self, group: asyncio.TaskGroup) -> None:

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Unpack
+from typing import TypeVar, Unpack
 
 import grpc.aio
 
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
 from h9s.api import conditions
-from h9s.api.objects import collection_prefix
+from h9s.api.objects import collection_prefix, object_key
 from h9s.apiserver.auth.attributes import METRICS_GROUP, Attributes
 from h9s.apiserver.auth.authorization import authorize_pod_access
 from h9s.apiserver.commit.object_metadata import NODE
@@ -23,6 +24,7 @@ from h9s.store.protocol import Store
 
 #: How long a howbelet may take; its first measurement takes a second.
 _TIMEOUT_SECONDS = 4.0
+_Answer = TypeVar("_Answer")
 
 
 class MetricsService(Service, api_pb2_grpc.MetricsServicer):
@@ -55,7 +57,9 @@ class MetricsService(Service, api_pb2_grpc.MetricsServicer):
             if not nodes and sees_nodes:
                 raise not_found(NODE, "", request.node_name)
         timeout = min(_TIMEOUT_SECONDS, self.timeout(context))
-        answers = await asyncio.gather(*(self._ask(node, request, timeout) for node in nodes))
+        answers = await asyncio.gather(
+            *(self._ask(node, lambda stub: stub.Usage(request, timeout=timeout)) for node in nodes)
+        )
         response = api_pb2.UsageResponse()
         for node, answer in zip(nodes, answers, strict=True):
             if isinstance(answer, str):
@@ -82,16 +86,45 @@ class MetricsService(Service, api_pb2_grpc.MetricsServicer):
             self.authorizer.authorize(caller, nodes if request.node_name else pods)
         return sees_pods, sees_nodes
 
+    @grpc_method
+    async def UsageHistory(
+        self, request: api_pb2.UsageHistoryRequest, caller: Identity, context: ServicerContext
+    ) -> api_pb2.UsageHistoryResponse:
+        """What one node, or pods on it, have used in the last hour."""
+        decide = partial(self._authorize_history, caller, request)
+        await self.authorizer.confirmed(caller, decide, timeout=self.timeout(context))
+        self._store.require_current()
+        found = self._store.view().get(object_key(NODE, "", request.node_name))
+        if found is None:
+            return api_pb2.UsageHistoryResponse(missing="the node does not exist")
+        timeout = min(_TIMEOUT_SECONDS, self.timeout(context))
+        node = core_pb2.Node.FromString(found.value)
+        answer = await self._ask(node, lambda stub: stub.UsageHistory(request, timeout=timeout))
+        return api_pb2.UsageHistoryResponse(missing=answer) if isinstance(answer, str) else answer
+
+    def _authorize_history(self, caller: Identity, request: api_pb2.UsageHistoryRequest) -> None:
+        if caller.role != ROLE_USER:
+            authorize_pod_access(caller, "measure")
+        elif request.pod_uids:
+            self.authorizer.authorize(
+                caller, Attributes("list", METRICS_GROUP, "pods", namespace=request.namespace)
+            )
+        else:
+            self.authorizer.authorize(
+                caller, Attributes("get", METRICS_GROUP, "nodes", name=request.node_name)
+            )
+
     async def _ask(
-        self, node: core_pb2.Node, request: api_pb2.UsageRequest, timeout: float
-    ) -> api_pb2.UsageResponse | str:
+        self, node: core_pb2.Node, call: Callable[[api_pb2_grpc.MetricsAsyncStub], Awaitable[_Answer]]
+    ) -> _Answer | str:
         """The howbelet's answer, or why there is none."""
         if not conditions.is_true(node.status.conditions, "Ready"):
             return "the node is not ready"
         try:
-            stub = api_pb2_grpc.MetricsStub(self._channels.to(address_of(node)))
-            return await stub.Usage(request, timeout=timeout)
+            return await call(api_pb2_grpc.MetricsStub(self._channels.to(address_of(node))))
         except UnavailableError as error:
             return error.message
         except grpc.aio.AioRpcError as error:
+            if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+                return "its howbelet is too old: upgrade it"
             return f"its howbelet does not answer: {error.details() or error.code().name}"

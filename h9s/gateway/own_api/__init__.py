@@ -12,6 +12,7 @@ from aiohttp import web
 
 from h9s.clock import Clock
 from h9s.gateway.objects.cache import SerializationCache
+from h9s.gateway.own_api import usage
 from h9s.gateway.request import ApiRequest
 
 Handler = Callable[[ApiRequest], Awaitable[web.StreamResponse]]
@@ -20,4 +21,7 @@ Handler = Callable[[ApiRequest], Awaitable[web.StreamResponse]]
 def handlers(cache: SerializationCache, *, clock: Clock) -> dict[str, Handler]:
     """The handler of each of `resources.OWN_RESOURCES`, by its kind. It serves all verbs."""
     del cache, clock
-    return {}
+    return {
+        "NodeUsage": usage.serve,
+        "PodUsage": usage.serve,
+    }

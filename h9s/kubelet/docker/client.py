@@ -30,6 +30,8 @@ _MINIMUM_API_VERSION = (1, 40)
 #: must not block everybody else. Reads are short, and every start of a container waits for several: they
 #: have their own limit.
 _MAX_CHANGES, _MAX_READS = 8, 4
+#: Calls for a container's usage only wait for the engine's next measurement, and must not hold up reads.
+_MAX_STATS = 256
 #: An engine under load may take long to start a container; one that takes longer than this hangs.
 _TIMEOUT_SECONDS = 120
 _BUFFER_BYTES = 1024 * 1024
@@ -206,6 +208,7 @@ class DockerClient:
         self._prefix: str | None = None
         self._changes = asyncio.Semaphore(_MAX_CHANGES)
         self._reads = asyncio.Semaphore(_MAX_READS)
+        self._stats = asyncio.Semaphore(_MAX_STATS)
         self._idle: list[_Streams] = []
         self._exchanges: set[asyncio.Task[Any]] = set()
 
@@ -247,7 +250,7 @@ class DockerClient:
         target = self._target(path, query)
         started = self._clock.monotonic()
         try:
-            limit = self._reads if method == "GET" else self._changes
+            limit = self._stats if operation == "stats" else self._reads if method == "GET" else self._changes
             await limit.acquire()
             exchange = asyncio.create_task(self._exchange(method, target, body), name=f"docker {operation}")
             self._exchanges.add(exchange)

@@ -163,20 +163,19 @@ class DockerRuntime:
         return await self._cache.observe_all()
 
     async def sample(self, container_ids: Sequence[str]) -> dict[str, ContainerSample]:
-        """Read usage from the kernel's cgroup files where they are accessible, else ask the engine. The
-        engine is asked for one container after the other, since each answer takes it up to two seconds."""
+        """Read usage from the kernel's cgroup files where they are accessible, else ask the engine. It
+        is asked for all containers at once, since each answer waits a second for its next measurement."""
         process_ids = {
             container_id: inspection.process_id
             for container_id in container_ids
             if (inspection := self._cache.get(container_id)) is not None
         }
         found = await asyncio.to_thread(self._control_groups.samples, process_ids)
-        for container_id in container_ids:
-            if container_id not in found:
-                sample = await self._ask_for_sample(container_id)
-                if sample is not None:
-                    found[container_id] = sample
-        return found
+        rest = [container_id for container_id in container_ids if container_id not in found]
+        answers = await asyncio.gather(*map(self._ask_for_sample, rest))
+        return found | {
+            each: sample for each, sample in zip(rest, answers, strict=True) if sample is not None
+        }
 
     async def _ask_for_sample(self, container_id: str) -> ContainerSample | None:
         try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
@@ -11,6 +12,7 @@ from typing import NamedTuple
 from h9s.kubelet.runtime import ContainerSample
 
 _PROC = Path("/proc")
+_MAX_STAT_BYTES = 4096
 
 
 class Process(NamedTuple):
@@ -29,7 +31,9 @@ def processes(proc: Path = _PROC) -> list[Process]:
     for entry in os.scandir(proc):
         if entry.name.isdecimal():
             try:
-                text = Path(entry.path, "stat").read_text(encoding="utf-8", errors="replace")
+                # Without a Path and a text file, which would take longer than the reading.
+                with io.FileIO(f"{entry.path}/stat") as file:
+                    text = file.read(_MAX_STAT_BYTES).decode(errors="replace")
             except OSError:
                 continue
             found.append(parse_stat(text))

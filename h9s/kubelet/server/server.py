@@ -35,6 +35,7 @@ from h9s.errors import (
     UsageError,
 )
 from h9s.kubelet.node.usage import UsageMeter
+from h9s.kubelet.node.usage_history import UsageHistory
 from h9s.kubelet.pods.desired_pods import DesiredPods
 from h9s.kubelet.pods.observed import ObservedContainer, State
 from h9s.kubelet.runtime import (
@@ -230,9 +231,10 @@ class PodsServer(api_pb2_grpc.PodsServicer):
 class MetricsServer(api_pb2_grpc.MetricsServicer):
     """The Metrics service of one node."""
 
-    def __init__(self, meter: UsageMeter, *, is_secure: bool) -> None:
+    def __init__(self, meter: UsageMeter, history: UsageHistory, *, is_secure: bool) -> None:
         """`is_secure`: as with `PodsServer`."""
         self._meter = meter
+        self._history = history
         self._is_secure = is_secure
 
     async def Usage(self, request: api_pb2.UsageRequest, context: _Context) -> api_pb2.UsageResponse:
@@ -241,6 +243,17 @@ class MetricsServer(api_pb2_grpc.MetricsServicer):
             if self._is_secure:
                 _require_replica(context)
             return await self._meter.usage(request.namespace)
+        except H9sError as error:
+            return await _abort(context, error)
+
+    async def UsageHistory(
+        self, request: api_pb2.UsageHistoryRequest, context: _Context
+    ) -> api_pb2.UsageHistoryResponse:
+        """The last hour's usage of this node, or of pods on it."""
+        try:
+            if self._is_secure:
+                _require_replica(context)
+            return await self._history.read(request)
         except H9sError as error:
             return await _abort(context, error)
 

@@ -118,6 +118,10 @@ def test_top(kubectl):
     row = re.compile(r"(n\d) +\d+m +\d+% +[1-9]\d*Mi")
     until(lambda: sorted(row.findall(kubectl("top node --no-headers"))) == ["n1", "n2"])
     assert "n2" not in kubectl("top node n1")
+    until(
+        lambda: re.search(rf"{name} +\d+m +\d+m +\d+Mi +\d+Mi +\d+[sm]", kubectl("get podusages -l app=web"))
+    )
+    assert "thousandths of a core" in kubectl("explain nodeusages.cpuMillis")
 
 
 @case("cluster-info")

@@ -73,7 +73,7 @@ def test_no_certificate_replaces_a_join_token():
 def test_a_viewer_changes_nothing_and_reads_no_secret():
     calls = beyond_every_user("viewer")
     assert Call(page.NAMESPACED, "pods", "list") in calls
-    assert {call.action for call in calls} - READS == {"Logs", "Usage"}
+    assert {call.action for call in calls} - READS == {"Logs", "Usage", "UsageHistory"}
     targets = {call.target for call in calls}
     assert not targets & {"secrets", "Secret", "JoinToken", "*"}
     assert not [each for each in targets if each.endswith(("/exec", "/attach", "/portforward", "/proxy"))]

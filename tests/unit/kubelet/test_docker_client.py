@@ -11,7 +11,15 @@ import pytest
 
 from h9s.clock import SystemClock
 from h9s.kubelet.docker.client import DockerClient, Response
-from h9s.kubelet.runtime import ExecOutput, GoneError, RuntimeFailureError, RuntimeUnavailableError
+from h9s.kubelet.docker.labels import Owner
+from h9s.kubelet.docker.runtime import DockerRuntime
+from h9s.kubelet.runtime import (
+    ContainerSample,
+    ExecOutput,
+    GoneError,
+    RuntimeFailureError,
+    RuntimeUnavailableError,
+)
 from tests.stream_server import StreamServer
 
 STDOUT, STDERR, SYSTEM_ERROR = 1, 2, 3
@@ -160,6 +168,21 @@ async def test_reads_do_not_wait_for_changes_and_both_are_bounded(engine, client
     await calls
     assert (len(engine.requests), engine.most_at_once) == (100, 12)
     assert engine.connections <= 13
+
+
+async def test_the_usage_of_all_containers_is_asked_for_at_once_and_holds_up_no_read(engine, client):
+    used = {"cpu_stats": {"cpu_usage": {"total_usage": 7}}, "memory_stats": {"usage": 70}}
+    engine.answers = [(200, {}, json.dumps(used).encode())] * 31
+    engine.may_answer.clear()
+    runtime = DockerRuntime(client, owner=Owner("c1", "n1"), clock=SystemClock())
+    calls = asyncio.gather(runtime.sample([f"c{number}" for number in range(30)]), inspect(client, 1))
+    try:
+        async with asyncio.timeout(30):
+            while len(engine.requests) < 31:
+                await asyncio.sleep(0.001)
+    finally:
+        engine.may_answer.set()
+    assert list((await calls)[0].values()) == [ContainerSample(7, 70)] * 30
 
 
 async def test_a_call_continues_when_its_caller_is_cancelled(engine, client):

@@ -123,7 +123,7 @@ async def test_a_restarted_howbelet_touches_nothing_that_is_as_it_should_be(tmp_
         node.runtime.operations.clear()
         await node.start()
         await asyncio.sleep(25)
-        assert set(node.runtime.operations) == {"prepare", "observe", "observe_all"}
+        assert set(node.runtime.operations) == {"prepare", "observe", "observe_all", "sample"}
         assert node.api.objects.revision == before
 
 

@@ -37,6 +37,8 @@ kinds:
   PersistentVolumeClaim: A request for storage, which pods mount once a volume is bound to it.
   Pod: One or more containers that run together on a node and share an address and volumes.
   PodDisruptionBudget: Limits how many of a set of pods may be evicted at a time.
+  NodeUsage: The CPU and memory that a node's machine has used in the last hour.
+  PodUsage: The CPU and memory that the containers of a pod have used in the last hour.
   PodMetrics: The CPU and memory that the containers of a pod use now.
   PodTemplate: A stored template for pods.
   PriorityClass: Gives a name to a priority of pods.

@@ -5,3 +5,21 @@
 
 Change:
   type: [string, "LIST, SYNCED, CHANGE, BOOKMARK or ERROR."]
+
+NodeUsage:
+  metadata: [meta.ObjectMeta, "The name and the labels of the node."]
+  intervalSeconds: &usageInterval [int32, "The usual time between two points; 0 if the node did not answer."]
+  times: &usageTimes ["[]int64", "The time of each point, in seconds since 1970, the oldest first."]
+  cpuMillis: &usageCpu ["[]double", "For each point, the average CPU usage since the point before, in thousandths of a core."]
+  memoryBytes: &usageMemory ["[]int64", "For each point, the memory in use, without caches that can be dropped."]
+
+PodUsage:
+  metadata: [meta.ObjectMeta, "The name, the namespace and the labels of the pod."]
+  intervalSeconds: *usageInterval
+  containers: ["[]ContainerUsage", "The containers that have run in the last hour."]
+
+ContainerUsage:
+  name: [string, "The name of the container."]
+  times: *usageTimes
+  cpuMillis: *usageCpu
+  memoryBytes: *usageMemory

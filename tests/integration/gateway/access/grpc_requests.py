@@ -71,6 +71,7 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "ReviewAccess, for another user": {**_ACCESS, "user": {"username": NAME}},
     "ServerReflectionInfo": {"list_services": ""},
     "Usage": {"namespace": NAMESPACE},
+    "UsageHistory": {"node_name": NAME, "namespace": NAMESPACE, "pod_uids": ["uid"]},
 }
 _STREAMS = ("Logs", "Exec", "Attach", "PortForward")
 #: The pod waits for a node, and its Node has no address. So these fail after they were allowed.

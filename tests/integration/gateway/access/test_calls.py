@@ -125,9 +125,10 @@ async def howbelet_address(tmp_path):
     address = f"127.0.0.1:{free_ports(1)[0]}"
     config = ClientConfig((address,), CA.certificate, own.certificate, own.key)
     meter = AsyncMock(**{"usage.return_value": api_pb2.UsageResponse()})
+    history = AsyncMock(**{"read.return_value": api_pb2.UsageHistoryResponse()})
     server = await howbelet.serve(
         howbelet.PodsServer(desired, AsyncMock(), clock=CLOCK, is_secure=True),
-        howbelet.MetricsServer(meter, is_secure=True),
+        howbelet.MetricsServer(meter, history, is_secure=True),
         address=address,
         config=lambda: config,
     )
