@@ -1,0 +1,62 @@
+// What the user may do, so that the page offers only that. The apiservers still decide each request.
+
+import { request } from "../core/api.js";
+import { redraw } from "../core/dom.js";
+import { session } from "../core/session.js";
+
+const API = "/apis/authorization.k8s.io/v1";
+const FRESH_MS = 30_000;
+const RETRY_MS = 3000;
+let known = { token: null, answers: new Map() };
+
+/**
+ * Whether the user may do `verb` to a resource, which needs `group`, `plural` and `namespaced`. It is undefined
+ * until the answer is there; then the page redraws. Cheap enough for each redraw.
+ *
+ * `may("create", RESOURCES.get("Pod"), {namespace, name, subresource: "exec"})`
+ */
+export function may(verb, { group, plural, namespaced }, { namespace, name, subresource } = {}) {
+  if (namespaced && namespace) {
+    const rules = remembered(`rules ${namespace}`, () => review("SelfSubjectRulesReview", { namespace }));
+    if (!rules) return undefined;
+    if (rules.resourceRules?.some((rule) => allows(rule, verb, group, plural, subresource, name))) return true;
+    if (!rules.incomplete) return false;
+  }
+  // The rules of a namespace do not say which of them hold outside it.
+  const resourceAttributes = { verb, group, resource: plural, subresource, name, namespace: namespaced ? namespace : "" };
+  const ask = () => review("SelfSubjectAccessReview", { resourceAttributes });
+  return remembered(JSON.stringify(resourceAttributes), ask)?.allowed;
+}
+
+/** Like `may`, for one object. */
+export const mayOn = (verb, resource, { metadata }, subresource) =>
+  may(verb, resource, { namespace: metadata.namespace, name: metadata.name, subresource });
+
+function allows({ verbs, apiGroups, resources, resourceNames }, verb, group, plural, subresource, name) {
+  const has = (list, ...values) => ["*", ...values].some((value) => list?.includes(value));
+  const spellings = subresource ? [`${plural}/${subresource}`, `*/${subresource}`] : [plural];
+  const isNamed = !resourceNames?.length || resourceNames.includes(name);
+  return has(verbs, verb) && has(apiGroups, group) && has(resources, ...spellings) && isNamed;
+}
+
+async function review(kind, spec) {
+  const body = { apiVersion: "authorization.k8s.io/v1", kind, spec };
+  return (await request(`${API}/${kind.toLowerCase()}s`, { method: "POST", body })).status;
+}
+
+/** The last answer. An old one is asked for again. After a failure, which the page reports elsewhere, it stays. */
+function remembered(key, ask) {
+  if (known.token !== session.token) known = { token: session.token, answers: new Map() };
+  if (!known.answers.has(key)) known.answers.set(key, { value: undefined, askAt: 0 });
+  const answer = known.answers.get(key);
+  if (performance.now() >= answer.askAt) {
+    answer.askAt = Infinity;
+    ask()
+      .then(
+        (value) => Object.assign(answer, { value, askAt: performance.now() + FRESH_MS }),
+        () => (answer.askAt = performance.now() + RETRY_MS),
+      )
+      .finally(redraw);
+  }
+  return answer.value;
+}
