@@ -97,7 +97,8 @@ class Validity:
 
     #: In seconds since 1970.
     expires_at: float
-    #: The objects that must exist: (kind, namespace, name, uid). The first is the User or ServiceAccount.
+    #: The objects that must exist: (kind, namespace, name, uid). The first is the User or ServiceAccount;
+    #: an administrator has none. The last one of a session is its Lease.
     objects: tuple[tuple[str, str, str, str], ...]
 
 
@@ -123,8 +124,13 @@ class Identity:
     impersonator: Identity | None = field(default=None, compare=False, repr=False)
     #: The permissions that the impersonator needs for that, as the fields of `Attributes`.
     impersonation: tuple[tuple[str, ...], ...] = field(default=(), compare=False, repr=False)
-    #: What ends a user's credential. None for the fixed roles.
+    #: What ends a user's credential. None for the certificates of the fixed roles.
     validity: Validity | None = field(default=None, compare=False, repr=False)
+
+    @property
+    def is_revocable(self) -> bool:
+        """Whether its calls may have to end while they run: those of users, and of sessions."""
+        return self.role == ROLE_USER or self.validity is not None
 
     @classmethod
     def of_certificate(cls, certificate_pem: bytes) -> Identity:

@@ -98,6 +98,8 @@ _FOR_FIXED_ROLES: dict[str, tuple[str, _Decision]] = {
         ("AnnounceGateway", "IssueFrontProxyCertificate"),
         ("to be a gateway", authorization.authorize_announcement),
     ),
+    **dict.fromkeys(("SignIn", "SignOut"), ("to be a gateway", authorization.authorize_browser_call)),
+    "CreateSignInLink": ("to be a user or an administrator", authorization.authorize_sign_in_link),
 }
 #: For each of `OWN_RESOURCES`: the permissions that the calls of its handler need.
 _OWN_PERMISSIONS: dict[str, tuple[Attributes, ...]] = {

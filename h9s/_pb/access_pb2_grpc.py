@@ -451,3 +451,167 @@ class Access(object):
             timeout,
             metadata,
             _registered_method=True)
+
+
+class SessionsStub(object):
+    """Signing in to the web page. The leader answers.
+    """
+
+    def __init__(self, channel):
+        """Constructor.
+
+        Args:
+            channel: A grpc.Channel.
+        """
+        self.CreateSignInLink = channel.unary_unary(
+                '/h9s.v1.Sessions/CreateSignInLink',
+                request_serializer=h9s_dot_v1_dot_access__pb2.CreateSignInLinkRequest.SerializeToString,
+                response_deserializer=h9s_dot_v1_dot_access__pb2.CreateSignInLinkResponse.FromString,
+                _registered_method=True)
+        self.SignIn = channel.unary_unary(
+                '/h9s.v1.Sessions/SignIn',
+                request_serializer=h9s_dot_v1_dot_access__pb2.SignInRequest.SerializeToString,
+                response_deserializer=h9s_dot_v1_dot_access__pb2.SignInResponse.FromString,
+                _registered_method=True)
+        self.SignOut = channel.unary_unary(
+                '/h9s.v1.Sessions/SignOut',
+                request_serializer=h9s_dot_v1_dot_access__pb2.SignOutRequest.SerializeToString,
+                response_deserializer=h9s_dot_v1_dot_access__pb2.SignOutResponse.FromString,
+                _registered_method=True)
+
+
+class SessionsServicer(object):
+    """Signing in to the web page. The leader answers.
+    """
+
+    def CreateSignInLink(self, request, context):
+        """A link that starts one session with the caller's rights. Needs the certificate of an administrator or user.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SignIn(self, request, context):
+        """Uses up a link, and returns the token of its session. Gateways only.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SignOut(self, request, context):
+        """Ends the session of a token, if it has one. Gateways only.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+
+def add_SessionsServicer_to_server(servicer, server):
+    rpc_method_handlers = {
+            'CreateSignInLink': grpc.unary_unary_rpc_method_handler(
+                    servicer.CreateSignInLink,
+                    request_deserializer=h9s_dot_v1_dot_access__pb2.CreateSignInLinkRequest.FromString,
+                    response_serializer=h9s_dot_v1_dot_access__pb2.CreateSignInLinkResponse.SerializeToString,
+            ),
+            'SignIn': grpc.unary_unary_rpc_method_handler(
+                    servicer.SignIn,
+                    request_deserializer=h9s_dot_v1_dot_access__pb2.SignInRequest.FromString,
+                    response_serializer=h9s_dot_v1_dot_access__pb2.SignInResponse.SerializeToString,
+            ),
+            'SignOut': grpc.unary_unary_rpc_method_handler(
+                    servicer.SignOut,
+                    request_deserializer=h9s_dot_v1_dot_access__pb2.SignOutRequest.FromString,
+                    response_serializer=h9s_dot_v1_dot_access__pb2.SignOutResponse.SerializeToString,
+            ),
+    }
+    generic_handler = grpc.method_handlers_generic_handler(
+            'h9s.v1.Sessions', rpc_method_handlers)
+    server.add_generic_rpc_handlers((generic_handler,))
+    server.add_registered_method_handlers('h9s.v1.Sessions', rpc_method_handlers)
+
+
+ # This class is part of an EXPERIMENTAL API.
+class Sessions(object):
+    """Signing in to the web page. The leader answers.
+    """
+
+    @staticmethod
+    def CreateSignInLink(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/h9s.v1.Sessions/CreateSignInLink',
+            h9s_dot_v1_dot_access__pb2.CreateSignInLinkRequest.SerializeToString,
+            h9s_dot_v1_dot_access__pb2.CreateSignInLinkResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SignIn(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/h9s.v1.Sessions/SignIn',
+            h9s_dot_v1_dot_access__pb2.SignInRequest.SerializeToString,
+            h9s_dot_v1_dot_access__pb2.SignInResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SignOut(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/h9s.v1.Sessions/SignOut',
+            h9s_dot_v1_dot_access__pb2.SignOutRequest.SerializeToString,
+            h9s_dot_v1_dot_access__pb2.SignOutResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)

@@ -152,3 +152,58 @@ class AccessServicer(metaclass=_abc_1.ABCMeta):
         """The certificate with which a gateway names users to the services of APIServices. Gateways only."""
 
 def add_AccessServicer_to_server(servicer: AccessServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
+
+class SessionsStub:
+    """Signing in to the web page. The leader answers."""
+
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> SessionsAsyncStub: ...
+    CreateSignInLink: _grpc.UnaryUnaryMultiCallable[_access_pb2.CreateSignInLinkRequest, _access_pb2.CreateSignInLinkResponse]
+    """A link that starts one session with the caller's rights. Needs the certificate of an administrator or user."""
+    SignIn: _grpc.UnaryUnaryMultiCallable[_access_pb2.SignInRequest, _access_pb2.SignInResponse]
+    """Uses up a link, and returns the token of its session. Gateways only."""
+    SignOut: _grpc.UnaryUnaryMultiCallable[_access_pb2.SignOutRequest, _access_pb2.SignOutResponse]
+    """Ends the session of a token, if it has one. Gateways only."""
+
+@_typing.type_check_only
+class SessionsAsyncStub(SessionsStub):
+    """Signing in to the web page. The leader answers."""
+
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    CreateSignInLink: _aio.UnaryUnaryMultiCallable[_access_pb2.CreateSignInLinkRequest, _access_pb2.CreateSignInLinkResponse]  # type: ignore[assignment]
+    """A link that starts one session with the caller's rights. Needs the certificate of an administrator or user."""
+    SignIn: _aio.UnaryUnaryMultiCallable[_access_pb2.SignInRequest, _access_pb2.SignInResponse]  # type: ignore[assignment]
+    """Uses up a link, and returns the token of its session. Gateways only."""
+    SignOut: _aio.UnaryUnaryMultiCallable[_access_pb2.SignOutRequest, _access_pb2.SignOutResponse]  # type: ignore[assignment]
+    """Ends the session of a token, if it has one. Gateways only."""
+
+class SessionsServicer(metaclass=_abc_1.ABCMeta):
+    """Signing in to the web page. The leader answers."""
+
+    @_abc_1.abstractmethod
+    def CreateSignInLink(
+        self,
+        request: _access_pb2.CreateSignInLinkRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_access_pb2.CreateSignInLinkResponse, _abc.Awaitable[_access_pb2.CreateSignInLinkResponse]]:
+        """A link that starts one session with the caller's rights. Needs the certificate of an administrator or user."""
+
+    @_abc_1.abstractmethod
+    def SignIn(
+        self,
+        request: _access_pb2.SignInRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_access_pb2.SignInResponse, _abc.Awaitable[_access_pb2.SignInResponse]]:
+        """Uses up a link, and returns the token of its session. Gateways only."""
+
+    @_abc_1.abstractmethod
+    def SignOut(
+        self,
+        request: _access_pb2.SignOutRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_access_pb2.SignOutResponse, _abc.Awaitable[_access_pb2.SignOutResponse]]:
+        """Ends the session of a token, if it has one. Gateways only."""
+
+def add_SessionsServicer_to_server(servicer: SessionsServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -37,6 +37,7 @@ from h9s.apiserver.auth.authentication import Authenticator
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.auth.credentials import Credentials
 from h9s.apiserver.auth.server_certificate import Pki, ServerIdentity
+from h9s.apiserver.auth.sessions import Sessions
 from h9s.apiserver.auth.tokens import Tokens
 from h9s.apiserver.auth.users import Users
 from h9s.apiserver.commit.committer import Committer, PipelinedStore
@@ -61,6 +62,7 @@ from h9s.apiserver.rpc.nodes import NodesService
 from h9s.apiserver.rpc.objects import ObjectsService
 from h9s.apiserver.rpc.pods import EvictionsService, PodsService
 from h9s.apiserver.rpc.proxies import ProxiesService
+from h9s.apiserver.rpc.sessions import SessionsService
 from h9s.apiserver.secret_encryption import SecretEncryption, SecretKey
 from h9s.apiserver.settings import Settings
 from h9s.apiserver.system_objects.address_repair import AddressRepair
@@ -102,7 +104,7 @@ _NETWORK = network_pb2.DESCRIPTOR.services_by_name
 _CLUSTER = cluster_pb2.DESCRIPTOR.services_by_name
 #: What an apiserver serves on its API port.
 SERVICES = (
-    access_pb2.DESCRIPTOR.services_by_name["Access"].full_name,
+    *(service.full_name for service in access_pb2.DESCRIPTOR.services_by_name.values()),
     *(service.full_name for service in (*_API.values(), *_HISTORY.values(), *_NETWORK.values())),
     *(_CLUSTER[name].full_name for name in ("Cluster", "Members")),
     extensions_pb2.DESCRIPTOR.services_by_name["CustomResources"].full_name,
@@ -167,6 +169,10 @@ class ApiServer:
             ),
             tokens=self._tokens,
         )
+        self._users = Users(store, encryption=self._encryption, clock=clock)
+        self._sessions = Sessions(
+            store, committer=self._committer, tokens=self._tokens, users=self._users, clock=clock, rng=rng
+        )
         self._hub = WatchHub(store, bookmark_seconds=timings.bookmark_ms / 1000, encryption=self._encryption)
         #: Connections to the other replicas.
         self._replicas = GrpcTransport(self._channels.config)
@@ -219,6 +225,7 @@ class ApiServer:
                 tasks.create_task(self._identity.run(), name="certificates")
                 tasks.create_task(self._keep_system_objects(), name="system-objects")
                 tasks.create_task(AddressRepair(self._store, self._committer).run(), name="addresses")
+                tasks.create_task(self._sessions.run(), name="sessions")
         finally:
             await asyncio.gather(*(server.stop(grace=_STOP_GRACE_SECONDS) for server in servers))
             await self._workers.close()
@@ -271,8 +278,7 @@ class ApiServer:
     def _services(self) -> list[tuple[Callable[[Any, grpc.aio.Server], None], object]]:
         """The services, each with the function that adds it to a server."""
         timings = self._settings.timings
-        tokens = self._tokens
-        users = Users(self._store, encryption=self._encryption, clock=self._clock)
+        tokens, users = self._tokens, self._users
         authenticator = Authenticator(
             users=users, tokens=tokens, authorizer=self._authorizer, clock=self._clock
         )
@@ -326,6 +332,7 @@ class ApiServer:
         access = AccessService(self._store, credentials=credentials, tokens=tokens, users=users, **common)
         return [
             (access_pb2_grpc.add_AccessServicer_to_server, access),
+            (access_pb2_grpc.add_SessionsServicer_to_server, SessionsService(self._sessions, **common)),
             (cluster_pb2_grpc.add_MembersServicer_to_server, members),
             (api_pb2_grpc.add_ObjectsServicer_to_server, objects),
             (api_pb2_grpc.add_NodesServicer_to_server, nodes),

@@ -73,6 +73,7 @@ _SECTIONS: dict[str, dict[str, str]] = {
         "explain": "Show the fields of a kind and their types",
         "config": "Show the configuration in use, choose clusters and namespaces",
         "kubeconfig": "Print a kubeconfig for kubectl and Helm",
+        "web": "Print a link that signs you in to the web page",
         "completion": "Print the completion script of a shell",
         "version": "Print the versions of client and cluster",
     },

@@ -23,6 +23,7 @@ from h9s.client.proxies import Proxies
 from h9s.client.results import Listing, WatchBatch, decode_batch, decode_mixed_batch, decode_object
 from h9s.client.retry import DEFAULT_POLICY, RequestIds, RetryPolicy
 from h9s.client.servers import Servers
+from h9s.client.sessions import Sessions
 from h9s.client.stored_objects import StoredObjects
 from h9s.client.transport import CallObserver, Duplex, Transport
 from h9s.clock import Clock
@@ -86,6 +87,8 @@ class Client:
         self.certificates = Certificates(self._calls)
         #: Credentials of users, tokens, and questions about permissions.
         self.access = Access(self._calls)
+        #: Sign-in links for the web page.
+        self.sessions = Sessions(self._calls)
 
     async def __aenter__(self) -> Self:
         return self

@@ -131,6 +131,13 @@ REVIEW_RULES = Method(
     "/h9s.v1.Access/ReviewRules", access_pb2.ReviewRulesRequest, access_pb2.ReviewRulesResponse
 )
 DISCOVER = Method("/h9s.v1.Access/Discover", access_pb2.DiscoverRequest, access_pb2.DiscoverResponse)
+CREATE_SIGN_IN_LINK = Method(
+    "/h9s.v1.Sessions/CreateSignInLink",
+    access_pb2.CreateSignInLinkRequest,
+    access_pb2.CreateSignInLinkResponse,
+)
+SIGN_IN = Method("/h9s.v1.Sessions/SignIn", access_pb2.SignInRequest, access_pb2.SignInResponse)
+SIGN_OUT = Method("/h9s.v1.Sessions/SignOut", access_pb2.SignOutRequest, access_pb2.SignOutResponse)
 
 #: The key of a serialized Delegation in a call's metadata. Apiservers before feature level 5 ignore it.
 DELEGATION_KEY = "h9s-delegation-bin"

@@ -52,14 +52,14 @@ def delegation_of(http: web.BaseRequest, holder: Identity | None) -> Delegation:
     For `OWN_RESOURCES` it has no RequestInfo, so the apiservers check each call as they check howbectl's.
     """
     if holder is None:
-        delegation = Delegation(token=_token(http))
+        delegation = Delegation(token=bearer_token(http))
     else:
         delegation = Delegation(name=holder.name, role=holder.role, uid=holder.uid)
         if holder.validity is not None:
             delegation.expires_at_seconds = int(holder.validity.expires_at)
     if any(name.lower().startswith("impersonate-") for name in http.headers):
         delegation.impersonate.CopyFrom(_impersonated(http))
-    _describe(delegation.request, http)
+    describe(delegation.request, http)
     info = delegation.request
     if measured := _MEASURED.get((info.api_group, info.resource)):
         info.api_group, info.api_version, info.resource = "metrics.k8s.io", "v1beta1", measured
@@ -117,7 +117,8 @@ def _built_in_resource(info: RequestInfo) -> Resource | None:
     return RESOURCES.get((f"{info.api_group}/{info.api_version}".removeprefix("/"), info.resource))
 
 
-def _token(http: web.BaseRequest) -> str:
+def bearer_token(http: web.BaseRequest) -> str:
+    """The request's token, not yet verified. Raises StatusError if it has none."""
     scheme, _, token = http.headers.get("Authorization", "").strip().partition(" ")
     token = token.strip() if scheme.lower() == "bearer" else _websocket_token(http)
     if not token:
@@ -172,7 +173,7 @@ def _impersonated(http: web.BaseRequest) -> UserInfo:
     return user
 
 
-def _describe(info: RequestInfo, http: web.BaseRequest) -> None:
+def describe(info: RequestInfo, http: web.BaseRequest) -> None:
     """Fill in what the request asks for. It depends only on method and URL, whether or not they exist."""
     method = http.method
     info.source_address = http.remote or ""

@@ -33,20 +33,20 @@ def send_continue(http: web.BaseRequest) -> None:
         http.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
 
 
-async def read_body(http: web.BaseRequest) -> bytes:
+async def read_body(http: web.BaseRequest, *, limit: int = MAX_BODY_BYTES) -> bytes:
     """The whole body. Raises StatusError if it is too large, too slow, compressed or broken."""
     if not http.body_exists:
         return b""
     if (encoding := http.headers.get("Content-Encoding", "identity")) != "identity":
         raise StatusError(415, "UnsupportedMediaType", f"a body cannot have Content-Encoding {encoding!r}")
-    _require_size(http.content_length or 0)
+    _require_size(http.content_length or 0, limit)
     body = bytearray()
     try:
         send_continue(http)
         async with time_limit(BODY_SECONDS):
             while chunk := await http.content.readany():
                 body += chunk
-                _require_size(len(body))
+                _require_size(len(body), limit)
     except TimeoutError:
         raise StatusError(504, "Timeout", f"the body did not arrive within {BODY_SECONDS:g} s") from None
     except (HttpProcessingError, web.RequestPayloadError) as error:
@@ -74,11 +74,9 @@ def parse_yaml(body: bytes) -> Parsed:
         raise bad_request(f"the body cannot be read as YAML: {error}") from error
 
 
-def _require_size(size: int) -> None:
-    if size > MAX_BODY_BYTES:
-        raise StatusError(
-            413, "RequestEntityTooLarge", f"Request entity too large: limit is {MAX_BODY_BYTES}"
-        )
+def _require_size(size: int, limit: int) -> None:
+    if size > limit:
+        raise StatusError(413, "RequestEntityTooLarge", f"Request entity too large: limit is {limit}")
 
 
 def _text(body: bytes) -> str:

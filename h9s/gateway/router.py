@@ -46,7 +46,7 @@ class Router:
 
     def __init__(self, client: Client, *, clock: Clock) -> None:
         self._client = client
-        self._page = Page()
+        self._page = Page(client)
         cache = SerializationCache()
         self._definitions = Definitions(client, on_outdated=cache.forget)
         #: Whoever serves requests runs it too.

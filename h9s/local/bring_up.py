@@ -11,11 +11,12 @@ from h9s._pb import network_pb2
 from h9s.api import cluster_network
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests.codec import load_manifests
+from h9s.api.sessions import sign_in_link
 from h9s.client import operations
 from h9s.client.client import Client
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
-from h9s.errors import AlreadyExistsError, NotFoundError, TimeoutExpiredError, UsageError
+from h9s.errors import AlreadyExistsError, NotFoundError, TimeoutExpiredError, UnsupportedError, UsageError
 from h9s.local.configuration import write_configuration, write_gateways
 from h9s.local.images.engine import EngineError, engine_version, ensure_images
 from h9s.local.images.recipes import HELLO, HELLO_IMAGE
@@ -63,6 +64,8 @@ class Running:
     choice: RuntimeChoice
     leader_id: str
     answers: tuple[PodAnswer, ...]
+    #: For the administrator. Empty if apiservers of an older version run.
+    sign_in_link: str = ""
 
 
 def open_client(layout: Layout, *, name: str = "local") -> Client:
@@ -116,7 +119,15 @@ async def bring_up(
         async with open_client(cluster.layout, name="up") as client:
             leader_id = await _await_cluster(cluster, client, progress)
             answers = await _await_example(cluster, client, progress, first=example)
-    return Running(cluster, choice, leader_id, answers)
+            link = await _sign_in_link(cluster.layout, client)
+    return Running(cluster, choice, leader_id, answers, link)
+
+
+async def _sign_in_link(layout: Layout, client: Client) -> str:
+    try:
+        return sign_in_link(layout.local_api_address, (await client.sessions.create_link()).code)
+    except UnsupportedError:
+        return ""
 
 
 def _require_programs(cluster: LocalCluster) -> None:

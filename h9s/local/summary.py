@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from h9s.api.sessions import CA_NOTE, LINK_NOTE, page_url
 from h9s.local.bring_up import Running
 from h9s.local.layout import HOST, REPLICA_IDS, Layout
 from h9s.local.manager import Stopped
@@ -31,10 +32,19 @@ def up_summary(running: Running, *, is_default: bool, on_path: bool, has_context
         *_ingress_lines(running),
         f"  logs         {layout.log_dir}",
         "",
+        *_web_page_lines(running),
+        "",
         "try next:",
     ]
     lines += [f"  {command}" for command in _suggestions(running, is_default, on_path, has_context)]
     return "\n".join(lines)
+
+
+def _web_page_lines(running: Running) -> list[str]:
+    if not running.sign_in_link:
+        url = page_url(running.cluster.layout.local_api_address)
+        return ["web page:", f"  {url}", "  no sign-in link: an older version runs; `h9s down` stops it"]
+    return ["web page:", f"  {running.sign_in_link}", f"  {LINK_NOTE}", f"  {CA_NOTE}"]
 
 
 def _ingress_lines(running: Running) -> list[str]:

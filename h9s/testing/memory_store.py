@@ -7,9 +7,9 @@ from collections.abc import Callable
 from typing import TypeAlias, TypeVar
 
 from h9s._pb import cluster_pb2, log_pb2
-from h9s.api.kinds import ALL_KINDS_LEVEL
 from h9s.clock import Clock, wall_ms
 from h9s.errors import H9sError, NotLeaderError
+from h9s.raft.members.feature_levels import FEATURE_LEVEL
 from h9s.store.history_view import HistoryView
 from h9s.store.model import Change, Outcome
 from h9s.store.protocol import Leadership, View
@@ -152,7 +152,7 @@ class MemoryStore:
         return outcomes
 
     def cluster_level(self) -> int:
-        return ALL_KINDS_LEVEL
+        return FEATURE_LEVEL
 
     def leadership(self) -> Leadership:
         return self._leadership

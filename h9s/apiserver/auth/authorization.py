@@ -39,7 +39,7 @@ from h9s.api.kinds import ADMISSION_GROUP, KINDS, RBAC_GROUP, ApiObject, CustomK
 from h9s.api.pods import referenced_config_maps, referenced_secrets
 from h9s.api.upgrades import NAMESPACE, UPGRADE, is_upgrade_order
 from h9s.api.virtual_ips import LEASE_PREFIX
-from h9s.apiserver.auth.authentication import SYSTEM
+from h9s.apiserver.auth.authentication import SYSTEM, USER_ROLES
 from h9s.apiserver.auth.component_permissions import permissions_of
 from h9s.errors import ForbiddenError
 from h9s.pki import ROLE_ADMIN, ROLE_COMPONENT, ROLE_GATEWAY, ROLE_NODE, ROLE_REPLICA, ROLE_USER, Identity
@@ -79,6 +79,20 @@ def authorize_announcement(caller: Identity) -> None:
     """AnnounceGateway: the announced address gets requests for the API."""
     if caller.role != ROLE_GATEWAY:
         raise forbidden(caller, "announce a gateway")
+
+
+def authorize_sign_in_link(caller: Identity) -> None:
+    """CreateSignInLink: for the owner of the certificate, and for nobody else."""
+    if caller.impersonator is not None:
+        raise forbidden(caller.impersonator, "make a sign-in link for a user whom it impersonates")
+    if caller.role not in USER_ROLES:
+        raise forbidden(caller, "make a sign-in link: only administrators and users sign in")
+
+
+def authorize_browser_call(caller: Identity) -> None:
+    """SignIn and SignOut: the audit log believes what the caller says about the browser."""
+    if caller.role != ROLE_GATEWAY:
+        raise forbidden(caller, "sign others in or out: it is no gateway")
 
 
 def authorize_renewal(caller: Identity, holder: Identity) -> None:

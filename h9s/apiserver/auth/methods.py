@@ -45,6 +45,8 @@ METHODS = {
     ),
     "IssueCertificate": Method(through_gateways=False),
     "IssueFrontProxyCertificate": Method(for_gateways=True, through_gateways=False),
+    "CreateSignInLink": Method(through_gateways=False),
+    **dict.fromkeys(("SignIn", "SignOut"), Method(for_gateways=True, through_gateways=False)),
     "Status": Method(_own("get", "clusterstatus"), for_gateways=True),
     "Backup": Method(_own("create", "backups"), through_gateways=False),
     "CreateJoinToken": Method(_own("create", "jointokens"), through_gateways=False),

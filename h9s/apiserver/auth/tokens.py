@@ -29,6 +29,9 @@ SERVICE_ACCOUNT_PREFIX = "system:serviceaccount:"
 
 _ALGORITHM = "ES256"
 _CLAIM, _OWN_CLAIM = "kubernetes.io", "h9s.io"
+_SESSION_CLAIM = "h9s.io/session"
+#: With another issuer, nobody takes what is signed about a link for a token.
+_LINK_ISSUER = "h9s.io/sign-in-link"
 _EXTRA = "authentication.kubernetes.io/"
 #: In this order, because the token of a pod also names its node, without being bound to it.
 _BOUND_KINDS = ("Pod", "Secret", "Node")
@@ -43,6 +46,15 @@ class Token(NamedTuple):
     user: Identity
     audiences: tuple[str, ...]
     not_before: float
+
+
+class Link(NamedTuple):
+    """What is signed about a sign-in link. Times are in seconds since 1970."""
+
+    owner: Identity
+    lease_name: str
+    expires_at: int
+    session_expires_at: int
 
 
 class Tokens:
@@ -67,6 +79,37 @@ class Tokens:
         """A token for the API that does not expire: it ends only with the account or the Secret."""
         return self._sign({**_subject_claims(account, [secret]), "aud": [ISSUER]}, int(self._clock.wall()))
 
+    def sign_session(self, owner: Identity, lease: ApiObject, *, expires_at: int) -> str:
+        """A token for the API with the role of an administrator or a User. It ends with the Lease."""
+        metadata = lease.metadata
+        bound = {"namespace": metadata.namespace, "name": metadata.name, "uid": metadata.uid}
+        session = {"role": owner.role, "uid": owner.uid, "lease": bound}
+        claims = {"sub": owner.name, _SESSION_CLAIM: session, "aud": [ISSUER], "exp": expires_at}
+        return self._sign(claims, int(self._clock.wall()))
+
+    def sign_link(self, link: Link) -> str:
+        """The proof that an apiserver has made the link. It is no secret, and no token."""
+        owner = link.owner
+        claims = {
+            "iss": _LINK_ISSUER,
+            "sub": owner.name,
+            "exp": link.expires_at,
+            _SESSION_CLAIM: {
+                "role": owner.role,
+                "uid": owner.uid,
+                "lease": link.lease_name,
+                "exp": link.session_expires_at,
+            },
+        }
+        return self._sign(claims, int(self._clock.wall()))
+
+    def verify_link(self, text: str) -> Link:
+        """What `sign_link` has signed, expired or not. Raises UnauthenticatedError."""
+        claims = _verified_claims(text, self._current().public, _LINK_ISSUER)
+        session = claims[_SESSION_CLAIM]
+        owner = Identity(name=claims["sub"], role=session["role"], uid=session["uid"])
+        return Link(owner, session["lease"], claims["exp"], session["exp"])
+
     @property
     def authorities(self) -> bytes:
         """The certificates of the trusted CAs (PEM)."""
@@ -78,9 +121,9 @@ class Tokens:
 
         keys = self._current()
         claims = {
+            "iss": ISSUER,
             **own_claims,
             "iat": now,
-            "iss": ISSUER,
             "jti": str(uuid.UUID(int=self._rng.getrandbits(128), version=4)),
             "nbf": now,
         }
@@ -97,7 +140,7 @@ class Tokens:
         keys = self._current()
         token = keys.verified.get(text)
         if token is None:
-            token = _token_of(_verified_claims(text, keys.public))
+            token = _token_of(_verified_claims(text, keys.public, ISSUER))
             if len(keys.verified) >= _MAX_CACHED:
                 del keys.verified[next(iter(keys.verified))]
             keys.verified[text] = token
@@ -168,7 +211,7 @@ def _subject_claims(owner: ApiObject, others: Sequence[ApiObject]) -> dict[str, 
     return {"sub": f"{SERVICE_ACCOUNT_PREFIX}{namespace}:{name}", _CLAIM: {"namespace": namespace, **objects}}
 
 
-def _verified_claims(text: str, keys: Mapping[str, ec.EllipticCurvePublicKey]) -> dict[str, Any]:
+def _verified_claims(text: str, keys: Mapping[str, ec.EllipticCurvePublicKey], issuer: str) -> dict[str, Any]:
     import jwt
 
     if len(text) > MAX_TOKEN_BYTES:
@@ -177,7 +220,7 @@ def _verified_claims(text: str, keys: Mapping[str, ec.EllipticCurvePublicKey]) -
         key = keys.get(jwt.get_unverified_header(text).get("kid", ""))
         if key is None:
             raise UnauthenticatedError("the token is of another cluster, or of a CA that has been removed")
-        return jwt.decode(text, key, [_ALGORITHM], _ONLY_SIGNATURE, issuer=ISSUER)  # type: ignore[arg-type]
+        return jwt.decode(text, key, [_ALGORITHM], _ONLY_SIGNATURE, issuer=issuer)  # type: ignore[arg-type]
     except (jwt.InvalidSignatureError, jwt.InvalidAlgorithmError):
         raise UnauthenticatedError("the token's signature is wrong") from None
     except (jwt.InvalidTokenError, ValueError, RecursionError):
@@ -187,7 +230,13 @@ def _verified_claims(text: str, keys: Mapping[str, ec.EllipticCurvePublicKey]) -
 def _token_of(claims: Mapping[str, Any]) -> Token:
     extra = {"credential-id": f"JTI={claims['jti']}"}
     groups: tuple[str, ...] = ()
-    if _OWN_CLAIM in claims:
+    role = ROLE_USER
+    if _SESSION_CLAIM in claims:
+        owner = claims[_SESSION_CLAIM]
+        role, lease = owner["role"], owner["lease"]
+        objects = [("User", "", claims["sub"], owner["uid"])] if role == ROLE_USER else []
+        objects.append(("Lease", lease["namespace"], lease["name"], lease["uid"]))
+    elif _OWN_CLAIM in claims:
         owner = claims[_OWN_CLAIM]["user"]
         objects = [("User", "", owner["name"], owner["uid"])]
     else:
@@ -202,7 +251,7 @@ def _token_of(claims: Mapping[str, Any]) -> Token:
             extra |= {f"{name}-{key}": value for key, value in own.get(name, {}).items() if value}
     user = Identity(
         name=claims["sub"],
-        role=ROLE_USER,
+        role=role,
         uid=owner["uid"],
         groups=groups,
         extra=tuple((_EXTRA + key, (value,)) for key, value in extra.items()),

@@ -2,6 +2,9 @@
 
 A replica that is cut off would not learn of a revocation. So it serves users only with a state that a
 majority has confirmed within the last half second. Without users it asks for no confirmation.
+
+An administrator's session is served without one, like the certificate that has made it: it must show the
+state of the replicas when they have no majority. A replica that is cut off ends it when it is back.
 """
 
 from __future__ import annotations
@@ -10,20 +13,27 @@ import math
 from dataclasses import replace
 from typing import NamedTuple
 
-from h9s._pb import access_pb2, config_pb2, core_pb2
+from h9s._pb import access_pb2, config_pb2, coordination_pb2, core_pb2
 from h9s.api.kinds import kind_of
 from h9s.api.objects import decode, object_key
 from h9s.apiserver.secret_encryption import SecretEncryption
 from h9s.certificates import date_of
 from h9s.clock import Clock
 from h9s.errors import UnauthenticatedError, UnavailableError
-from h9s.pki import Identity
+from h9s.pki import ROLE_USER, Identity
 from h9s.store.protocol import Store, View
 
 #: The kinds of `Validity.objects`.
 KINDS = {
     cls.__name__: kind_of(cls)
-    for cls in (access_pb2.User, config_pb2.ServiceAccount, core_pb2.Pod, config_pb2.Secret, core_pb2.Node)
+    for cls in (
+        access_pb2.User,
+        config_pb2.ServiceAccount,
+        core_pb2.Pod,
+        config_pb2.Secret,
+        core_pb2.Node,
+        coordination_pb2.Lease,
+    )
 }
 
 _MAX_AGE_SECONDS = 0.5
@@ -60,7 +70,7 @@ class Users:
         Raises UnauthenticatedError, and UnavailableError or TimeoutExpiredError without a leader.
         """
         self._require_unexpired(claimed)
-        await self._require_recent_state()
+        await self._require_recent_state(claimed)
         try:
             owner = self._require_objects(claimed)
         except UnauthenticatedError:
@@ -72,8 +82,9 @@ class Users:
 
     async def confirm(self, caller: Identity) -> None:
         """`require_valid`, by a state that is at most half a second old. Raises as `admit` does."""
-        if (caller.impersonator or caller).validity is not None:
-            await self._require_recent_state()
+        user = caller.impersonator or caller
+        if user.validity is not None:
+            await self._require_recent_state(user)
             self.require_valid(caller)
 
     def require_valid(self, caller: Identity) -> None:
@@ -96,7 +107,7 @@ class Users:
             )
 
     def _require_objects(self, user: Identity) -> _Facts:
-        """The facts of the User or ServiceAccount."""
+        """The facts of the first object."""
         assert user.validity is not None
         view, now = self._store.view(), self._clock.wall()
         found = []
@@ -107,6 +118,8 @@ class Users:
                     raise UnauthenticatedError(
                         f"the user {name!r} has been revoked: its User does not exist any more"
                     )
+                if kind == "Lease":
+                    raise UnauthenticatedError(f"the session of {user.name!r} has ended: sign in again")
                 raise UnauthenticatedError(
                     f"the token of {user.name!r} has ended: its {kind} {name!r} was deleted or replaced"
                 )
@@ -123,16 +136,17 @@ class Users:
             obj = decode(KINDS[kind], (self._encryption.view(view).get(key) or stored).value, 0)
             metadata, ends_at = obj.metadata, math.inf
             if metadata.HasField("deletion_timestamp"):
-                # No finalizer keeps a user from being revoked.
-                ends_at = 0 if kind == "User" else metadata.deletion_timestamp.seconds + _DELETION_SECONDS
+                # No finalizer keeps a user from being revoked, or a session from ending.
+                is_at_once = kind in ("User", "Lease")
+                ends_at = 0 if is_at_once else metadata.deletion_timestamp.seconds + _DELETION_SECONDS
             groups = tuple(obj.spec.groups) if isinstance(obj, access_pb2.User) else None
             if len(self._facts) >= _MAX_CACHED:
                 del self._facts[next(iter(self._facts))]
             facts = self._facts[key] = _Facts(stored.mod_revision, metadata.uid, ends_at, groups)
         return facts
 
-    async def _require_recent_state(self) -> None:
-        if self._clock.monotonic() - self._confirmed_at > _MAX_AGE_SECONDS:
+    async def _require_recent_state(self, user: Identity) -> None:
+        if user.role == ROLE_USER and self._clock.monotonic() - self._confirmed_at > _MAX_AGE_SECONDS:
             await self._confirm_state()
 
     async def _confirm_state(self) -> None:

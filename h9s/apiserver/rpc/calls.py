@@ -115,7 +115,7 @@ def grpc_method(handler: _Handler[S, Request, Response]) -> _Served[S, Response]
             else:
                 self.authorizer.authorize_method(caller, method)
             is_recorded = method in _COMMITTING
-            if caller.role == ROLE_USER and method in _STREAMS:
+            if caller.is_revocable and method in _STREAMS:
                 serve = functools.partial(handler, self)
                 response = await serve_while_valid(
                     serve, request, caller, context, validator=self.authenticator

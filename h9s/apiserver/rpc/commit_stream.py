@@ -19,7 +19,7 @@ from h9s.apiserver.commit.pending_commits import Committed
 from h9s.apiserver.errors import not_leader
 from h9s.apiserver.rpc.error_mapping import detail_of
 from h9s.errors import H9sError
-from h9s.pki import ROLE_USER, Identity
+from h9s.pki import Identity
 
 #: With more unanswered Commits than this, no more are read: the client must wait.
 MAX_UNANSWERED = 8192
@@ -52,11 +52,11 @@ class CommitStreamSession:
         timeout: float,
         authenticate: Authenticate | None = None,
     ) -> None:
-        """`authenticate`: is asked for each Commit of a user."""
+        """`authenticate`: is asked for each Commit of a user or a session."""
         self._committer = committer
         self._caller = caller
         self._timeout = timeout
-        self._authenticate = authenticate if caller.role == ROLE_USER else None
+        self._authenticate = authenticate if caller.is_revocable else None
         #: Commits that were read and whose answers are not written yet.
         self._unanswered = 0
         self._responses: deque[api_pb2.CommitStreamResponse] = deque()

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from aiohttp import web
 
+from h9s.api.sessions import PAGE_PATH
+from h9s.client import Client
+from h9s.gateway.web import sessions
 from h9s.gateway.web.files import Files
-
-PAGE_PATH = "/ui/"
 
 
 def is_for_page(http: web.BaseRequest) -> bool:
@@ -18,14 +19,17 @@ def is_for_page(http: web.BaseRequest) -> bool:
 
 
 class Page:
-    """Needs no credentials: the files hold nothing about the cluster."""
+    """Needs no credentials: the files hold nothing about the cluster. `client` has the gateway's identity."""
 
-    def __init__(self) -> None:
+    def __init__(self, client: Client) -> None:
+        self._client = client
         self._files = Files()
 
     async def serve(self, http: web.BaseRequest) -> web.Response:
-        """Answer a request for which `is_for_page` holds. Raises StatusError."""
+        """Answer a request for which `is_for_page` holds. Raises StatusError, H9sError."""
         path = http.rel_url.raw_path
         if not path.startswith(PAGE_PATH):
             return web.Response(status=302, headers={"Location": PAGE_PATH})
+        if path == sessions.SESSION_PATH:
+            return await sessions.serve(http, self._client)
         return await self._files.serve(http, path.removeprefix(PAGE_PATH) or "index.html")

@@ -13,8 +13,9 @@ from docs.access_table.page import Call, Entry
 
 TABLE = page.parse(page.PAGE.read_text())
 READS = {"get", "list", "watch", "Get", "List", "Watch", "Revisions", "Diff", "CHECK"}
-#: They show no object and change nothing that is stored.
+#: They show no object and change nothing that is stored, but the caller's own sign-in links.
 FOR_EVERY_USER = {
+    "CreateSignInLink",
     *("Certificates", "RenewCertificate", "Status", "Resolve", "TokenKeys", "Discover"),
     *("Identify", "ReviewSelf", "ReviewAccess", "ReviewRules"),
     "selfsubjectreviews.authentication.k8s.io",
@@ -106,6 +107,8 @@ def test_an_administrator_is_refused_only_what_belongs_to_gateways_and_apiserver
     assert {call[1:] for call in refused if call.target not in ("Allocation", "allocations.h9s.io")} == {
         ("Cluster", "AnnounceGateway"),
         ("Access", "IssueFrontProxyCertificate"),
+        ("Sessions", "SignIn"),
+        ("Sessions", "SignOut"),
         ("ClusterNetwork", "DELETE"),
         ("clusternetworks.h9s.io", "delete"),
         ("clusternetworks.h9s.io", "deletecollection"),

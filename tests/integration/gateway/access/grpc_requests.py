@@ -70,6 +70,7 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "ReviewAccess": _ACCESS,
     "ReviewAccess, for another user": {**_ACCESS, "user": {"username": NAME}},
     "ServerReflectionInfo": {"list_services": ""},
+    "SignIn": {"attempt": bytes(16)},
     "Usage": {"namespace": NAMESPACE},
     "UsageHistory": {"node_name": NAME, "namespace": NAMESPACE, "pod_uids": ["uid"]},
 }

@@ -147,6 +147,8 @@ async def changing_nothing(apiserver: serving.Serving) -> AsyncIterator[None]:
     assert not answer.more
     changes = [(each.author, change.key.kind) for each in answer.revisions for change in each.changes]
     background = {("system/h9s-apiserver", kind) for kind in ("Node", "Endpoints", "EndpointSlice")}
+    # Every user may make a sign-in link, which has no dry run.
+    background.add(("system/h9s-apiserver", "Lease"))
     assert set(changes) <= background
 
 

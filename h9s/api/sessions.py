@@ -1,0 +1,24 @@
+"""What those who make, redeem and print sign-in links agree on."""
+
+from __future__ import annotations
+
+#: The feature level that brought sessions. Older apiservers do not know their tokens.
+SESSIONS_LEVEL = 6
+#: Lifetimes, in seconds. Both begin when the link is made.
+LINK_SECONDS = 15 * 60
+SESSION_SECONDS = 12 * 3600
+#: Where gateways serve the web page.
+PAGE_PATH = "/ui/"
+#: Printed with a link.
+LINK_NOTE = f"the link works once, within {LINK_SECONDS // 60} minutes; `howbectl web` prints another"
+CA_NOTE = "your browser will warn that it does not know the cluster's own certificate authority"
+
+
+def page_url(address: str) -> str:
+    """The web page of the gateway at "host:port"."""
+    return f"https://{address}{PAGE_PATH}"
+
+
+def sign_in_link(address: str, code: str) -> str:
+    """The code is in the fragment, which browsers do not send, so no proxy logs it."""
+    return f"{page_url(address)}#/sign-in/{code}"

@@ -1,0 +1,84 @@
+"""The Sessions service: sign-in links, signing in and signing out."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Unpack
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb import access_pb2, access_pb2_grpc
+from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
+from h9s.apiserver.auth.authentication import certificate_of
+from h9s.apiserver.auth.authorization import authorize_browser_call
+from h9s.apiserver.auth.sessions import Sessions
+from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
+from h9s.certificates import CertificateInfo
+from h9s.errors import InvalidError, UnauthenticatedError
+from h9s.pki import Identity
+
+_SHORTEST_ATTEMPT = 16
+#: What the audit log calls them.
+_LINK = Attributes("create", OWN_GROUP, "signinlinks")
+_SIGN_IN = Attributes("create", OWN_GROUP, "sessions")
+_SIGN_OUT = Attributes("delete", OWN_GROUP, "sessions")
+
+
+class SessionsService(Service, access_pb2_grpc.SessionsServicer):
+    """Leader only. The audit log names a link and its session by their Lease."""
+
+    def __init__(self, sessions: Sessions, **common: Unpack[CommonArguments]) -> None:
+        super().__init__(**common)
+        self._sessions = sessions
+
+    @grpc_method
+    async def CreateSignInLink(
+        self, _request: access_pb2.CreateSignInLinkRequest, caller: Identity, context: ServicerContext
+    ) -> access_pb2.CreateSignInLinkResponse:
+        """A link for the owner of the call's certificate. No gateway passes this on, so no token gets one."""
+        valid_until = CertificateInfo.of(certificate_of(context)).not_after
+        link = await self._sessions.create_link(
+            caller, valid_until=valid_until, timeout=self.timeout(context)
+        )
+        expires_at = Timestamp(seconds=link.expires_at)
+        self.audit.record(caller, _LINK._replace(name=link.lease_name), expires=expires_at.ToJsonString())
+        return access_pb2.CreateSignInLinkResponse(code=link.secret, expires_at=expires_at)
+
+    @grpc_method
+    async def SignIn(
+        self, request: access_pb2.SignInRequest, caller: Identity, context: ServicerContext
+    ) -> access_pb2.SignInResponse:
+        """The token of a link's session, or why there is none."""
+        authorize_browser_call(caller)
+        if len(request.attempt) < _SHORTEST_ATTEMPT:
+            raise InvalidError(f"attempt: expected at least {_SHORTEST_ATTEMPT} bytes")
+        try:
+            session = await self._sessions.sign_in(
+                request.code, request.attempt, timeout=self.timeout(context)
+            )
+        except UnauthenticatedError as error:
+            self.audit.record(_behind(caller, request.request, Identity(name="", role="")), _SIGN_IN, error)
+            return access_pb2.SignInResponse(error=error.message)
+        expires_at = Timestamp(seconds=session.expires_at)
+        self.audit.record(
+            _behind(caller, request.request, session.owner),
+            _SIGN_IN._replace(name=session.lease_name),
+            expires=expires_at.ToJsonString(),
+        )
+        return access_pb2.SignInResponse(token=session.secret, expires_at=expires_at)
+
+    @grpc_method
+    async def SignOut(
+        self, request: access_pb2.SignOutRequest, caller: Identity, context: ServicerContext
+    ) -> access_pb2.SignOutResponse:
+        """End the token's session, if it has one."""
+        authorize_browser_call(caller)
+        if ended := await self._sessions.sign_out(request.token, timeout=self.timeout(context)):
+            owner, lease_name = ended
+            self.audit.record(_behind(caller, request.request, owner), _SIGN_OUT._replace(name=lease_name))
+        return access_pb2.SignOutResponse()
+
+
+def _behind(gateway: Identity, request: access_pb2.RequestInfo, user: Identity) -> Identity:
+    """The user, with where its request came from."""
+    return replace(user, request=request, source=request.source_address, gateway=gateway.name)

@@ -1,0 +1,45 @@
+"""`howbectl web`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import click
+
+from h9s.cli.options import command, pass_session
+from h9s.cli.session import Session
+from h9s.errors import UsageError
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+
+@command("web")
+@click.option(
+    "--local", is_flag=True, help="For a machine of the cluster: its address that leads to all gateways."
+)
+@click.option(
+    "--address", metavar="HOST:PORT", help="Your own way to the gateways: a load balancer or a tunnel."
+)
+@pass_session
+def COMMAND(session: Session, local: bool, address: str | None) -> None:
+    """Print a link that signs you in to the cluster's web page.
+
+    The link works once, within 15 minutes. Whoever opens it has your rights for 12 hours. It names the
+    cluster's virtual address; without one, a gateway that is ready.
+    """
+    from h9s.api.sessions import CA_NOTE, LINK_NOTE, sign_in_link
+    from h9s.cli.gateway_addresses import find_contexts, parse_address
+
+    if local and address is not None:
+        raise UsageError("--local and --address exclude each other")
+    if session.impersonates:
+        raise UsageError("a link signs you in, not the user of --as; `howbectl user token` makes their token")
+    given = None if address is None else parse_address(address)
+
+    async def make_link(client: Client) -> str:
+        chosen = given or next(iter((await find_contexts(client, "", local=local)).values()))
+        return sign_in_link(chosen, (await client.sessions.create_link()).code)
+
+    click.echo(session.run(make_link))
+    click.echo(f"{LINK_NOTE}\n{CA_NOTE}", err=True)

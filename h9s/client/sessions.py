@@ -1,0 +1,40 @@
+"""Sign-in links and sessions of the web page."""
+
+from __future__ import annotations
+
+from h9s._pb import access_pb2
+from h9s.client import transport as methods
+from h9s.client.calls import Calls
+from h9s.errors import UnsupportedError
+
+_ATTEMPT_BYTES = 16
+
+
+class Sessions:
+    """The leader answers. All raise UnsupportedError until all apiservers have sessions."""
+
+    def __init__(self, calls: Calls) -> None:
+        self._calls = calls
+
+    async def create_link(self, *, timeout: float | None = None) -> access_pb2.CreateSignInLinkResponse:
+        """The code of a new link for this client's user; see `h9s.api.sessions.sign_in_link`. Raises
+        ForbiddenError unless the client has the certificate of an administrator or a user."""
+        return await self._call(methods.CREATE_SIGN_IN_LINK, access_pb2.CreateSignInLinkRequest(), timeout)
+
+    async def sign_in(self, code: str, request: access_pb2.RequestInfo) -> access_pb2.SignInResponse:
+        """Use up a link. Succeeds also if the leader is lost before it answers. Gateways only."""
+        attempt = self._calls.rng.randbytes(_ATTEMPT_BYTES)
+        message = access_pb2.SignInRequest(code=code, attempt=attempt, request=request)
+        return await self._call(methods.SIGN_IN, message)
+
+    async def sign_out(self, token: str, request: access_pb2.RequestInfo) -> None:
+        """End the token's session, if it has one. Gateways only."""
+        await self._call(methods.SIGN_OUT, access_pb2.SignOutRequest(token=token, request=request))
+
+    async def _call(
+        self, method: methods.Method[methods.Q, methods.R], request: methods.Q, timeout: float | None = None
+    ) -> methods.R:
+        try:
+            return await self._calls.call_leader(method, request, timeout=timeout)
+        except UnsupportedError as error:
+            raise UnsupportedError("there are no sign-in links until all apiservers are upgraded") from error
