@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from h9s._pb import api_pb2 as h9s_dot_v1_dot_api__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14h9s/v1/history.proto\x12\x06h9s.v1\x1a\x10h9s/v1/api.proto\"1\n\x0eResolveRequest\x12\r\n\x05\x61t_ms\x18\x01 \x01(\x03\x12\x10\n\x08stale_ok\x18\x02 \x01(\x08\"#\n\x0fResolveResponse\x12\x10\n\x08revision\x18\x01 \x01(\x03\"\xad\x01\n\x10RevisionsRequest\x12\x1e\n\x03key\x18\x01 \x01(\x0b\x32\x11.h9s.v1.ObjectKey\x12\x16\n\x0e\x61\x66ter_revision\x18\x02 \x01(\x03\x12\x16\n\x0eup_to_revision\x18\x03 \x01(\x03\x12\x14\n\x0cnewest_first\x18\x04 \x01(\x08\x12\r\n\x05limit\x18\x05 \x01(\x03\x12\x12\n\npartial_ok\x18\x06 \x01(\x08\x12\x10\n\x08stale_ok\x18\x07 \x01(\x08\"p\n\x11RevisionsResponse\x12#\n\trevisions\x18\x01 \x03(\x0b\x32\x10.h9s.v1.Revision\x12\x0c\n\x04more\x18\x02 \x01(\x08\x12\x16\n\x0e\x66irst_revision\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\"f\n\x08Revision\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0f\n\x07time_ms\x18\x02 \x01(\x03\x12\x0e\n\x06\x61uthor\x18\x03 \x01(\t\x12\'\n\x07\x63hanges\x18\x04 \x03(\x0b\x32\x16.h9s.v1.RevisionChange\"o\n\x0eRevisionChange\x12\x1e\n\x03key\x18\x01 \x01(\x0b\x32\x11.h9s.v1.ObjectKey\x12\x1e\n\x06\x62\x65\x66ore\x18\x02 \x01(\x0b\x32\x0e.h9s.v1.Object\x12\x1d\n\x05\x61\x66ter\x18\x03 \x01(\x0b\x32\x0e.h9s.v1.Object\"\x83\x01\n\x0b\x44iffRequest\x12\x1e\n\x03key\x18\x01 \x01(\x0b\x32\x11.h9s.v1.ObjectKey\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\x12\x13\n\x0bto_revision\x18\x03 \x01(\x03\x12\x16\n\x0e\x63ontinue_token\x18\x04 \x01(\t\x12\x10\n\x08stale_ok\x18\x05 \x01(\x08\"{\n\x0c\x44iffResponse\x12\'\n\x0b\x64ifferences\x18\x01 \x03(\x0b\x32\x12.h9s.v1.Difference\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\x12\x13\n\x0bto_revision\x18\x03 \x01(\x03\x12\x16\n\x0e\x63ontinue_token\x18\x04 \x01(\t\"g\n\nDifference\x12&\n\x06\x63hange\x18\x01 \x01(\x0b\x32\x16.h9s.v1.RevisionChange\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\x0f\n\x07time_ms\x18\x03 \x01(\x03\x12\x0e\n\x06\x61uthor\x18\x04 \x01(\t2\xba\x01\n\x07History\x12:\n\x07Resolve\x12\x16.h9s.v1.ResolveRequest\x1a\x17.h9s.v1.ResolveResponse\x12@\n\tRevisions\x12\x18.h9s.v1.RevisionsRequest\x1a\x19.h9s.v1.RevisionsResponse\x12\x31\n\x04\x44iff\x12\x13.h9s.v1.DiffRequest\x1a\x14.h9s.v1.DiffResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14h9s/v1/history.proto\x12\x06h9s.v1\x1a\x10h9s/v1/api.proto\"S\n\x0eResolveRequest\x12\r\n\x05\x61t_ms\x18\x01 \x01(\x03\x12\x10\n\x08stale_ok\x18\x02 \x01(\x08\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x0e\n\x06oldest\x18\x04 \x01(\x08\"4\n\x0fResolveResponse\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0f\n\x07time_ms\x18\x02 \x01(\x03\"L\n\rHistoryFilter\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12(\n\rskipped_kinds\x18\x02 \x03(\x0b\x32\x11.h9s.v1.ObjectKey\"\xd4\x01\n\x10RevisionsRequest\x12\x1e\n\x03key\x18\x01 \x01(\x0b\x32\x11.h9s.v1.ObjectKey\x12\x16\n\x0e\x61\x66ter_revision\x18\x02 \x01(\x03\x12\x16\n\x0eup_to_revision\x18\x03 \x01(\x03\x12\x14\n\x0cnewest_first\x18\x04 \x01(\x08\x12\r\n\x05limit\x18\x05 \x01(\x03\x12\x12\n\npartial_ok\x18\x06 \x01(\x08\x12\x10\n\x08stale_ok\x18\x07 \x01(\x08\x12%\n\x06\x66ilter\x18\x08 \x01(\x0b\x32\x15.h9s.v1.HistoryFilter\"\x87\x01\n\x11RevisionsResponse\x12#\n\trevisions\x18\x01 \x03(\x0b\x32\x10.h9s.v1.Revision\x12\x0c\n\x04more\x18\x02 \x01(\x08\x12\x16\n\x0e\x66irst_revision\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x15\n\rnext_revision\x18\x05 \x01(\x03\"f\n\x08Revision\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0f\n\x07time_ms\x18\x02 \x01(\x03\x12\x0e\n\x06\x61uthor\x18\x03 \x01(\t\x12\'\n\x07\x63hanges\x18\x04 \x03(\x0b\x32\x16.h9s.v1.RevisionChange\"o\n\x0eRevisionChange\x12\x1e\n\x03key\x18\x01 \x01(\x0b\x32\x11.h9s.v1.ObjectKey\x12\x1e\n\x06\x62\x65\x66ore\x18\x02 \x01(\x0b\x32\x0e.h9s.v1.Object\x12\x1d\n\x05\x61\x66ter\x18\x03 \x01(\x0b\x32\x0e.h9s.v1.Object\"\xaa\x01\n\x0b\x44iffRequest\x12\x1e\n\x03key\x18\x01 \x01(\x0b\x32\x11.h9s.v1.ObjectKey\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\x12\x13\n\x0bto_revision\x18\x03 \x01(\x03\x12\x16\n\x0e\x63ontinue_token\x18\x04 \x01(\t\x12\x10\n\x08stale_ok\x18\x05 \x01(\x08\x12%\n\x06\x66ilter\x18\x06 \x01(\x0b\x32\x15.h9s.v1.HistoryFilter\"{\n\x0c\x44iffResponse\x12\'\n\x0b\x64ifferences\x18\x01 \x03(\x0b\x32\x12.h9s.v1.Difference\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\x12\x13\n\x0bto_revision\x18\x03 \x01(\x03\x12\x16\n\x0e\x63ontinue_token\x18\x04 \x01(\t\"g\n\nDifference\x12&\n\x06\x63hange\x18\x01 \x01(\x0b\x32\x16.h9s.v1.RevisionChange\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\x0f\n\x07time_ms\x18\x03 \x01(\x03\x12\x0e\n\x06\x61uthor\x18\x04 \x01(\t2\xba\x01\n\x07History\x12:\n\x07Resolve\x12\x16.h9s.v1.ResolveRequest\x1a\x17.h9s.v1.ResolveResponse\x12@\n\tRevisions\x12\x18.h9s.v1.RevisionsRequest\x1a\x19.h9s.v1.RevisionsResponse\x12\x31\n\x04\x44iff\x12\x13.h9s.v1.DiffRequest\x1a\x14.h9s.v1.DiffResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,23 +33,25 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'h9s._pb.history_pb2', _glob
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_RESOLVEREQUEST']._serialized_start=50
-  _globals['_RESOLVEREQUEST']._serialized_end=99
-  _globals['_RESOLVERESPONSE']._serialized_start=101
-  _globals['_RESOLVERESPONSE']._serialized_end=136
-  _globals['_REVISIONSREQUEST']._serialized_start=139
-  _globals['_REVISIONSREQUEST']._serialized_end=312
-  _globals['_REVISIONSRESPONSE']._serialized_start=314
-  _globals['_REVISIONSRESPONSE']._serialized_end=426
-  _globals['_REVISION']._serialized_start=428
-  _globals['_REVISION']._serialized_end=530
-  _globals['_REVISIONCHANGE']._serialized_start=532
-  _globals['_REVISIONCHANGE']._serialized_end=643
-  _globals['_DIFFREQUEST']._serialized_start=646
-  _globals['_DIFFREQUEST']._serialized_end=777
-  _globals['_DIFFRESPONSE']._serialized_start=779
-  _globals['_DIFFRESPONSE']._serialized_end=902
-  _globals['_DIFFERENCE']._serialized_start=904
-  _globals['_DIFFERENCE']._serialized_end=1007
-  _globals['_HISTORY']._serialized_start=1010
-  _globals['_HISTORY']._serialized_end=1196
+  _globals['_RESOLVEREQUEST']._serialized_end=133
+  _globals['_RESOLVERESPONSE']._serialized_start=135
+  _globals['_RESOLVERESPONSE']._serialized_end=187
+  _globals['_HISTORYFILTER']._serialized_start=189
+  _globals['_HISTORYFILTER']._serialized_end=265
+  _globals['_REVISIONSREQUEST']._serialized_start=268
+  _globals['_REVISIONSREQUEST']._serialized_end=480
+  _globals['_REVISIONSRESPONSE']._serialized_start=483
+  _globals['_REVISIONSRESPONSE']._serialized_end=618
+  _globals['_REVISION']._serialized_start=620
+  _globals['_REVISION']._serialized_end=722
+  _globals['_REVISIONCHANGE']._serialized_start=724
+  _globals['_REVISIONCHANGE']._serialized_end=835
+  _globals['_DIFFREQUEST']._serialized_start=838
+  _globals['_DIFFREQUEST']._serialized_end=1008
+  _globals['_DIFFRESPONSE']._serialized_start=1010
+  _globals['_DIFFRESPONSE']._serialized_end=1133
+  _globals['_DIFFERENCE']._serialized_start=1135
+  _globals['_DIFFERENCE']._serialized_end=1238
+  _globals['_HISTORY']._serialized_start=1241
+  _globals['_HISTORY']._serialized_end=1427
 # @@protoc_insertion_point(module_scope)

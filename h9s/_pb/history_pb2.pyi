@@ -25,18 +25,26 @@ class ResolveRequest(_message.Message):
 
     AT_MS_FIELD_NUMBER: _builtins.int
     STALE_OK_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
+    OLDEST_FIELD_NUMBER: _builtins.int
     at_ms: _builtins.int
     """Milliseconds since 1970, by the cluster's clock."""
     stale_ok: _builtins.bool
+    revision: _builtins.int
+    """In place of a time."""
+    oldest: _builtins.bool
+    """In place of a time: the oldest revision whose time this replica knows."""
     def __init__(
         self,
         *,
         at_ms: _builtins.int = ...,
         stale_ok: _builtins.bool = ...,
+        revision: _builtins.int = ...,
+        oldest: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "stale_ok", b"stale_ok"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "oldest", b"oldest", "revision", b"revision", "stale_ok", b"stale_ok"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -47,19 +55,53 @@ class ResolveResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     REVISION_FIELD_NUMBER: _builtins.int
+    TIME_MS_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
+    time_ms: _builtins.int
+    """When it was written; 0 if that is not known any more."""
     def __init__(
         self,
         *,
         revision: _builtins.int = ...,
+        time_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["revision", b"revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["revision", b"revision", "time_ms", b"time_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ResolveResponse: _TypeAlias = ResolveResponse  # noqa: Y015
+
+@_typing.final
+class HistoryFilter(_message.Message):
+    """For a key without a kind: only the kinds that the caller may list, so it needs no permission for all.
+    Older apiservers ignore it.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    SKIPPED_KINDS_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    """Only objects in this namespace."""
+    @_builtins.property
+    def skipped_kinds(self) -> _containers.RepeatedCompositeFieldContainer[_api_pb2.ObjectKey]:
+        """Not those of these built-in kinds."""
+
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        skipped_kinds: _abc.Iterable[_api_pb2.ObjectKey] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "skipped_kinds", b"skipped_kinds"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HistoryFilter: _TypeAlias = HistoryFilter  # noqa: Y015
 
 @_typing.final
 class RevisionsRequest(_message.Message):
@@ -72,6 +114,7 @@ class RevisionsRequest(_message.Message):
     LIMIT_FIELD_NUMBER: _builtins.int
     PARTIAL_OK_FIELD_NUMBER: _builtins.int
     STALE_OK_FIELD_NUMBER: _builtins.int
+    FILTER_FIELD_NUMBER: _builtins.int
     after_revision: _builtins.int
     """Only revisions above this one; 0: from where the history begins."""
     up_to_revision: _builtins.int
@@ -86,6 +129,10 @@ class RevisionsRequest(_message.Message):
     def key(self) -> _api_pb2.ObjectKey:
         """A name: that object. Empty kind: every kind. Empty namespace: all."""
 
+    @_builtins.property
+    def filter(self) -> Global___HistoryFilter:
+        """Needs newest_first. An answer then covers a limited number of revisions, and may have none of them."""
+
     def __init__(
         self,
         *,
@@ -96,10 +143,11 @@ class RevisionsRequest(_message.Message):
         limit: _builtins.int = ...,
         partial_ok: _builtins.bool = ...,
         stale_ok: _builtins.bool = ...,
+        filter: Global___HistoryFilter | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["filter", b"filter", "key", b"key"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after_revision", b"after_revision", "key", b"key", "limit", b"limit", "newest_first", b"newest_first", "partial_ok", b"partial_ok", "stale_ok", b"stale_ok", "up_to_revision", b"up_to_revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after_revision", b"after_revision", "filter", b"filter", "key", b"key", "limit", b"limit", "newest_first", b"newest_first", "partial_ok", b"partial_ok", "stale_ok", b"stale_ok", "up_to_revision", b"up_to_revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -113,12 +161,15 @@ class RevisionsResponse(_message.Message):
     MORE_FIELD_NUMBER: _builtins.int
     FIRST_REVISION_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
+    NEXT_REVISION_FIELD_NUMBER: _builtins.int
     more: _builtins.bool
     """There are more beyond the last of these."""
     first_revision: _builtins.int
     """What was changed up to this revision is not known any more."""
     revision: _builtins.int
     """The latest revision."""
+    next_revision: _builtins.int
+    """With a filter and `more`: the up_to_revision of the next request."""
     @_builtins.property
     def revisions(self) -> _containers.RepeatedCompositeFieldContainer[Global___Revision]: ...
     def __init__(
@@ -128,10 +179,11 @@ class RevisionsResponse(_message.Message):
         more: _builtins.bool = ...,
         first_revision: _builtins.int = ...,
         revision: _builtins.int = ...,
+        next_revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["first_revision", b"first_revision", "more", b"more", "revision", b"revision", "revisions", b"revisions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["first_revision", b"first_revision", "more", b"more", "next_revision", b"next_revision", "revision", b"revision", "revisions", b"revisions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -209,6 +261,7 @@ class DiffRequest(_message.Message):
     TO_REVISION_FIELD_NUMBER: _builtins.int
     CONTINUE_TOKEN_FIELD_NUMBER: _builtins.int
     STALE_OK_FIELD_NUMBER: _builtins.int
+    FILTER_FIELD_NUMBER: _builtins.int
     from_revision: _builtins.int
     to_revision: _builtins.int
     """0: the latest."""
@@ -217,6 +270,8 @@ class DiffRequest(_message.Message):
     stale_ok: _builtins.bool
     @_builtins.property
     def key(self) -> _api_pb2.ObjectKey: ...
+    @_builtins.property
+    def filter(self) -> Global___HistoryFilter: ...
     def __init__(
         self,
         *,
@@ -225,10 +280,11 @@ class DiffRequest(_message.Message):
         to_revision: _builtins.int = ...,
         continue_token: _builtins.str = ...,
         stale_ok: _builtins.bool = ...,
+        filter: Global___HistoryFilter | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["filter", b"filter", "key", b"key"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["continue_token", b"continue_token", "from_revision", b"from_revision", "key", b"key", "stale_ok", b"stale_ok", "to_revision", b"to_revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["continue_token", b"continue_token", "filter", b"filter", "from_revision", b"from_revision", "key", b"key", "stale_ok", b"stale_ok", "to_revision", b"to_revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -57,7 +57,7 @@ class HistoryServicer(object):
     """
 
     def Resolve(self, request, context):
-        """Which revision was the latest at a time.
+        """Which revision was the latest at a time, or when a revision was written.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -34,7 +34,7 @@ class HistoryStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> HistoryAsyncStub: ...
     Resolve: _grpc.UnaryUnaryMultiCallable[_history_pb2.ResolveRequest, _history_pb2.ResolveResponse]
-    """Which revision was the latest at a time."""
+    """Which revision was the latest at a time, or when a revision was written."""
     Revisions: _grpc.UnaryUnaryMultiCallable[_history_pb2.RevisionsRequest, _history_pb2.RevisionsResponse]
     """The revisions that changed an object or a collection, page by page."""
     Diff: _grpc.UnaryUnaryMultiCallable[_history_pb2.DiffRequest, _history_pb2.DiffResponse]
@@ -46,7 +46,7 @@ class HistoryAsyncStub(HistoryStub):
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     Resolve: _aio.UnaryUnaryMultiCallable[_history_pb2.ResolveRequest, _history_pb2.ResolveResponse]  # type: ignore[assignment]
-    """Which revision was the latest at a time."""
+    """Which revision was the latest at a time, or when a revision was written."""
     Revisions: _aio.UnaryUnaryMultiCallable[_history_pb2.RevisionsRequest, _history_pb2.RevisionsResponse]  # type: ignore[assignment]
     """The revisions that changed an object or a collection, page by page."""
     Diff: _aio.UnaryUnaryMultiCallable[_history_pb2.DiffRequest, _history_pb2.DiffResponse]  # type: ignore[assignment]
@@ -61,7 +61,7 @@ class HistoryServicer(metaclass=_abc_1.ABCMeta):
         request: _history_pb2.ResolveRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_history_pb2.ResolveResponse, _abc.Awaitable[_history_pb2.ResolveResponse]]:
-        """Which revision was the latest at a time."""
+        """Which revision was the latest at a time, or when a revision was written."""
 
     @_abc_1.abstractmethod
     def Revisions(

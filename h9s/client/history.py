@@ -10,7 +10,7 @@ from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject
 from h9s.api.objects import from_object
 from h9s.client.calls import Calls
 from h9s.client.transport import DIFF, RESOLVE, REVISIONS
-from h9s.errors import HistoryNotHeldError
+from h9s.errors import CompactedError, HistoryNotHeldError, UnsupportedError
 
 
 @dataclass(frozen=True)
@@ -25,6 +25,23 @@ class ObjectChange:
     key: api_pb2.ObjectKey
     before: ApiObject | None
     after: ApiObject | None
+
+    @property
+    def verb(self) -> str:
+        """Created, deleted, replaced or changed."""
+        if self.before is None:
+            return "created"
+        if self.after is None:
+            return "deleted"
+        return "replaced" if self.before.metadata.uid != self.after.metadata.uid else "changed"
+
+
+@dataclass(frozen=True)
+class Point:
+    """A revision, and when it was written: seconds since 1970; 0 if that is not known any more."""
+
+    revision: int
+    time: float
 
 
 @dataclass(frozen=True)
@@ -48,6 +65,37 @@ class History:
         request = history_pb2.ResolveRequest(at_ms=int(time * 1000))
         return (await self._calls.call_any(RESOLVE, request)).revision
 
+    async def point(self, *, revision: int = 0, time: float = 0.0) -> Point:
+        """A revision, or the latest at a time; with neither, the oldest whose time is known. Raises
+        UnsupportedError if the apiserver is too old to tell."""
+        request = history_pb2.ResolveRequest(
+            at_ms=int(time * 1000), revision=revision, oldest=not (revision or time)
+        )
+        try:
+            response = await self._calls.call_any(RESOLVE, request)
+        except CompactedError as error:
+            # An older apiserver reads only the time, which is 0.
+            if not time and error.message.startswith(("the cluster had no revision", "that moment")):
+                raise UnsupportedError("an apiserver is too old to tell the time of a revision") from error
+            raise
+        return Point(response.revision, response.time_ms / 1000)
+
+    async def revisions_page(self, request: history_pb2.RevisionsRequest) -> history_pb2.RevisionsResponse:
+        """One page. If no replica holds all of the history, it is from what one of them has."""
+        request.key.feature_level = ALL_KINDS_LEVEL
+        try:
+            return await self._calls.call_any(REVISIONS, request)
+        except HistoryNotHeldError:
+            if request.partial_ok:
+                raise
+            request.partial_ok = True
+            return await self._calls.call_any(REVISIONS, request)
+
+    async def differences_page(self, request: history_pb2.DiffRequest) -> history_pb2.DiffResponse:
+        """One page."""
+        request.key.feature_level = ALL_KINDS_LEVEL
+        return await self._calls.call_any(DIFF, request)
+
     async def revisions(
         self, key: api_pb2.ObjectKey, *, limit: int = 0, up_to_revision: int = 0
     ) -> Revisions:
@@ -58,19 +106,12 @@ class History:
         request = history_pb2.RevisionsRequest(
             key=key, newest_first=True, limit=limit, up_to_revision=up_to_revision
         )
-        request.key.feature_level = ALL_KINDS_LEVEL
         changes: list[ObjectChange] = []
         revisions = 0
         while True:
-            try:
-                response = await self._calls.call_any(REVISIONS, request)
-            except HistoryNotHeldError:
-                if request.partial_ok:
-                    raise
-                request.partial_ok = True
-                continue
+            response = await self.revisions_page(request)
             revisions += len(response.revisions)
-            changes += [change for revision in response.revisions for change in _changes(revision)]
+            changes += [change for revision in response.revisions for change in changes_of(revision)]
             if not response.more or (limit and revisions >= limit):
                 return Revisions(changes, response.first_revision)
             request.up_to_revision = response.revisions[-1].revision - 1
@@ -82,23 +123,24 @@ class History:
         """The objects that differ between `from_revision` and `to_revision` (0: now), by key; each with the
         last revision in between that changed it."""
         request = history_pb2.DiffRequest(key=key, from_revision=from_revision, to_revision=to_revision)
-        request.key.feature_level = ALL_KINDS_LEVEL
         while True:
-            response = await self._calls.call_any(DIFF, request)
+            response = await self.differences_page(request)
             for each in response.differences:
-                yield _change(each, each.change)
+                yield object_change(each, each.change)
             if not response.continue_token:
                 return
             request.continue_token = response.continue_token
 
 
-def _changes(revision: history_pb2.Revision) -> list[ObjectChange]:
-    return [_change(revision, change) for change in revision.changes]
+def changes_of(revision: history_pb2.Revision) -> list[ObjectChange]:
+    """The changes of one revision."""
+    return [object_change(revision, change) for change in revision.changes]
 
 
-def _change(
+def object_change(
     source: history_pb2.Revision | history_pb2.Difference, change: history_pb2.RevisionChange
 ) -> ObjectChange:
+    """A change of `source`, decoded."""
     return ObjectChange(
         revision=source.revision,
         time=source.time_ms / 1000,

@@ -5,6 +5,8 @@ from __future__ import annotations
 from google.protobuf.message import Message
 
 from h9s._pb import api_pb2, core_pb2
+from h9s._pb.extensions_pb2 import CustomResourceDefinition
+from h9s._pb.rbac_pb2 import ClusterRole, Role
 from h9s.api.kinds import ApiObject, ClassOrKind, M, kind_of
 from h9s.api.objects import to_any
 
@@ -104,3 +106,11 @@ def _preconditions(mod_revision: int | None, uid: str) -> api_pb2.Preconditions 
     if mod_revision is None and not uid:
         return None
     return api_pb2.Preconditions(mod_revision=mod_revision, uid=uid)
+
+
+def creation_order(message: ApiObject) -> tuple[bool, bool, bool]:
+    """Sort key: definitions come first, then cluster-scoped objects such as Namespaces, so that one
+    transaction can create them and their objects. Roles come before their bindings, which are checked
+    against them."""
+    is_definition = isinstance(message, CustomResourceDefinition)
+    return not is_definition, kind_of(message).namespaced, not isinstance(message, Role | ClusterRole)

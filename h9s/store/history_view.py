@@ -150,7 +150,7 @@ class HistoryView:
 
     def view(self, revision: int, keys: KeyRange) -> OldRevisionView:
         """`keys` at `revision`. Raises CompactedError, HistoryNotHeldError, FutureRevisionError."""
-        self._require(revision)
+        self.require(revision)
         before: dict[str, KeyValue | None] = {}
         if revision < self._oldest_recent_revision:
             before = self._archived().values_before(keys, after=revision, up_to=self._oldest_recent_revision)
@@ -166,7 +166,7 @@ class HistoryView:
     ) -> list[RevisionRecord]:
         """The revisions in `after < r <= up_to` (0: the latest) that changed some of `keys`, with only these
         changes. Ascending or newest first, at most `limit` (0: all). Errors as of `view`."""
-        self._require(after)
+        self.require(after)
         up_to = min(up_to or self.revision, self.revision)
         sources = [self._old_records, self._recent_records]
         found: list[RevisionRecord] = []
@@ -221,11 +221,12 @@ class HistoryView:
         if self._archive is not None:
             found, first = min(self._archive.revision_at(time_ms), found), self._archive.first_revision
         if found > first or not found:
-            self._require(found)
+            self.require(found)
             return found
         raise self._too_old("that moment", self.first_revision)
 
-    def _require(self, revision: int) -> None:
+    def require(self, revision: int) -> None:
+        """Raise the errors of `view` unless the revision can be read."""
         if revision < self._compact_revision:
             raise compacted_error(revision, self._compact_revision)
         if revision > self.revision:

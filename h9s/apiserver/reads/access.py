@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from h9s._pb import api_pb2, config_pb2
 from h9s.api.fields import FieldSelector
-from h9s.api.kinds import Kind, is_custom_group, kind_by, kind_of
+from h9s.api.kinds import KINDS, Kind, is_custom_group, kind_by, kind_of
 from h9s.apiserver.audit.log import AuditLog
 from h9s.apiserver.auth import authorization
 from h9s.apiserver.auth.attributes import ANY, OWN_GROUP, Attributes
@@ -76,6 +76,26 @@ class ReadAccess:
 
         await self._authorizer.confirmed(caller, decide, timeout=timeout)
         return read
+
+    async def begin_history(self, caller: Identity, namespace: str, *, timeout: float) -> list[Read]:
+        """The reads of the history of each kind that the caller may list in the namespace ("": everywhere);
+        one without a kind if it may list all. Raises ForbiddenError if it may not read the history there."""
+        if caller.role != ROLE_USER or caller.request is not None:
+            return [await self.begin(caller, "list", api_pb2.ObjectKey(), is_history=True, timeout=timeout)]
+        authorizer = self._authorizer
+        needed = Attributes("get", OWN_GROUP, "history", namespace=namespace)
+        await authorizer.confirmed(caller, lambda: authorizer.authorize(caller, needed), timeout=timeout)
+        everything = Read(caller, "list", api_pb2.ObjectKey(), None, "", True)
+        if authorizer.allows(caller, everything.attributes) and authorizer.allows(
+            caller, _history_of(everything)
+        ):
+            return [everything]
+        key = api_pb2.ObjectKey(namespace=namespace)
+        kinds = (*KINDS, *authorizer.definitions.custom_kinds())
+        reads = (
+            replace(everything, key=key, kind=kind) for kind in kinds if kind.namespaced or not namespace
+        )
+        return [read for read in reads if authorizer.allows(caller, read.attributes)]
 
     def authorize(self, read: Read) -> None:
         """Raise ForbiddenError unless the caller has the permission, or still has it."""

@@ -108,6 +108,24 @@ class Selection:
         return without_content(found) if self.metadata_only else found
 
 
+class NarrowedSelection(Selection):
+    """The part of a selection of all kinds that is under `prefixes`, not under `skipped`, and in `namespace`
+    ("": anywhere)."""
+
+    __slots__ = ("_namespace", "_prefixes", "_skipped", "_whole")
+
+    def __init__(
+        self, whole: Selection, *, prefixes: tuple[str, ...], skipped: tuple[str, ...], namespace: str
+    ) -> None:
+        super().__init__(whole.prefix, metadata_only=whole.metadata_only)
+        self._whole, self._prefixes, self._skipped, self._namespace = whole, prefixes, skipped, namespace
+
+    def covers(self, key: str) -> bool:
+        if key.startswith(self._skipped) or not key.startswith(self._prefixes):
+            return False
+        return self._whole.covers(key) and (not self._namespace or key.split("/")[3:4] == [self._namespace])
+
+
 def select(
     key: api_pb2.ObjectKey,
     *,

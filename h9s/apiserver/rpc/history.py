@@ -9,11 +9,12 @@ from collections.abc import Iterator, Sequence
 from typing import Unpack
 
 from h9s._pb import api_pb2, history_pb2, history_pb2_grpc
+from h9s.api.kinds import KINDS
 from h9s.api.objects import parse_key
 from h9s.apiserver.auth.authorization import forbidden
 from h9s.apiserver.reads.access import ReadAccess
 from h9s.apiserver.reads.listing import MAX_PAGE_BYTES, ContinueToken, revision_at, write_object
-from h9s.apiserver.reads.selection import ObjectCache, Selection, select
+from h9s.apiserver.reads.selection import NarrowedSelection, ObjectCache, Selection, select
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
 from h9s.apiserver.secret_encryption import SecretEncryption
 from h9s.errors import FutureRevisionError, HistoryNotHeldError, InvalidError
@@ -28,6 +29,8 @@ _MAX_DIFFERENCES = 2000
 _MAX_BYTES = MAX_PAGE_BYTES
 #: Revisions in one read: each may be as large as a transaction.
 _READ_REVISIONS = 20
+#: Revisions that one request with a filter looks at.
+_SEARCHED_REVISIONS = 4000
 
 
 class HistoryService(Service, history_pb2_grpc.HistoryServicer):
@@ -45,19 +48,24 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
     async def Resolve(
         self, request: history_pb2.ResolveRequest, _caller: Identity, context: ServicerContext
     ) -> history_pb2.ResolveResponse:
-        """The latest revision at a time. Raises CompactedError, HistoryNotHeldError."""
+        """A revision with its time. Raises CompactedError, HistoryNotHeldError."""
         self._store.require_current()
         if not request.stale_ok:
             await self._store.read_barrier(timeout=self.timeout(context))
-        return history_pb2.ResolveResponse(revision=await revision_at(self._store, request.at_ms))
+        _require_not_negative(request.revision)
+        is_by_time = not (request.revision or request.oldest)
+        revision = await revision_at(self._store, request.at_ms) if is_by_time else request.revision
+        return await self._store.read_history(lambda past: _resolved(past, revision))
 
     @grpc_method
     async def Revisions(
         self, request: history_pb2.RevisionsRequest, caller: Identity, context: ServicerContext
     ) -> history_pb2.RevisionsResponse:
         """A page of revisions."""
-        selection, oldest = await self._select(request.key, caller, context)
+        selection, oldest = await self._select(request, caller, context)
         _require_not_negative(request.after_revision, request.up_to_revision, request.limit)
+        if request.HasField("filter") and not request.newest_first:
+            raise InvalidError("a filter needs newest_first")
         await self._catch_up(request.stale_ok, (request.after_revision, request.up_to_revision), context)
         if 0 < request.up_to_revision <= oldest:
             return history_pb2.RevisionsResponse(first_revision=oldest, revision=self._store.revision)
@@ -70,7 +78,7 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
         self, request: history_pb2.DiffRequest, caller: Identity, context: ServicerContext
     ) -> history_pb2.DiffResponse:
         """A page of differences."""
-        selection, oldest = await self._select(request.key, caller, context)
+        selection, oldest = await self._select(request, caller, context)
         first, last, after = request.from_revision, request.to_revision, ""
         if request.continue_token:
             token = ContinueToken.decode(request.continue_token, selection=selection)
@@ -90,9 +98,15 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
         )
 
     async def _select(
-        self, key: api_pb2.ObjectKey, caller: Identity, context: ServicerContext
+        self,
+        request: history_pb2.RevisionsRequest | history_pb2.DiffRequest,
+        caller: Identity,
+        context: ServicerContext,
     ) -> tuple[Selection, int]:
         """The selection, and the oldest revision that the caller may see. Raises ForbiddenError."""
+        key = request.key
+        if request.HasField("filter"):
+            return await self._select_readable(key, request.filter, caller, context)
         verb = "get" if key.name and key.kind else "list"
         read = await self._access.begin(caller, verb, key, is_history=True, timeout=self.timeout(context))
         selection = select(key, labels="", fields="", caller=caller, objects=ObjectCache(), kind=read.kind)
@@ -100,6 +114,27 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
             raise forbidden(caller, "read old versions of secrets")
         self._access.record(read)
         return selection, self._access.oldest_revision(read)
+
+    async def _select_readable(
+        self,
+        key: api_pb2.ObjectKey,
+        wanted: history_pb2.HistoryFilter,
+        caller: Identity,
+        context: ServicerContext,
+    ) -> tuple[Selection, int]:
+        if key.kind:
+            raise InvalidError("a filter is for a key without a kind")
+        reads = await self._access.begin_history(caller, wanted.namespace, timeout=self.timeout(context))
+        for read in reads:
+            self._access.record(read)
+        skipped = {(each.group, each.kind) for each in wanted.skipped_kinds}
+        selection = NarrowedSelection(
+            select(key, labels="", fields="", caller=caller, objects=ObjectCache()),
+            prefixes=tuple(read.kind.key_prefix if read.kind else "/" for read in reads),
+            skipped=tuple(kind.key_prefix for kind in KINDS if (kind.group, kind.kind) in skipped),
+            namespace=wanted.namespace,
+        )
+        return selection, max(map(self._access.oldest_revision, reads), default=0)
 
     async def _catch_up(self, stale_ok: bool, revisions: Sequence[int], context: ServicerContext) -> None:
         """Wait until this replica has applied the revisions."""
@@ -111,6 +146,15 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
 def _require_not_negative(*numbers: int) -> None:
     if min(numbers) < 0:
         raise InvalidError(f"{min(numbers)} is negative")
+
+
+def _resolved(past: HistoryView, revision: int) -> history_pb2.ResolveResponse:
+    """`revision` 0: the oldest. The state at the first revision can be read, but its record is gone."""
+    revision = revision or min(past.first_revision + 1, past.revision)
+    if revision == past.first_revision:
+        return history_pb2.ResolveResponse(revision=revision)
+    past.require(revision)
+    return history_pb2.ResolveResponse(revision=revision, time_ms=past.record(revision).time_ms)
 
 
 def _revisions(
@@ -129,7 +173,15 @@ def _revisions(
     after = max(after or first, oldest)
     response = history_pb2.RevisionsResponse(first_revision=first, revision=past.revision)
     limit, size = min(request.limit or _MAX_REVISIONS, _MAX_REVISIONS), 0
-    for record in _walk(past, selection.keys, after, up_to, newest_first=request.newest_first):
+    if request.HasField("filter"):
+        up_to = min(up_to or past.revision, past.revision)
+        if up_to - after > _SEARCHED_REVISIONS:
+            after = response.next_revision = up_to - _SEARCHED_REVISIONS
+            response.more = True
+        records = _walk_all(past, selection.keys, after, up_to)
+    else:
+        records = _walk(past, selection.keys, after, up_to, newest_first=request.newest_first)
+    for record in records:
         changes = [
             encryption.decrypt_change(change) for change in record.changes if selection.covers(change.key)
         ]
@@ -137,6 +189,7 @@ def _revisions(
             continue
         if len(response.revisions) == limit or size >= _MAX_BYTES:
             response.more = True
+            response.next_revision = record.revision if request.HasField("filter") else 0
             break
         size += _write_revision(response.revisions.add(), record, changes)
     return response
@@ -159,6 +212,12 @@ def _walk(
                 return
         else:
             after = records[-1].revision
+
+
+def _walk_all(past: HistoryView, keys: KeyRange, after: int, up_to: int) -> Iterator[RevisionRecord]:
+    """As `_walk`, newest first, for keys that nearly every revision changes: an index would not help."""
+    for last in range(up_to, after, -_READ_REVISIONS):
+        yield from past.records(keys, after=max(after, last - _READ_REVISIONS), up_to=last, newest_first=True)
 
 
 def _write_revision(target: history_pb2.Revision, record: RevisionRecord, changes: Sequence[Change]) -> int:

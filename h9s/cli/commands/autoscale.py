@@ -11,10 +11,10 @@ from h9s.api import quantity
 from h9s.cli.completion import complete_targets
 from h9s.cli.options import command, creation_options, pass_session
 from h9s.cli.resources.discovery import custom_version
-from h9s.cli.resources.read import get_object
 from h9s.cli.resources.targets import Target, parse_named_targets
 from h9s.cli.resources.write import create_and_report
 from h9s.cli.session import Session
+from h9s.client.served_objects import get_object
 from h9s.errors import UsageError
 
 if TYPE_CHECKING:

@@ -12,9 +12,9 @@ from h9s.cli.completion import complete_nodes
 from h9s.cli.concurrency import gather_bounded
 from h9s.cli.options import HowbectlCommand, command, pass_session
 from h9s.cli.printers.objects import print_reports
-from h9s.cli.resources.read import get_object
 from h9s.cli.resources.write import update_with_retry
 from h9s.cli.session import Session
+from h9s.client.served_objects import get_object
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

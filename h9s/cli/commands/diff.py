@@ -9,16 +9,18 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from h9s._pb import api_pb2, coordination_pb2, core_pb2
+from h9s._pb import api_pb2
 from h9s._pb.extensions_pb2 import CustomObject
-from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.field_changes import hide_secrets
+from h9s.api.history import FREQUENT_KINDS, NOW, parse_revision_or_time
+from h9s.api.kinds import ApiObject
 from h9s.api.manifests import yaml_text
 from h9s.api.manifests.codec import to_dict
 from h9s.api.names import LAST_APPLIED
 from h9s.cli.completion import complete_targets
 from h9s.cli.errors import format_error
-from h9s.cli.history.changes import change_verb, changed_fields, difference_headline, format_changes
-from h9s.cli.history.revisions import NOW, parse_revision_or_time, revision_at, revision_since
+from h9s.cli.history.changes import changed_fields, difference_headline, format_changes
+from h9s.cli.history.revisions import revision_at, revision_since
 from h9s.cli.options import apply_options, command, filename_option, object_output_option, pass_session
 from h9s.cli.printers.objects import object_name, without_managed_fields
 from h9s.cli.resources.apply import Step, apply_manifests
@@ -31,11 +33,6 @@ from h9s.errors import ForbiddenError, H9sError, UsageError
 if TYPE_CHECKING:
     from h9s.client.client import Client
     from h9s.client.history import ObjectChange
-
-#: Kinds that change all the time and say little about the cluster.
-_FREQUENT_KINDS = frozenset(
-    (kind.group, kind.kind) for kind in map(kind_of, (core_pb2.Event, coordination_pb2.Lease))
-)
 
 #: Exit codes of `diff -f`.
 _DIFFERENT, _FAILED = 1, 2
@@ -163,11 +160,11 @@ def _is_shown(
 ) -> bool:
     if namespace and not wanted and change.key.namespace != namespace:
         return False
-    return bool(wanted) or everything or (change.key.group, change.key.kind) not in _FREQUENT_KINDS
+    return bool(wanted) or everything or (change.key.group, change.key.kind) not in FREQUENT_KINDS
 
 
 def _summary(first: int, last: int, shown: Sequence[ObjectChange], hidden: int) -> str:
-    counts = Counter(map(change_verb, shown))
+    counts = Counter(each.verb for each in shown)
     parts = [f"{count} {verb}" for verb, count in sorted(counts.items())] or ["nothing differs"]
     rest = f"; {hidden} more not shown (Leases and Events, other namespaces)" if hidden else ""
     return f"between revision {first} and {last}: {', '.join(parts)}{rest}"
@@ -178,7 +175,7 @@ def unified_diff(before: ApiObject | None, after: ApiObject, *, managed_fields: 
     which values differ."""
     old = {} if before is None else _shown(before, managed_fields)
     new = _shown(after, managed_fields)
-    _hide_secrets(old, new)
+    hide_secrets(old, new)
     name = object_name(after)
     lines = difflib.unified_diff(
         _lines(old), _lines(new), fromfile=f"live/{name}", tofile=f"applied/{name}", n=3
@@ -198,18 +195,6 @@ def _shown(message: ApiObject, managed_fields: bool) -> dict[str, Any]:
     if not annotations:
         metadata.pop("annotations", None)
     return document
-
-
-def _hide_secrets(old: dict[str, Any], new: dict[str, Any]) -> None:
-    if (new.get("apiVersion"), new.get("kind")) != ("v1", "Secret"):
-        return
-    before, after = old.get("data", {}), new.get("data", {})
-    for key in {*before, *after}:
-        same = before.get(key) == after.get(key)
-        if key in before:
-            before[key] = "***" if same else "*** (before)"
-        if key in after:
-            after[key] = "***" if same else "*** (after)"
 
 
 def _lines(document: dict[str, Any]) -> list[str]:

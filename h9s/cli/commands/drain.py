@@ -20,9 +20,9 @@ from h9s.cli.options import DURATION, command, dry_run_option, pass_session, sel
 from h9s.cli.printers.objects import print_warning
 from h9s.cli.resources.commits import commit
 from h9s.cli.resources.delete import wait_until_deleted
-from h9s.cli.resources.read import get_object
 from h9s.cli.resources.write import update_with_retry
 from h9s.cli.session import Session
+from h9s.client.served_objects import get_object
 from h9s.errors import (
     ConflictError,
     ForbiddenError,

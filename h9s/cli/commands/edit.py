@@ -14,10 +14,10 @@ from h9s.cli.completion import complete_targets
 from h9s.cli.errors import CommandError
 from h9s.cli.options import command, pass_session, show_managed_fields_option
 from h9s.cli.printers.objects import object_name, print_reports, without_managed_fields
-from h9s.cli.resources.read import get_object
 from h9s.cli.resources.targets import Target, parse_named_targets
 from h9s.cli.resources.write import replace_objects
 from h9s.cli.session import Session
+from h9s.client.served_objects import get_object
 from h9s.errors import ConflictError, H9sError, InvalidError, UsageError
 
 if TYPE_CHECKING:

@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s._pb import api_pb2, core_pb2
+from h9s.api.history import parse_time
 from h9s.cli.completion import complete_containers, complete_pods
 from h9s.cli.errors import CommandError
-from h9s.cli.history.revisions import parse_time
 from h9s.cli.options import DURATION, command, pass_session, selector_option
 from h9s.cli.resources.pods import choose_container, find_pods
 from h9s.cli.resources.targets import parse_pod_target

@@ -20,10 +20,11 @@ from h9s.cli.history import rollouts
 from h9s.cli.options import DURATION, group, pass_session, selector_option
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.printers.tables import align
-from h9s.cli.resources.read import Query, check_query, get_object, read_targets, watch_object
+from h9s.cli.resources.read import Query, check_query, read_targets, watch_object
 from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.resources.write import update_with_retry
 from h9s.cli.session import Session
+from h9s.client.served_objects import get_object
 from h9s.errors import NotFoundError, UsageError
 from h9s.time_limit import time_limit
 

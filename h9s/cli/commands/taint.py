@@ -15,9 +15,9 @@ from h9s.cli.completion import complete_nodes
 from h9s.cli.errors import CommandError
 from h9s.cli.options import command, object_output_option, pass_session, selector_option
 from h9s.cli.printers.objects import print_reports
-from h9s.cli.resources.read import get_object
 from h9s.cli.resources.write import update_with_retry
 from h9s.cli.session import Session
+from h9s.client.served_objects import get_object
 from h9s.errors import UsageError
 
 if TYPE_CHECKING:

@@ -32,15 +32,9 @@ from h9s.cli.printers.objects import object_name, print_warning
 from h9s.cli.resources.commits import commit_in_batches
 from h9s.cli.resources.manifests import Manifest
 from h9s.cli.resources.ownership import ApplyOptions, apply_document, was_applied
-from h9s.cli.resources.read import get_object
-from h9s.cli.resources.write import (
-    MAX_ATTEMPTS,
-    MAX_BACKOFF,
-    creation_order,
-    equal_except_revision,
-    revision_of,
-    written,
-)
+from h9s.cli.resources.write import MAX_ATTEMPTS, MAX_BACKOFF, equal_except_revision, revision_of, written
+from h9s.client.operations import creation_order
+from h9s.client.served_objects import get_object
 from h9s.errors import (
     AlreadyExistsError,
     ConflictError,

@@ -1,4 +1,4 @@
-"""Which fields `howbectl apply` and `howbectl undo` take over from other field managers. Pure.
+"""Which fields `howbectl apply` takes over from other field managers. Pure.
 
 `howbectl apply --server-side` is Kubernetes' server-side apply. Without that flag:
 
@@ -16,7 +16,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from h9s.api.kinds import ApiObject, CustomKind, Kind
-from h9s.api.managed_fields.documents import object_values
 from h9s.api.managed_fields.last_applied import (
     LAST_APPLIED_PATH,
     last_applied_values,
@@ -29,14 +28,13 @@ from h9s.api.managed_fields.managers import (
     Entry,
     Manager,
     owned_paths,
-    read_managers,
-    write_managers,
 )
 from h9s.api.managed_fields.paths import Document, Path, Values, applied_paths, is_within, with_parent_fields
 from h9s.api.managed_fields.server_side_apply import Applier
 from h9s.api.managed_fields.updates import LAST_APPLIER
 from h9s.api.manifests.merge_rules import Shape
 from h9s.api.names import LAST_APPLIED
+from h9s.api.undo import LIFECYCLE
 from h9s.cli.resources.discovery import custom_version
 from h9s.errors import UsageError
 
@@ -57,11 +55,9 @@ _REPLACERS = ("howbectl-replace", "kubectl-replace")
 _ROLLBACKS = ("howbectl-rollout-undo", "kubectl", "kubectl.exe")
 _ROLLED_BACK = (("f:spec", "f:template"), ("f:metadata", "f:annotations"))
 _KINDS_WITH_ROLLOUTS = ("DaemonSet", "Deployment", "StatefulSet")
-#: What belongs to one existence of an object, and not to a version of its manifest.
-_LIFECYCLE = (("f:status",), ("f:metadata", "f:finalizers"), ("f:metadata", "f:ownerReferences"))
 #: Manifests leave these out on purpose.
 _NEVER_ADOPTED = (
-    *_LIFECYCLE,
+    *LIFECYCLE,
     LAST_APPLIED_PATH,
     ("f:spec", "f:replicas"),
     ("f:spec", "f:template", "f:metadata", "f:annotations", "f:kubectl.kubernetes.io/restartedAt"),
@@ -189,15 +185,3 @@ def was_applied(message: ApiObject, manager: str) -> bool:
         (entry.manager, entry.operation, entry.subresource) == (manager, APPLY, "")
         for entry in metadata.managed_fields
     )
-
-
-def restore_managers(restored: ApiObject, past: ApiObject, current: ApiObject, kind: Kind) -> None:
-    """Give the fields that `undo` has restored the managers that they had, in place."""
-    managers = read_managers(past.metadata.managed_fields, object_values(past, kind=kind))
-    for entry in managers.values():
-        entry.paths = {path for path in entry.paths if not is_within(path, _LIFECYCLE)}
-    if managers:
-        for manager, entry in read_managers(current.metadata.managed_fields, {}).items():
-            kept = {path for path in entry.paths if is_within(path, _LIFECYCLE)}
-            managers.setdefault(manager, Entry(entry.api_version, entry.time)).paths |= kept
-    write_managers(restored, managers, current)

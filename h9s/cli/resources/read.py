@@ -8,19 +8,18 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from h9s.api.fields import FieldSelector
-from h9s.api.kinds import ApiObject, ClassOrKind, CustomKind, Kind, M, is_unknown_kind, kind_of
+from h9s.api.kinds import ApiObject, ClassOrKind, CustomKind, Kind, M
 from h9s.api.labels import Selector
 from h9s.cli.concurrency import gather_bounded
 from h9s.cli.resources.targets import Target
+from h9s.client.served_objects import as_served, get_object, is_undefined
 from h9s.errors import CompactedError, InvalidError, NotFoundError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
-
-_CONVERSION_BYTES = 256 * 1024
 
 
 @dataclass(frozen=True)
@@ -77,55 +76,6 @@ def nothing_found(results: Sequence[ReadResult], namespace: str) -> str:
     """Return the message for empty results. `namespace`: "" for all."""
     is_scoped = namespace and any(each.target.kind.namespaced for each in results)
     return f"No resources found in {namespace} namespace." if is_scoped else "No resources found"
-
-
-async def as_served(client: Client, cls: ClassOrKind[M], stored: Sequence[M]) -> Sequence[M]:
-    """Return stored objects in the version of a custom kind that has its definition; others as they are."""
-    if not isinstance(cls, CustomKind) or cls.definition is None:
-        return stored
-    from h9s.api.custom_resources.versions import in_version, needs_webhook
-
-    definition, wanted = cls.definition, cls.api_version
-    objects: list[Any] = list(stored)
-    others = [index for index, each in enumerate(objects) if needs_webhook(definition, each, wanted)]
-    for part in _small_parts(others, objects):
-        converted = await client.convert([objects[index] for index in part], wanted)
-        for index, each in zip(part, converted, strict=True):
-            objects[index] = each
-    served: list[Any] = [in_version(definition, each, wanted) for each in objects]
-    return served
-
-
-def _small_parts(indexes: Sequence[int], objects: Sequence[ApiObject]) -> list[list[int]]:
-    """Divide the indexes of objects, so that each part fits into one request."""
-    parts: list[list[int]] = []
-    size = _CONVERSION_BYTES
-    for index in indexes:
-        size += (own := objects[index].ByteSize())
-        if size > _CONVERSION_BYTES:
-            parts.append([])
-            size = own
-        parts[-1].append(index)
-    return parts
-
-
-async def get_object(
-    client: Client, cls: ClassOrKind[M], name: str, namespace: str, *, revision: int = 0
-) -> M:
-    """Read one object, now or at a past revision. Raises NotFoundError with kubectl's message."""
-    try:
-        stored = await client.get(cls, name, namespace, revision=revision)
-    except (NotFoundError, InvalidError) as error:
-        if isinstance(error, InvalidError) and not _is_undefined(cls, error):
-            raise
-        then = f" at revision {revision}" if revision else ""
-        raise NotFoundError(f'{kind_of(cls).resource} "{name}" not found{then}') from error
-    return (await as_served(client, cls, [stored]))[0]
-
-
-def _is_undefined(cls: ClassOrKind[M], error: InvalidError) -> bool:
-    """Whether the definition of a custom kind is gone, or not written yet: then it has no objects."""
-    return isinstance(cls, CustomKind) and is_unknown_kind(error)
 
 
 async def read_target(client: Client, target: Target, query: Query) -> ReadResult:
@@ -240,7 +190,7 @@ async def watch_object(
         except CompactedError:
             continue
         except InvalidError as error:
-            if _is_undefined(cls, error):
+            if is_undefined(cls, error):
                 yield None
             raise
 

@@ -12,16 +12,14 @@ import re
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from h9s._pb.extensions_pb2 import CustomResourceDefinition
-from h9s._pb.rbac_pb2 import ClusterRole, Role
 from h9s.api.kinds import ApiObject, ClassOrKind, Kind, M, class_of, kind_of
 from h9s.api.objects import from_object
 from h9s.api.resource_versions import object_revision
 from h9s.cli.concurrency import gather_bounded
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.commits import commit, commit_in_batches
-from h9s.cli.resources.read import as_served, get_object
 from h9s.cli.session import Session
+from h9s.client.served_objects import as_served, get_object
 from h9s.errors import (
     ConflictError,
 )
@@ -52,7 +50,7 @@ async def create_objects(
 
     if record:
         messages = [_recorded(message, None, session) for message in messages]
-    ordered = sorted(range(len(messages)), key=lambda index: creation_order(messages[index]))
+    ordered = sorted(range(len(messages)), key=lambda index: operations.creation_order(messages[index]))
     created = {}
     sent = [operations.create(messages[index]) for index in ordered]
     async for part in commit_in_batches(client, sent, dry_run=dry_run, strict=strict):
@@ -226,11 +224,3 @@ def equal_except_revision(one: ApiObject, other: ApiObject) -> bool:
     one, other = copy.deepcopy(one), copy.deepcopy(other)
     one.metadata.resource_version = other.metadata.resource_version = ""
     return one == other
-
-
-def creation_order(message: ApiObject) -> tuple[bool, bool, bool]:
-    """Sort key: definitions come first, then cluster-scoped objects such as Namespaces, so that one
-    transaction can create them and their objects. Roles come before their bindings, which are checked
-    against them."""
-    is_definition = isinstance(message, CustomResourceDefinition)
-    return not is_definition, kind_of(message).namespaced, not isinstance(message, Role | ClusterRole)

@@ -12,9 +12,9 @@ from h9s.api.kinds import find_kind
 from h9s.api.labels import Operator, Selector
 from h9s.api.objects import new_controller_ref
 from h9s.cli.options import HowbectlGroup, command, creation_options, pass_session
-from h9s.cli.resources.read import get_object
 from h9s.cli.resources.write import create_and_report
 from h9s.cli.session import Session
+from h9s.client.served_objects import get_object
 from h9s.errors import UsageError
 
 if TYPE_CHECKING:

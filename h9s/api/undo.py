@@ -1,0 +1,107 @@
+"""What to write so that an object is again as it was. Pure."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Collection
+from typing import Any
+
+from h9s._pb import core_pb2
+from h9s._pb.extensions_pb2 import CustomObject
+from h9s.api.kinds import ApiObject, CustomKind, Kind, M
+from h9s.api.managed_fields.documents import object_values
+from h9s.api.managed_fields.managers import Entry, read_managers, write_managers
+from h9s.api.managed_fields.paths import is_within
+
+#: What belongs to one existence of an object, and not to a version of its manifest.
+LIFECYCLE = (("f:status",), ("f:metadata", "f:finalizers"), ("f:metadata", "f:ownerReferences"))
+#: Metadata that the server sets, or that belongs to one existence of the object.
+_SERVER_FIELDS = (
+    "uid",
+    "creation_timestamp",
+    "deletion_timestamp",
+    "deletion_grace_period_seconds",
+    "generation",
+    "resource_version",
+    "finalizers",
+    "owner_references",
+)
+
+
+def restored(current: ApiObject, old: ApiObject, kind: Kind) -> ApiObject:
+    """Return `current` with the labels, annotations and spec of `old`, and their field managers."""
+    wanted = copy.deepcopy(current)
+    restore_fields(wanted, old)
+    if isinstance(kind, CustomKind):
+        _keep_custom_status(wanted, current, kind)
+    if wanted != current:
+        _restore_managers(wanted, old, current, kind)
+    return wanted
+
+
+def _keep_custom_status(wanted: ApiObject, current: ApiObject, kind: CustomKind) -> None:
+    """Give a custom object its present status, if that is written apart from the rest."""
+    # Not at the top: commands start faster without.
+    from h9s.api.custom_resources import objects, versions
+
+    version = versions.declared_version(kind)
+    if version is not None and versions.has_status(version):
+        assert isinstance(wanted, CustomObject)
+        assert isinstance(current, CustomObject)
+        objects.copy_status(wanted, current)
+
+
+def _restore_managers(wanted: ApiObject, past: ApiObject, current: ApiObject, kind: Kind) -> None:
+    """Give the fields that are restored the managers that they had, in place."""
+    managers = read_managers(past.metadata.managed_fields, object_values(past, kind=kind))
+    for entry in managers.values():
+        entry.paths = {path for path in entry.paths if not is_within(path, LIFECYCLE)}
+    if managers:
+        for manager, entry in read_managers(current.metadata.managed_fields, {}).items():
+            kept = {path for path in entry.paths if is_within(path, LIFECYCLE)}
+            managers.setdefault(manager, Entry(entry.api_version, entry.time)).paths |= kept
+    write_managers(wanted, managers, current)
+
+
+def restore_fields(current: M, old: M) -> None:
+    """Restore labels, annotations and spec of `old` in `current`, in place.
+
+    Identity, finalizers, owners, ephemeral containers and status stay those of `current`.
+    """
+    now: Any = copy.deepcopy(current)
+    then: Any = current
+    then.CopyFrom(old)
+    then.metadata.CopyFrom(now.metadata)
+    for field in ("labels", "annotations"):
+        values = getattr(then.metadata, field)
+        values.clear()
+        values.update(getattr(old.metadata, field))
+    if "status" in then.DESCRIPTOR.fields_by_name:
+        then.ClearField("status")
+        if now.HasField("status"):
+            then.status.CopyFrom(now.status)
+    if isinstance(current, core_pb2.Pod):
+        current.spec.ClearField("ephemeral_containers")
+        current.spec.ephemeral_containers.extend(now.spec.ephemeral_containers)
+
+
+def new_from_old(old: M, *, existing_owners: Collection[str]) -> M:
+    """Return the object to create so that `old` exists again.
+
+    Owners that are not in `existing_owners` (uids) are left out: the garbage collector would delete the
+    object at once.
+    """
+    new = copy.deepcopy(old)
+    message: Any = new
+    for field in _SERVER_FIELDS:
+        message.metadata.ClearField(field)
+    owners = [owner for owner in old.metadata.owner_references if owner.uid in existing_owners]
+    message.metadata.owner_references.extend(owners)
+    if "status" in message.DESCRIPTOR.fields_by_name:
+        message.ClearField("status")
+    if isinstance(new, core_pb2.Pod):
+        # The scheduler chooses a node again: the old one may be gone or full.
+        new.spec.ClearField("node_name")
+        # Only a pod that exists can get them.
+        new.spec.ClearField("ephemeral_containers")
+    return new

@@ -1,0 +1,63 @@
+"""Reads objects as users see them: custom ones in the version that is asked for, with their defaults."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+from h9s.api.kinds import ApiObject, ClassOrKind, CustomKind, M, is_unknown_kind, kind_of
+from h9s.errors import InvalidError, NotFoundError
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+_CONVERSION_BYTES = 256 * 1024
+
+
+async def as_served(client: Client, cls: ClassOrKind[M], stored: Sequence[M]) -> Sequence[M]:
+    """Return stored objects in the version of a custom kind that has its definition; others as they are."""
+    if not isinstance(cls, CustomKind) or cls.definition is None:
+        return stored
+    from h9s.api.custom_resources.versions import in_version, needs_webhook
+
+    definition, wanted = cls.definition, cls.api_version
+    objects: list[Any] = list(stored)
+    others = [index for index, each in enumerate(objects) if needs_webhook(definition, each, wanted)]
+    for part in _small_parts(others, objects):
+        converted = await client.convert([objects[index] for index in part], wanted)
+        for index, each in zip(part, converted, strict=True):
+            objects[index] = each
+    served: list[Any] = [in_version(definition, each, wanted) for each in objects]
+    return served
+
+
+def _small_parts(indexes: Sequence[int], objects: Sequence[ApiObject]) -> list[list[int]]:
+    """Divide the indexes of objects, so that each part fits into one request."""
+    parts: list[list[int]] = []
+    size = _CONVERSION_BYTES
+    for index in indexes:
+        size += (own := objects[index].ByteSize())
+        if size > _CONVERSION_BYTES:
+            parts.append([])
+            size = own
+        parts[-1].append(index)
+    return parts
+
+
+async def get_object(
+    client: Client, cls: ClassOrKind[M], name: str, namespace: str, *, revision: int = 0
+) -> M:
+    """Read one object, now or at a past revision. Raises NotFoundError with kubectl's message."""
+    try:
+        stored = await client.get(cls, name, namespace, revision=revision)
+    except (NotFoundError, InvalidError) as error:
+        if isinstance(error, InvalidError) and not is_undefined(cls, error):
+            raise
+        then = f" at revision {revision}" if revision else ""
+        raise NotFoundError(f'{kind_of(cls).resource} "{name}" not found{then}') from error
+    return (await as_served(client, cls, [stored]))[0]
+
+
+def is_undefined(cls: ClassOrKind[M], error: InvalidError) -> bool:
+    """Whether the definition of a custom kind is gone, or not written yet: then it has no objects."""
+    return isinstance(cls, CustomKind) and is_unknown_kind(error)

@@ -1,0 +1,144 @@
+"""Restores past states of objects, as one new transaction."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from h9s._pb import api_pb2
+from h9s.api.custom_kinds import CustomKinds
+from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_by
+from h9s.api.undo import new_from_old, restored
+from h9s.client import operations
+from h9s.client.served_objects import get_object
+from h9s.errors import AlreadyExistsError, ConflictError, InvalidError, NotFoundError, RefusedError
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+Commit = Callable[[Sequence[api_pb2.Operation]], Awaitable[api_pb2.CommitResponse]]
+
+#: After each conflict, another client has made progress.
+_ATTEMPTS = 50
+#: The longest pause before the next attempt, in seconds.
+_MAX_BACKOFF = 0.03
+
+
+class Target(NamedTuple):
+    """An object to restore. A custom kind has its definition."""
+
+    kind: Kind
+    namespace: str
+    name: str
+
+
+class Restoration(NamedTuple):
+    """What is written for one object. `current` is None if it has to be created again."""
+
+    current: ApiObject | None
+    wanted: ApiObject
+    #: What the user should know.
+    remarks: tuple[str, ...] = ()
+
+    @property
+    def is_unchanged(self) -> bool:
+        """Whether the object is already as it was."""
+        return self.current == self.wanted
+
+
+async def undo(client: Client, targets: Sequence[Target], revision: int, commit: Commit) -> list[Restoration]:
+    """Make all targets as they were at the revision, or none. `commit` sends the transaction, if anything
+    differs. On a conflict with another change, everything is read again, so no change is lost.
+
+    Raises NotFoundError if a target did not exist then, RefusedError if one is being deleted, and
+    InvalidError if a past state cannot replace the present one.
+    """
+    past = [await _read_past(client, target, revision) for target in targets]
+    planned: list[Restoration] = []
+    failure: Exception | None = None
+    for _ in range(_ATTEMPTS):
+        previous = planned
+        planned = [await _plan(client, target, old) for target, old in zip(targets, past, strict=True)]
+        if isinstance(failure, NotFoundError) and planned == previous:
+            # The objects are as they were, so something else is missing, such as their namespace.
+            break
+        try:
+            await _write(planned, revision, commit)
+        except (AlreadyExistsError, ConflictError, NotFoundError) as error:
+            failure = error
+            await asyncio.sleep(client.rng.uniform(0, _MAX_BACKOFF))
+        else:
+            return planned
+    assert failure is not None
+    raise failure
+
+
+async def _read_past(client: Client, target: Target, revision: int) -> ApiObject:
+    kind, namespace, name = target
+    try:
+        return await get_object(client, kind, name, namespace, revision=revision)
+    except NotFoundError as error:
+        raise NotFoundError(
+            f"{error.message}: there is no state to go back to. `howbectl history {kind.singular} {name}`"
+            " lists what there is"
+        ) from error
+
+
+async def _plan(client: Client, target: Target, old: ApiObject) -> Restoration:
+    kind, namespace, name = target
+    try:
+        current = await get_object(client, kind, name, namespace)
+    except NotFoundError:
+        existing = await _find_existing_owners(client, old, namespace)
+        remarks = tuple(
+            f"its owner {owner.kind} {owner.name!r} no longer exists; it now has no owner"
+            for owner in old.metadata.owner_references
+            if owner.uid not in existing
+        )
+        return Restoration(None, new_from_old(old, existing_owners=existing), remarks)
+    if current.metadata.HasField("deletion_timestamp"):
+        named = f"{kind.singular}.{kind.group}" if kind.group else kind.singular
+        raise RefusedError(f"{named}/{name} is being deleted: wait until it is gone, then undo")
+    return Restoration(current, restored(current, old, kind))
+
+
+async def _write(planned: Sequence[Restoration], revision: int, commit: Commit) -> None:
+    changed = [each for each in planned if not each.is_unchanged]
+    if not changed:
+        return
+    changed.sort(key=lambda each: operations.creation_order(each.wanted))
+    try:
+        await commit(
+            [
+                (operations.create if each.current is None else operations.update)(each.wanted)
+                for each in changed
+            ]
+        )
+    except InvalidError as error:
+        if changed[error.operation or 0].current is None:
+            raise
+        raise InvalidError(
+            f"the state at revision {revision} cannot replace the present one: {error.message}",
+            faults=error.faults,
+        ) from error
+
+
+async def _find_existing_owners(client: Client, old: ApiObject, namespace: str) -> set[str]:
+    """Return the uids of the owners that still exist."""
+    existing = set()
+    for owner in old.metadata.owner_references:
+        group = owner.api_version.rpartition("/")[0]
+        if is_custom_group(group):
+            kind: Kind | None = CustomKinds(await client.access.discover()).by_name(group, owner.kind)
+        else:
+            kind = kind_by(group, owner.kind)
+        if kind is None:
+            continue
+        try:
+            found = await client.get(kind, owner.name, namespace, metadata_only=True)
+        except NotFoundError:
+            continue
+        if found.metadata.uid == owner.uid:
+            existing.add(owner.uid)
+    return existing
