@@ -105,6 +105,15 @@ _FOR_FIXED_ROLES: dict[str, tuple[str, _Decision]] = {
 _OWN_PERMISSIONS: dict[str, tuple[Attributes, ...]] = {
     "nodeusages": (Attributes("list", METRICS_GROUP, "nodes"),),
     "podusages": (Attributes("list", METRICS_GROUP, "pods"),),
+    "history": (),
+    # Each kind also needs `list`; without that, its changes are left out.
+    **dict.fromkeys(("diffs", "revisions"), (Attributes("get", "h9s.io", "history"),)),
+    # For a Deployment, if the permissions are for all namespaces.
+    "undos": (
+        Attributes("get", "h9s.io", "history"),
+        Attributes("get", "apps", "deployments"),
+        Attributes("update", "apps", "deployments"),
+    ),
 }
 _CONNECTIONS = ("exec", "attach", "portforward")
 

@@ -138,6 +138,10 @@ OWN_VERSION = "h9s.io/v1"
 OWN_RESOURCES: tuple[Resource, ...] = (
     Resource(OWN_VERSION, "NodeUsage", "nodeusages", False, ("get", "list")),
     Resource(OWN_VERSION, "PodUsage", "podusages", True, ("get", "list")),
+    Resource(OWN_VERSION, "Diff", "diffs", True, ("list",)),
+    Resource(OWN_VERSION, "HistoryPoint", "history", False, ("get", "list")),
+    Resource(OWN_VERSION, "Revision", "revisions", True, ("get", "list")),
+    Resource(OWN_VERSION, "Undo", "undos", False, ("create",)),
 )
 
 

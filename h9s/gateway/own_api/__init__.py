@@ -13,6 +13,8 @@ from aiohttp import web
 from h9s.clock import Clock
 from h9s.gateway.objects.cache import SerializationCache
 from h9s.gateway.own_api import usage
+from h9s.gateway.own_api.history.reads import serve_diffs, serve_history, serve_revisions
+from h9s.gateway.own_api.history.undo import serve_undo
 from h9s.gateway.request import ApiRequest
 
 Handler = Callable[[ApiRequest], Awaitable[web.StreamResponse]]
@@ -24,4 +26,8 @@ def handlers(cache: SerializationCache, *, clock: Clock) -> dict[str, Handler]:
     return {
         "NodeUsage": usage.serve,
         "PodUsage": usage.serve,
+        "Diff": serve_diffs,
+        "HistoryPoint": serve_history,
+        "Revision": serve_revisions,
+        "Undo": serve_undo,
     }

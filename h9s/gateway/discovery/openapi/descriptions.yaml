@@ -14,10 +14,12 @@ kinds:
   CustomResourceDefinition: Adds a kind to the API. Its name is PLURAL.GROUP. Deleting it deletes all its objects.
   DaemonSet: Runs one pod on each matching node.
   Deployment: Keeps a number of equal pods running, and replaces them step by step when its template changes.
+  Diff: How one object differs between two revisions. Select them by the fields from and to.
   EndpointSlice: A part of the addresses that a Service leads to.
   Endpoints: All addresses that the Service of the same name leads to.
   Event: A short-lived note on something that happened to an object.
   Eviction: A request to delete a pod if its disruption budget allows that.
+  HistoryPoint: A revision and its time. The list has the oldest and the latest that can be read.
   HorizontalPodAutoscaler: Sets the number of replicas of a workload by the CPU or memory that its pods use.
   Ingress: Routes HTTP requests from outside the cluster to Services, by host and path.
   IngressClass: Names the controller that serves a set of Ingresses.
@@ -45,6 +47,7 @@ kinds:
   ReplicaSet: Keeps a number of equal pods running. Usually a Deployment manages it.
   ReplicationController: The older form of a ReplicaSet, with a simpler selector.
   ResourceQuota: Limits the sum of the resources and the number of objects in a namespace.
+  Revision: One transaction in the history. Select by the fields from, to, kind, name, author, all and status.
   Role: A set of permissions in one namespace.
   RoleBinding: Names who has a Role or ClusterRole in one namespace.
   RuntimeClass: Gives a name to a configuration of the container runtime.
@@ -60,6 +63,7 @@ kinds:
   SubjectAccessReview: Asks whether a user may do one thing.
   TokenRequest: Asks for a token of a ServiceAccount.
   TokenReview: Asks whether a token is valid, and whose it is.
+  Undo: A request to make objects as they were at an earlier revision.
   User: A person or program with certificates of its own. Deleting it revokes them all.
   ValidatingAdmissionPolicy: Checks requests by CEL expressions. It acts only with a binding.
   ValidatingAdmissionPolicyBinding: Says where a ValidatingAdmissionPolicy acts, with which parameters, and what a failure leads to.

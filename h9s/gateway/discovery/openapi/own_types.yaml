@@ -23,3 +23,61 @@ ContainerUsage:
   times: *usageTimes
   cpuMillis: *usageCpu
   memoryBytes: *usageMemory
+HistoryPoint:
+  metadata: [meta.ObjectMeta, "The name is oldest, latest, a revision, a duration such as 10m (ago), or a time."]
+  revision: [int64, "The latest revision at that point."]
+  time: [string, "When the revision was written, by the cluster's clock."]
+
+Revision:
+  metadata: [meta.ObjectMeta, "The name is the revision's number."]
+  revision: [int64, "Its number."]
+  time: [string, "When it was written, by the cluster's clock."]
+  author: [string, "Who asked for it, such as admin/alice or component/scheduler."]
+  changes: ["[]ObjectChange", "What it did to each object that is selected."]
+
+Diff:
+  metadata: [meta.ObjectMeta, "The name is made of the object's kind and name."]
+  fromRevision: [int64, "The earlier of the two revisions that are compared."]
+  toRevision: [int64, "The later one."]
+  revision: [int64, "The last revision between them that changed the object."]
+  time: [string, "When that was written."]
+  author: [string, "Who asked for it."]
+  change: [ObjectChange, "How the object differs."]
+
+ObjectChange:
+  verb: [string, "created, changed, deleted, or replaced by another object of that name. In an Undo also unchanged."]
+  apiVersion: [string, "Of the object."]
+  kind: [string, "Of the object."]
+  resource: [string, "Such as deployments.apps. Not for custom kinds."]
+  namespace: [string, "Of the object."]
+  name: [string, "Of the object."]
+  controller: [string, "The owner that manages the object, such as ReplicaSet/web-5d8f."]
+  fields: ["[]FieldChange", "The first 100 fields that differ. None if the object was created or deleted."]
+  moreFields: [int32, "How many more differ."]
+  remarks: ["[]string", "In an Undo: what else to know."]
+
+FieldChange:
+  path: [string, "Such as spec.template.spec.containers[web].image."]
+  before: [apiextensions.k8s.io/v1.JSON, "The earlier value, if the field had one. A Secret's values are hidden."]
+  after: [apiextensions.k8s.io/v1.JSON, "The later value, if the field has one."]
+  truncated: [bool, "A value is only the first 4,096 characters of its text."]
+
+Undo:
+  metadata: [meta.ObjectMeta, "It needs no name."]
+  spec: [UndoSpec, "Which objects to restore, and to which state."]
+  status: [UndoStatus, "What was done, or in a dry run would be."]
+
+UndoSpec:
+  toRevision: [int64, "Restore the state at this revision."]
+  to: [string, "Or at this time: 10m (ago) or 2026-11-20T10:00:00Z."]
+  objects: ["[]UndoTarget", "1 to 100 objects. All are restored, or none."]
+
+UndoTarget:
+  kind: [string, "As kubectl takes it: Deployment, deploy, widgets.example.com."]
+  namespace: [string, "Required if the kind has namespaces."]
+  name: [string, "Of the object."]
+
+UndoStatus:
+  toRevision: [int64, "The revision whose state is restored."]
+  revision: [int64, "The new revision, if one was written."]
+  objects: ["[]ObjectChange", "What is done to each object."]

@@ -1,0 +1,1 @@
+"""Time travel: the resources history, revisions, diffs and undos."""

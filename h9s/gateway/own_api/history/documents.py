@@ -1,0 +1,104 @@
+"""The changes of objects as JSON. They have a limited size, and never a Secret's values. Pure."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from h9s.api.field_changes import ABSENT, FieldChange, document_changes, hide_secrets
+from h9s.api.kinds import ApiObject, CustomKind, kind_of
+from h9s.api.kubernetes.times import format_micro_time
+from h9s.api.manifests.codec import to_dict
+from h9s.api.names import LAST_APPLIED
+from h9s.api.objects import controller_of
+from h9s.client.history import ObjectChange
+
+Document = dict[str, Any]
+
+MAX_FIELDS = 100
+#: Of one value, as JSON.
+MAX_VALUE_LENGTH = 4096
+
+
+def time_text(time: float) -> str:
+    """Seconds since 1970, to the millisecond, as Kubernetes' MicroTime."""
+    seconds, milliseconds = divmod(round(time * 1000), 1000)
+    return format_micro_time(seconds, milliseconds * 1_000_000)
+
+
+def change_document(change: ObjectChange, *, with_status: bool) -> Document | None:
+    """None if only the status has changed, and that is not asked for."""
+    message = change.before if change.after is None else change.after
+    assert message is not None
+    fields = changed_fields(change.before, change.after, with_status=with_status)
+    if not with_status and change.verb == "changed" and not fields:
+        return None
+    return {"verb": change.verb, **reference(message), **fields}
+
+
+def reference(message: ApiObject) -> Document:
+    """The fields that name an object, and the owner that manages it."""
+    kind, owner = kind_of(message), controller_of(message)
+    fields = {
+        "apiVersion": kind.api_version,
+        "kind": kind.kind,
+        # A stored custom object does not know its plural.
+        "resource": "" if isinstance(kind, CustomKind) else kind.resource,
+        "namespace": message.metadata.namespace,
+        "name": message.metadata.name,
+        "controller": f"{owner.kind}/{owner.name}" if owner else "",
+    }
+    return {name: value for name, value in fields.items() if value}
+
+
+def changed_fields(
+    before: ApiObject | None, after: ApiObject | None, *, with_status: bool = True
+) -> Document:
+    """`fields`, and `moreFields` if some are left out. Nothing if no field differs, or a state is missing."""
+    if before is None or after is None:
+        return {}
+    old, new = _compared(before, with_status), _compared(after, with_status)
+    hide_secrets(old, new)
+    changes = document_changes(old, new)
+    found = {
+        "fields": [_field(each) for each in changes[:MAX_FIELDS]],
+        "moreFields": len(changes[MAX_FIELDS:]),
+    }
+    return {name: value for name, value in found.items() if value}
+
+
+def _compared(message: ApiObject, with_status: bool) -> Document:
+    document = to_dict(message)
+    if not with_status:
+        document.pop("status", None)
+    metadata = document["metadata"]
+    # So that the first label is a field of its own, and this annotation, which has a Secret's values, none.
+    metadata.setdefault("labels", {})
+    metadata.setdefault("annotations", {}).pop(LAST_APPLIED, None)
+    return document
+
+
+def _field(change: FieldChange) -> Document:
+    field = change.to_dict()
+    for side in field.keys() - {"path"}:
+        value = field[side]
+        text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+        if len(text) > MAX_VALUE_LENGTH:
+            field[side], field["truncated"] = text[:MAX_VALUE_LENGTH], True
+    return field
+
+
+def object_text(change: Document) -> str:
+    """`deployment.apps/web`."""
+    group = change["apiVersion"].rpartition("/")[0]
+    return f"{change['kind'].lower()}{'.' if group else ''}{group}/{change['name']}"
+
+
+def fields_text(change: Document) -> str:
+    """The first changed field with its values, and how many more there are."""
+    fields = change.get("fields")
+    if not fields:
+        return ""
+    first, more = fields[0], len(fields) - 1 + change.get("moreFields", 0)
+    shown = FieldChange(first["path"], first.get("before", ABSENT), first.get("after", ABSENT))
+    return str(shown).strip() + (f" (and {more} more)" if more else "")

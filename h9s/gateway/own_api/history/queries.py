@@ -1,0 +1,151 @@
+"""What a request says about the history: which objects, and which revisions."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from h9s._pb import api_pb2, history_pb2
+from h9s.api.custom_kinds import CustomKinds
+from h9s.api.custom_resources import versions
+from h9s.api.fields import FieldSelector
+from h9s.api.history import FREQUENT_KINDS, PointInTime, parse_revision_or_time
+from h9s.api.kinds import KINDS, CustomKind, Kind, find_kind
+from h9s.client import Client
+from h9s.client.history import Point
+from h9s.client.operations import key_of
+from h9s.errors import CompactedError, FutureRevisionError, InvalidError, UsageError
+from h9s.gateway.request import ApiRequest
+from h9s.gateway.status import bad_request
+
+OLDEST, LATEST = "oldest", "latest"
+_FIELDS = ("from", "to", "kind", "name", "author", "all", "status")
+_INTERNAL_KINDS = frozenset((kind.group, kind.kind) for kind in KINDS if kind.internal)
+#: The cluster's clock may be ahead of the gateway's.
+_ANY_CLOCK_SECONDS = 365 * 86400.0
+
+
+@dataclass(frozen=True)
+class Query:
+    """The field selector of a list of revisions or diffs."""
+
+    #: Without a kind: all kinds.
+    key: api_pb2.ObjectKey
+    namespace: str
+    skipped_kinds: frozenset[tuple[str, str]]
+    author: str
+    with_status: bool
+    #: `from` and `to` as they are written; "" if they are not.
+    start: str
+    end: str
+
+    @classmethod
+    async def of(cls, request: ApiRequest) -> Query:
+        """Raises StatusError, and InvalidError for an unknown kind."""
+        fields = _selected_fields(request)
+        key, name = api_pb2.ObjectKey(), fields.get("name", "")
+        namespace = request.namespace
+        skipped = _INTERNAL_KINDS if _flag(fields, "all", False) else _INTERNAL_KINDS | FREQUENT_KINDS
+        if "kind" in fields:
+            kind = await find_any_kind(request.client, fields["kind"])
+            if name and kind.namespaced and not namespace:
+                raise bad_request("an object's name is unique only in its namespace: name one")
+            key = key_of(kind, name, namespace)
+            namespace, skipped = key.namespace, frozenset()
+        elif name:
+            raise bad_request("the field selector name needs kind")
+        start, end = fields.get("from", ""), fields.get("to", "")
+        return cls(
+            key, namespace, skipped, fields.get("author", ""), _flag(fields, "status", True), start, end
+        )
+
+    @property
+    def filter(self) -> history_pb2.HistoryFilter | None:
+        """What the apiserver can leave out."""
+        if self.key.kind:
+            return None
+        skipped = [api_pb2.ObjectKey(group=group, kind=kind) for group, kind in sorted(self.skipped_kinds)]
+        return history_pb2.HistoryFilter(namespace=self.namespace, skipped_kinds=skipped)
+
+    def selects(self, key: api_pb2.ObjectKey, author: str) -> bool:
+        """Whether a change is asked for. Older apiservers ignore `filter`."""
+        return (
+            (key.group, key.kind) not in self.skipped_kinds
+            and self.namespace in ("", key.namespace)
+            and self.author in ("", author)
+        )
+
+
+def _selected_fields(request: ApiRequest) -> dict[str, str]:
+    plural = request.resource.plural
+    if request.query.get("labelSelector"):
+        raise bad_request(f"{plural} have no labels: use a field selector")
+    fields: dict[str, str] = {}
+    for each in FieldSelector.parse(request.query.get("fieldSelector", "")).requirements:
+        if each.path not in _FIELDS:
+            known = ", ".join(_FIELDS)
+            raise bad_request(f"field label not supported: {each.path}; {plural} can be selected by {known}")
+        if not each.equal or each.path in fields:
+            raise bad_request(f"the field selector takes {each.path} once, with =")
+        fields[each.path] = each.value
+    return fields
+
+
+def _flag(fields: dict[str, str], name: str, default: bool) -> bool:
+    if fields.get(name, "true") not in ("true", "false"):
+        raise bad_request(f"the field selector {name} is true or false, not {fields[name]!r}")
+    return fields[name] == "true" if name in fields else default
+
+
+async def find_any_kind(client: Client, name: str) -> Kind:
+    """The kind of `deploy` or `widgets.example.com`; a custom one in its preferred version, with its schema.
+    Raises InvalidError."""
+    try:
+        return find_kind(name)
+    except InvalidError:
+        resource = CustomKinds(await client.access.discover()).find(name).resource
+    kind = CustomKinds(await client.access.discover([resource])).find(resource)
+    assert isinstance(kind, CustomKind)
+    assert kind.definition is not None
+    for version in versions.served_versions(kind.definition):
+        return versions.served_kind(kind, version) or kind
+    raise InvalidError(f"{resource} is served in no version")
+
+
+def parse_point(client: Client, text: str) -> PointInTime:
+    """`812`, `10m` or a time. Raises StatusError."""
+    try:
+        return parse_revision_or_time(text, now=client.clock.wall())
+    except UsageError as error:
+        raise bad_request(error.message) from error
+
+
+async def find_point(client: Client, text: str) -> Point:
+    """The revision that `oldest`, `latest`, `812`, `10m` or a time means. Raises StatusError and
+    CompactedError."""
+    if text == OLDEST:
+        return await client.history.point()
+    if text == LATEST:
+        return await client.history.point(time=client.clock.wall() + _ANY_CLOCK_SECONDS)
+    point = parse_point(client, text)
+    try:
+        return await client.history.point(revision=point.revision, time=point.time)
+    except FutureRevisionError as error:
+        raise bad_request(error.message) from error
+
+
+async def find_revision(client: Client, text: str) -> int:
+    """As `find_point`, but a number is taken as it is."""
+    if text in (OLDEST, LATEST):
+        return (await find_point(client, text)).revision
+    point = parse_point(client, text)
+    return point.revision or await client.history.revision_at(point.time)
+
+
+async def find_start(client: Client, text: str) -> int:
+    """As `find_revision`, but 1 for a time at which the cluster did not exist yet."""
+    try:
+        return await find_revision(client, text)
+    except CompactedError:
+        if (await client.history.point()).revision > 1:
+            raise
+        return 1

@@ -1,0 +1,113 @@
+"""The handler of undos: makes objects as they were, in one transaction. An Undo itself is not stored."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from aiohttp import web
+
+from h9s._pb import api_pb2
+from h9s.api.kinds import Kind
+from h9s.client.undo import Restoration, Target, undo
+from h9s.errors import FieldFault, FutureRevisionError, H9sError, RefusedError
+from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
+from h9s.gateway.objects.changes import require_type
+from h9s.gateway.objects.options import WriteOptions, field_of
+from h9s.gateway.own_api.history.documents import Document, changed_fields, reference
+from h9s.gateway.own_api.history.queries import find_any_kind, find_revision
+from h9s.gateway.request import ApiRequest
+from h9s.gateway.responses import respond
+from h9s.gateway.status import StatusError, bad_request, invalid, status_of
+
+MAX_OBJECTS = 100
+_SPEC_FIELDS = ("objects", "to", "toRevision")
+_OBJECT_FIELDS = ("kind", "name", "namespace")
+
+
+async def serve_undo(request: ApiRequest) -> web.StreamResponse:
+    """Answer with what was done to each object, or with `dryRun` would be."""
+    if request.content_type == PROTOBUF:
+        raise request.unsupported_media_type(JSON, YAML)
+    options, document, client = WriteOptions.of(request), await request.document(), request.client
+    require_type(document, request.resource.kind, request.resource.api_version)
+    spec = field_of(document, "spec", dict) or {}
+    _require_known(request, spec, "spec", _SPEC_FIELDS)
+    targets = await _targets(request, field_of(document, "spec.objects", list) or [])
+    revision = await find_revision(client, _point(request, document))
+    status: Document = {"toRevision": revision}
+
+    async def commit(operations: Sequence[api_pb2.Operation]) -> api_pb2.CommitResponse:
+        answer = await client.commit(operations, dry_run=options.dry_run)
+        request.warnings += (f"{each.path}: {each.message}".removeprefix(": ") for each in answer.warnings)
+        if not options.dry_run:
+            status["revision"] = answer.revision
+        return answer
+
+    try:
+        restorations = await undo(client, targets, revision, commit)
+    except FutureRevisionError as error:
+        raise bad_request(error.message) from error
+    except RefusedError as error:
+        raise StatusError(409, "Conflict", error.message) from error
+    except H9sError as error:
+        # Its message names the object that it is about, which is not the Undo.
+        raise status_of(error) from error
+    size = sum(each.wanted.ByteSize() for each in restorations)
+    status["objects"] = await request.compute(lambda: list(map(_result, restorations)), size=size)
+    request.warnings += (
+        f"{each.wanted.metadata.name}: {text}" for each in restorations for text in each.remarks
+    )
+    name = field_of(document, "metadata.name", str) or f"to-{revision}"
+    head = {"kind": request.resource.kind, "apiVersion": request.resource.api_version}
+    return respond(request, {**head, "metadata": {"name": name}, "spec": spec, "status": status}, 201)
+
+
+def _point(request: ApiRequest, document: Document) -> str:
+    revision, time = field_of(document, "spec.toRevision", int), field_of(document, "spec.to", str)
+    if (revision is None) == (time is None):
+        raise _invalid(request, "spec", "required: either toRevision or to")
+    if revision is not None and revision < 1:
+        raise _invalid(request, "spec.toRevision", "revisions begin at 1")
+    return str(revision) if time is None else time
+
+
+async def _targets(request: ApiRequest, objects: list[Any]) -> list[Target]:
+    if not 0 < len(objects) <= MAX_OBJECTS:
+        problem = "too many" if objects else "required"
+        raise _invalid(request, "spec.objects", f"{problem}: 1 to {MAX_OBJECTS} objects")
+    kinds: dict[str, Kind] = {}
+    targets: dict[tuple[str, str, str], Target] = {}
+    for index, named in enumerate(objects):
+        path = f"spec.objects[{index}]"
+        if not isinstance(named, dict) or not all(isinstance(value, str) for value in named.values()):
+            raise _invalid(request, path, "must have kind, name and namespace as strings")
+        _require_known(request, named, path, _OBJECT_FIELDS)
+        kind_name, name, namespace = (named.get(field, "") for field in _OBJECT_FIELDS)
+        if not kind_name or not name:
+            raise _invalid(request, path, "required: kind and name")
+        kind = kinds[kind_name] = kinds.get(kind_name) or await find_any_kind(request.client, kind_name)
+        if kind.namespaced != bool(namespace):
+            problem = "required" if kind.namespaced else f"forbidden: a {kind.kind} has none"
+            raise _invalid(request, f"{path}.namespace", problem)
+        if (kind.resource, namespace, name) in targets:
+            raise _invalid(request, path, f"duplicate value: {kind.kind} {name!r}")
+        targets[kind.resource, namespace, name] = Target(kind, namespace, name)
+    return list(targets.values())
+
+
+def _require_known(request: ApiRequest, fields: Document, path: str, known: Sequence[str]) -> None:
+    """Whatever the client's fieldValidation: a misspelled field must not undo something else."""
+    if unknown := sorted(fields.keys() - known):
+        raise _invalid(request, f"{path}.{unknown[0][:100]}", f"unknown field; there are {', '.join(known)}")
+
+
+def _invalid(request: ApiRequest, path: str, message: str) -> StatusError:
+    return invalid(request.resource.group, request.resource.kind, "", [FieldFault(path, message)])
+
+
+def _result(restoration: Restoration) -> Document:
+    current, wanted, remarks = restoration
+    verb = "created" if current is None else "unchanged" if restoration.is_unchanged else "changed"
+    noted = {"remarks": remarks} if remarks else {}
+    return {"verb": verb, **reference(wanted), **changed_fields(current, wanted), **noted}

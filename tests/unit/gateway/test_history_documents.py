@@ -1,0 +1,23 @@
+"""The changes in an answer have a limited size."""
+
+from h9s._pb import config_pb2
+from h9s.gateway.own_api.history.documents import MAX_FIELDS, MAX_VALUE_LENGTH, changed_fields, time_text
+
+
+def config_map(data):
+    return config_pb2.ConfigMap(metadata={"name": "a"}, data=data)
+
+
+def test_a_long_value_is_cut_and_marked():
+    (field,) = changed_fields(config_map({"k": "short"}), config_map({"k": "x" * 10**6}))["fields"]
+    assert field == {"path": "data.k", "before": "short", "after": "x" * MAX_VALUE_LENGTH, "truncated": True}
+
+
+def test_fields_beyond_the_limit_are_counted():
+    before, after = (config_map({f"k{index}": value for index in range(MAX_FIELDS + 7)}) for value in "ab")
+    found = changed_fields(before, after)
+    assert (len(found["fields"]), found["moreFields"]) == (MAX_FIELDS, 7)
+
+
+def test_a_time_keeps_its_milliseconds():
+    assert time_text(1_700_000_000.123) == "2023-11-14T22:13:20.123000Z"
