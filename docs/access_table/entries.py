@@ -103,6 +103,7 @@ _FOR_FIXED_ROLES: dict[str, tuple[str, _Decision]] = {
 }
 #: For each of `OWN_RESOURCES`: the permissions that the calls of its handler need.
 _OWN_PERMISSIONS: dict[str, tuple[Attributes, ...]] = {
+    "changes": (),
     "nodeusages": (Attributes("list", METRICS_GROUP, "nodes"),),
     "podusages": (Attributes("list", METRICS_GROUP, "pods"),),
     "history": (),

@@ -186,6 +186,7 @@ class Delegation(_message.Message):
     IMPERSONATE_FIELD_NUMBER: _builtins.int
     REQUEST_FIELD_NUMBER: _builtins.int
     EXPIRES_AT_SECONDS_FIELD_NUMBER: _builtins.int
+    SOURCE_ADDRESS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The owner of a certificate that a gateway has verified."""
     role: _builtins.str
@@ -194,6 +195,8 @@ class Delegation(_message.Message):
     """Instead: a bearer token, which the apiserver verifies."""
     expires_at_seconds: _builtins.int
     """When the certificate of a user expires, in seconds since 1970. Its calls end then."""
+    source_address: _builtins.str
+    """Without a request: the address of the gateway's client, for the audit log."""
     @_builtins.property
     def impersonate(self) -> Global___UserInfo:
         """Whom the user wants to act as. Needs the permission `impersonate`."""
@@ -210,10 +213,11 @@ class Delegation(_message.Message):
         impersonate: Global___UserInfo | None = ...,
         request: Global___RequestInfo | None = ...,
         expires_at_seconds: _builtins.int = ...,
+        source_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["impersonate", b"impersonate", "request", b"request"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires_at_seconds", b"expires_at_seconds", "impersonate", b"impersonate", "name", b"name", "request", b"request", "role", b"role", "token", b"token", "uid", b"uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires_at_seconds", b"expires_at_seconds", "impersonate", b"impersonate", "name", b"name", "request", b"request", "role", b"role", "source_address", b"source_address", "token", b"token", "uid", b"uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

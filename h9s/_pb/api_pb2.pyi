@@ -160,6 +160,7 @@ class ListRequest(_message.Message):
     REVISION_FIELD_NUMBER: _builtins.int
     AT_MS_FIELD_NUMBER: _builtins.int
     METADATA_ONLY_FIELD_NUMBER: _builtins.int
+    PERMITTED_ONLY_FIELD_NUMBER: _builtins.int
     label_selector: _builtins.str
     field_selector: _builtins.str
     limit: _builtins.int
@@ -171,6 +172,10 @@ class ListRequest(_message.Message):
     at_ms: _builtins.int
     """See GetRequest."""
     metadata_only: _builtins.bool
+    permitted_only: _builtins.bool
+    """Leave out the namespaces in which the caller may not both list and watch the kind, instead of refusing
+    the call. For admins and users; with a built-in kind, and without a namespace or selectors.
+    """
     @_builtins.property
     def key(self) -> Global___ObjectKey:
         """name must be empty; an empty namespace means all."""
@@ -187,10 +192,11 @@ class ListRequest(_message.Message):
         revision: _builtins.int = ...,
         at_ms: _builtins.int = ...,
         metadata_only: _builtins.bool = ...,
+        permitted_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "continue_token", b"continue_token", "field_selector", b"field_selector", "key", b"key", "label_selector", b"label_selector", "limit", b"limit", "metadata_only", b"metadata_only", "revision", b"revision", "stale_ok", b"stale_ok"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "continue_token", b"continue_token", "field_selector", b"field_selector", "key", b"key", "label_selector", b"label_selector", "limit", b"limit", "metadata_only", b"metadata_only", "permitted_only", b"permitted_only", "revision", b"revision", "stale_ok", b"stale_ok"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -203,9 +209,12 @@ class ListResponse(_message.Message):
     OBJECTS_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     CONTINUE_TOKEN_FIELD_NUMBER: _builtins.int
+    FORBIDDEN_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     continue_token: _builtins.str
     """Empty when there is no more."""
+    forbidden: _builtins.bool
+    """With permitted_only: the caller may see nothing of the kind."""
     @_builtins.property
     def objects(self) -> _containers.RepeatedCompositeFieldContainer[Global___Object]: ...
     def __init__(
@@ -214,10 +223,11 @@ class ListResponse(_message.Message):
         objects: _abc.Iterable[Global___Object] | None = ...,
         revision: _builtins.int = ...,
         continue_token: _builtins.str = ...,
+        forbidden: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["continue_token", b"continue_token", "objects", b"objects", "revision", b"revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["continue_token", b"continue_token", "forbidden", b"forbidden", "objects", b"objects", "revision", b"revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -235,6 +245,7 @@ class WatchRequest(_message.Message):
     MIN_BOOKMARK_INTERVAL_MS_FIELD_NUMBER: _builtins.int
     REQUIRE_LEADER_FIELD_NUMBER: _builtins.int
     METADATA_ONLY_FIELD_NUMBER: _builtins.int
+    KINDS_FIELD_NUMBER: _builtins.int
     label_selector: _builtins.str
     field_selector: _builtins.str
     after_revision: _builtins.int
@@ -253,6 +264,12 @@ class WatchRequest(_message.Message):
     def key(self) -> Global___ObjectKey:
         """Empty kind: every kind. Empty namespace: all. A name: that object only."""
 
+    @_builtins.property
+    def kinds(self) -> _containers.RepeatedCompositeFieldContainer[Global___ObjectKey]:
+        """In place of key and selectors: these kinds, each as far as ListRequest.permitted_only shows it. When that
+        may have changed since after_revision, the watch ends as if its revision were compacted.
+        """
+
     def __init__(
         self,
         *,
@@ -264,10 +281,11 @@ class WatchRequest(_message.Message):
         min_bookmark_interval_ms: _builtins.int = ...,
         require_leader: _builtins.bool = ...,
         metadata_only: _builtins.bool = ...,
+        kinds: _abc.Iterable[Global___ObjectKey] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision", "after_revision", b"after_revision", "key", b"key"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision", "after_revision", b"after_revision", "field_selector", b"field_selector", "key", b"key", "label_selector", b"label_selector", "metadata_only", b"metadata_only", "min_bookmark_interval_ms", b"min_bookmark_interval_ms", "previous", b"previous", "require_leader", b"require_leader"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision", "after_revision", b"after_revision", "field_selector", b"field_selector", "key", b"key", "kinds", b"kinds", "label_selector", b"label_selector", "metadata_only", b"metadata_only", "min_bookmark_interval_ms", b"min_bookmark_interval_ms", "previous", b"previous", "require_leader", b"require_leader"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__after_revision: _TypeAlias = _typing.Literal["after_revision"]  # noqa: Y015
     _WhichOneofArgType__after_revision: _TypeAlias = _typing.Literal["_after_revision", b"_after_revision"]  # noqa: Y015

@@ -64,6 +64,7 @@ def delegation_of(http: web.BaseRequest, holder: Identity | None) -> Delegation:
     if measured := _MEASURED.get((info.api_group, info.resource)):
         info.api_group, info.api_version, info.resource = "metrics.k8s.io", "v1beta1", measured
     elif _built_in_resource(info) in OWN_RESOURCES:
+        delegation.source_address = info.source_address
         delegation.ClearField("request")
     if delegation.ByteSize() > _MAX_DELEGATION_BYTES:
         message = f"token, path and impersonation have more than {_MAX_DELEGATION_BYTES} bytes together"

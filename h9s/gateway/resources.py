@@ -136,6 +136,8 @@ _NOT_STORED = (
 OWN_VERSION = "h9s.io/v1"
 #: Those that `own_api` serves.
 OWN_RESOURCES: tuple[Resource, ...] = (
+    # Without `list`, so that tools which list every resource leave it out.
+    Resource(OWN_VERSION, "Change", "changes", False, ("watch",)),
     Resource(OWN_VERSION, "NodeUsage", "nodeusages", False, ("get", "list")),
     Resource(OWN_VERSION, "PodUsage", "podusages", True, ("get", "list")),
     Resource(OWN_VERSION, "Diff", "diffs", True, ("list",)),

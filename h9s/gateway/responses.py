@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Iterable, Iterator, Sequence
-from typing import Any
+from contextlib import suppress
+from typing import Any, Self
 
 import orjson
 from aiohttp import web
@@ -79,6 +80,41 @@ class ChunkedResponse:
         if self._gzip:
             await drain(self._response.write(self._gzip.flush()))
         return self._response
+
+
+class LiveResponse(ChunkedResponse):
+    """An answer of which the client gets each part at once. Use it with `async with`."""
+
+    def __init__(self, request: ApiRequest) -> None:
+        super().__init__(request, media_type=JSON)
+        # Else a browser lets a second tab wait until the first one has the whole answer.
+        self._response.headers["Cache-Control"] = "no-store"
+        # aiohttp's writers share one future while they wait: the time limit of one would cancel the others.
+        self._writing = asyncio.Lock()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, error_type: type[BaseException] | None, *_: object) -> None:
+        if error_type is asyncio.CancelledError and self.has_begun and self._gzip:
+            # A gateway that stops ends the answer regularly. Unless the client has left, it needs the end.
+            with suppress(ConnectionError):
+                await self._response.write(self._gzip.flush())
+
+    @property
+    def has_begun(self) -> bool:
+        """Whether the status has been sent."""
+        return self._response.prepared
+
+    async def send(self, parts: Iterable[bytes]) -> None:
+        """Send the parts as one, also if several tasks send. Raises ConnectionError if the client does not
+        read."""
+        if data := b"".join(parts):
+            async with self._writing:
+                await self._response.prepare(self._http)
+                if self._gzip:
+                    data = self._gzip.compress(data) + self._gzip.flush(isal_zlib.Z_SYNC_FLUSH)
+                await drain(self._response.write(data))
 
 
 async def drain(write: Awaitable[None]) -> None:

@@ -74,7 +74,7 @@ class Router:
             "NodeMetrics": resource_metrics.serve,
             "PodMetrics": resource_metrics.serve,
             **dict.fromkeys(reviews.KINDS, reviews.review),
-            **own_api.handlers(cache, clock=clock),
+            **own_api.handlers(client, cache, clock=clock),
         }
 
     async def handle(self, http: web.BaseRequest, user: Identity | None) -> web.StreamResponse:
@@ -174,7 +174,8 @@ def _request(http: web.BaseRequest, client: Client, path: ResourcePath) -> ApiRe
 def _verb(request: ApiRequest, *, watch: bool) -> str:
     """Kubernetes' verb for the request; "" if there is none."""
     method = request.http.method
-    if watch or (method == "GET" and not request.name and request.flag("watch")):
+    is_endless = request.flag("watch") or request.resource.verbs == ("watch",)
+    if watch or (method == "GET" and not request.name and is_endless):
         return "watch" if method == "GET" else ""
     if request.subresource:
         return _SUBRESOURCE_VERBS.get(method, "")

@@ -27,7 +27,7 @@ Handler = Callable[[web.BaseRequest, Identity | None], Awaitable[web.StreamRespo
 
 _METHODS = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"})
 _WATCH, _CONNECT = "WATCH", "CONNECT"
-_WATCH_PATH = re.compile(r"/(api|apis/[^/]+)/[^/]+/watch/")
+_WATCH_PATH = re.compile(r"/(api|apis/[^/]+)/[^/]+/watch/|/apis/h9s\.io/v1/changes/?$")
 #: In metrics, the code of a request that was cancelled. Proxies use the same.
 _CANCELLED = 499
 #: When the server stops: how long cancelled handlers may clean up, and clients may read what is left.

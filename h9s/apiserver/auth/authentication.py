@@ -160,7 +160,7 @@ class Authenticator:
             raise _no_gateway(gateway)
         name, role = delegation.name, delegation.role
         request = delegation.request if delegation.HasField("request") else None
-        source = delegation.request.source_address or gateway.source
+        source = delegation.request.source_address or delegation.source_address or gateway.source
         if bool(delegation.token) == bool(name):
             raise UnauthenticatedError("a call for a user needs either its name or a token")
         if delegation.token:

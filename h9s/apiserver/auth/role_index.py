@@ -13,12 +13,13 @@ from typing import TypeAlias
 
 from h9s._pb import rbac_pb2
 from h9s.api.kinds import RBAC_GROUP, Kind, kind_of
+from h9s.api.objects import parse_key
 from h9s.apiserver.auth.attributes import quoted
 from h9s.apiserver.auth.rules import Grants, Rule
 from h9s.apiserver.auth.user_info import with_implied_groups
 from h9s.errors import UnavailableError
 from h9s.pki import Identity
-from h9s.store.model import KeyValue
+from h9s.store.model import Change, KeyValue
 from h9s.store.protocol import Store, View
 
 ROLE = kind_of(rbac_pb2.Role)
@@ -119,24 +120,16 @@ class _Bindings(_Collection):
 
     def roles_of(self, user: Identity) -> Iterator[_RoleRef]:
         """The roles that are bound to the user or its groups, each once."""
-        subjects = [
-            ("User", user.name),
-            *(("Group", group) for group in with_implied_groups(user.name, user.groups)),
-        ]
+        subjects = _subjects_for(user)
         roles = itertools.chain.from_iterable(self._roles.get(each, {}).values() for each in subjects)
         return iter(dict.fromkeys(roles))
 
     def _add(self, name: str, value: bytes) -> None:
-        binding = (rbac_pb2.RoleBinding if self.namespace else rbac_pb2.ClusterRoleBinding).FromString(value)
+        binding = _binding(value, self.namespace)
         role = (binding.role_ref.kind, binding.role_ref.name)
-        subjects = self._subjects[name] = {self._subject(each) for each in binding.subjects}
+        subjects = self._subjects[name] = {_subject(each, self.namespace) for each in binding.subjects}
         for subject in subjects:
             self._roles.setdefault(subject, {})[name] = role
-
-    def _subject(self, subject: rbac_pb2.Subject) -> _Subject:
-        if subject.kind == "ServiceAccount":
-            return "User", f"system:serviceaccount:{subject.namespace or self.namespace}:{subject.name}"
-        return subject.kind, subject.name
 
     def _remove(self, name: str) -> None:
         for subject in self._subjects.pop(name):
@@ -203,3 +196,27 @@ class RoleIndex:
 def missing_role(kind: str, name: str) -> str:
     """What a refusal says of a role that does not exist."""
     return f"{kind.lower()}.{RBAC_GROUP} {quoted(name)} not found"
+
+
+def may_concern(user: Identity, change: Change) -> bool:
+    """Whether the change of a role or a binding can change what the user may do."""
+    kind, namespace, _ = parse_key(change.key)
+    if kind in (ROLE, CLUSTER_ROLE):
+        return True
+    bindings = (_binding(each.value, namespace) for each in (change.previous, change.current) if each)
+    bound = {_subject(subject, namespace) for binding in bindings for subject in binding.subjects}
+    return not bound.isdisjoint(_subjects_for(user))
+
+
+def _binding(value: bytes, namespace: str) -> rbac_pb2.RoleBinding | rbac_pb2.ClusterRoleBinding:
+    return (rbac_pb2.RoleBinding if namespace else rbac_pb2.ClusterRoleBinding).FromString(value)
+
+
+def _subject(subject: rbac_pb2.Subject, namespace: str) -> _Subject:
+    if subject.kind == "ServiceAccount":
+        return "User", f"system:serviceaccount:{subject.namespace or namespace}:{subject.name}"
+    return subject.kind, subject.name
+
+
+def _subjects_for(user: Identity) -> list[_Subject]:
+    return [("User", user.name), *(("Group", each) for each in with_implied_groups(user.name, user.groups))]

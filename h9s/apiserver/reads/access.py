@@ -120,6 +120,11 @@ class ReadAccess:
             oldest = max(oldest, self._store.oldest_recent_revision)
         return oldest
 
+    def may_look_back(self, read: Read, revision: int) -> bool:
+        """Whether the revision is a recent one, or the caller has the permission for the history."""
+        is_recent = revision >= self._store.oldest_recent_revision
+        return is_recent or self._authorizer.allows(read.caller, _history_of(read))
+
     def require_visible(self, read: Read, revision: int) -> None:
         """Raise CompactedError if the revision is older than those that the caller may see."""
         if revision < (oldest := self.oldest_revision(read)):

@@ -177,6 +177,12 @@ def is_custom_key(key: str) -> bool:
     return not key.startswith(_BUILT_IN_PREFIXES)
 
 
+def key_prefixes(key: str) -> tuple[str, str]:
+    """`/core/Pod/default/web` -> `/core/Pod/`, `/core/Pod/default/`: the prefixes that a watch may have."""
+    kind_end = key.index("/", key.index("/", 1) + 1) + 1
+    return key[:kind_end], key[: key.rindex("/") + 1]
+
+
 def without_content(found: KeyValue) -> KeyValue:
     """The decrypted value with only the metadata of its object."""
     return found._replace(value=encode(metadata_only_of(decode(kind_of_key(found.key), found.value, 0))))

@@ -18,7 +18,7 @@ from h9s.api.kinds import RBAC_GROUP, unknown_kind
 from h9s.api.objects import encode, from_any, object_key
 from h9s.apiserver import metrics
 from h9s.apiserver.reads.listing import write_object
-from h9s.apiserver.reads.selection import POD, Selection, is_custom_key
+from h9s.apiserver.reads.selection import POD, Selection, is_custom_key, key_prefixes
 from h9s.apiserver.secret_encryption import NO_ENCRYPTION, SecretEncryption
 from h9s.errors import CompactedError, HistoryNotHeldError, InvalidError, UnavailableError
 from h9s.store.model import Change, KeyValue
@@ -49,10 +49,13 @@ class Watcher:
         bookmark_periods: float = 0,
         require_leader: bool = False,
         authorize: Callable[[], None] | None = None,
+        check: Callable[[Change], None] | None = None,
     ) -> None:
         """`bookmark_periods`: after how many of the hub's periods without a response a bookmark is due.
-        `authorize` raises if the permission for the watch is gone."""
+        `authorize` raises if the permission for the watch is gone. `check` is called with each change that
+        the cursor passes, selected or not, and may raise too."""
         self.authorize = authorize
+        self._check = check
         kind = selection.custom_kind
         #: Of the custom kind's definition; "": there is none.
         self.definition_key = ""
@@ -174,6 +177,8 @@ class Watcher:
         custom = selection.custom
         for revision, changes in records:
             for change in changes:
+                if self._check is not None:
+                    self._check(change)
                 if not selection.covers(change.key):
                     if change.current is None and change.key == self.definition_key:
                         self._is_undefined = revision > self._definition_revision
@@ -278,6 +283,7 @@ class WatchHub:
         min_bookmark_seconds: float = 0,
         require_leader: bool = False,
         authorize: Callable[[], None] | None = None,
+        check: Callable[[Change], None] | None = None,
     ) -> Iterator[Watcher]:
         """A watcher of the changes after `after_revision`, which this replica need not have applied yet."""
         periods = min_bookmark_seconds / self._bookmark_seconds
@@ -289,6 +295,7 @@ class WatchHub:
             bookmark_periods=periods,
             require_leader=require_leader,
             authorize=authorize,
+            check=check,
         )
         if watcher.definition_key:
             self._by_definition.setdefault(watcher.definition_key, {})[watcher] = None
@@ -341,7 +348,7 @@ class WatchHub:
 
     def _notify(self, change: Change, revision: int) -> None:
         key, watchers = change.key, self._watchers
-        prefixes = _prefixes(key)
+        prefixes = key_prefixes(key)
         places = [(prefix, "") for prefix in ("/", *prefixes, key)]
         if self._node_watchers and key.startswith(POD.key_prefix):
             places += ((prefix, node) for prefix in prefixes for node in _nodes_of(change))
@@ -421,9 +428,3 @@ def _nodes_of(change: Change) -> set[str]:
 def _node_name(pod: bytes) -> str:
     """Cached: the current value of a change is the previous value of the next."""
     return core_pb2.Pod.FromString(pod).spec.node_name
-
-
-def _prefixes(key: str) -> tuple[str, str]:
-    """`/core/Pod/default/web` -> `/core/Pod/`, `/core/Pod/default/`: the prefixes that a watch may have."""
-    kind_end = key.index("/", key.index("/", 1) + 1) + 1
-    return key[:kind_end], key[: key.rindex("/") + 1]

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from functools import partial
-from typing import Unpack
+from typing import NoReturn, Unpack
 
 from h9s._pb import api_pb2, api_pb2_grpc
+from h9s.api.kinds import kind_by
 from h9s.api.objects import object_key
 from h9s.apiserver import metrics
 from h9s.apiserver.auth.authorization import (
@@ -20,6 +21,7 @@ from h9s.apiserver.errors import not_found, require_scope
 from h9s.apiserver.reads.access import Read, ReadAccess
 from h9s.apiserver.reads.custom_objects import CustomObjectReads
 from h9s.apiserver.reads.listing import ContinueToken, PagedListViews, fill_page, revision_at, write_object
+from h9s.apiserver.reads.permitted import PermittedReads
 from h9s.apiserver.reads.selection import ObjectCache, Selection, select, without_content
 from h9s.apiserver.reads.watch_hub import CurrentVersionFilter, WatchHub
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
@@ -100,6 +102,8 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
             raise InvalidError("a list has no name: use the field selector metadata.name")
         if request.limit < 0:
             raise InvalidError(f"limit {request.limit} is negative")
+        if request.permitted_only:
+            return await self._list_permitted(request, caller, context)
         read = await self._begin(caller, "list", request, context, is_history=bool(request.at_ms))
         selection = self._select(request, read)
         revision, after = request.revision, ""
@@ -109,13 +113,8 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
                 raise InvalidError("the continue token belongs to another revision: give only one of them")
             revision, after = token
         view = await self._view(read, await self._revision(request, revision, context), selection.keys)
-        response = api_pb2.ListResponse()
-        limit, encryption = request.limit, self._encryption
-        await fill_page(response, view, selection, after=after, limit=limit, encryption=encryption)
-        if response.continue_token:
-            self._old_views.keep(view, selection.keys)
+        response = await self._page(view, selection, after=after, limit=request.limit)
         self._access.record(read, metadata_only=selection.metadata_only)
-        metrics.LISTED_OBJECTS.inc(len(response.objects))
         return response
 
     @grpc_method
@@ -123,6 +122,8 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         self, request: api_pb2.WatchRequest, caller: Identity, context: ServicerContext
     ) -> None:
         """The changes of a collection, until the caller ends it. Raises CompactedError."""
+        if request.kinds:
+            await self._watch_permitted(request, caller, context)
         key = request.key
         read = await self._begin(caller, "watch", request, context, is_history=False)
         selection = self._select(request, read)
@@ -190,6 +191,56 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
             self._committer, caller, timeout=self.request_timeout, authenticate=authenticate
         )
         await session.run(requests, context.write)
+
+    async def _page(
+        self, view: View, selection: Selection, *, after: str, limit: int
+    ) -> api_pb2.ListResponse:
+        response = api_pb2.ListResponse()
+        await fill_page(response, view, selection, after=after, limit=limit, encryption=self._encryption)
+        if response.continue_token:
+            self._old_views.keep(view, selection.keys)
+        metrics.LISTED_OBJECTS.inc(len(response.objects))
+        return response
+
+    async def _list_permitted(
+        self, request: api_pb2.ListRequest, caller: Identity, context: ServicerContext
+    ) -> api_pb2.ListResponse:
+        _require_whole_objects(request)
+        revision, after = request.revision, ""
+        if request.continue_token:
+            # The caller's permissions may have changed since: its watch will tell.
+            of_kind = Selection(kind_by(request.key.group, request.key.kind).key_prefix)
+            revision, after = ContinueToken.decode(request.continue_token, selection=of_kind)
+        revision = await self._revision(request, revision, context)
+        selection = self._permitted(caller, "list", [request.key]).for_list(revision)
+        if selection is None:
+            return api_pb2.ListResponse(revision=revision or self._store.revision, forbidden=True)
+        view = await self._old_views.at(revision, selection.keys) if revision else self._store.view()
+        return await self._page(view, selection, after=after, limit=request.limit)
+
+    async def _watch_permitted(
+        self, request: api_pb2.WatchRequest, caller: Identity, context: ServicerContext
+    ) -> NoReturn:
+        _require_whole_objects(request)
+        self._store.require_current()
+        after = request.after_revision if request.HasField("after_revision") else self._store.revision
+        await self._require_existing(after, context)
+        permitted = self._permitted(caller, "watch", request.kinds)
+        with self._hub.watch(
+            permitted.for_watch(after),
+            after_revision=after,
+            previous=request.previous,
+            min_bookmark_seconds=request.min_bookmark_interval_ms / 1000,
+            require_leader=request.require_leader,
+            check=permitted.require_unchanged,
+        ) as watcher:
+            while True:
+                await context.write(await watcher.next())
+
+    def _permitted(self, caller: Identity, verb: str, keys: Sequence[api_pb2.ObjectKey]) -> PermittedReads:
+        return PermittedReads(
+            caller, verb, keys, store=self._store, authorizer=self.authorizer, access=self._access
+        )
 
     async def _revision(
         self, request: api_pb2.GetRequest | api_pb2.ListRequest, revision: int, context: ServicerContext
@@ -260,3 +311,8 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
             kind=read.kind,
             metadata_only=request.metadata_only,
         )
+
+
+def _require_whole_objects(request: api_pb2.ListRequest | api_pb2.WatchRequest) -> None:
+    if request.label_selector or request.field_selector or request.metadata_only:
+        raise InvalidError("a read of all that is permitted takes no selectors and no metadata_only")

@@ -13,6 +13,7 @@ from typing import Any, TypeAlias
 import orjson
 
 from h9s._pb import api_pb2
+from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api import resource_versions
 from h9s.api.custom_resources import versions
@@ -27,6 +28,7 @@ from h9s.gateway.resources import Resource
 _MAX_BYTES = 192 * 1024 * 1024
 #: Replaced and deleted versions stay for a while: other watches are about to send them too.
 _MAX_OUTDATED_BYTES = 8 * 1024 * 1024
+_LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 _Key: TypeAlias = tuple[Resource, int, bytes]
 
@@ -38,7 +40,7 @@ class SerializedObject:
         """`revision` 0: it is not stored."""
         self.resource, self.revision, self.value = resource, revision, value
         # Not cached_property: before Python 3.12 all objects share its lock, and a thread would hold it.
-        self._item = self._metadata = b""
+        self._item = self._metadata = self._brief = b""
         self._cells: RowCells | None = None
         metadata = self._stored().metadata
         self.name = metadata.name
@@ -65,6 +67,16 @@ class SerializedObject:
             del document["kind"], document["apiVersion"]
             self._item = _dump(document)
         return self._item
+
+    @property
+    def brief(self) -> bytes:
+        """The object without managed fields and the last applied manifest. Secrets and ConfigMaps have
+        their keys, with empty values."""
+        if not self._brief:
+            message = self._versioned(self.message())
+            _abridge(message)
+            self._brief = _dump(to_document(message, self.resource.api_version))
+        return self._brief
 
     @property
     def metadata(self) -> bytes:
@@ -141,6 +153,19 @@ class SerializationCache:
             self._bytes -= _size(removed)
             if self._latest.get((entry.resource, entry.uid)) is removed:
                 del self._latest[entry.resource, entry.uid]
+
+
+def _abridge(message: ApiObject) -> None:
+    message.metadata.ClearField("managed_fields")
+    message.metadata.annotations.pop(_LAST_APPLIED, None)
+    if isinstance(message, Secret):
+        # Other tools keep copies of the whole Secret in annotations of their own.
+        message.metadata.ClearField("annotations")
+        message.ClearField("string_data")
+        message.data.update(dict.fromkeys(message.data, b""))
+    elif isinstance(message, ConfigMap):
+        message.data.update(dict.fromkeys(message.data, ""))
+        message.binary_data.update(dict.fromkeys(message.binary_data, b""))
 
 
 def _size(entry: SerializedObject) -> int:

@@ -7,12 +7,14 @@ calls needs its own permission (see `authentication.delegation_of`).
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 from aiohttp import web
 
+from h9s.client import Client
 from h9s.clock import Clock
 from h9s.gateway.objects.cache import SerializationCache
-from h9s.gateway.own_api import usage
+from h9s.gateway.own_api import changes, usage
 from h9s.gateway.own_api.history.reads import serve_diffs, serve_history, serve_revisions
 from h9s.gateway.own_api.history.undo import serve_undo
 from h9s.gateway.request import ApiRequest
@@ -20,10 +22,13 @@ from h9s.gateway.request import ApiRequest
 Handler = Callable[[ApiRequest], Awaitable[web.StreamResponse]]
 
 
-def handlers(cache: SerializationCache, *, clock: Clock) -> dict[str, Handler]:
-    """The handler of each of `resources.OWN_RESOURCES`, by its kind. It serves all verbs."""
-    del cache, clock
+def handlers(own_client: Client, cache: SerializationCache, *, clock: Clock) -> dict[str, Handler]:
+    """The handler of each of `resources.OWN_RESOURCES`, by its kind. It serves all verbs.
+
+    `own_client` has the gateway's identity.
+    """
     return {
+        "Change": partial(changes.serve, cache=cache, own_client=own_client, clock=clock),
         "NodeUsage": usage.serve,
         "PodUsage": usage.serve,
         "Diff": serve_diffs,

@@ -5,6 +5,7 @@ kinds:
   APIService: Sends the requests for one version of an API group to a Service.
   Allocation: An address, port or range that the cluster has given to one owner.
   Binding: A request to put a pod on a node.
+  Change: One line of the stream with the objects and changes of many resources. Read it with kubectl get --raw.
   ClusterNetwork: The address ranges and DNS settings of the cluster. There is one, named "cluster".
   ClusterRole: A set of permissions that belongs to no namespace.
   ClusterRoleBinding: Names who has a ClusterRole in the whole cluster.

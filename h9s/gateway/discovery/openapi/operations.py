@@ -27,6 +27,11 @@ _SELECT = {
     "fieldSelector": ("string", "Only objects with these field values."),
     "labelSelector": ("string", "Only objects with these labels."),
 }
+_CHANGES = {
+    "resources": ("string", "The resources, with commas, such as pods,deployments.apps."),
+    "after": ("integer", "Go on after this revision, without lists."),
+    "at": ("integer", "Only the lists, as they were at this revision."),
+}
 _LIST = {
     **_SELECT,
     "allowWatchBookmarks": ("boolean", "The watch may report its progress in BOOKMARK events."),
@@ -75,6 +80,8 @@ class _Verb(NamedTuple):
 _VERBS = {
     "get": _Verb("get", "read", {}, "", "{}"),
     "list": _Verb("get", "list", _LIST, "", "{}List"),
+    # Only `changes` has it without a list.
+    "watch": _Verb("get", "watch", _CHANGES, "", "{}"),
     "create": _Verb("post", "create", _WRITE, "{}", "{}"),
     "update": _Verb("put", "replace", _WRITE, "{}", "{}"),
     "patch": _Verb("patch", "patch", _PATCH, "meta.Patch", "{}"),
@@ -102,7 +109,7 @@ class Operation(NamedTuple):
 def operations_of(resource: Resource) -> Iterator[Operation]:
     """All operations on a resource and its subresources."""
     for verb in resource.verbs:
-        if verb != "watch":
+        if verb != "watch" or "list" not in resource.verbs:
             yield _operation(resource, verb, namespaced=resource.namespaced)
     if resource.namespaced and "list" in resource.verbs:
         everywhere = _operation(resource, "list", namespaced=False)
@@ -117,7 +124,7 @@ def _operation(
 ) -> Operation:
     method, word, parameters, takes, returns = _VERBS[verb]
     api_version, kind = resource.api_version, resource.kind
-    action = verb if verb in ("list", "deletecollection") else method
+    action = verb if verb in ("list", "watch", "deletecollection") else method
     path = version_path(resource) + ("/namespaces/{namespace}/" if namespaced else "/") + resource.plural
     name = ("Namespaced" if namespaced else "") + kind
     if below is not None:
@@ -129,7 +136,7 @@ def _operation(
                 action, word, name = "connect", "connect", method.capitalize() + name
     elif verb == "deletecollection":
         name = f"Collection{name}"
-    elif verb not in ("list", "create"):
+    elif verb not in ("list", "watch", "create"):
         path += "/{name}"
     parts = [*(resource.group.removesuffix(".k8s.io") or "core").split("."), resource.version]
     identifier = word + "".join(map(str.capitalize, parts)) + name

@@ -5,6 +5,19 @@
 
 Change:
   type: [string, "LIST, SYNCED, CHANGE, BOOKMARK or ERROR."]
+  resource: [string, "Of a LIST: the resource, as the request names it."]
+  items: ["[]meta.RawExtension", "Of a LIST: some of the objects."]
+  revision: [int64, "The client has every change up to this revision, and can go on after it."]
+  time: [meta.Time, "Of SYNCED: the time of the lists."]
+  forbidden: ["[]string", "Of SYNCED: the resources of which the user may see nothing."]
+  events: ["[]ChangeEvent", "Of a CHANGE: what has happened, in order."]
+  problem: [string, "Of a BOOKMARK: NoLeader or NoApiserver, while no changes can come."]
+  status: [meta.Status, "Of an ERROR: why the stream ends. After the code 410, start again with lists."]
+
+ChangeEvent:
+  type: [string, "ADDED, MODIFIED or DELETED."]
+  resource: [string, "The resource, as the request names it."]
+  object: [meta.RawExtension, "The object; if it was deleted, its last state."]
 
 NodeUsage:
   metadata: [meta.ObjectMeta, "The name and the labels of the node."]

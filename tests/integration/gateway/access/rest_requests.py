@@ -48,6 +48,8 @@ _SUFFIXES = {"exec": "?stdout=1&command=true", "attach": "?stdout=1", "proxy": "
 _FAILURES = {
     **dict.fromkeys(("pods/exec", "pods/attach", "pods/portforward", "pods/proxy"), (400,)),
     "services/proxy": (503,),
+    # With resources it would never end.
+    "changes.h9s.io": (400,),
     "nodes/proxy": (503, 405),
 }
 #: Several requests in one turn of the event loop take less time than each in its own.
@@ -132,7 +134,7 @@ async def rest_requests(admin: Https) -> AsyncIterator[RestRequest]:
             if version == AGGREGATED_VERSION:
                 # All verbs are passed on, whatever the service says it has.
                 resource["verbs"] = ALL_VERBS
-            elif resource["name"] == plural and "watch" in resource["verbs"]:
+            elif resource["name"] == plural and {"list", "watch"} <= set(resource["verbs"]):
                 items = {
                     each["metadata"]["name"]: each for each in (await admin.get(collection)).json["items"]
                 }
@@ -158,11 +160,11 @@ def _requests(base: str, collection: str, resource: Any, example: Any) -> Iterat
         call, failures = Call(table, target, verb), _FAILURES.get(target, ())
         if verb in ("list", "watch"):
             query = "?watch=1" if verb == "watch" else ""
-            yield RestRequest(call, collection + query)
+            yield RestRequest(call, collection + query, failures=failures)
             if resource["namespaced"]:
                 yield RestRequest(call._replace(table=page.CLUSTER_WIDE), f"{base}/{plural}{query}")
             if verb == "watch":
-                yield RestRequest(call, collection.replace(base, f"{base}/watch"))
+                yield RestRequest(call, collection.replace(base, f"{base}/watch"), failures=failures)
         elif verb == "deletecollection":
             yield RestRequest(call, collection)
         elif verb == "create" and not subresource:

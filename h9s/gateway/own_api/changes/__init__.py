@@ -1,0 +1,226 @@
+"""`changes`: one stream with the objects of many resources, and then their changes in the store's order.
+
+It is a list of each resource at one revision, and one gRPC watch of all of them. Both leave out what the user
+may not see. So any gateway can go on from any revision, and keeps nothing for that.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import aclosing
+from typing import NoReturn
+
+from aiohttp import web
+
+from h9s._pb import api_pb2
+from h9s.api.kinds import ALL_KINDS_LEVEL
+from h9s.client import Client
+from h9s.clock import Clock
+from h9s.errors import (
+    CompactedError,
+    ForbiddenError,
+    FutureRevisionError,
+    H9sError,
+    TimeoutExpiredError,
+)
+from h9s.gateway import health
+from h9s.gateway.objects.cache import SerializationCache
+from h9s.gateway.objects.rendering import rendered, time_sliced
+from h9s.gateway.own_api.changes import lines
+from h9s.gateway.own_api.changes.options import Options
+from h9s.gateway.request import ApiRequest
+from h9s.gateway.resources import Resource
+from h9s.gateway.responses import LiveResponse
+from h9s.gateway.status import StatusError, status_of
+
+logger = logging.getLogger(__name__)
+
+BOOKMARK_SECONDS = 1.0
+_PAGE_SIZE = 1000
+
+
+async def serve(
+    request: ApiRequest, *, cache: SerializationCache, own_client: Client, clock: Clock
+) -> web.StreamResponse:
+    """Answer with the stream. `own_client` has the gateway's identity. An error before the first line is
+    the status of the response, unless it means that the client has to list again."""
+    options = Options.of(request)
+    async with LiveResponse(request) as response:
+        try:
+            await _Stream(request.client, options, response, cache, own_client, clock).run()
+        except (H9sError, StatusError) as error:
+            status = _status(error, options)
+            if not response.has_begun and status.code != web.HTTPGone.status_code:
+                raise status from error
+            await response.send([lines.error(status)])
+        return await response.finish()
+
+
+def _status(error: H9sError | StatusError, options: Options) -> StatusError:
+    if isinstance(error, StatusError):
+        return error
+    if isinstance(error, FutureRevisionError) and options.at:
+        return StatusError(400, "BadRequest", error.message)
+    # A revision that does not exist yet is one from before the cluster was restored.
+    if isinstance(error, CompactedError | FutureRevisionError):
+        return StatusError(410, "Expired", error.message)
+    if isinstance(error, ForbiddenError):
+        hint = "apiservers that are older than this gateway serve the stream only to who may read everything"
+        return StatusError(403, "Forbidden", f"{error.message} ({hint})")
+    return status_of(error)
+
+
+class _Stream:
+    """The answer to one request."""
+
+    def __init__(
+        self,
+        client: Client,
+        options: Options,
+        response: LiveResponse,
+        cache: SerializationCache,
+        own_client: Client,
+        clock: Clock,
+    ) -> None:
+        self._client, self._own_client = client, own_client
+        self._options, self._response = options, response
+        self._cache, self._clock = cache, clock
+        #: The client has been sent every change up to this one.
+        self._revision = options.after or options.at
+        self._forbidden: list[str] = []
+        self._problem = ""
+
+    async def run(self) -> None:
+        """Returns only with `at`. Raises H9sError, StatusError, ConnectionError."""
+        await self._send_lists()
+        if not self._options.at:
+            await self._follow()
+        if len(self._forbidden) == len(self._options.resources):
+            message = (
+                f"revision {self._revision} needs `list` and `watch` on a resource, and `get` on history"
+            )
+            raise StatusError(403, "Forbidden", message)
+        time = (await self._client.history.point(revision=self._revision)).time
+        await self._response.send([lines.synced(self._revision, time, self._forbidden)])
+
+    async def _send_lists(self) -> None:
+        """With `after`, it only finds out which resources are forbidden."""
+        options = self._options
+        first, *others = options.resources.values()
+        pages = [asyncio.create_task(self._page(first, options.at))]
+        try:
+            revision = options.at or (await pages[0]).revision
+            pages += (asyncio.create_task(self._page(each, revision)) for each in others)
+            for index, (name, resource) in enumerate(options.resources.items()):
+                page = await pages[index]
+                if page.forbidden:
+                    self._forbidden.append(name)
+                while not options.after:
+                    if page.continue_token:
+                        # The apiserver builds the next page while this one is sent.
+                        pages[index] = asyncio.create_task(
+                            self._page(resource, revision, page.continue_token)
+                        )
+                    items = [
+                        await self._text(resource, each)
+                        async for each in time_sliced(page.objects, self._clock)
+                    ]
+                    await self._response.send(lines.lists(name, items))
+                    if not page.continue_token:
+                        break
+                    page = await pages[index]
+        finally:
+            for task in pages:
+                task.cancel()
+            await asyncio.gather(*pages, return_exceptions=True)
+        self._revision = self._revision or revision
+
+    async def _page(self, resource: Resource, revision: int, token: str = "") -> api_pb2.ListResponse:
+        wanted = api_pb2.ListRequest(
+            key=_key(resource),
+            limit=1 if self._options.after else _PAGE_SIZE,
+            continue_token=token,
+            revision=revision,
+            permitted_only=True,
+        )
+        return await self._client.stored.page(wanted)
+
+    async def _follow(self) -> NoReturn:
+        async with aclosing(self._watch()) as responses:
+            # The lists count only if the watch can go on from them.
+            first = await anext(responses)
+            await self._response.send([lines.synced(self._revision, self._clock.wall(), self._forbidden)])
+
+            async def forward() -> None:
+                await self._send_changes(first)
+                async for response in responses:
+                    await self._send_changes(response)
+
+            await _until_one_fails(forward, self._send_bookmarks, self._watch_for_problems)
+
+    async def _watch(self) -> AsyncGenerator[api_pb2.WatchResponse, None]:
+        """Once it has begun, it waits for apiservers and a leader as long as it takes."""
+        kinds = {resource.stored: _key(resource) for resource in self._options.resources.values()}
+        has_begun = False
+        while True:
+            wanted = api_pb2.WatchRequest(
+                # Older apiservers do not know `kinds`. They send all kinds.
+                key=api_pb2.ObjectKey(feature_level=ALL_KINDS_LEVEL),
+                kinds=kinds.values(),
+                after_revision=self._revision,
+                require_leader=True,
+            )
+            try:
+                async with aclosing(self._client.stored.watch(wanted)) as responses:
+                    async for response in responses:
+                        has_begun = True
+                        yield response
+            except TimeoutExpiredError as error:
+                if not has_begun:
+                    raise
+                logger.debug("the stream of changes begins another watch: %s", error.message)
+
+    async def _send_changes(self, response: api_pb2.WatchResponse) -> None:
+        events = []
+        async for event in time_sliced(response.events, self._clock):
+            stored, event_type = event.object, api_pb2.WatchEvent.Type.Name(event.type)
+            for name, resource in self._options.by_type_url.get(stored.value.type_url, ()):
+                text = await self._text(resource, stored, deleted=event.type == api_pb2.WatchEvent.DELETED)
+                events.append(lines.event(stored.mod_revision, event_type, name, text))
+        self._revision = max(self._revision, response.revision)
+        await self._response.send(lines.changes(events, response.revision))
+
+    async def _text(self, resource: Resource, stored: api_pb2.Object, *, deleted: bool = False) -> bytes:
+        return await rendered(lambda entry: entry.brief, self._cache.get(resource, stored, deleted=deleted))
+
+    async def _send_bookmarks(self) -> None:
+        while True:
+            await asyncio.sleep(BOOKMARK_SECONDS)
+            await self._response.send([lines.bookmark(self._revision, self._problem)])
+
+    async def _watch_for_problems(self) -> None:
+        while True:
+            try:
+                self._problem = "" if await health.has_leader(self._own_client) else "NoLeader"
+            except H9sError:
+                self._problem = "NoApiserver"
+            await asyncio.sleep(BOOKMARK_SECONDS)
+
+
+def _key(resource: Resource) -> api_pb2.ObjectKey:
+    assert resource.stored is not None
+    return api_pb2.ObjectKey(group=resource.stored.group, kind=resource.stored.kind)
+
+
+async def _until_one_fails(*endless: Callable[[], Awaitable[None]]) -> NoReturn:
+    """Unlike a TaskGroup, it raises the error itself."""
+    tasks = [asyncio.ensure_future(each()) for each in endless]
+    try:
+        await next(iter(asyncio.as_completed(tasks)))
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+    raise AssertionError("they end only with an error")

@@ -1,0 +1,78 @@
+"""The lines of the stream of changes. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+import orjson
+
+from h9s.api.kubernetes.times import format_time
+from h9s.gateway.status import StatusError
+
+#: Of the objects in a line, unless it has only one. A browser parses that much without missing a frame.
+MAX_LINE_BYTES = 64 * 1024
+
+
+class Event(NamedTuple):
+    """One change, in JSON."""
+
+    revision: int
+    text: bytes
+
+
+def event(revision: int, event_type: str, resource: str, obj: bytes) -> Event:
+    """`obj` is JSON."""
+    return Event(
+        revision,
+        b'{"type":"%b","resource":%b,"object":%b}' % (event_type.encode(), orjson.dumps(resource), obj),
+    )
+
+
+def lists(resource: str, items: Sequence[bytes]) -> Iterator[bytes]:
+    """The LIST lines with these objects; none without objects."""
+    for start, end in _runs(items):
+        yield b'{"type":"LIST","resource":%b,"items":[%b]}\n' % (
+            orjson.dumps(resource),
+            b",".join(items[start:end]),
+        )
+
+
+def changes(events: Sequence[Event], revision: int) -> Iterator[bytes]:
+    """The CHANGE lines with all events up to `revision`. Each names the last revision that is complete with
+    it, so a client that resumes there misses nothing."""
+    texts = [each.text for each in events]
+    for start, end in _runs(texts):
+        complete = events[end].revision - 1 if end < len(events) else revision
+        yield b'{"type":"CHANGE","revision":%d,"events":[%b]}\n' % (complete, b",".join(texts[start:end]))
+
+
+def synced(revision: int, time: float, forbidden: Sequence[str]) -> bytes:
+    """`time`: seconds since 1970."""
+    return _line(type="SYNCED", revision=revision, time=format_time(int(time)), forbidden=forbidden)
+
+
+def bookmark(revision: int, problem: str) -> bytes:
+    """`problem`: why no changes can come; "" if they can."""
+    return _line(type="BOOKMARK", revision=revision, **({"problem": problem} if problem else {}))
+
+
+def error(status: StatusError) -> bytes:
+    """The last line."""
+    return _line(type="ERROR", status=status.document())
+
+
+def _line(**fields: object) -> bytes:
+    return orjson.dumps(fields, option=orjson.OPT_APPEND_NEWLINE)
+
+
+def _runs(texts: Sequence[bytes]) -> Iterator[tuple[int, int]]:
+    """Where the texts of each line start and end."""
+    start = size = 0
+    for index, text in enumerate(texts):
+        if size and size + len(text) > MAX_LINE_BYTES:
+            yield start, index
+            start, size = index, 0
+        size += len(text) + 1
+    if texts:
+        yield start, len(texts)

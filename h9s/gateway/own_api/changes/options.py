@@ -1,0 +1,61 @@
+"""The parameters of the stream of changes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cached_property
+
+from h9s.gateway.request import ApiRequest
+from h9s.gateway.resources import RESOURCES, Resource
+from h9s.gateway.status import bad_request
+
+#: The preferred version of each stored resource, by `deployments.apps` and by `deployments`.
+_BY_NAME = {
+    name: resource
+    for resource in reversed(RESOURCES.values())
+    if resource.stored is not None
+    for name in (resource.qualified_name, resource.plural)
+}
+_EXAMPLE = "kubectl get --raw '/apis/h9s.io/v1/changes?resources=pods,deployments.apps'"
+
+
+@dataclass(frozen=True)
+class Options:
+    """`after` and `at` are revisions; 0: not given."""
+
+    #: By their names in the request.
+    resources: Mapping[str, Resource]
+    after: int = 0
+    at: int = 0
+
+    @classmethod
+    def of(cls, request: ApiRequest) -> Options:
+        """Raises StatusError."""
+        names = [name.strip() for name in ",".join(request.query.getall("resources", ())).split(",")]
+        if not any(names):
+            raise bad_request(f"the parameter resources is missing, as in: {_EXAMPLE}")
+        if unknown := next((name for name in names if name and name not in _BY_NAME), ""):
+            raise bad_request(
+                f"{unknown[:100]!r} is no built-in resource that can be watched, such as deployments.apps"
+            )
+        after, at = _revision(request, "after"), _revision(request, "at")
+        if after and at:
+            raise bad_request("the parameters after and at are given: give only one of them")
+        return cls({name: _BY_NAME[name] for name in names if name}, after, at)
+
+    @cached_property
+    def by_type_url(self) -> dict[str, list[tuple[str, Resource]]]:
+        """The items of `resources`, by the type of their stored objects."""
+        found: dict[str, list[tuple[str, Resource]]] = {}
+        for name, resource in self.resources.items():
+            assert resource.stored is not None
+            found.setdefault(resource.stored.type_url, []).append((name, resource))
+        return found
+
+
+def _revision(request: ApiRequest, name: str) -> int:
+    revision = request.integer(name)
+    if revision is not None and revision < 1:
+        raise bad_request(f"the parameter {name} must be a revision, which is at least 1, not {revision}")
+    return revision or 0
