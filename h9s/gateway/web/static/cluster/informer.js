@@ -13,6 +13,10 @@ const resources = [...KINDS.keys()].join(",");
 const SILENCE_MS = 6000;
 const REDRAW_MS = 50;
 const WORK_MS = 8;
+const PROBLEMS = {
+  NoLeader: "The control plane has no leader, so nothing can change. Pods keep running.",
+  NoApiserver: "The gateway reaches no apiserver. Pods keep running.",
+};
 const RETRY_MS = [0, 100, 250, 500, 1000, 2000];
 
 /** The messages of one stream. Throws ApiError if it reports an error, breaks or falls silent. */
@@ -77,7 +81,7 @@ export async function loadRevision(revision, signal) {
 export class Informer {
   /** Null until the first lists are complete. While the stream is broken, it keeps the last state. */
   cache = null;
-  /** Why the stream is broken; null while it works. */
+  /** Why no changes can come; null while they do. */
   error = null;
   #failures = 0;
   #canResume = false;
@@ -104,7 +108,9 @@ export class Informer {
       apply(cache, message);
       if (message.type === "LIST") continue;
       if (message.type !== "SYNCED") this.#failures = 0;
-      Object.assign(this, { cache, error: null });
+      const { problem } = message;
+      this.cache = cache;
+      this.error = problem ? new ApiError(503, PROBLEMS[problem] ?? problem, { reason: problem }) : null;
       this.#canResume = true;
       this.#redrawSoon();
     }

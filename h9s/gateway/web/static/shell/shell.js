@@ -165,7 +165,7 @@ function topBar(isMenuOpen, toggleMenu) {
 }
 
 function connection() {
-  if (cluster.error) return { level: "error", label: "Offline" };
+  if (cluster.error) return { level: "error", label: cluster.error.status.reason === "NoLeader" ? "No leader" : "Offline" };
   if (cluster.isPast) return { level: "idle", label: "Past" };
   return cluster.isLoaded ? { level: "ok", label: "Live" } : { level: "busy", label: "Connecting" };
 }
@@ -173,5 +173,5 @@ function connection() {
 function offlineNotice() {
   if (!cluster.error || !cluster.isLoaded) return null;
   const reason = capitalized(cluster.error.message).replace(/\.?$/, ". ");
-  return notice("warning", text(reason), `You see revision ${integer(cluster.revision)}. The page reconnects by itself.`);
+  return notice("warning", text(reason), `You see revision ${integer(cluster.revision)}. The page catches up by itself.`);
 }

@@ -1,0 +1,104 @@
+// Shows where the requests to a Service or an Ingress go: ways in, the Service's port, and its endpoints.
+
+import { objectHref } from "../cluster/resources.js";
+import { cluster } from "../cluster/state.js";
+import { endpointsOf, leadsTo, routesOf, routesTo } from "../cluster/traffic.js";
+import { card, status, text } from "../components/basics.js";
+import { h, useStyles } from "../core/dom.js";
+import { count, percent } from "../core/format.js";
+
+await useStyles(new URL("../styles/traffic.css", import.meta.url));
+
+const LIMIT = 12;
+
+const box = (title, detail, props) => h("li", { class: "traffic-box", ...props }, h("div", null, title), h("div", { class: "muted small" }, detail));
+const link = (object, label = object.metadata.name) => h("a", { href: objectHref(object) }, text(label));
+const routeBox = (route) => box(link(route.ingress, route.url), text(`Ingress ${route.ingress.metadata.name}`));
+const problem = (label, detail) => box(status({ level: "warning", label }), detail, { class: "traffic-box unused" });
+
+function waysIn(service, port) {
+  const { name, namespace } = service.metadata;
+  const outside = [...(service.status?.loadBalancer?.ingress ?? []).map((each) => each.ip ?? each.hostname), ...(service.spec.externalIPs ?? [])];
+  return [
+    routesTo(service).filter((route) => port && leadsTo(route, port)).slice(0, LIMIT).map(routeBox),
+    port && outside.map((address) => box(text(`${address}:${port.port}`), "From outside")),
+    port?.nodePort && box(`Port ${port.nodePort}`, "On every node"),
+    box(text(`${name}.${namespace}${port ? `:${port.port}` : ""}`), "From pods"),
+  ];
+}
+
+function serviceBox(service, port) {
+  const { clusterIP, type, sessionAffinity, internalTrafficPolicy, externalTrafficPolicy } = service.spec;
+  const details = [
+    type === "ExternalName" ? "A name in DNS" : clusterIP === "None" ? "Headless: clients choose" : clusterIP,
+    port && `${port.port}/${port.protocol ?? "TCP"}`,
+    sessionAffinity === "ClientIP" && "a client keeps its endpoint",
+    internalTrafficPolicy === "Local" && "pods reach only their own node",
+    externalTrafficPolicy === "Local" && "outside requests stay on their node",
+  ];
+  return box(link(service), text(details.filter(Boolean).join(" · ")), { class: "traffic-box service" });
+}
+
+function endpointBox(endpoint, port, isEven) {
+  const { pod, address, nodeName, share } = endpoint;
+  const number = port && endpoint.ports.find((each) => (each.name ?? "") === (port.name ?? ""))?.port;
+  const part = share < 0.01 ? "<1%" : percent(share);
+  const label = share ? (isEven ? part : "Serves") : endpoint.isTerminating ? "Terminating" : "Not ready";
+  return box(
+    [pod ? link({ kind: "Pod", metadata: pod }) : text(address), status({ level: share ? "ok" : "idle", label })],
+    text([number ? `${address}:${number}` : address, nodeName].filter(Boolean).join(" on ")),
+    { class: ["traffic-box", !share && "unused"] },
+  );
+}
+
+function destinations(service, port) {
+  const { spec } = service;
+  if (spec.type === "ExternalName") return box(text(spec.externalName), "Outside the cluster");
+  if (cluster.isForbidden("EndpointSlice")) return box("Endpoints", "You may not see them");
+  const endpoints = endpointsOf(service, port);
+  const selector = Object.entries(spec.selector ?? {}).map((pair) => pair.join("="));
+  if (!endpoints.length) return problem("No endpoints", selector.length ? text(`No running pod has ${selector.join(", ")}`) : "There is no selector");
+  const isEven = spec.clusterIP !== "None" && spec.internalTrafficPolicy !== "Local";
+  const nameOf = (each) => each.pod?.name ?? each.address;
+  endpoints.sort((one, other) => (nameOf(one) < nameOf(other) ? -1 : 1));
+  const rest = endpoints.slice(LIMIT);
+  return [
+    endpoints.slice(0, LIMIT).map((each) => endpointBox(each, port, isEven)),
+    rest.length > 0 && box(count(rest.length, "more endpoint"), `${rest.filter((each) => each.share).length} of them serve`),
+  ];
+}
+
+function flow(sources, middle, targets) {
+  return h(
+    "div",
+    { class: "traffic-flow" },
+    h("ul", { class: "traffic-from", "aria-label": "Requests come from" }, sources),
+    h("ul", { class: "traffic-through", "aria-label": "They pass" }, middle),
+    targets && h("ul", { class: "traffic-to", "aria-label": "They go to" }, targets),
+  );
+}
+
+function serviceFlows(service) {
+  const ports = service.spec.ports?.length ? service.spec.ports : [undefined];
+  return ports.slice(0, LIMIT).map((port) => flow(waysIn(service, port), serviceBox(service, port), destinations(service, port)));
+}
+
+function ingressFlows(ingress) {
+  const routes = routesOf(ingress);
+  const flows = routes.slice(0, LIMIT).map((route) => {
+    const service = cluster.get("Service", ingress.metadata.namespace, route.serviceName);
+    const port = service?.spec.ports?.find((each) => leadsTo(route, each));
+    if (port) return flow(routeBox(route), serviceBox(service, port), destinations(service, port));
+    if (cluster.isForbidden("Service")) return flow(routeBox(route), box(text(route.serviceName), "You may not see Services"));
+    const fault = service ? `has no port ${route.port.name ?? route.port.number}` : "does not exist";
+    return flow(routeBox(route), problem("Answered with 503", text(`Service ${route.serviceName} ${fault}`)));
+  });
+  if (!routes.length) return h("p", { class: "muted" }, "No rule leads to a Service.");
+  return [flows, routes.length > LIMIT && h("p", { class: "muted" }, `The YAML has ${count(routes.length - LIMIT, "more rule")}.`)];
+}
+
+export const trafficOf = (object) => h("div", { class: "traffic" }, object.kind === "Ingress" ? ingressFlows(object) : serviceFlows(object));
+
+export default function Traffic() {
+  return ({ object }) => card({ title: "Where requests go" }, trafficOf(object));
+}
