@@ -28,6 +28,7 @@ SUITES: Mapping[str, Collection[str]] = {
     "scripts/conformance": ("kubernetes",),
     "scripts/lab": ("lab",),
     "scripts/": ("e2e",),
+    "docs/tour.md": ("e2e",),
     "benchmarks/": ("unit", "e2e"),
     "tests/kubernetes/": ("kubernetes",),
     "tests/robustness/": ("robustness",),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -167,6 +168,9 @@ def _start(cluster: LocalCluster, progress: Progress) -> None:
     with progress.step("processes") as step:
         started = cluster.start_all()
         present = [name for name in cluster.components if name not in started]
+        for name in present:
+            # It may be frozen.
+            cluster.signal(name, signal.SIGCONT)
         parts = [f"started {' '.join(started)}"] if started else []
         parts += [f"already running {' '.join(present)}"] if present else []
         step.result = "; ".join(parts)

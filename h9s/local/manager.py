@@ -206,6 +206,14 @@ class LocalCluster:
             raise ProcessError(f"{PROXY} could not clean up:\n{done.stdout.strip()}")
 
 
+def existing_cluster(layout: Layout) -> LocalCluster:
+    """Return the cluster in a state directory, running or not. Raises UsageError if there is none."""
+    settings = load_settings(layout.state_dir) if layout.state_dir.exists() else None
+    if settings is None:
+        raise UsageError(f"{layout.state_dir} holds no cluster")
+    return LocalCluster(replace(layout, base_port=settings.base_port), settings)
+
+
 def check_ports(name: str, ports: Mapping[int, str]) -> None:
     """Raise UsageError if a port is taken. `ports`: what each port is for."""
     for port, purpose in ports.items():
@@ -284,14 +292,11 @@ def take_down(layout: Layout, *, wipe_state: bool = False) -> Stopped:
     Raises UsageError if there is no cluster, ProcessError if pods could not be stopped; the state is then
     kept.
     """
-    settings = load_settings(layout.state_dir) if layout.state_dir.exists() else None
-    if settings is None:
-        raise UsageError(f"{layout.state_dir} holds no cluster")
-    cluster = LocalCluster(replace(layout, base_port=settings.base_port), settings)
+    cluster = existing_cluster(layout)
     with exclusive(layout):
         components = tuple(cluster.stop_all())
         workers = tuple(cluster.remove_pods())
-        if settings.runtime == "docker":
+        if cluster.settings.runtime == "docker":
             cluster.clean_up_network()
         fault = wipe(layout) if wipe_state else ""
     return Stopped(components, workers, fault)

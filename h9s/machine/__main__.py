@@ -19,6 +19,7 @@ _COMMANDS: dict[str, str] = {
     "uninstall": "Remove h9s from this machine.",
     "up": "Start a local cluster of several processes, or resume it.",
     "down": "Stop the local cluster.",
+    "component": "Kill, freeze or start single processes of the local cluster.",
     "status": "Describe this machine: what runs, and what the cluster says of it.",
     "doctor": "Find out what is wrong with this machine, and what to do.",
     "backup": "Back up the cluster and its keys, or list this server's backups.",

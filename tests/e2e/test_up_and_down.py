@@ -81,6 +81,8 @@ async def test_up_resumes_and_down_stops(state_dir: Path, kubeconfig: Path):
     uid = (await howbectl.json("get", "deployment", "hello"))["metadata"]["uid"]
 
     cluster.kill("scheduler")
+    # `up` waits for its answer.
+    cluster.signal("r3", signal.SIGSTOP)
     survivors = {name: cluster.record(name) for name in cluster.components if name != "scheduler"}
     second = await script("up", "--state-dir", str(state_dir))
     assert second.code == 0, second.out + second.err

@@ -1,0 +1,94 @@
+"""`h9s component`: kills, freezes and starts single processes of the cluster of `h9s up`."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+from collections.abc import Sequence
+from pathlib import Path
+
+import click
+
+from h9s.errors import UsageError
+from h9s.local.bring_up import open_client
+from h9s.local.layout import REPLICA_IDS, Layout, default_state_dir
+from h9s.local.manager import LocalCluster, exclusive, existing_cluster
+from h9s.local.probes import await_leader
+
+#: Stands for the apiserver that leads now.
+_LEADER = "leader"
+
+_names = click.argument("names", metavar="NAME...", nargs=-1, required=True)
+_state_dir = click.option(
+    "--state-dir",
+    type=click.Path(path_type=Path, file_okay=False),
+    default=default_state_dir,
+    show_default="~/.h9s",
+    help="The directory of the cluster.",
+)
+
+
+@click.group("component")
+def command() -> None:
+    """Kill, freeze or start processes of the cluster of `h9s up`, to see what the others do.
+
+    NAME is r1, r2, r3 or leader (apiservers), g1, g2, g3 (gateways), scheduler, controller-manager, proxy,
+    ingress, or n1, n2, ... (howbelets). `h9s up` brings all of them back, and waits until they answer.
+    """
+
+
+@command.command()
+@_names
+@_state_dir
+def kill(names: Sequence[str], state_dir: Path) -> None:
+    """End processes with SIGKILL, as in a crash."""
+    cluster, chosen = _choose(state_dir, names)
+    running = cluster.running()
+    cluster.kill(*chosen)
+    for name in chosen:
+        click.echo(f"{name} killed" if name in running else f"{name} does not run")
+
+
+@command.command()
+@_names
+@_state_dir
+def freeze(names: Sequence[str], state_dir: Path) -> None:
+    """Make processes silent with SIGSTOP, as without a network."""
+    cluster, chosen = _choose(state_dir, names)
+    for name in chosen:
+        click.echo(f"{name} frozen" if cluster.signal(name, signal.SIGSTOP) else f"{name} does not run")
+
+
+@command.command()
+@_names
+@_state_dir
+def start(names: Sequence[str], state_dir: Path) -> None:
+    """Start killed processes, and let frozen ones go on. Does not wait until they answer."""
+    cluster, chosen = _choose(state_dir, names)
+    with exclusive(cluster.layout):
+        for name in chosen:
+            if cluster.signal(name, signal.SIGCONT):
+                click.echo(f"{name} runs")
+            else:
+                cluster.start(name)
+                click.echo(f"{name} started")
+
+
+def _choose(state_dir: Path, names: Sequence[str]) -> tuple[LocalCluster, list[str]]:
+    """Return the cluster and the components that `names` mean, each once. Raises UsageError."""
+    cluster = existing_cluster(Layout(state_dir.expanduser().resolve()))
+    known = [*cluster.components, _LEADER]
+    for name in names:
+        if name not in known:
+            raise UsageError(f"the cluster has no component {name!r}; choose from {', '.join(known)}")
+    leader = asyncio.run(_leader_id(cluster)) if _LEADER in names else ""
+    return cluster, list(dict.fromkeys(leader if name == _LEADER else name for name in names))
+
+
+async def _leader_id(cluster: LocalCluster) -> str:
+    layout = cluster.layout
+    running = [name for name in REPLICA_IDS if cluster.record(name) is not None]
+    if 2 * len(running) <= len(REPLICA_IDS):
+        raise UsageError(f"there is no leader: {len(running)} of {len(REPLICA_IDS)} apiservers run")
+    async with open_client(layout, name="component") as client:
+        return (await await_leader(client, [layout.api_address(name) for name in running])).replica_id

@@ -1,0 +1,136 @@
+"""Every command of docs/tour.md, in its order and in two shells, prints what the page shows."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import sys
+from collections.abc import AsyncIterator, Iterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from pathlib import Path
+
+import pytest
+
+from h9s._pb import apps_pb2, config_pb2, core_pb2
+from h9s.local.layout import Layout
+from h9s.local.manager import LocalCluster, take_down
+from h9s.local.probes import missing_from_control_plane, missing_nodes
+from tests.conftest import ROOT
+from tests.e2e.conftest import start
+from tests.e2e.support import await_ready_pods, client_of, until
+from tests.e2e.tour import PAGE, Block, blocks_of, end_of, failures_in
+
+_FAILED = "[the command failed]"
+_PROMPT = "[the commands have ended]\n"
+
+
+class Terminal:
+    """A shell, and what it has printed since the last commands were typed."""
+
+    def __init__(self, shell: asyncio.subprocess.Process, screen: Path) -> None:
+        self._shell = shell
+        self._screen = screen
+        self._read = 0
+
+    @property
+    def output(self) -> str:
+        return self._screen.read_text()[self._read :]
+
+    def type(self, commands: str) -> None:
+        assert self._shell.stdin is not None
+        self._read += len(self.output)
+        self._shell.stdin.write(f"{{\n{commands}\n}} </dev/null; printf '%s' '{_PROMPT}'\n".encode())
+
+    async def run(self, block: Block) -> str:
+        """Run commands to their end; gives their output."""
+
+        async def missing() -> str:
+            return "" if self.output.endswith(_PROMPT) else f"it has printed:\n{self.output}"
+
+        self.type(block.text)
+        await until(missing, f"the commands of line {block.line}")
+        return self.output
+
+    async def await_output(self, block: Block) -> None:
+        """Wait until the shown lines are printed. The next ones must come after them."""
+
+        async def missing() -> str:
+            end = end_of(block.text, self.output)
+            if end is None:
+                return f"it has printed:\n{self.output}"
+            self._read += end
+            return ""
+
+        await until(missing, f"the output of line {block.line}")
+
+
+@asynccontextmanager
+async def terminal(screen: Path, environment: Mapping[str, str]) -> AsyncIterator[Terminal]:
+    with screen.open("w") as output:
+        shell = await asyncio.create_subprocess_exec(
+            *("bash", "-o", "pipefail"),
+            stdin=asyncio.subprocess.PIPE,
+            stdout=output,
+            stderr=output,
+            cwd=ROOT,
+            env=environment,
+            start_new_session=True,
+        )
+    try:
+        assert shell.stdin is not None
+        shell.stdin.write(f"trap 'echo \"{_FAILED}\"' ERR\n".encode())
+        yield Terminal(shell, screen)
+    finally:
+        with suppress(ProcessLookupError):
+            os.killpg(shell.pid, signal.SIGKILL)
+        await shell.wait()
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
+    """The default cluster of a user whose home is `tmp_path`. It runs already, so that it has free ports."""
+    try:
+        yield start(tmp_path / ".h9s", runtime="process", example=True).cluster
+    finally:
+        take_down(Layout(tmp_path / ".h9s"))
+
+
+async def take_tour(home: Path, environment: Mapping[str, str]) -> None:
+    blocks = blocks_of(PAGE.read_text())
+    async with terminal(home / "first", environment) as first, AsyncExitStack() as watch:
+        second = None
+        for block, after in zip(blocks, [*blocks[1:], None], strict=True):
+            if block.in_second_terminal and block.is_commands:
+                await watch.aclose()
+                second = await watch.enter_async_context(terminal(home / f"second-{block.line}", environment))
+                second.type(block.text)
+            elif block.in_second_terminal:
+                assert second is not None
+                await second.await_output(block)
+            elif block.is_commands:
+                shown = after.text if after and not (after.is_commands or after.in_second_terminal) else ""
+                output = await first.run(block)
+                report = f"line {block.line}:\n{block.text}\nhas printed:\n{output}"
+                assert output.count(_FAILED) == failures_in(shown), report
+                assert end_of(shown, output) is not None, report
+
+
+async def test_the_tour_shows_what_happens_and_leaves_the_cluster_healthy(
+    cluster: LocalCluster, tmp_path: Path
+):
+    environment = {name: value for name, value in os.environ.items() if name != "H9S_CONFIG"} | {
+        "HOME": str(tmp_path),
+        "KUBECONFIG": str(tmp_path / "kubeconfig"),
+        "PATH": f"{cluster.programs}:{os.environ['PATH']}",
+        "H9S_PYTHON": sys.executable,
+    }
+    await take_tour(tmp_path, environment)
+    assert cluster.running() == list(cluster.components)
+    async with client_of(cluster) as client:
+        assert await missing_from_control_plane(client, cluster.layout.api_addresses) == ""
+        assert await missing_nodes(client, cluster.node_names) == ""
+        hello = await await_ready_pods(client, "app=hello", 3)
+        assert len((await client.list(core_pb2.Pod, "default")).items) == len(hello)
+        for kind, name in ((apps_pb2.Deployment, "hello"), (config_pb2.ConfigMap, "kube-root-ca.crt")):
+            assert [one.metadata.name for one in (await client.list(kind, "default")).items] == [name]
