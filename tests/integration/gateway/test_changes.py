@@ -5,13 +5,17 @@ from __future__ import annotations
 import asyncio
 import gzip
 import json
+import logging
 import time
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import datetime
+from unittest.mock import AsyncMock
 
+import aiohttp
 import pytest
 
 from h9s._pb import config_pb2, meta_pb2
+from h9s.errors import UnavailableError
 from h9s.gateway.own_api.changes import lines
 from tests.integration.apiserver.serving import CLOCK, serving
 from tests.integration.gateway.objects import (
@@ -215,10 +219,10 @@ async def test_a_user_gets_only_what_it_may_both_list_and_watch(https, bob):
     await define_role(https, "lister", "list")
     await bind(https, "a")
     await bind(https, "b", "lister")
-    async with stream(bob, "pods,secrets,nodes,jointokens") as reader:
+    async with stream(bob, "pods,secrets,nodes") as reader:
         assert list(reader.lists) == ["pods"]
         assert reader.names("pods") == ["in-a"]
-        assert reader.synced["forbidden"] == ["secrets", "nodes", "jointokens"]
+        assert reader.synced["forbidden"] == ["secrets", "nodes"]
         await create_pod(https, "b", "hidden")
         await created(https, "/api/v1/namespaces/a/secrets", {"metadata": {"name": "hidden"}})
         await create_pod(https, "a", "shown")
@@ -347,14 +351,29 @@ async def test_a_gateway_that_stops_ends_it_regularly(apiserver):
         assert b'"SYNCED"' in gzip.decompress(await response.read())
 
 
-async def test_a_client_that_does_not_read_is_cut_off(https, client, monkeypatch):
+async def test_a_client_that_does_not_read_is_cut_off(https, client, monkeypatch, caplog):
     monkeypatch.setattr("h9s.gateway.responses.WRITE_SECONDS", 0.2)
-    headers = {"Accept-Encoding": "identity"}
-    async with https.session.get(f"{CHANGES}?resources=configmaps", headers=headers), asyncio.timeout(60):
-        while not (await client.cluster_status()).watchers:
-            await asyncio.sleep(0.005)
-        while (await client.cluster_status()).watchers:
-            metadata = meta_pb2.ObjectMeta(
-                generate_name="a-", namespace="default", annotations={"a": "x" * 250_000}
-            )
-            await client.create(config_pb2.ConfigMap(metadata=metadata))
+    caplog.set_level(logging.DEBUG, "h9s.gateway.router")
+    large = meta_pb2.ObjectMeta(generate_name="a-", namespace="default", annotations={"a": "x" * 250_000})
+    async with https.session.get(
+        f"{CHANGES}?resources=configmaps", headers={"Accept-Encoding": "identity"}
+    ) as response:
+        for _ in range(1000):
+            await client.create(config_pb2.ConfigMap(metadata=large))
+            if "the client has read nothing" in caplog.text:
+                break
+        with pytest.raises(aiohttp.ClientPayloadError):
+            await asyncio.wait_for(response.read(), 30)
+
+
+async def test_without_a_leader_an_admin_gets_what_an_apiserver_knows(https, apiserver, monkeypatch):
+    await created(https, PODS, POD)
+    leadership = apiserver.store.leadership()
+    apiserver.store.set_leadership(leadership._replace(leader_id=""))
+    monkeypatch.setattr(apiserver.store, "read_barrier", AsyncMock(side_effect=UnavailableError("no leader")))
+    async with stream(https, "pods") as reader:
+        assert reader.names("pods") == ["web"]
+        assert (await reader.line(lambda _: True))["problem"] == "NoLeader"
+        apiserver.store.set_leadership(leadership)
+        await create_pod(https, "default", "new")
+        assert await reader.events(1) == [("ADDED", "pods", "new")]

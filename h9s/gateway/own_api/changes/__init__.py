@@ -39,6 +39,7 @@ logger = logging.getLogger(__name__)
 
 BOOKMARK_SECONDS = 1.0
 _PAGE_SIZE = 1000
+_NO_LEADER, _NO_APISERVER = "NoLeader", "NoApiserver"
 
 
 async def serve(
@@ -94,6 +95,7 @@ class _Stream:
 
     async def run(self) -> None:
         """Returns only with `at`. Raises H9sError, StatusError, ConnectionError."""
+        await self._find_problem()
         await self._send_lists()
         if not self._options.at:
             await self._follow()
@@ -143,6 +145,8 @@ class _Stream:
             limit=1 if self._options.after else _PAGE_SIZE,
             continue_token=token,
             revision=revision,
+            # Without a leader, what one replica knows is the best that there is.
+            stale_ok=bool(self._problem),
             permitted_only=True,
         )
         return await self._client.stored.page(wanted)
@@ -170,13 +174,15 @@ class _Stream:
                 key=api_pb2.ObjectKey(feature_level=ALL_KINDS_LEVEL),
                 kinds=kinds.values(),
                 after_revision=self._revision,
-                require_leader=True,
+                require_leader=has_begun or not self._problem,
             )
             try:
                 async with aclosing(self._client.stored.watch(wanted)) as responses:
                     async for response in responses:
                         has_begun = True
                         yield response
+                        if not wanted.require_leader:
+                            break
             except TimeoutExpiredError as error:
                 if not has_begun:
                     raise
@@ -202,11 +208,14 @@ class _Stream:
 
     async def _watch_for_problems(self) -> None:
         while True:
-            try:
-                self._problem = "" if await health.has_leader(self._own_client) else "NoLeader"
-            except H9sError:
-                self._problem = "NoApiserver"
             await asyncio.sleep(BOOKMARK_SECONDS)
+            await self._find_problem()
+
+    async def _find_problem(self) -> None:
+        try:
+            self._problem = "" if await health.has_leader(self._own_client) else _NO_LEADER
+        except H9sError:
+            self._problem = _NO_APISERVER
 
 
 def _key(resource: Resource) -> api_pb2.ObjectKey:
