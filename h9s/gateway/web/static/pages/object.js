@@ -1,5 +1,105 @@
-import { pageHeader } from "../components/basics.js";
+// The page of one object of any kind: its header, its tabs, and what to show when it is not there.
 
-export default function Page() {
-  return () => pageHeader("Object");
+import { healthOf } from "../cluster/health.js";
+import { STATELESS } from "../cluster/health/other.js";
+import { WORKLOAD_KINDS, ownersOf } from "../cluster/relations.js";
+import { objectHref, resourceOf } from "../cluster/resources.js";
+import { cluster } from "../cluster/state.js";
+import { emptyState, errorState, loadingState, notice, objectLink, status, tabs, text } from "../components/basics.js";
+import { icon } from "../components/icons.js";
+import { lazy } from "../components/lazy.js";
+import { h, useStyles } from "../core/dom.js";
+import { href, route } from "../core/router.js";
+import Events from "../object/events.js";
+import { listHref, locate } from "../object/locate.js";
+import Summary from "../object/summary.js";
+
+await useStyles(new URL("../styles/object.css", import.meta.url));
+
+const WITH_PODS = ["Pod", ...WORKLOAD_KINDS, "Job", "CronJob"];
+const Actions = lazy(() => import("../object/actions.js"));
+const History = lazy(() => import("../object/history.js"));
+// Without `kinds`, every kind has the tab.
+const TABS = [
+  { path: "", label: "Summary", component: Summary },
+  { path: "events", label: "Events", component: Events },
+  { path: "logs", label: "Logs", component: lazy(() => import("../object/logs.js")), kinds: WITH_PODS },
+  { path: "terminal", label: "Terminal", component: lazy(() => import("../object/terminal.js")), kinds: WITH_PODS.slice(0, -1) },
+  { path: "usage", label: "Usage", component: lazy(() => import("../object/usage.js")), kinds: [...WITH_PODS, "Node"] },
+  { path: "yaml", label: "YAML", component: lazy(() => import("../object/yaml.js")) },
+  { path: "history", label: "History", component: History },
+];
+
+function breadcrumbs(object, resource) {
+  const { namespace } = object.metadata;
+  const steps = [
+    h("a", { href: resource ? listHref(resource) : href("/resources") }, text(object.kind)),
+    namespace && h("span", null, "in ", objectLink({ kind: "Namespace", metadata: { name: namespace } })),
+    ownersOf(object).slice(0, 1).map((owner) => h("span", null, "of ", text(owner.kind), " ", objectLink(owner))),
+  ];
+  return h("p", { class: "object-place" }, steps);
+}
+
+function header(object, resource, health, actions) {
+  const title = h("div", { class: "object-title" }, h("h1", null, text(object.metadata.name)), health && status(health));
+  return h("header", { class: "page-header" }, h("div", null, breadcrumbs(object, resource), title), actions);
+}
+
+function tabLinks(object, offered, current) {
+  const link = (tab) => ({ label: tab.label, href: objectHref(object, tab.path), isCurrent: tab === current });
+  return tabs("Parts of this object", offered.map(link));
+}
+
+function present(object, resource) {
+  const health = healthOf(object);
+  const offered = TABS.filter(({ kinds }) => !kinds || kinds.includes(resourceOf(object)?.kind));
+  const tab = offered.find(({ path }) => path === route.segments[4]) ?? offered[0];
+  const actions = !cluster.isPast && h("div", { class: "object-actions" }, h(Actions, { object, resource }));
+  return [
+    header(object, resource, health !== STATELESS && health, actions),
+    health.cause && h("p", { class: ["notice object-cause", health.level], role: "status" }, icon(health.level), text(health.cause)),
+    tabLinks(object, offered, tab),
+    h(tab.component, { key: `${tab.path} ${object.metadata.uid}`, object, resource }),
+  ];
+}
+
+function absent({ reference, resource, last }) {
+  const isDeleted = last && !cluster.isPast;
+  const label = cluster.isPast ? "Not there" : isDeleted ? "Deleted" : "Not found";
+  const offered = TABS.filter(({ path }) => ["", "events", "history"].includes(path));
+  const tab = offered.find(({ path }) => path === route.segments[4]) ?? offered[0];
+  const [owner] = last ? ownersOf(last) : [];
+  const state = emptyState({
+    icon: isDeleted ? "trash" : "search",
+    title: text(`This ${reference.kind} ${cluster.isPast ? "did not exist at this revision" : isDeleted ? "has been deleted" : "does not exist"}`),
+    detail: [
+      isDeleted ? "Its history shows what it was, and who deleted it. " : "If it ever existed, its history shows when. ",
+      owner && ["It belonged to the ", text(owner.kind), " ", objectLink(owner), "."],
+    ],
+    action: h("a", { class: "button", href: objectHref(reference, "history") }, icon("history"), "Show its history"),
+  });
+  return [
+    header(reference, resource, { level: "idle", label }),
+    null,
+    tabLinks(reference, offered, tab),
+    tab.path ? h(tab.component, { key: tab.path, object: reference, resource }) : h("div", { class: "card" }, state),
+  ];
+}
+
+export default function ObjectPage(_, signal) {
+  const [, kind = "", namespace = "-", name = ""] = route.segments;
+  const look = locate(kind, namespace === "-" ? undefined : namespace, name, signal);
+
+  function content(found) {
+    const { object, reference, resource, error, isLoading } = found;
+    if (object) return [present(object, resource), error && notice("warning", "This may be out of date: ", text(error.message))];
+    if (resource && !error && !isLoading) return absent(found);
+    const unknown = emptyState({
+      title: "The cluster has no such kind",
+      action: h("a", { class: "button", href: href("/resources") }, "Show all resources"),
+    });
+    return [header(reference, resource), isLoading ? loadingState() : h("div", { class: "card" }, error ? errorState(error) : unknown)];
+  }
+
+  return () => h("div", { class: "stack" }, content(look()));
 }

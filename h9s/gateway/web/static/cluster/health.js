@@ -1,0 +1,46 @@
+// How well an object is: a level, a short label and, if it is not well, the cause in one sentence.
+
+import { deletionHealth } from "./health/deletion.js";
+import { cronJobHealth, jobHealth } from "./health/jobs.js";
+import { ingressHealth, serviceHealth } from "./health/network.js";
+import * as other from "./health/other.js";
+import { podHealth } from "./health/pods.js";
+import { workloadHealth } from "./health/workloads.js";
+import { resourceOf } from "./resources.js";
+import { cluster } from "./state.js";
+
+const RULES = new Map([
+  ["Deployment", workloadHealth],
+  ["ReplicaSet", workloadHealth],
+  ["ReplicationController", workloadHealth],
+  ["StatefulSet", workloadHealth],
+  ["DaemonSet", workloadHealth],
+  ["Job", jobHealth],
+  ["CronJob", cronJobHealth],
+  ["Service", serviceHealth],
+  ["Ingress", ingressHealth],
+  ["Node", other.nodeHealth],
+  ["PersistentVolumeClaim", other.claimHealth],
+  ["PersistentVolume", other.volumeHealth],
+  ["HorizontalPodAutoscaler", other.autoscalerHealth],
+  ["PodDisruptionBudget", other.budgetHealth],
+  ["ResourceQuota", other.quotaHealth],
+  ["Event", other.eventHealth],
+]);
+const known = new WeakMap();
+
+/**
+ * `{level, label, cause}` of an object of any kind. `level` is ok, busy, warning, error or idle. `cause` is a
+ * sentence or "". It may depend on other objects and on the time.
+ */
+export function healthOf(object) {
+  if (object.kind === "Pod" && resourceOf(object)) return podHealth(object);
+  const [revision, second] = [cluster.revision, Math.floor(cluster.now() / 1000)];
+  let entry = known.get(object);
+  if (entry?.revision !== revision || entry.second !== second) {
+    const rule = RULES.get(resourceOf(object)?.kind) ?? other.conditionHealth;
+    entry = { revision, second, health: object.metadata.deletionTimestamp ? deletionHealth(object) : rule(object) };
+    known.set(object, entry);
+  }
+  return entry.health;
+}

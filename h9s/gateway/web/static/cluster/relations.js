@@ -1,0 +1,102 @@
+// How objects refer to each other: owners, selectors, and what pods use.
+
+import { RESOURCES, resourceOf } from "./resources.js";
+import { cluster, memoized } from "./state.js";
+
+export const WORKLOAD_KINDS = ["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController"];
+const USER_KINDS = [...WORKLOAD_KINDS, "CronJob", "Job", "Ingress", "Pod"];
+
+/** Enough of an object for a link to its page. */
+export function referenceTo({ apiVersion, kind, name, uid }, namespace) {
+  const isGlobal = resourceOf({ apiVersion, kind })?.namespaced === false;
+  return { apiVersion, kind, metadata: { name, uid, namespace: isGlobal ? undefined : namespace } };
+}
+
+/** The followed object that a reference means; undefined if there is none. */
+export function resolve(reference) {
+  const { namespace, name, uid } = reference.metadata;
+  const found = resourceOf(reference) && cluster.get(reference.kind, namespace, name);
+  return found && (!uid || uid === found.metadata.uid) ? found : undefined;
+}
+
+/** An object's owners, the top one first. One that the page does not have is only a reference. */
+export function ownersOf(object) {
+  const owners = [];
+  for (let current = object; current.metadata.ownerReferences?.length; current = owners[0]) {
+    const { ownerReferences, namespace } = current.metadata;
+    const reference = referenceTo(ownerReferences.find((each) => each.controller) ?? ownerReferences[0], namespace);
+    if ([object, ...owners].some((each) => each.metadata.uid === reference.metadata.uid)) break;
+    owners.unshift(resolve(reference) ?? reference);
+  }
+  return owners;
+}
+
+/** Whether a controller that the page follows manages it. */
+export const isManaged = ({ metadata }) => metadata.ownerReferences?.some((each) => each.controller && resourceOf(each)) ?? false;
+
+export const hasLabels = (object, labels) => Object.entries(labels).every(([key, value]) => object?.metadata?.labels?.[key] === value);
+
+const podsByLabel = memoized(["Pod"], () => new Map());
+
+/** The pods that have all `labels`, of which there is at least one. */
+export function podsSelectedBy(namespace, labels) {
+  const [[key, value]] = Object.entries(labels);
+  const index = podsByLabel();
+  if (!index.has(key)) index.set(key, Map.groupBy(cluster.all("Pod"), (pod) => pod.metadata.labels?.[key]));
+  return (index.get(key).get(value) ?? []).filter((pod) => pod.metadata.namespace === namespace && hasLabels(pod, labels));
+}
+
+/** The spec of a pod, or of the pods that a controller makes. */
+export function podSpecOf({ kind, spec }) {
+  return kind === "Pod" ? spec : (spec?.jobTemplate?.spec ?? spec)?.template?.spec;
+}
+
+/** What the pods of an object, or an Ingress, need: `[kind, name]` pairs, each once. */
+export function needsOf(object) {
+  const spec = podSpecOf(object);
+  const containers = [...(spec?.initContainers ?? []), ...(spec?.containers ?? [])];
+  const volumes = (spec?.volumes ?? []).flatMap((volume) => volume.projected?.sources ?? [volume]);
+  const variables = containers.flatMap(({ env = [], envFrom = [] }) => [...envFrom, ...env.map((each) => each.valueFrom ?? {})]);
+  const sources = [...volumes, ...variables];
+  const names = {
+    ConfigMap: sources.map((each) => (each.configMap ?? each.configMapRef ?? each.configMapKeyRef)?.name),
+    Secret: [
+      ...sources.map((each) => each.secret?.secretName ?? (each.secret ?? each.secretRef ?? each.secretKeyRef)?.name),
+      ...(spec?.imagePullSecrets ?? []).map((each) => each.name),
+      ...(object.spec?.tls ?? []).map((each) => each.secretName),
+    ],
+    PersistentVolumeClaim: volumes.map((each) => each.persistentVolumeClaim?.claimName),
+    ServiceAccount: [spec && (spec.serviceAccountName ?? "default")],
+  };
+  return Object.entries(names).flatMap(([kind, all]) => [...new Set(all)].filter(Boolean).map((name) => [kind, name]));
+}
+
+const needs = new WeakMap();
+
+const usersByName = memoized(USER_KINDS, () => {
+  const users = new Map();
+  for (const object of USER_KINDS.flatMap(cluster.all)) {
+    // The template of its owner speaks for a pod. But a StatefulSet gives each pod its own claims.
+    if (isManaged(object) && object.metadata.ownerReferences[0].kind !== "StatefulSet") continue;
+    if (!needs.has(object)) needs.set(object, needsOf(object));
+    for (const [kind, name] of needs.get(object)) {
+      if (isManaged(object) && kind !== "PersistentVolumeClaim") continue;
+      const key = `${kind} ${object.metadata.namespace} ${name}`;
+      if (users.has(key)) users.get(key).push(object);
+      else users.set(key, [object]);
+    }
+  }
+  return users;
+});
+
+/** The workloads, lone pods and Ingresses that use a ConfigMap, a Secret, a claim or a ServiceAccount. */
+export const usersOf = ({ kind, metadata }) => usersByName().get(`${kind} ${metadata.namespace} ${metadata.name}`) ?? [];
+
+const CONTENT_KINDS = [...RESOURCES.values()].filter((each) => each.namespaced && each.kind !== "Event").map((each) => each.kind);
+
+/** What a namespace holds, as `[kind, objects]` for each kind that it has. */
+export const contentOf = memoized(CONTENT_KINDS, (namespace) =>
+  CONTENT_KINDS.map((kind) => [kind, cluster.all(kind).filter((each) => each.metadata.namespace === namespace)]).filter(
+    ([, objects]) => objects.length,
+  ),
+);

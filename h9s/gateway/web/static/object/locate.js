@@ -1,0 +1,98 @@
+// Finds the object that a page's address names: in the stream's cache, or else by asking the API.
+
+import { discover } from "../cluster/discovery.js";
+import { RESOURCES, apiPath, resourceOf } from "../cluster/resources.js";
+import { cluster } from "../cluster/state.js";
+import { ApiError, request } from "../core/api.js";
+import { query } from "../core/async.js";
+import { href, route } from "../core/router.js";
+
+const POLL_MS = 2000;
+const LISTS = Object.entries({
+  workloads: ["Deployment", "StatefulSet", "DaemonSet"],
+  pods: ["Pod"],
+  nodes: ["Node"],
+  events: ["Event"],
+  jobs: ["Job", "CronJob"],
+  services: ["Service", "Ingress"],
+  configuration: ["ConfigMap", "Secret", "ServiceAccount", "ResourceQuota"],
+  storage: ["PersistentVolumeClaim", "PersistentVolume", "StorageClass"],
+});
+
+/** The address of the page that lists the objects of a resource. */
+export function listHref(resource) {
+  const [page] = LISTS.find(([, kinds]) => kinds.includes(resourceOf(resource)?.kind)) ?? [];
+  return page ? href(`/${page}`) : href("/resources", { resource: resource.name });
+}
+
+/** The list's items, with their kind, at the revision `at` if that is given. Throws ApiError. */
+export async function listObjects(resource, namespace, { at, signal, ...parameters }) {
+  const version = at && { resourceVersion: await resourceVersionOf(at, signal), resourceVersionMatch: "Exact" };
+  const list = await request(apiPath(resource, namespace), { query: { ...parameters, ...version }, signal });
+  const items = (list.items ?? []).map((item) => ({ ...item, apiVersion: resource.apiVersion, kind: resource.kind }));
+  return { items, isCut: Boolean(list.metadata?.continue) };
+}
+
+async function resourceVersionOf(at) {
+  return at;
+}
+
+/** The object with all its fields, or null. It asks for a list, because a browser logs each 404 as an error. */
+export async function fetchObject(resource, { namespace, name }, at, signal) {
+  const { items } = await listObjects(resource, namespace, { fieldSelector: `metadata.name=${name}`, at, signal });
+  return items.find((each) => each.metadata.name === name) ?? null;
+}
+
+/** Like `query`, but it starts again when the page's revision `at` or `key` changes. `load(at, signal)`. */
+export function queryAtRevision(load, signal, every) {
+  let current = null;
+  return (key) => {
+    const { at } = route.params;
+    if (!current || current.at !== at || current.key !== key) {
+      current?.stop.abort();
+      const stop = new AbortController();
+      const state = query((each) => load(at, each), AbortSignal.any([signal, stop.signal]), { every: !at && every });
+      state.value = current?.at === at ? current?.state.value : undefined;
+      current = { at, key, stop, state };
+    }
+    return current.state;
+  };
+}
+
+function followed(resource, metadata) {
+  return () => {
+    const error = cluster.isForbidden(resource.kind) && new ApiError(403, `You may not list ${resource.name}.`);
+    return { resource, error, object: cluster.get(resource.kind, metadata.namespace, metadata.name) };
+  };
+}
+
+function fetched(kind, group, metadata, signal) {
+  let resource;
+  const load = async (at, stop) => {
+    resource ??= (await discover(stop)).find((each) => each.kind === kind && each.group === group && each.verbs.includes("list"));
+    return resource && fetchObject(resource, metadata, at, stop);
+  };
+  const state = queryAtRevision(load, signal, POLL_MS);
+  return () => {
+    const { value, error, isLoading } = state();
+    return { resource, error, isLoading, object: value };
+  };
+}
+
+/**
+ * `qualifiedKind` is "Pod" or "Role.rbac.authorization.k8s.io". Returns a function that gives, at each redraw,
+ * `{object, resource, error, isLoading, reference, last}`. `reference` names the object even if it is not there,
+ * and `last` is the object as it was last seen.
+ */
+export function locate(qualifiedKind, namespace, name, signal) {
+  const [, kind, group] = /^([^.]*)\.?(.*)$/s.exec(qualifiedKind);
+  const known = RESOURCES.get(kind);
+  const metadata = { namespace, name };
+  const look = known && (!group || group === known.group) ? followed(known, metadata) : fetched(kind, group, metadata, signal);
+  let last;
+  return () => {
+    const found = look();
+    last = found.object ?? last;
+    return { ...found, last, reference: { apiVersion: found.resource?.apiVersion, kind, metadata } };
+  };
+}

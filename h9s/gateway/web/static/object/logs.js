@@ -1,0 +1,5 @@
+import { h } from "../core/dom.js";
+
+export default function Part() {
+  return () => h("div");
+}
