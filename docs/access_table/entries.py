@@ -101,9 +101,11 @@ _FOR_FIXED_ROLES: dict[str, tuple[str, _Decision]] = {
     **dict.fromkeys(("SignIn", "SignOut"), ("to be a gateway", authorization.authorize_browser_call)),
     "CreateSignInLink": ("to be a user or an administrator", authorization.authorize_sign_in_link),
 }
-#: For each of `OWN_RESOURCES`: the permissions that the calls of its handler need.
+#: For each of `OWN_RESOURCES`, or a verb of it: the permissions that the calls of its handler need.
 _OWN_PERMISSIONS: dict[str, tuple[Attributes, ...]] = {
     "changes": (),
+    **dict.fromkeys(("failovers", "replicas"), (Attributes("get", OWN_GROUP, "clusterstatus"),)),
+    "create failovers": (Attributes("delete", OWN_GROUP, "replicas"),),
     "nodeusages": (Attributes("list", METRICS_GROUP, "nodes"),),
     "podusages": (Attributes("list", METRICS_GROUP, "pods"),),
     "history": (),
@@ -271,7 +273,10 @@ def _resources(authorizer: Authorizer) -> Iterator[Entry]:
             )
             permissions: tuple[Attributes, ...] = (Attributes.of_request(info),)
             if resource in OWN_RESOURCES:
-                own = _OWN_PERMISSIONS[resource.plural]
+                own = (
+                    _OWN_PERMISSIONS.get(f"{asked.verb} {resource.plural}")
+                    or _OWN_PERMISSIONS[resource.plural]
+                )
                 permissions = tuple(each._replace(namespace=asked.namespace) for each in own)
             outcomes = _decide(
                 _through_gateway, *(partial(_require, authorizer, each) for each in permissions)

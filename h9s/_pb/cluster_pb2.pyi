@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from h9s._pb import meta_pb2 as _meta_pb2
 import builtins as _builtins
 import sys
@@ -201,12 +202,17 @@ Global___ReviewSelfResponse: _TypeAlias = ReviewSelfResponse  # noqa: Y015
 class ClusterStatusRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    RECENT_SECONDS_FIELD_NUMBER: _builtins.int
+    recent_seconds: _builtins.int
+    """If not 0, the answer has `recent`, with the latencies of this many seconds. A replica keeps 120."""
     def __init__(
         self,
+        *,
+        recent_seconds: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["recent_seconds", b"recent_seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -235,6 +241,7 @@ class ClusterStatusResponse(_message.Message):
     USAGE_FIELD_NUMBER: _builtins.int
     FEATURE_LEVEL_FIELD_NUMBER: _builtins.int
     WALL_TIME_MS_FIELD_NUMBER: _builtins.int
+    RECENT_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     replica_id: _builtins.str
     role: _builtins.str
@@ -262,6 +269,10 @@ class ClusterStatusResponse(_message.Message):
 
     @_builtins.property
     def usage(self) -> Global___Usage: ...
+    @_builtins.property
+    def recent(self) -> Global___RecentActivity:
+        """Only if it was asked for."""
+
     def __init__(
         self,
         *,
@@ -284,14 +295,150 @@ class ClusterStatusResponse(_message.Message):
         usage: Global___Usage | None = ...,
         feature_level: _builtins.int = ...,
         wall_time_ms: _builtins.int = ...,
+        recent: Global___RecentActivity | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["recent", b"recent", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "cluster_id", b"cluster_id", "commit_index", b"commit_index", "compact_revision", b"compact_revision", "feature_level", b"feature_level", "journal_bytes", b"journal_bytes", "last_log_index", b"last_log_index", "leader_id", b"leader_id", "objects", b"objects", "replica_id", b"replica_id", "replicas", b"replicas", "revision", b"revision", "role", b"role", "state_hash", b"state_hash", "term", b"term", "usage", b"usage", "version", b"version", "wall_time_ms", b"wall_time_ms", "watchers", b"watchers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "cluster_id", b"cluster_id", "commit_index", b"commit_index", "compact_revision", b"compact_revision", "feature_level", b"feature_level", "journal_bytes", b"journal_bytes", "last_log_index", b"last_log_index", "leader_id", b"leader_id", "objects", b"objects", "recent", b"recent", "replica_id", b"replica_id", "replicas", b"replicas", "revision", b"revision", "role", b"role", "state_hash", b"state_hash", "term", b"term", "usage", b"usage", "version", b"version", "wall_time_ms", b"wall_time_ms", "watchers", b"watchers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ClusterStatusResponse: _TypeAlias = ClusterStatusResponse  # noqa: Y015
+
+@_typing.final
+class RecentActivity(_message.Message):
+    """What a replica has seen lately. It is kept in memory, so a restart forgets it. Each list has the oldest first."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SYNCS_FIELD_NUMBER: _builtins.int
+    COMMITS_FIELD_NUMBER: _builtins.int
+    FAILOVERS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def syncs(self) -> _containers.RepeatedCompositeFieldContainer[Global___LatencySample]:
+        """How long the disk took to make a write to the journal durable."""
+
+    @_builtins.property
+    def commits(self) -> _containers.RepeatedCompositeFieldContainer[Global___LatencySample]:
+        """From proposing a log entry to applying it. Only a leader proposes."""
+
+    @_builtins.property
+    def failovers(self) -> _containers.RepeatedCompositeFieldContainer[Global___Failover]:
+        """The last 20."""
+
+    def __init__(
+        self,
+        *,
+        syncs: _abc.Iterable[Global___LatencySample] | None = ...,
+        commits: _abc.Iterable[Global___LatencySample] | None = ...,
+        failovers: _abc.Iterable[Global___Failover] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commits", b"commits", "failovers", b"failovers", "syncs", b"syncs"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RecentActivity: _TypeAlias = RecentActivity  # noqa: Y015
+
+@_typing.final
+class LatencySample(_message.Message):
+    """The operations that ended in one second."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WALL_SECOND_FIELD_NUMBER: _builtins.int
+    COUNT_FIELD_NUMBER: _builtins.int
+    TOTAL_SECONDS_FIELD_NUMBER: _builtins.int
+    LONGEST_SECONDS_FIELD_NUMBER: _builtins.int
+    wall_second: _builtins.int
+    """By the replica's clock, in seconds since 1970."""
+    count: _builtins.int
+    total_seconds: _builtins.float
+    longest_seconds: _builtins.float
+    def __init__(
+        self,
+        *,
+        wall_second: _builtins.int = ...,
+        count: _builtins.int = ...,
+        total_seconds: _builtins.float = ...,
+        longest_seconds: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "longest_seconds", b"longest_seconds", "total_seconds", b"total_seconds", "wall_second", b"wall_second"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LatencySample: _TypeAlias = LatencySample  # noqa: Y015
+
+@_typing.final
+class Failover(_message.Message):
+    """A change of the leader, as one replica saw it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    class _Cause:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _CauseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[Failover._Cause.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        CAUSE_UNSPECIFIED: Failover._Cause.ValueType  # 0
+        CONNECTION_LOST: Failover._Cause.ValueType  # 1
+        """The connection to the previous leader broke, as it does when a process dies."""
+        SILENCE: Failover._Cause.ValueType  # 2
+        """It was not heard for an election timeout."""
+        TRANSFER: Failover._Cause.ValueType  # 3
+        """An election began while it was still heard: it gave its leadership away."""
+        STEPPED_DOWN: Failover._Cause.ValueType  # 4
+        """It is the replica that tells, and it stopped leading."""
+
+    class Cause(_Cause, metaclass=_CauseEnumTypeWrapper): ...
+    CAUSE_UNSPECIFIED: Failover.Cause.ValueType  # 0
+    CONNECTION_LOST: Failover.Cause.ValueType  # 1
+    """The connection to the previous leader broke, as it does when a process dies."""
+    SILENCE: Failover.Cause.ValueType  # 2
+    """It was not heard for an election timeout."""
+    TRANSFER: Failover.Cause.ValueType  # 3
+    """An election began while it was still heard: it gave its leadership away."""
+    STEPPED_DOWN: Failover.Cause.ValueType  # 4
+    """It is the replica that tells, and it stopped leading."""
+
+    TERM_FIELD_NUMBER: _builtins.int
+    LEADER_ID_FIELD_NUMBER: _builtins.int
+    PREVIOUS_TERM_FIELD_NUMBER: _builtins.int
+    PREVIOUS_LEADER_ID_FIELD_NUMBER: _builtins.int
+    LOST_AT_MS_FIELD_NUMBER: _builtins.int
+    LEADERLESS_SECONDS_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
+    term: _builtins.int
+    leader_id: _builtins.str
+    previous_term: _builtins.int
+    previous_leader_id: _builtins.str
+    lost_at_ms: _builtins.int
+    """When the previous leader was lost, in milliseconds since 1970. After SILENCE: when it was last heard."""
+    leaderless_seconds: _builtins.float
+    """From then until the new leader was known; on the new leader itself, until it accepted writes."""
+    cause: Global___Failover.Cause.ValueType
+    def __init__(
+        self,
+        *,
+        term: _builtins.int = ...,
+        leader_id: _builtins.str = ...,
+        previous_term: _builtins.int = ...,
+        previous_leader_id: _builtins.str = ...,
+        lost_at_ms: _builtins.int = ...,
+        leaderless_seconds: _builtins.float = ...,
+        cause: Global___Failover.Cause.ValueType = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "leader_id", b"leader_id", "leaderless_seconds", b"leaderless_seconds", "lost_at_ms", b"lost_at_ms", "previous_leader_id", b"previous_leader_id", "previous_term", b"previous_term", "term", b"term"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Failover: _TypeAlias = Failover  # noqa: Y015
 
 @_typing.final
 class Usage(_message.Message):
@@ -568,6 +715,44 @@ class TransferLeadershipResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TransferLeadershipResponse: _TypeAlias = TransferLeadershipResponse  # noqa: Y015
+
+@_typing.final
+class AuthorizeKillRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    dry_run: _builtins.bool
+    """Nothing will be killed, so the audit log gets no line unless the caller is refused."""
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        dry_run: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "id", b"id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AuthorizeKillRequest: _TypeAlias = AuthorizeKillRequest  # noqa: Y015
+
+@_typing.final
+class AuthorizeKillResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AuthorizeKillResponse: _TypeAlias = AuthorizeKillResponse  # noqa: Y015
 
 @_typing.final
 class CreateJoinTokenRequest(_message.Message):

@@ -362,7 +362,7 @@ class Cluster(object):
 
 
 class MembersStub(object):
-    """Who takes part in consensus. On the leader only, and for admins only. Every call may be repeated safely;
+    """Who takes part in consensus. For admins only. Changes go to the leader. Every call may be repeated safely;
     it answers once the change is committed.
     """
 
@@ -392,10 +392,15 @@ class MembersStub(object):
                 request_serializer=h9s_dot_v1_dot_cluster__pb2.TransferLeadershipRequest.SerializeToString,
                 response_deserializer=h9s_dot_v1_dot_cluster__pb2.TransferLeadershipResponse.FromString,
                 _registered_method=True)
+        self.AuthorizeKill = channel.unary_unary(
+                '/h9s.v1.Members/AuthorizeKill',
+                request_serializer=h9s_dot_v1_dot_cluster__pb2.AuthorizeKillRequest.SerializeToString,
+                response_deserializer=h9s_dot_v1_dot_cluster__pb2.AuthorizeKillResponse.FromString,
+                _registered_method=True)
 
 
 class MembersServicer(object):
-    """Who takes part in consensus. On the leader only, and for admins only. Every call may be repeated safely;
+    """Who takes part in consensus. For admins only. Changes go to the leader. Every call may be repeated safely;
     it answers once the change is committed.
     """
 
@@ -426,6 +431,14 @@ class MembersServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AuthorizeKill(self, request, context):
+        """Whether the caller may kill a replica's process, which a gateway of `h9s up` then does. It changes nothing but
+        the audit log. Any replica answers: ask one that stays, since the log is written a moment later.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_MembersServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -449,6 +462,11 @@ def add_MembersServicer_to_server(servicer, server):
                     request_deserializer=h9s_dot_v1_dot_cluster__pb2.TransferLeadershipRequest.FromString,
                     response_serializer=h9s_dot_v1_dot_cluster__pb2.TransferLeadershipResponse.SerializeToString,
             ),
+            'AuthorizeKill': grpc.unary_unary_rpc_method_handler(
+                    servicer.AuthorizeKill,
+                    request_deserializer=h9s_dot_v1_dot_cluster__pb2.AuthorizeKillRequest.FromString,
+                    response_serializer=h9s_dot_v1_dot_cluster__pb2.AuthorizeKillResponse.SerializeToString,
+            ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
             'h9s.v1.Members', rpc_method_handlers)
@@ -458,7 +476,7 @@ def add_MembersServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Members(object):
-    """Who takes part in consensus. On the leader only, and for admins only. Every call may be repeated safely;
+    """Who takes part in consensus. For admins only. Changes go to the leader. Every call may be repeated safely;
     it answers once the change is committed.
     """
 
@@ -560,6 +578,33 @@ class Members(object):
             '/h9s.v1.Members/TransferLeadership',
             h9s_dot_v1_dot_cluster__pb2.TransferLeadershipRequest.SerializeToString,
             h9s_dot_v1_dot_cluster__pb2.TransferLeadershipResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AuthorizeKill(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/h9s.v1.Members/AuthorizeKill',
+            h9s_dot_v1_dot_cluster__pb2.AuthorizeKillRequest.SerializeToString,
+            h9s_dot_v1_dot_cluster__pb2.AuthorizeKillResponse.FromString,
             options,
             channel_credentials,
             insecure,

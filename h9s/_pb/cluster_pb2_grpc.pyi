@@ -121,7 +121,7 @@ class ClusterServicer(metaclass=_abc_1.ABCMeta):
 def add_ClusterServicer_to_server(servicer: ClusterServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
 class MembersStub:
-    """Who takes part in consensus. On the leader only, and for admins only. Every call may be repeated safely;
+    """Who takes part in consensus. For admins only. Changes go to the leader. Every call may be repeated safely;
     it answers once the change is committed.
     """
 
@@ -136,10 +136,14 @@ class MembersStub:
     RemoveReplica: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.RemoveReplicaRequest, _cluster_pb2.MembersResponse]
     """It takes part no more, and stops."""
     TransferLeadership: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.TransferLeadershipRequest, _cluster_pb2.TransferLeadershipResponse]
+    AuthorizeKill: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.AuthorizeKillRequest, _cluster_pb2.AuthorizeKillResponse]
+    """Whether the caller may kill a replica's process, which a gateway of `h9s up` then does. It changes nothing but
+    the audit log. Any replica answers: ask one that stays, since the log is written a moment later.
+    """
 
 @_typing.type_check_only
 class MembersAsyncStub(MembersStub):
-    """Who takes part in consensus. On the leader only, and for admins only. Every call may be repeated safely;
+    """Who takes part in consensus. For admins only. Changes go to the leader. Every call may be repeated safely;
     it answers once the change is committed.
     """
 
@@ -151,9 +155,13 @@ class MembersAsyncStub(MembersStub):
     RemoveReplica: _aio.UnaryUnaryMultiCallable[_cluster_pb2.RemoveReplicaRequest, _cluster_pb2.MembersResponse]  # type: ignore[assignment]
     """It takes part no more, and stops."""
     TransferLeadership: _aio.UnaryUnaryMultiCallable[_cluster_pb2.TransferLeadershipRequest, _cluster_pb2.TransferLeadershipResponse]  # type: ignore[assignment]
+    AuthorizeKill: _aio.UnaryUnaryMultiCallable[_cluster_pb2.AuthorizeKillRequest, _cluster_pb2.AuthorizeKillResponse]  # type: ignore[assignment]
+    """Whether the caller may kill a replica's process, which a gateway of `h9s up` then does. It changes nothing but
+    the audit log. Any replica answers: ask one that stays, since the log is written a moment later.
+    """
 
 class MembersServicer(metaclass=_abc_1.ABCMeta):
-    """Who takes part in consensus. On the leader only, and for admins only. Every call may be repeated safely;
+    """Who takes part in consensus. For admins only. Changes go to the leader. Every call may be repeated safely;
     it answers once the change is committed.
     """
 
@@ -187,6 +195,16 @@ class MembersServicer(metaclass=_abc_1.ABCMeta):
         request: _cluster_pb2.TransferLeadershipRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_cluster_pb2.TransferLeadershipResponse, _abc.Awaitable[_cluster_pb2.TransferLeadershipResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def AuthorizeKill(
+        self,
+        request: _cluster_pb2.AuthorizeKillRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_cluster_pb2.AuthorizeKillResponse, _abc.Awaitable[_cluster_pb2.AuthorizeKillResponse]]:
+        """Whether the caller may kill a replica's process, which a gateway of `h9s up` then does. It changes nothing but
+        the audit log. Any replica answers: ask one that stays, since the log is written a moment later.
+        """
 
 def add_MembersServicer_to_server(servicer: MembersServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 

@@ -428,10 +428,11 @@ class Client:
         return call
 
     async def cluster_status(
-        self, server: str = "", *, timeout: float | None = None
+        self, server: str = "", *, timeout: float | None = None, recent_seconds: int = 0
     ) -> cluster_pb2.ClusterStatusResponse:
-        """The state of any replica, or of the one at `server`, which is asked only once."""
-        request = cluster_pb2.ClusterStatusRequest()
+        """The state of any replica, or of the one at `server`, which is asked only once. With
+        `recent_seconds` it has the latencies of that time, and the last failovers."""
+        request = cluster_pb2.ClusterStatusRequest(recent_seconds=recent_seconds)
         if not server:
             answer = await self._calls.call_any(methods.STATUS, request, timeout=timeout)
             self._discovery.update(answer)

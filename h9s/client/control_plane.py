@@ -199,6 +199,12 @@ class Members:
         request = cluster_pb2.TransferLeadershipRequest(id=replica_id)
         await self._calls.call_leader(methods.TRANSFER_LEADERSHIP, request)
 
+    async def authorize_kill(self, replica_id: str, *, server: str, dry_run: bool, timeout: float) -> None:
+        """Raise ForbiddenError unless this client may kill that replica's process. The replica at `server` is
+        asked once, and records the kill in its audit log, except in a dry run."""
+        request = cluster_pb2.AuthorizeKillRequest(id=replica_id, dry_run=dry_run)
+        await self._calls.transport.unary(server, methods.AUTHORIZE_KILL, request, timeout=timeout)
+
 
 class Certificates:
     """The certificates that replicas know of, and new ones."""

@@ -90,6 +90,9 @@ TRANSFER_LEADERSHIP = Method(
     cluster_pb2.TransferLeadershipRequest,
     cluster_pb2.TransferLeadershipResponse,
 )
+AUTHORIZE_KILL = Method(
+    "/h9s.v1.Members/AuthorizeKill", cluster_pb2.AuthorizeKillRequest, cluster_pb2.AuthorizeKillResponse
+)
 RENEW_CERTIFICATE = Method(
     "/h9s.v1.Cluster/RenewCertificate",
     cluster_pb2.RenewCertificateRequest,

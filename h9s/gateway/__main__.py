@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import shlex
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -49,6 +50,7 @@ class Arguments:
     address: tuple[str, int]
     advertise_address: tuple[str, int] | None
     metrics_address: str
+    kill_command: tuple[str, ...]
 
 
 def _host_and_port(text: str) -> tuple[str, int]:
@@ -56,6 +58,10 @@ def _host_and_port(text: str) -> tuple[str, int]:
     if not host or not port.isdecimal() or int(port) > 65535:
         raise click.BadParameter(f"{text!r} is not of the form HOST:PORT")
     return host.strip("[]"), int(port)
+
+
+def _words(text: str) -> tuple[str, ...]:
+    return tuple(shlex.split(text))
 
 
 @click.command()
@@ -74,6 +80,13 @@ def _host_and_port(text: str) -> tuple[str, int]:
     help="Where pods and other machines reach this gateway. Default: --address.",
 )
 @click.option("--metrics-address", default="", help="HOST:PORT for /metrics.")
+@click.option(
+    "--kill-command",
+    type=_words,
+    default="",
+    metavar="COMMAND",
+    help="Lets users who may delete replicas kill the leader: this is run with its name. `h9s up` sets it.",
+)
 def main(**options: Any) -> None:
     """Serve Kubernetes' REST API, for kubectl, Helm and client libraries."""
     arguments = Arguments(**options)
@@ -102,7 +115,7 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
     async with Client(
         config, clock=clock, rng=system_random(), name=COMPONENT, transport=transport
     ) as client:
-        router = Router(client, clock=clock)
+        router = Router(client, clock=clock, kill_command=arguments.kill_command)
         server = Server(router.handle, config, clock=clock, apiservers=lambda: client.servers)
         listening = listen(*arguments.address)
         bound = listening.getsockname()[1]

@@ -138,6 +138,8 @@ OWN_VERSION = "h9s.io/v1"
 OWN_RESOURCES: tuple[Resource, ...] = (
     # Without `list`, so that tools which list every resource leave it out.
     Resource(OWN_VERSION, "Change", "changes", False, ("watch",)),
+    Resource(OWN_VERSION, "Failover", "failovers", False, ("create", "get", "list")),
+    Resource(OWN_VERSION, "Replica", "replicas", False, ("get", "list")),
     Resource(OWN_VERSION, "NodeUsage", "nodeusages", False, ("get", "list")),
     Resource(OWN_VERSION, "PodUsage", "podusages", True, ("get", "list")),
     Resource(OWN_VERSION, "Diff", "diffs", True, ("list",)),

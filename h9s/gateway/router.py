@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 from aiohttp import web
@@ -21,6 +21,7 @@ from h9s.gateway.objects.deletions import Deletions
 from h9s.gateway.objects.reads import Reads
 from h9s.gateway.objects.watches import watch
 from h9s.gateway.objects.writes import Writes
+from h9s.gateway.own_api.raft import checks_user_itself
 from h9s.gateway.request import ApiRequest, ResourcePath, custom_resource_in, parse_path
 from h9s.gateway.responses import add_warnings
 from h9s.gateway.status import StatusError, bad_request, status_of, status_response, unknown_path
@@ -42,9 +43,9 @@ _DURATION = re.compile(rf"([0-9]{{1,19}}(?:\.[0-9]{{1,19}})?)({'|'.join(_UNITS)}
 
 
 class Router:
-    """The REST API. `client` has the gateway's own identity."""
+    """The REST API. `client` has the gateway's own identity. `kill_command`: see `own_api.raft.Raft`."""
 
-    def __init__(self, client: Client, *, clock: Clock) -> None:
+    def __init__(self, client: Client, *, clock: Clock, kill_command: Sequence[str] = ()) -> None:
         self._client = client
         self._page = Page(client)
         cache = SerializationCache()
@@ -74,7 +75,7 @@ class Router:
             "NodeMetrics": resource_metrics.serve,
             "PodMetrics": resource_metrics.serve,
             **dict.fromkeys(reviews.KINDS, reviews.review),
-            **own_api.handlers(client, cache, clock=clock),
+            **own_api.handlers(client, cache, clock=clock, kill_command=kill_command),
         }
 
     async def handle(self, http: web.BaseRequest, user: Identity | None) -> web.StreamResponse:
@@ -89,7 +90,7 @@ class Router:
             if service := await self.aggregator.find(http.rel_url.raw_path):
                 return await self.aggregator.serve(http, service, delegation)
             client = self._client.delegated(delegation)
-            if authentication.needs_check(delegation):
+            if authentication.needs_check(delegation) and not checks_user_itself(http):
                 await authentication.check(client)
             if http.path.removesuffix("/") in authentication.ISSUER_PATHS:
                 return await authentication.serve_issuer(http, client)

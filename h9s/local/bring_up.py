@@ -18,6 +18,7 @@ from h9s.client.client import Client
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.errors import AlreadyExistsError, NotFoundError, TimeoutExpiredError, UnsupportedError, UsageError
+from h9s.local.components import KILL_OPTION
 from h9s.local.configuration import write_configuration, write_gateways
 from h9s.local.images.engine import EngineError, engine_version, ensure_images
 from h9s.local.images.recipes import HELLO, HELLO_IMAGE
@@ -112,6 +113,7 @@ async def bring_up(
         _require_programs(cluster)
         if running and previous is not None and settings.gateways and not previous.gateways:
             _stop_for_gateways(cluster, previous, progress)
+        _stop_if_outdated(cluster, progress)
         _configure(cluster, previous, progress)
         example = example and not settings.example_applied
         if example and choice.runtime == "docker":
@@ -146,6 +148,15 @@ def _stop_for_gateways(cluster: LocalCluster, previous: Settings, progress: Prog
     with progress.step("restart") as step:
         cluster.stop_all()
         step.result = "the running processes knew no gateways; pods keep running"
+
+
+def _stop_if_outdated(cluster: LocalCluster, progress: Progress) -> None:
+    """Stop a cluster that an earlier version has started. Its gateways show that by their command line."""
+    commands = [record.command() for name in GATEWAYS if (record := cluster.record(name)) is not None]
+    if any(command and KILL_OPTION not in command for command in commands):
+        with progress.step("restart") as step:
+            cluster.stop_all()
+            step.result = "the running processes were of an earlier version; pods keep running"
 
 
 def _configure(cluster: LocalCluster, previous: Settings | None, progress: Progress) -> None:

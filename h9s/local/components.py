@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,6 +19,9 @@ from h9s.local.layout import (
     node_names,
 )
 from h9s.local.settings import Settings
+
+#: Lets users of a gateway kill the leader.
+KILL_OPTION = "--kill-command"
 
 
 @dataclass(frozen=True)
@@ -42,6 +46,11 @@ def components(layout: Layout, settings: Settings, *, programs: Path) -> dict[st
         *([_ingress(layout, node_names(settings.workers)[0], programs)] if settings.ingress else []),
     ]
     return {component.name: component for component in everything}
+
+
+def restart_command(layout: Layout, programs: Path) -> tuple[str, ...]:
+    """Return the command that kills a replica and starts it again, without the replica's name."""
+    return (str(programs / "h9s"), "restart-replica", "--state-dir", str(layout.state_dir))
 
 
 def _apiserver(layout: Layout, replica_id: str, programs: Path) -> Component:
@@ -75,6 +84,8 @@ def _gateway(layout: Layout, name: str, programs: Path) -> Component:
             f"{HOST}:{api}",
             "--metrics-address",
             f"{HOST}:{metrics}",
+            KILL_OPTION,
+            shlex.join(restart_command(layout, programs)),
         ),
         ports={api: "REST API", metrics: "metrics"},
     )

@@ -9,13 +9,16 @@ import signal
 import socket
 import subprocess
 import sysconfig
+import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import TextIO
 
 from h9s.apiserver.data.data_dir import initialize
 from h9s.client.control_plane import members_file
+from h9s.clock import SystemClock
 from h9s.errors import H9sError, UsageError
 from h9s.ingress.haproxy import running_haproxies
 from h9s.local.components import components
@@ -34,6 +37,8 @@ from h9s.local.processes import ProcessRecord, load_record, record_of, save_reco
 from h9s.local.settings import Settings, load_settings
 
 _STOP_GRACE_SECONDS = 10.0
+#: Killing or starting one replica holds the lock for less.
+_LOCK_SECONDS = 0.5
 
 
 class ProcessError(H9sError):
@@ -230,17 +235,26 @@ def check_ports(name: str, ports: Mapping[int, str]) -> None:
 
 
 @contextmanager
-def exclusive(layout: Layout) -> Iterator[None]:
-    """Lock the cluster against other starts and stops. Raises UsageError if it is locked."""
+def exclusive(layout: Layout, *, patience: float = _LOCK_SECONDS) -> Iterator[None]:
+    """Lock the cluster against other starts and stops. Raises UsageError if it stays locked for `patience`
+    seconds."""
     layout.state_dir.mkdir(parents=True, exist_ok=True)
     with layout.lock_file.open("w") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise UsageError(
-                f"another process is starting or stopping the cluster in {layout.state_dir}"
-            ) from None
+        clock = SystemClock()
+        deadline = clock.monotonic() + patience
+        while not _try_lock(file):
+            if clock.monotonic() >= deadline:
+                raise UsageError(f"another process is starting or stopping the cluster in {layout.state_dir}")
+            time.sleep(0.02)
         yield
+
+
+def _try_lock(file: TextIO) -> bool:
+    try:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
 
 
 def wipe(layout: Layout) -> str:

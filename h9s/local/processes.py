@@ -32,6 +32,13 @@ class ProcessRecord:
         _reap(self.pid)
         return _start_ticks(self.pid) == self.start_ticks and _boot_id() == self.boot_id
 
+    def command(self) -> list[str]:
+        """Return the words of its command line; none if it has ended."""
+        try:
+            return os.fsdecode(Path(f"/proc/{self.pid}/cmdline").read_bytes()).split("\0")[:-1]
+        except (FileNotFoundError, ProcessLookupError):
+            return []
+
     def signal(self, number: signal.Signals) -> bool:
         """Send a signal; return whether the process ran."""
         if not self.is_alive():

@@ -26,7 +26,7 @@ _COMMANDS: dict[str, str] = {
     "image": "Make a container image of the installed version.",
 }
 #: Only programs call these.
-_HIDDEN_COMMANDS = ("stop-pods", "check-files", "follow-upgrade-order")
+_HIDDEN_COMMANDS = ("stop-pods", "check-files", "follow-upgrade-order", "restart-replica")
 
 
 class _Commands(click.Group):

@@ -14,6 +14,7 @@ from typing import Protocol, TypeAlias
 from h9s._pb import log_pb2
 from h9s.clock import Clock, wall_ms
 from h9s.errors import H9sError, NotLeaderError, OverloadedError, TooLargeError, UnavailableError
+from h9s.raft.latency import RecentLatency
 from h9s.raft.metrics import GROUP_SIZE
 from h9s.store.model import Outcome
 from h9s.store.state_machine import FORMAT_VERSION
@@ -147,7 +148,10 @@ class GroupCommit:
         self._pending_bytes = 0
         self._flush_is_scheduled = False
         self._batch_wait = _BatchWait()
-        self._in_flight: dict[int, Sequence[Proposal]] = {}
+        #: By sequence number: the transactions of an entry, and when it was proposed.
+        self._in_flight: dict[int, tuple[Sequence[Proposal], float]] = {}
+        #: From proposing an entry to applying it.
+        self.latency = RecentLatency(clock)
         self._sequence = 0
 
     def submit(self, transaction: log_pb2.Transaction, on_outcome: OnOutcome) -> Proposal:
@@ -197,8 +201,9 @@ class GroupCommit:
         """An entry was applied. If this proposer made it, pass on the outcomes."""
         if entry.proposer != self._proposer:
             return
-        proposals = self._in_flight.pop(entry.sequence, None)
+        proposals, proposed_at = self._in_flight.pop(entry.sequence, ((), 0.0))
         if proposals:
+            self.latency.observe(self._clock.monotonic() - proposed_at)
             for proposal, outcome in zip(proposals, outcomes, strict=True):
                 proposal.resolve(outcome)
         if self._pending:
@@ -214,7 +219,7 @@ class GroupCommit:
         """Tell the writers of all entries in flight that the outcome is open: another leader may still
         commit them. The request ids make a retry safe."""
         in_flight, self._in_flight = self._in_flight, {}
-        for proposals in in_flight.values():
+        for proposals, _ in in_flight.values():
             for proposal in proposals:
                 proposal.resolve(error)
 
@@ -285,6 +290,6 @@ class GroupCommit:
             compact_revision=compact_revision,
             feature_level=feature_level,
         )
-        self._in_flight[self._sequence] = group
+        self._in_flight[self._sequence] = (group, self._clock.monotonic())
         GROUP_SIZE.observe(len(group))
         self._propose(entry.SerializeToString())

@@ -19,6 +19,7 @@ from h9s.raft.engine import Engine
 from h9s.raft.leader_fsync import LeaderFsync
 from h9s.raft.leadership.commit_announcement import CommitAnnouncement
 from h9s.raft.leadership.disk_health import LeaderEligibility, SlowDiskLeadershipTransfer
+from h9s.raft.leadership.failovers import FailoverLog
 from h9s.raft.leadership.pre_vote import PreVote
 from h9s.raft.leadership.read_index import AppliedIndexWaiters, ReadIndex
 from h9s.raft.leadership.transfer import LeadershipTransfer
@@ -227,6 +228,7 @@ class RaftNode:
             reconfiguration=self.reconfiguration,
             detect_stall=self.ticker.detect_stall,
         )
+        self.failovers = FailoverLog(replica_id=replica_id, clock=clock, settings=settings)
         self.role = Role("follower", "", self.engine.term, ready=False)
         membership.on_change = self._members_changed
         self._members_changed()
@@ -309,11 +311,13 @@ class RaftNode:
     def peer_connected(self, replica_id: str, hello: PeerHello) -> None:
         self.feature_levels.update(replica_id, hello.feature_level)
         self.peers.connected(replica_id, hello)
+        self.failovers.connected(replica_id)
         if self.ticker.run(lambda: self._transport.connected(replica_id)):
             self.ticker.wake()
 
     def peer_disconnected(self, replica_id: str) -> None:
         self.peers.disconnected(replica_id)
+        self.failovers.disconnected(replica_id, last_heard=self._pre_vote.last_heard)
         if self.ticker.run(lambda: self._disconnected(replica_id)):
             self.ticker.wake()
 
@@ -390,4 +394,8 @@ class RaftNode:
         role = Role(engine.role, engine.leader_id, engine.term, ready)
         if role != self.role:
             self.role = role
+            if ready or (role.leader_id and not engine.is_leader):
+                self.failovers.leader(role.leader_id, role.term)
+            else:
+                self.failovers.no_leader(last_heard=self._pre_vote.last_heard)
             self._host.role_changed(role)

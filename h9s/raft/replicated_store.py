@@ -16,6 +16,7 @@ from h9s.raft.errors import RemovedError
 from h9s.raft.group_commit import GroupCommit, OnOutcome, Proposal
 from h9s.raft.history.archive import HistoryArchive
 from h9s.raft.history.archiver import HistoryArchiver
+from h9s.raft.latency import RecentLatency
 from h9s.raft.leadership.disk_health import FullDiskLeadershipTransfer
 from h9s.raft.log.disk_space import DiskSpace
 from h9s.raft.log.disk_worker import DiskThread, DiskWorker
@@ -93,6 +94,8 @@ class ReplicatedStore:
         applied_index = load_state(
             self._machine, snapshots=snapshots, journal=journal, membership=self.membership
         )
+        self._sync_latency = RecentLatency(clock)
+        journal.measure_syncs(self._sync_latency.measure)
         self._is_transferring = False
         self._change_waiters: list[asyncio.Future[None]] = []
         self._callbacks: list[Callable[[Leadership], None]] = []
@@ -409,6 +412,13 @@ class ReplicatedStore:
             node=self.node,
             machine=self._machine,
             usage=self.usage(),
+        )
+
+    def recent_activity(self, seconds: int) -> cluster_pb2.RecentActivity:
+        return cluster_pb2.RecentActivity(
+            syncs=self._sync_latency.samples(seconds),
+            commits=self._groups.latency.samples(seconds),
+            failovers=self.node.failovers.records,
         )
 
 

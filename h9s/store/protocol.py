@@ -141,3 +141,7 @@ class Store(Protocol):
     def status(self) -> cluster_pb2.ClusterStatusResponse:
         """The state of this replica, for `howbectl cluster status`."""
         ...
+
+    def recent_activity(self, seconds: int) -> cluster_pb2.RecentActivity:
+        """The latencies of the last `seconds`, and the last failovers that this replica has seen."""
+        ...

@@ -177,3 +177,8 @@ class MemoryStore:
             objects=len(self._machine),
             feature_level=self.cluster_level(),
         )
+
+    def recent_activity(self, seconds: int) -> cluster_pb2.RecentActivity:
+        """Empty: there is neither a disk nor an election."""
+        del seconds
+        return cluster_pb2.RecentActivity()

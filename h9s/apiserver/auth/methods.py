@@ -54,4 +54,5 @@ METHODS = {
     "PromoteReplica": Method(_own("update", "replicas"), through_gateways=False),
     "TransferLeadership": Method(_own("update", "replicas"), through_gateways=False),
     "RemoveReplica": Method(_own("delete", "replicas"), through_gateways=False),
+    "AuthorizeKill": Method(_own("delete", "replicas")),
 }

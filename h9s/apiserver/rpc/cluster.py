@@ -85,7 +85,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
 
     @grpc_method
     async def Status(
-        self, _request: cluster_pb2.ClusterStatusRequest, _caller: Identity, _context: ServicerContext
+        self, request: cluster_pb2.ClusterStatusRequest, _caller: Identity, _context: ServicerContext
     ) -> cluster_pb2.ClusterStatusResponse:
         """The status as this replica knows it."""
         response = self._store.status()
@@ -93,6 +93,8 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
         response.version = __version__
         response.watchers = len(self._hub)
         response.wall_time_ms = wall_ms(self.clock)
+        if request.recent_seconds:
+            response.recent.CopyFrom(self._store.recent_activity(request.recent_seconds))
         return response
 
     @grpc_method

@@ -38,7 +38,7 @@ class MemberAdministration(Protocol):
 
 
 class MembersService(Service, cluster_pb2_grpc.MembersServicer):
-    """Without `administration` (a store in memory) every call raises UnsupportedError."""
+    """Without `administration` (a store in memory) every change raises UnsupportedError."""
 
     def __init__(
         self, store: Store, *, administration: MemberAdministration | None, **common: Unpack[CommonArguments]
@@ -88,6 +88,16 @@ class MembersService(Service, cluster_pb2_grpc.MembersServicer):
         with self._for(caller, "TransferLeadership", request.id) as administration:
             await administration.transfer(request.id)
         return cluster_pb2.TransferLeadershipResponse()
+
+    @grpc_method
+    async def AuthorizeKill(
+        self, request: cluster_pb2.AuthorizeKillRequest, caller: Identity, _context: ServicerContext
+    ) -> cluster_pb2.AuthorizeKillResponse:
+        authorize_members(caller)
+        if not request.dry_run:
+            permission = METHODS["AuthorizeKill"].permission
+            self.audit.record(caller, permission, method="AuthorizeKill", name=_require_id(request.id))
+        return cluster_pb2.AuthorizeKillResponse()
 
     @contextmanager
     def _for(self, caller: Identity, method: str, replica_id: str) -> Iterator[MemberAdministration]:

@@ -6,7 +6,7 @@ calls needs its own permission (see `authentication.delegation_of`).
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 from aiohttp import web
@@ -17,18 +17,24 @@ from h9s.gateway.objects.cache import SerializationCache
 from h9s.gateway.own_api import changes, usage
 from h9s.gateway.own_api.history.reads import serve_diffs, serve_history, serve_revisions
 from h9s.gateway.own_api.history.undo import serve_undo
+from h9s.gateway.own_api.raft import Raft
 from h9s.gateway.request import ApiRequest
 
 Handler = Callable[[ApiRequest], Awaitable[web.StreamResponse]]
 
 
-def handlers(own_client: Client, cache: SerializationCache, *, clock: Clock) -> dict[str, Handler]:
+def handlers(
+    own_client: Client, cache: SerializationCache, *, clock: Clock, kill_command: Sequence[str]
+) -> dict[str, Handler]:
     """The handler of each of `resources.OWN_RESOURCES`, by its kind. It serves all verbs.
 
     `own_client` has the gateway's identity.
     """
+    raft = Raft(own_client, clock=clock, kill_command=kill_command)
     return {
         "Change": partial(changes.serve, cache=cache, own_client=own_client, clock=clock),
+        "Failover": raft.failovers,
+        "Replica": raft.replicas,
         "NodeUsage": usage.serve,
         "PodUsage": usage.serve,
         "Diff": serve_diffs,

@@ -69,6 +69,11 @@ class PreVote:
         #: Pre-vote requests that came while the leader still seemed to be there.
         self._early_requests: dict[str, log_pb2.PeerMessage] = {}
 
+    @property
+    def last_heard(self) -> float:
+        """When the last AppendEntries of a leader came, in monotonic seconds."""
+        return self._last_heard
+
     def before_tick(self) -> bool:
         """Whether the engine may begin an election now."""
         engine = self._engine

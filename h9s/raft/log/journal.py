@@ -111,6 +111,10 @@ class Journal:
         """From now on `begin_sync` and `mark_synced` write on the worker, and do not wait for it."""
         self._worker = worker
 
+    def measure_syncs(self, measure: Callable[[Callable[[], None]], None]) -> None:
+        """From now on `measure` gets each sync, to call it. That may be on the worker's thread."""
+        self._segments.run_sync = measure
+
     @property
     def has_unwritten(self) -> bool:
         """Whether there are records whose write has not begun."""

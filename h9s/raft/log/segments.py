@@ -6,6 +6,7 @@ only touch the disk, and may run on another thread.
 
 from __future__ import annotations
 
+import operator
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -63,6 +64,8 @@ class Segments:
         self._is_unmarked = True
         #: The size of all segments.
         self.size_bytes = 0
+        #: Calls each sync, on the thread that writes.
+        self.run_sync: Callable[[Callable[[], None]], None] = operator.call
 
     def adopt(self, found: Sequence[Segment], *, hard_state: bytes) -> None:
         """Continue after the segments that recovery found, or create the first one. Raises OSError,
@@ -88,7 +91,7 @@ class Segments:
         mark = self._mark(commit_index) if self._is_unmarked else b""
         batch = Batch(mark + content, highest_index=highest_index)
         batch.steps.append(partial(_write, self._file, batch.data))
-        batch.steps.append(partial(_sync, self._file))
+        batch.steps.append(partial(self.run_sync, partial(_sync, self._file)))
         size = self._size + len(batch.data)
         if size >= self._segment_bytes:
             batch.successor_header = self._header(hard_state, commit_index=commit_index, previous_size=size)

@@ -8,7 +8,7 @@ import json
 import random
 import ssl
 import tempfile
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -126,11 +126,11 @@ async def running(server: Server) -> AsyncIterator[Gateway]:
 
 
 @asynccontextmanager
-async def serving_gateway(*apiservers: Serving) -> AsyncIterator[Gateway]:
+async def serving_gateway(*apiservers: Serving, kill_command: Sequence[str] = ()) -> AsyncIterator[Gateway]:
     """Run a gateway of the apiservers until the block ends."""
     config = replace(gateway_config(), servers=tuple(each.address for each in apiservers))
     async with Client(config, clock=CLOCK, rng=random.Random(), retry=PATIENT, name="test") as client:
-        router = Router(client, clock=CLOCK)
+        router = Router(client, clock=CLOCK, kill_command=kill_command)
         async with (
             byte_streams.running(router.aggregator.run()),
             running(Server(router.handle, config, clock=CLOCK)) as gateway,

@@ -18,6 +18,7 @@ FOR_EVERY_USER = {
     "CreateSignInLink",
     *("Certificates", "RenewCertificate", "Status", "Resolve", "TokenKeys", "Discover"),
     *("Identify", "ReviewSelf", "ReviewAccess", "ReviewRules"),
+    *("replicas.h9s.io", "failovers.h9s.io"),
     "selfsubjectreviews.authentication.k8s.io",
     "selfsubjectaccessreviews.authorization.k8s.io",
     "selfsubjectrulesreviews.authorization.k8s.io",
@@ -87,6 +88,11 @@ def test_a_viewer_sees_nothing_outside_its_namespace():
 
 def test_an_editor_of_another_namespace_reads_and_changes_nothing_here():
     assert beyond_every_user("editor") == set()
+
+
+def test_only_an_administrator_kills_the_leader():
+    outcomes = TABLE[Call(page.CLUSTER_WIDE, "failovers.h9s.io", "create")]
+    assert [caller for caller, outcome in outcomes.items() if outcome == "yes"] == ["admin"]
 
 
 def test_a_node_gets_no_resource_from_a_gateway_and_nothing_from_a_howbelet():

@@ -21,6 +21,7 @@ kinds:
   Event: A short-lived note on something that happened to an object.
   Eviction: A request to delete a pod if its disruption budget allows that.
   HistoryPoint: A revision and its time. The list has the oldest and the latest that can be read.
+  Failover: A change of Raft's leader. Creating one kills the leader, on a cluster of `h9s up`.
   HorizontalPodAutoscaler: Sets the number of replicas of a workload by the CPU or memory that its pods use.
   Ingress: Routes HTTP requests from outside the cluster to Services, by host and path.
   IngressClass: Names the controller that serves a set of Ingresses.
@@ -45,6 +46,7 @@ kinds:
   PodMetrics: The CPU and memory that the containers of a pod use now.
   PodTemplate: A stored template for pods.
   PriorityClass: Gives a name to a priority of pods.
+  Replica: An apiserver as a member of Raft, with what it says of itself now.
   ReplicaSet: Keeps a number of equal pods running. Usually a Deployment manages it.
   ReplicationController: The older form of a ReplicaSet, with a simpler selector.
   ResourceQuota: Limits the sum of the resources and the number of objects in a namespace.

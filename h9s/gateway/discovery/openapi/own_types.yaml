@@ -94,3 +94,52 @@ UndoStatus:
   toRevision: [int64, "The revision whose state is restored."]
   revision: [int64, "The new revision, if one was written."]
   objects: ["[]ObjectChange", "What is done to each object."]
+
+Replica:
+  metadata: [meta.ObjectMeta, "Its name is the replica's id."]
+  spec: [ReplicaMembership, "How the members list it."]
+  status: [ReplicaStatus, "What it says of itself. If it does not answer, only answers and lag are set."]
+ReplicaMembership:
+  apiAddress: [string, "Where clients reach it."]
+  peerAddress: [string, "Where the other replicas reach it."]
+  voter: [bool, "Otherwise it is a learner, which gets the log and counts for no majority."]
+ReplicaStatus:
+  answers: [bool, "Whether it has answered the gateway."]
+  role: [string, "Leader, Follower, Candidate or Learner."]
+  leader: [string, "The leader that it knows; empty if it knows none."]
+  term: [int64, "The term that it is in. Each election begins a new one."]
+  lastLogIndex: [int64, "The last entry of its log."]
+  commitIndex: [int64, "The last entry that it knows to be on a majority of the disks."]
+  appliedIndex: [int64, "The last entry that it has applied to its store."]
+  revision: [int64, "The revision of its store."]
+  lag: [int64, "How many entries it lacks, if the leader knows."]
+  connectedTo: ["[]string", "The replicas that it has a connection with."]
+  version: [string, "Its version of h9s."]
+  time: [meta.MicroTime, "What its clock showed."]
+  diskLatency: [Latency, "How long its disk takes to make the log durable."]
+  commitLatency: [Latency, "From proposing an entry to applying it. Only a leader proposes."]
+Latency:
+  count: [int64, "How many operations ended in the last 10 seconds."]
+  meanMs: [double, "Their mean duration in milliseconds."]
+  maxMs: [double, "Their longest duration in milliseconds."]
+  samples: ["[]LatencySample", "With the parameter sampleSeconds: each second in which an operation ended."]
+LatencySample:
+  time: [meta.Time, "The second."]
+  count: [int64, "How many operations ended in it."]
+  meanMs: [double, "Their mean duration in milliseconds."]
+  maxMs: [double, "Their longest duration in milliseconds."]
+
+Failover:
+  metadata: [meta.ObjectMeta, "It is named after the new term."]
+  spec: [FailoverSpec, "Only for creating one."]
+  status: [FailoverStatus, "What happened."]
+FailoverSpec:
+  kill: [string, "The replica that leads. Its process gets SIGKILL, and is started again a few seconds later."]
+FailoverStatus:
+  term: [int64, "The term of the new leader."]
+  from: [string, "The previous leader."]
+  to: [string, "The new leader."]
+  time: [meta.MicroTime, "When the previous leader was lost."]
+  leaderlessMs: [double, "For how many milliseconds there was no leader."]
+  cause: [string, "ConnectionLost, Silence, Transfer or SteppedDown."]
+  witness: [string, "The replica that remembers it."]

@@ -42,6 +42,7 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "AddReplica": {"id": "r2", "api_address": "127.0.0.1:1", "peer_address": "127.0.0.1:2"},
     "AnnounceGateway": {"address": "127.0.0.1:1"},
     "Attach": {"start": _POD},
+    "AuthorizeKill": {"id": "r2"},
     "AwaitWithdrawal": {**_POD, "uid": "none"},
     "Convert": {
         "objects": [{**_WIDGET, "metadata": {"namespace": NAMESPACE, "name": NAME}}],

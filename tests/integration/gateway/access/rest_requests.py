@@ -36,6 +36,7 @@ _ACCESS = {"resourceAttributes": {"verb": "get", "resource": "pods", "namespace"
 _BODIES: dict[str, dict[str, Any]] = {
     "Binding": {**_NAMED, "target": {"name": NAME}},
     "Eviction": _NAMED,
+    "Failover": {"spec": {"kill": "r1"}},
     "LocalSubjectAccessReview": {"spec": {**_ACCESS, "user": NAME}},
     "Scale": {**_NAMED, "spec": {"replicas": 3}},
     "SelfSubjectAccessReview": {"spec": _ACCESS},
@@ -51,6 +52,12 @@ _FAILURES = {
     # With resources it would never end.
     "changes.h9s.io": (400,),
     "nodes/proxy": (503, 405),
+}
+#: There is no replica or failover of the example's name, and this gateway kills no leader.
+_RAFT_FAILURES = {
+    ("failovers.h9s.io", "create"): (405,),
+    ("failovers.h9s.io", "get"): (404,),
+    ("replicas.h9s.io", "get"): (404,),
 }
 #: Several requests in one turn of the event loop take less time than each in its own.
 _CONNECTIONS = 16
@@ -158,7 +165,10 @@ def _requests(base: str, collection: str, resource: Any, example: Any) -> Iterat
     version = {"resourceVersion": example["metadata"]["resourceVersion"]} if kind == "Widget" else {}
     for verb in resource["verbs"]:
         call, failures = Call(table, target, verb), _FAILURES.get(target, ())
-        if verb in ("list", "watch"):
+        if (target, verb) in _RAFT_FAILURES:
+            url, sent = (collection, _BODIES[kind]) if verb == "create" else (one, None)
+            yield RestRequest(call, url, sent, _RAFT_FAILURES[target, verb])
+        elif verb in ("list", "watch"):
             query = "?watch=1" if verb == "watch" else ""
             yield RestRequest(call, collection + query, failures=failures)
             if resource["namespaced"]:

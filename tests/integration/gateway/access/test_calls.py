@@ -29,6 +29,7 @@ from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.gateway.aggregation import availability
 from h9s.gateway.objects import watches
+from h9s.gateway.own_api import raft
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
 from h9s.kubelet.server import server as howbelet
 from tests.integration.apiserver import serving
@@ -178,6 +179,9 @@ async def test_every_rest_route(apiserver, gateway, https, extension, callers, m
     monkeypatch.setattr(web.StreamResponse, "force_close", lambda _: None)
     monkeypatch.setattr(watches, "_DEFAULT_SECONDS", (0, 0))
     extension.ends_watches = True
+    # All requests share one event loop with the apiserver.
+    monkeypatch.setattr(raft, "_ANSWER_SECONDS", 60)
+    monkeypatch.setattr(raft, "_CHECK_SECONDS", 60)
     for caller in page.CALLERS:
         send = partial(send_rest, gateway.port, client_context(callers[caller]))
         async with changing_nothing(apiserver):

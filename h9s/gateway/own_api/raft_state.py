@@ -1,0 +1,187 @@
+"""Makes Replicas and Failovers of what the replicas have answered. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from h9s._pb.cluster_pb2 import ClusterStatusResponse, Failover, LatencySample, Replica
+from h9s.api.kubernetes.times import format_micro_time, format_time
+from h9s.gateway.own_api.answers import Document
+from h9s.gateway.resources import OWN_VERSION
+
+#: The mean and the maximum of a latency are those of this many seconds.
+SUMMARY_SECONDS = 10
+_MAX_FAILOVERS = 20
+_CAUSES = {
+    Failover.CONNECTION_LOST: "ConnectionLost",
+    Failover.SILENCE: "Silence",
+    Failover.TRANSFER: "Transfer",
+    Failover.STEPPED_DOWN: "SteppedDown",
+}
+
+
+@dataclass(frozen=True)
+class RaftState:
+    """`answers`: by the address that was asked; at least one. A replica may have several addresses."""
+
+    answers: dict[str, ClusterStatusResponse]
+
+    @property
+    def leader(self) -> ClusterStatusResponse | None:
+        """The answer of the leader. A former one that has not noticed its successor does not count."""
+        newest = self._newest
+        return newest if newest.role == "leader" else None
+
+    @property
+    def _newest(self) -> ClusterStatusResponse:
+        return max(self.answers.values(), key=lambda one: (one.term, one.role == "leader", one.commit_index))
+
+    def servers_by_preference(self) -> list[str]:
+        """The addresses that answered: the leader's first, then those of replicas that know a leader."""
+
+        def rank(server: str) -> tuple[int, bool, bool]:
+            answer = self.answers[server]
+            return answer.term, answer.role == "leader", bool(answer.leader_id)
+
+        return sorted(self.answers, key=rank, reverse=True)
+
+    def replicas(self, *, sample_seconds: int = 0) -> list[Document]:
+        """All members, by name. The latencies have a sample for each of the last `sample_seconds`."""
+        newest = self._newest
+        by_id = {answer.replica_id: answer for answer in self.answers.values()}
+        members = newest.replicas or [Replica(id=name, voter=True) for name in by_id]
+        return [
+            _replica(member, by_id.get(member.id), self.leader, sample_seconds)
+            for member in sorted(members, key=lambda member: member.id)
+        ]
+
+    def failovers(self) -> list[Document]:
+        """The last ones that any replica remembers, the oldest first."""
+        # A replica that was cut off takes several failovers for one. The new leader knows best when writes
+        # could go on, and the previous one least when it was lost.
+        accounts = sorted(
+            (
+                (answer.replica_id, each)
+                for answer in self.answers.values()
+                for each in answer.recent.failovers
+            ),
+            key=lambda account: (
+                account[1].term,
+                account[1].previous_term,
+                account[0] == account[1].leader_id,
+                account[0] != account[1].previous_leader_id,
+                account[0],
+            ),
+        )
+        best = {failover.term: (witness, failover) for witness, failover in accounts}
+        return [_failover(*account) for account in best.values()][-_MAX_FAILOVERS:]
+
+    def reason_against_killing(self, name: str) -> str:
+        """Why that replica should not be killed now; "" if it leads and a majority would be left."""
+        leader = self.leader
+        if leader is None:
+            return "no replica leads"
+        if leader.replica_id != name:
+            return f"it is not the leader, {leader.replica_id} is"
+        answering = {answer.replica_id for answer in self.answers.values()}
+        others = [member for member in leader.replicas if member.voter and member.id != name]
+        missing = [one.id for one in others if not (one.id in answering and one.connected and one.caught_up)]
+        if len(others) - len(missing) > (len(others) + 1) // 2:
+            return ""
+        why = (
+            f"{' and '.join(missing)} must answer and catch up first"
+            if missing
+            else "there are too few voters"
+        )
+        return f"the cluster would lose its quorum: {why}"
+
+
+def _replica(
+    member: Replica,
+    answer: ClusterStatusResponse | None,
+    leader: ClusterStatusResponse | None,
+    sample_seconds: int,
+) -> Document:
+    status: Document = {"answers": answer is not None}
+    # A new leader takes the log of a replica for empty until it hears from it.
+    if leader is not None and member.HasField("lag_entries") and member.lag_entries < leader.last_log_index:
+        status["lag"] = member.lag_entries
+    if answer is not None:
+        status |= _own_account(answer, is_voter=member.voter, sample_seconds=sample_seconds)
+    return {
+        "kind": "Replica",
+        "apiVersion": OWN_VERSION,
+        "metadata": {"name": member.id},
+        "spec": {"apiAddress": member.api_address, "peerAddress": member.peer_address, "voter": member.voter},
+        "status": status,
+    }
+
+
+def _own_account(answer: ClusterStatusResponse, *, is_voter: bool, sample_seconds: int) -> Document:
+    account: Document = {
+        "role": answer.role.capitalize() if is_voter else "Learner",
+        "leader": answer.leader_id,
+        "term": answer.term,
+        "lastLogIndex": answer.last_log_index,
+        "commitIndex": answer.commit_index,
+        "appliedIndex": answer.applied_index,
+        "revision": answer.revision,
+        "connectedTo": [one.id for one in answer.replicas if one.connected and one.id != answer.replica_id],
+        "version": answer.version,
+        "time": _micro_time(answer.wall_time_ms),
+    }
+    # Replicas of the previous version do not measure.
+    if answer.HasField("recent"):
+        now = answer.wall_time_ms // 1000
+        account["diskLatency"] = _latency(answer.recent.syncs, now, sample_seconds)
+        account["commitLatency"] = _latency(answer.recent.commits, now, sample_seconds)
+    return account
+
+
+def _latency(samples: Sequence[LatencySample], now: int, sample_seconds: int) -> Document:
+    latency = _summary([each for each in samples if each.wall_second > now - SUMMARY_SECONDS])
+    if sample_seconds:
+        latency["samples"] = [
+            {"time": format_time(each.wall_second), **_summary([each])}
+            for each in samples
+            if each.wall_second > now - sample_seconds
+        ]
+    return latency
+
+
+def _summary(samples: Iterable[LatencySample]) -> Document:
+    count, total, longest = 0, 0.0, 0.0
+    for each in samples:
+        count += each.count
+        total += each.total_seconds
+        longest = max(longest, each.longest_seconds)
+    return {"count": count, "meanMs": _ms(total / count), "maxMs": _ms(longest)} if count else {"count": 0}
+
+
+def _failover(witness: str, failover: Failover) -> Document:
+    return {
+        "kind": "Failover",
+        "apiVersion": OWN_VERSION,
+        "metadata": {
+            "name": f"term-{failover.term}",
+            "creationTimestamp": format_time(failover.lost_at_ms // 1000),
+        },
+        "status": {
+            "term": failover.term,
+            "from": failover.previous_leader_id,
+            "to": failover.leader_id,
+            "time": _micro_time(failover.lost_at_ms),
+            "leaderlessMs": _ms(failover.leaderless_seconds),
+            "cause": _CAUSES.get(failover.cause, "Unknown"),
+            "witness": witness,
+        },
+    }
+
+
+def _ms(seconds: float) -> float:
+    return round(seconds * 1000, 3)
+
+
+def _micro_time(milliseconds: int) -> str:
+    return format_micro_time(milliseconds // 1000, milliseconds % 1000 * 1_000_000)

@@ -1,0 +1,19 @@
+"""`h9s restart-replica`: what the gateways of `h9s up` run to kill the leader."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+
+from h9s.local.layout import Layout
+from h9s.local.restarts import kill_for_a_while, start_after_a_while
+
+
+@click.command()
+@click.option("--state-dir", type=click.Path(path_type=Path, file_okay=False), required=True)
+@click.option("--killed", is_flag=True, help="The replica is killed already: wait, and start it.")
+@click.argument("replica")
+def command(state_dir: Path, killed: bool, replica: str) -> None:
+    """Kill a replica of the local cluster with SIGKILL. It is started again a few seconds later."""
+    (start_after_a_while if killed else kill_for_a_while)(Layout(state_dir), replica)

@@ -1,0 +1,74 @@
+"""The changes of the leader that one replica has seen since it started. Consensus does not depend on them."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+
+from h9s._pb.cluster_pb2 import Failover
+from h9s.clock import Clock
+from h9s.raft.settings import RaftSettings
+
+KEPT = 20
+
+
+class FailoverLog:
+    """Notes when the leader is lost, and makes a record when one of a later term is known."""
+
+    def __init__(self, *, replica_id: str, clock: Clock, settings: RaftSettings) -> None:
+        self._replica_id = replica_id
+        self._clock = clock
+        #: Longer than the pause between two heartbeats, and shorter than any election timeout.
+        self._silence = settings.election_timeout_min / 2
+        self._records: deque[Failover] = deque(maxlen=KEPT)
+        self._leader_id, self._term = "", 0
+        #: Whether consensus still takes it for the leader.
+        self._is_known = False
+        #: Since when that leader is missing, in monotonic seconds, and why.
+        self._loss: tuple[float, Failover.Cause.ValueType] | None = None
+
+    @property
+    def records(self) -> Sequence[Failover]:
+        """The last ones, the oldest first."""
+        return self._records
+
+    def connected(self, replica_id: str) -> None:
+        """There is a connection to that replica. If it still leads, only the connection was lost."""
+        if replica_id == self._leader_id and self._is_known:
+            self._loss = None
+
+    def disconnected(self, replica_id: str, *, last_heard: float) -> None:
+        """The connection to that replica is broken. `last_heard`: the last message of the leader."""
+        if replica_id == self._leader_id:
+            self._lose(Failover.CONNECTION_LOST, last_heard)
+
+    def no_leader(self, *, last_heard: float) -> None:
+        """This replica knows no leader that accepts writes."""
+        self._is_known = False
+        if self._leader_id == self._replica_id:
+            self._lose(Failover.STEPPED_DOWN, self._clock.monotonic())
+        elif self._leader_id:
+            self._lose(Failover.TRANSFER, last_heard)
+
+    def leader(self, leader_id: str, term: int) -> None:
+        """That replica leads. A replica that never missed the previous leader cannot tell what happened, and
+        records nothing."""
+        if self._loss is not None and term > self._term:
+            since, cause = self._loss
+            leaderless = self._clock.monotonic() - since
+            record = Failover(
+                term=term,
+                leader_id=leader_id,
+                previous_term=self._term,
+                previous_leader_id=self._leader_id,
+                lost_at_ms=int((self._clock.wall() - leaderless) * 1000),
+                leaderless_seconds=leaderless,
+                cause=cause,
+            )
+            self._records.append(record)
+        self._leader_id, self._term, self._loss, self._is_known = leader_id, term, None, True
+
+    def _lose(self, cause: Failover.Cause.ValueType, last_heard: float) -> None:
+        if self._loss is None:
+            now = self._clock.monotonic()
+            self._loss = (last_heard, Failover.SILENCE) if now - last_heard > self._silence else (now, cause)
