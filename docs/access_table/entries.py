@@ -18,6 +18,7 @@ from h9s._pb import access_pb2, api_pb2
 from h9s.api.cluster_network import CLUSTER_NETWORK
 from h9s.api.custom_kinds import kind_of_definition
 from h9s.api.kinds import KINDS, CustomKind, Kind
+from h9s.api.sessions import PAGE_PATH
 from h9s.apiserver.auth import authorization
 from h9s.apiserver.auth.attributes import ANY, METRICS_GROUP, OWN_GROUP, Attributes
 from h9s.apiserver.auth.authentication import USER_ROLES
@@ -32,6 +33,7 @@ from h9s.gateway.custom.resources import resources_of
 from h9s.gateway.discovery import openapi
 from h9s.gateway.discovery.groups import Groups
 from h9s.gateway.resources import ALL_VERBS, OWN_RESOURCES, RESOURCES, Resource
+from h9s.gateway.web.sessions import SESSION_PATH
 from h9s.pki import ROLE_ADMIN, ROLE_NODE, ROLE_USER, Identity
 
 #: Raises ForbiddenError or returns.
@@ -240,9 +242,13 @@ def _other_ports() -> Iterator[Entry]:
 
 def _paths(authorizer: Authorizer) -> Iterator[Entry]:
     checks = [f"/{endpoint}/{check}" for endpoint, names in health.CHECKS.items() for check in names]
-    public = ["/version", *(f"/{endpoint}" for endpoint in health.CHECKS), *checks]
+    public = ["/version", PAGE_PATH, *(f"/{endpoint}" for endpoint in health.CHECKS), *checks]
     for path in public:
         yield Entry(Call(page.PATHS, path, "get"), "", (YES, TLS, TLS, YES, *_decide()))
+    for verb in ("create", "delete"):
+        # Without a code, and without a token.
+        outcomes = (UNAUTHENTICATED, TLS, TLS, *[UNAUTHENTICATED] * (1 + len(_IDENTITIES)))
+        yield Entry(Call(page.PATHS, SESSION_PATH, verb), "", outcomes)
     groups = Groups()
     schemas = [openapi.V2, openapi.V3, *(openapi.V3 + path for path in groups.resources)]
     #: For these, the gateway asks an apiserver, whoever the caller is.

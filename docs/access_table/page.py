@@ -94,7 +94,8 @@ _TABLES = {
         "paths",
         "verbs",
         "A user needs the verb on the path (`nonResourceURLs`). A gateway shows discovery and OpenAPI to\n"
-        "all fixed roles. `wardle.example.com` is the group of an APIService.",
+        "all fixed roles. `wardle.example.com` is the group of an APIService. `/ui/` stands for all files\n"
+        "of the web page. At `/ui/session`, only the code of a sign-in link or the session's token counts.",
     ),
     NAMESPACED: (
         "resources",

@@ -18,7 +18,7 @@ from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.gateway.connection import Connection, refusal_of_long_lists
 from h9s.gateway.passthrough import Passthrough
-from h9s.gateway.tls import ClientCertificate, TlsAcceptor, server_context
+from h9s.gateway.tls import ClientCertificate, TlsAcceptor
 from h9s.metrics import LATENCY_BUCKETS, REGISTRY
 from h9s.pki import Identity
 
@@ -78,7 +78,7 @@ class Server:
         self._limits = limits
         self._http = web.Server(self._handle, handler_cancellation=True)
         self._acceptor = TlsAcceptor(
-            server_context(config),
+            config,
             lambda: Connection(self._http, head_seconds=limits.head_seconds),
             passthrough=Passthrough(apiservers or (lambda: config.servers)),
             handshake_seconds=limits.handshake_seconds,
@@ -95,7 +95,7 @@ class Server:
 
     def use(self, config: ClientConfig) -> None:
         """Use this certificate and these CAs from now on. Running requests continue. Raises UsageError."""
-        self._acceptor.use(server_context(config))
+        self._acceptor.use(config)
         self._removed_cas |= {info.key_id for info in infos(self._trusted)}
         self._removed_cas -= {info.key_id for info in infos(config.ca)}
         self._trusted = config.ca

@@ -19,6 +19,7 @@ from h9s.config import ClientConfig
 from h9s.errors import InvalidError, UsageError
 from h9s.gateway.connection import LINGER_SECONDS, refusal
 from h9s.gateway.passthrough import Passthrough, is_for_apiserver
+from h9s.gateway.web.browsers import is_browser, redirect_to_https
 from h9s.pki import ROLE_USER, Identity, Validity
 from h9s.time_limit import time_limit
 
@@ -66,11 +67,11 @@ def _parse(der: bytes) -> ClientCertificate | None:
     return ClientCertificate(user, info)
 
 
-def server_context(config: ClientConfig) -> ssl.SSLContext:
-    """Shows the configuration's certificate, and asks clients for one of its CAs. Raises UsageError."""
+def _server_context(config: ClientConfig, verify_mode: ssl.VerifyMode) -> ssl.SSLContext:
+    """Shows the configuration's certificate, and accepts those of its CAs. Raises UsageError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
-    context.verify_mode = ssl.CERT_OPTIONAL
+    context.verify_mode = verify_mode
     context.options |= ssl.OP_NO_RENEGOTIATION
     # Session tickets make every handshake slower, and few clients resume a session.
     context.num_tickets = 0
@@ -117,7 +118,7 @@ class TlsAcceptor:
 
     def __init__(
         self,
-        context: ssl.SSLContext,
+        config: ClientConfig,
         new_protocol: Callable[[], asyncio.Protocol],
         *,
         passthrough: Passthrough,
@@ -125,7 +126,7 @@ class TlsAcceptor:
         max_handshakes: int,
         clock: Clock,
     ) -> None:
-        self.use(context)
+        self.use(config)
         self._new_protocol = new_protocol
         self._passthrough = passthrough
         self._handshake_seconds = handshake_seconds
@@ -136,10 +137,14 @@ class TlsAcceptor:
         self._passed_through: dict[asyncio.Task[None], socket.socket] = {}
         self._next_warning = clock.monotonic()
 
-    def use(self, context: ssl.SSLContext) -> None:
-        """Use this context for the next connections."""
-        context.sslobject_class = _sending_alerts(self._report_failure)
-        self._context = context
+    def use(self, config: ClientConfig) -> None:
+        """Use this certificate and these CAs for the next connections. Raises UsageError."""
+        # Python cannot tell a client which CAs count. So a browser that is asked for a certificate would
+        # make its user choose among all that it has.
+        contexts = [_server_context(config, mode) for mode in (ssl.CERT_OPTIONAL, ssl.CERT_NONE)]
+        for context in contexts:
+            context.sslobject_class = _sending_alerts(self._report_failure)
+        self._context, self._browser_context = contexts
 
     async def run(self, listening: socket.socket) -> NoReturn:
         """Accept connections until cancelled, then close the socket."""
@@ -185,12 +190,12 @@ class TlsAcceptor:
                     await asyncio.get_running_loop().connect_accepted_socket(
                         self._new_protocol,
                         connection.dup(),
-                        ssl=self._context,
+                        ssl=self._browser_context if is_browser(first) else self._context,
                         ssl_handshake_timeout=self._handshake_seconds,
                         ssl_shutdown_timeout=_SHUTDOWN_SECONDS,
                     )
                 elif first:
-                    await _refuse_plain_text(connection)
+                    await _refuse_plain_text(connection, first)
         except OSError as error:
             logger.debug("the connection from %s ended before its handshake: %r", host, error)
 
@@ -249,8 +254,9 @@ def _disconnect(connection: socket.socket) -> None:
         logger.debug("a connection has ended already: %s", error)
 
 
-async def _refuse_plain_text(connection: socket.socket) -> None:
-    connection.send(refusal(400, "the client sent an HTTP request to an HTTPS server: use https://"))
+async def _refuse_plain_text(connection: socket.socket, request: bytes) -> None:
+    message = "the client sent an HTTP request to an HTTPS server: use https://"
+    connection.send(redirect_to_https(request) or refusal(400, message))
     connection.shutdown(socket.SHUT_WR)
     async with time_limit(LINGER_SECONDS):
         while True:

@@ -15,13 +15,14 @@ from h9s.machine.settings import MachineSettings
 def introduction(
     identity: MachineIdentity, settings: MachineSettings, layout: Layout, *, shows_tokens: bool
 ) -> str:
-    """Return what a new machine is, and on a server, how others join."""
+    """Return what a new machine is, and on a server, how others join and people sign in."""
     what = f"{identity.node_name} is a {identity.role} of cluster {identity.cluster_id}"
     if identity.role == WORKER:
         return what
+    web_page = "`howbectl web` prints a link that signs you in to the web page"
     if not shows_tokens:
-        return f"{what}. `h9s join-command` prints how other machines join"
-    return f"{what}. On other machines, as root:\n{join_commands(settings, layout)}"
+        return f"{what}. `h9s join-command` prints how other machines join\n{web_page}"
+    return f"{what}. On other machines, as root:\n{join_commands(settings, layout)}\n{web_page}"
 
 
 def join_commands(settings: MachineSettings, layout: Layout) -> str:

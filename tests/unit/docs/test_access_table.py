@@ -34,7 +34,7 @@ def allowed(caller: str) -> set[Call]:
 
 def is_public(call: Call) -> bool:
     if call.table == page.PATHS:
-        return call.target.split("/")[1] in ("healthz", "livez", "readyz", "version")
+        return call.target.split("/")[1] in ("healthz", "livez", "readyz", "ui", "version")
     return call.target in ("Health", "ServerReflection")
 
 
@@ -115,6 +115,8 @@ def test_an_administrator_is_refused_only_what_belongs_to_gateways_and_apiserver
         ("Access", "IssueFrontProxyCertificate"),
         ("Sessions", "SignIn"),
         ("Sessions", "SignOut"),
+        ("/ui/session", "create"),
+        ("/ui/session", "delete"),
         ("ClusterNetwork", "DELETE"),
         ("clusternetworks.h9s.io", "delete"),
         ("clusternetworks.h9s.io", "deletecollection"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -51,6 +52,14 @@ def test_the_summary_of_up():
     assert 'export PATH="/programs:$PATH"' in text
     assert "export H9S_CONFIG=/state/howbectl.yaml" in text
     assert "h9s down --state-dir /state" in text
+
+
+def test_the_summary_has_a_sign_in_link_or_says_why_not():
+    link = "https://127.0.0.1:7443/ui/#/sign-in/c0de"
+    text = up_summary(replace(running(), sign_in_link=link), is_default=True, on_path=True)
+    assert f"\n  {link}\n" in text
+    assert "browser will warn" in text
+    assert "no sign-in link" in up_summary(running(), is_default=True, on_path=True)
 
 
 def test_the_summary_suggests_only_working_commands():

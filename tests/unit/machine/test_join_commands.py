@@ -48,6 +48,7 @@ def test_a_log_gets_no_tokens(layout):
     server = MachineIdentity(role=SERVER, node_name="m1", cluster_id="h9s-1")
     shown = introduction(server, SETTINGS, layout, shows_tokens=True)
     logged = introduction(server, SETTINGS, layout, shows_tokens=False)
+    assert all("`howbectl web`" in text for text in (shown, logged))
     assert TOKENS.worker in shown
     assert "token" not in logged
     assert logged.startswith("m1 is a server of cluster h9s-1")

@@ -35,6 +35,8 @@ _HOP_BY_HOP = frozenset(
 #: Credentials and identities are for the cluster. Only the gateway names a user to another server.
 _WITHHELD = ("authorization", "sec-websocket-protocol", "expect")
 _WITHHELD_PREFIXES = ("impersonate-", "x-remote-")
+#: Without allow-same-origin, a document gets an origin of its own, and cannot read the web page's token.
+_SANDBOX = "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads"
 
 
 def forwarded_headers(http: web.BaseRequest) -> CIMultiDict[str]:
@@ -109,6 +111,10 @@ async def _respond(http: web.BaseRequest, exchange: Exchange, rewrite: Rewrite) 
         await until_first_ends(copy(exchange.stream, client), copy(client, exchange.stream))
         return client.response
     start = await rewrite(headers, exchange)
+    # Behind `kubectl proxy`, a browser is in that origin, where every script has the user's rights anyway,
+    # and dashboards need their storage. A browser cannot send this header when it opens a document.
+    if "X-Forwarded-For" not in http.headers:
+        headers.add("Content-Security-Policy", _SANDBOX)
     response = web.StreamResponse(status=head.status_code, headers=headers)
     await response.prepare(http)
     await response.write(start)

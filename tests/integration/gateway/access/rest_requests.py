@@ -14,12 +14,14 @@ from docs.access_table import page
 from docs.access_table.cluster import AGGREGATED_VERSION, NAME, NAMESPACE
 from docs.access_table.entries import path_pattern
 from docs.access_table.page import Call
+from h9s.api.sessions import PAGE_PATH
 from h9s.client.http.streams import SocketConnection
 from h9s.client.http.tls import TlsStream
 from h9s.errors import UnavailableError
 from h9s.gateway.authentication import ISSUER_PATHS
 from h9s.gateway.health import CHECKS
 from h9s.gateway.resources import ALL_VERBS
+from h9s.gateway.web.sessions import SESSION_PATH
 from tests.integration.gateway.access.objects import FIXED_NAMES, example_among
 from tests.integration.gateway.serving import Https
 
@@ -122,13 +124,22 @@ async def send_rest(
 
 
 async def rest_requests(admin: Https) -> AsyncIterator[RestRequest]:
-    paths = {"/", *(await admin.get("/")).json["paths"], *ISSUER_PATHS, "/openapi/v2", "/openapi/v3"}
+    paths = {
+        "/",
+        PAGE_PATH,
+        *(await admin.get("/")).json["paths"],
+        *ISSUER_PATHS,
+        "/openapi/v2",
+        "/openapi/v3",
+    }
     paths |= {f"/openapi/v3/{path}" for path in (await admin.get("/openapi/v3")).json["paths"]}
     paths |= {
         f"/{endpoint}/{check}".removesuffix("/") for endpoint in CHECKS for check in ("", *CHECKS[endpoint])
     }
     for path in sorted(paths):
         yield RestRequest(Call(page.PATHS, path_pattern(path), "get"), path)
+    for verb in ("create", "delete"):
+        yield RestRequest(Call(page.PATHS, SESSION_PATH, verb), SESSION_PATH, {"code": "wrong"})
     groups = (await admin.get("/apis")).json["groups"]
     for version in ("v1", *(each["groupVersion"] for group in groups for each in group["versions"])):
         base = "/api/v1" if version == "v1" else f"/apis/{version}"

@@ -146,6 +146,14 @@ async def test_redirects_and_links_lead_through_the_proxy(https):
     assert (await https.get(f"{WEB}/page")).body.decode() == f'<a href="{WEB}/next">next</a>'
 
 
+async def test_a_pods_page_is_kept_out_of_the_gateways_origin(https):
+    (policy,) = (await https.get(f"{WEB}/page")).headers.getall("Content-Security-Policy")
+    assert policy.startswith("sandbox ")
+    assert "allow-same-origin" not in policy
+    through_kubectl = await https.get(f"{WEB}/page", headers={"X-Forwarded-For": "127.0.0.1"})
+    assert "Content-Security-Policy" not in through_kubectl.headers
+
+
 async def test_a_huge_page_passes_unchanged(https):
     assert (await https.get(f"{WEB}/page?times=200000")).body == PAGE.encode() * 200_000
 
