@@ -1,4 +1,4 @@
-"""The tour names functions that exist, and its test notices other output than the page shows."""
+"""The tour names functions and pages that exist, and its test notices other output than the page shows."""
 
 from __future__ import annotations
 
@@ -20,6 +20,14 @@ def test_a_function_is_in_its_file(name: str, path: str):
     for part in name.strip("`").split("."):
         kinds = ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef
         body = {node.name: node.body for node in body if isinstance(node, kinds)}[part]
+
+
+def test_the_pages_exist_under_these_titles():
+    routes = (PAGE.parents[1] / "h9s/gateway/web/static/routes.js").read_text()
+    titles = dict(re.findall(r'\["(\w*)",\s*page\(\s*"([^"]+)"', routes))
+    named = re.findall(r"\*\*(\w+)\*\*\s\(`#/(\w*)`\)", TEXT)
+    assert len(named) == TEXT.count("`#/") > 0
+    assert named == [(titles.get(route), route) for _, route in named]
 
 
 def test_every_step_names_a_function():
