@@ -16,14 +16,15 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-ALL = ("unit", "sim", "robustness", "integration", "e2e", "kubernetes", "lab")
+ALL = ("unit", "sim", "robustness", "integration", "e2e", "web", "kubernetes", "lab")
 #: By how the path of a changed file begins: the first that fits. What fits none touches no suite.
 SUITES: Mapping[str, Collection[str]] = {
     "pyproject.toml": ALL,
     "requirements-lowest.txt": ("unit", "e2e"),
     "proto/": ALL,
     "h9s/": ALL,
-    "cluster/": ("unit", "integration", "e2e", "kubernetes", "lab"),
+    "cluster/": ("unit", "integration", "e2e", "web", "kubernetes", "lab"),
+    "scripts/_browser.sh": ("web",),
     "scripts/_": ("e2e", "lab"),
     "scripts/conformance": ("kubernetes",),
     "scripts/lab": ("lab",),

@@ -1,5 +1,227 @@
-import { pageHeader } from "../components/basics.js";
+// The first page: what is well, what is not, how full the machines are, and what happened last.
 
-export default function Page() {
-  return () => pageHeader("Overview");
+import { allocatableOf, queryNodeUsage, requestsOf, total } from "../cluster/capacity.js";
+import { healthOf } from "../cluster/health.js";
+import { may } from "../cluster/permissions.js";
+import { RESOURCES, objectHref } from "../cluster/resources.js";
+import { cluster, memoized } from "../cluster/state.js";
+import { age, card, emptyState, forbiddenState, meter, objectLink, pageHeader, status, text } from "../components/basics.js";
+import { icon } from "../components/icons.js";
+import { request } from "../core/api.js";
+import { query } from "../core/async.js";
+import { h, useStyles } from "../core/dom.js";
+import { bytes, cores, count, integer, percent } from "../core/format.js";
+import { href, route } from "../core/router.js";
+
+await useStyles(new URL("../styles/overview.css", import.meta.url));
+
+const WORKLOADS = ["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController"];
+const OTHERS = ["CronJob", "Job", "Pod", "Service", "Ingress", "PersistentVolumeClaim", "HorizontalPodAutoscaler"];
+const LEVELS = ["ok", "busy", "warning", "error", "idle"];
+const CLUSTER_STATUS = { group: "h9s.io", plural: "clusterstatus", namespaced: false };
+const [PROBLEMS, EVENTS, MACHINES] = [6, 8, 5];
+const POLL_MS = 2000;
+const NEARLY_FULL = 0.9;
+
+// The owner's cause tells of what it controls.
+const isTopLevel = ({ metadata }) => !metadata.ownerReferences?.some((owner) => owner.controller && RESOURCES.has(owner.kind));
+const timeOf = (event) => event.series?.lastObservedTime ?? event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp;
+
+function tally(objects) {
+  const levels = Object.fromEntries(LEVELS.map((level) => [level, 0]));
+  for (const object of objects) levels[healthOf(object).level] += 1;
+  return levels;
+}
+
+// Health depends on the time too, so the second is an argument.
+const survey = memoized([...RESOURCES.keys()], () => {
+  const topLevel = (kinds) => kinds.flatMap((kind) => cluster.list(kind).filter(isTopLevel));
+  const [nodes, workloads] = [cluster.list("Node"), topLevel(WORKLOADS)];
+  const judged = [...nodes, ...workloads, ...topLevel(OTHERS)].map((object) => ({ object, health: healthOf(object) }));
+  const problems = ["error", "warning"].flatMap((level) => judged.filter((each) => each.health.level === level));
+  return { nodes: tally(nodes), workloads: tally(workloads), pods: tally(cluster.list("Pod")), problems };
+});
+
+const latestEvents = memoized(["Event"], () => {
+  const order = (event) => `${timeOf(event)} ${event.metadata.resourceVersion.padStart(24, "0")}`;
+  const latest = [];
+  for (const event of cluster.list("Event")) {
+    const entry = { event, key: order(event) };
+    if (latest.length === EVENTS && entry.key < latest.at(-1).key) continue;
+    latest.push(entry);
+    latest.sort((one, other) => (one.key < other.key ? 1 : -1)).splice(EVENTS);
+  }
+  return latest.map((each) => each.event);
+});
+
+const machines = memoized(["Node", "Pod"], (usage) =>
+  cluster.all("Node").map((node) => ({
+    node,
+    allocatable: allocatableOf(node),
+    requested: total(cluster.podsOn(node.metadata.name).map(requestsOf)),
+    used: usage?.get(node.metadata.name),
+  })),
+);
+
+function tile(title, path, figure, levels, summary) {
+  const parts = LEVELS.filter((level) => levels[level]).map((level) => h("span", { key: level, class: level, style: { flex: levels[level] } }));
+  return h(
+    "a",
+    { class: "card overview-tile", href: href(path) },
+    h("span", { class: "muted" }, title),
+    h("span", { class: "overview-figure" }, figure),
+    h("span", { class: "overview-bar" }, parts),
+    status(summary),
+  );
+}
+
+const outOf = (part, whole, word) => [integer(part), h("span", { class: "muted" }, ` of ${integer(whole)} ${word}`)];
+const unknownTile = (title, path, label) => tile(title, path, "–", {}, { level: "idle", label });
+
+function healthTile(title, kind, levels, word) {
+  const path = `/${title.toLowerCase()}`;
+  if (cluster.isForbidden(kind)) return unknownTile(title, path, "Not permitted");
+  const active = levels.ok + levels.busy + levels.warning + levels.error;
+  const unwell = levels.error + levels.warning;
+  let summary = { level: "ok", label: "All well" };
+  if (unwell) summary = { level: levels.error ? "error" : "warning", label: `${integer(unwell)} not well` };
+  else if (levels.busy) summary = { level: "busy", label: `${integer(levels.busy)} in progress` };
+  else if (!active) summary = { level: "idle", label: "None active" };
+  return tile(title, path, outOf(levels.ok, active, word), { ...levels, idle: 0 }, summary);
+}
+
+function controlPlaneTile(replicas) {
+  const unknown = (label) => unknownTile("Control plane", "/raft", label);
+  if (cluster.isPast) return unknown("Has no past");
+  if (may("get", CLUSTER_STATUS) === false) return unknown("Not permitted");
+  if (!replicas?.value || replicas.error) return unknown(replicas?.error ? "No answer" : "Loading");
+  const states = replicas.value.items.map((each) => ({ name: each.metadata.name, ...each.status }));
+  const up = states.filter((each) => each.answers).length;
+  const leader = states.find((each) => each.role === "leader");
+  const summary = leader
+    ? { level: up === states.length ? "ok" : "warning", label: `${leader.name} leads, term ${leader.term}` }
+    : { level: "error", label: "No leader" };
+  return tile("Control plane", "/raft", outOf(up, states.length, "replicas"), { ok: up, error: states.length - up }, summary);
+}
+
+function problemsCard(problems, limit, showMore) {
+  const line = ({ object, health }) =>
+    h(
+      "li",
+      { key: object.metadata.uid },
+      status(health),
+      h(
+        "div",
+        null,
+        h("div", null, h("span", { class: "strong" }, objectLink(object)), h("span", { class: "muted small" }, [object.kind, object.metadata.namespace].filter(Boolean).join(" in "))),
+        h("div", { class: "muted" }, text(health.cause)),
+      ),
+    );
+  const more = h("button", { type: "button", class: "button quiet", onclick: showMore }, `Show more of ${integer(problems.length)}`);
+  return card(
+    { title: "Needs attention", flush: true, aside: problems.length > limit && more },
+    h("ul", { class: "overview-problems", "aria-label": "Problems" }, problems.slice(0, limit).map(line)),
+  );
+}
+
+function gauge(label, part, whole, format) {
+  const fraction = whole ? part / whole : 0;
+  const level = fraction >= NEARLY_FULL ? "warning" : null;
+  return h("div", { class: "overview-gauge" }, h("span", { class: "muted" }, label), meter(fraction, label, level), h("span", { class: "number" }, format(part)));
+}
+
+function capacityCard(usage) {
+  const aside = h("a", { class: "link small", href: href("/nodes") }, "All nodes");
+  const frame = (...content) => card({ title: "How full the machines are", aside }, content);
+  if (cluster.isForbidden("Node")) return frame(forbiddenState("nodes"));
+  const all = machines(cluster.isPast ? null : usage);
+  if (!all.length) return frame(emptyState({ icon: "nodes", title: "No nodes", detail: "A machine joins with h9s agent." }));
+  const sum = (field) => total(all.map((each) => each[field]).filter(Boolean));
+  const [allocatable, requested, used] = [sum("allocatable"), sum("requested"), sum("used")];
+  const isMeasured = all.some((each) => each.used);
+  const section = (title, name, format) =>
+    h(
+      "div",
+      { class: "overview-resource" },
+      h("div", { class: "row between" }, h("h3", null, title), h("span", { class: "muted" }, format(allocatable[name]))),
+      isMeasured && gauge("Used", used[name], allocatable[name], format),
+      gauge("Requested", requested[name], allocatable[name], format),
+    );
+  return frame(h("div", { class: "overview-capacity" }, section("CPU", "cpu", cores), section("Memory", "memory", bytes), fullest(all)));
+}
+
+function fullest(all) {
+  const share = (each, name) => Math.max(each.requested[name], each.used?.[name] ?? 0) / (each.allocatable[name] || Infinity);
+  const ranked = all.map((each) => ({ node: each.node, cpu: share(each, "cpu"), memory: share(each, "memory") }));
+  ranked.sort((one, other) => Math.max(other.cpu, other.memory) - Math.max(one.cpu, one.memory));
+  const cell = (label, fraction) => h("td", null, h("div", null, meter(fraction, label, fraction >= NEARLY_FULL ? "warning" : null), h("span", { class: "number" }, percent(fraction))));
+  const row = ({ node, cpu, memory }) => h("tr", { key: node.metadata.uid }, h("td", null, objectLink(node)), cell("CPU", cpu), cell("Memory", memory));
+  return h(
+    "table",
+    { class: "overview-machines" },
+    h("caption", { class: "muted small" }, "Of used and requested, the larger counts."),
+    h("thead", null, h("tr", null, ["Fullest nodes", "CPU", "Memory"].map((title) => h("th", { scope: "col" }, title)))),
+    h("tbody", null, ranked.slice(0, MACHINES).map(row)),
+  );
+}
+
+function eventsCard() {
+  const aside = h("a", { class: "link small", href: href("/events") }, "All events");
+  const line = (event) => {
+    const { kind, apiVersion, ...metadata } = event.involvedObject ?? {};
+    const isWarning = event.type === "Warning";
+    return h(
+      "li",
+      { key: event.metadata.uid, class: isWarning ? "warning" : "idle" },
+      h("span", { role: "img", "aria-label": event.type ?? "Normal" }, icon(isWarning ? "warning" : "info")),
+      h(
+        "div",
+        null,
+        h("div", { class: "truncate" }, h("span", { class: "strong" }, text(event.reason)), " ", kind && metadata.name && h("a", { class: "muted", href: objectHref({ kind, apiVersion, metadata }) }, text(metadata.name))),
+        h("div", { class: "muted small truncate", title: event.message }, text(event.message)),
+      ),
+      h("span", { class: "muted small" }, age(timeOf(event))),
+    );
+  };
+  const events = latestEvents();
+  const empty = cluster.isForbidden("Event") ? forbiddenState("events") : emptyState({ icon: "events", title: "Nothing has happened lately" });
+  return card({ title: "What happened last", aside }, events.length ? h("ul", { class: "overview-events" }, events.map(line)) : empty);
+}
+
+function verdict(problems) {
+  const where = route.params.namespace ? ` in ${route.params.namespace}` : "";
+  if (cluster.error && !cluster.isPast) return "This is the last known state.";
+  if (!problems.length) return text(`Nothing needs attention${where}.`);
+  return text(`${count(problems.length, "object needs", "objects need")} attention${where}.`);
+}
+
+function welcome() {
+  const action = h("a", { class: "button primary", href: href("/run") }, "Run an image");
+  return card({}, emptyState({ icon: "workloads", title: "Nothing runs here yet", detail: "Start with an image, or with a manifest.", action }));
+}
+
+export default function Overview(_, signal) {
+  const usage = queryNodeUsage(signal);
+  let [replicas, limit] = [null, PROBLEMS];
+  return () => {
+    if (may("get", CLUSTER_STATUS)) replicas ??= query(() => request("/apis/h9s.io/v1/replicas", { signal }), signal, { every: POLL_MS });
+    const { nodes, workloads, pods, problems } = survey(Math.floor(cluster.now() / 1000));
+    const isEmpty = !cluster.isPast && !cluster.isForbidden("Pod") && !["Pod", ...WORKLOADS].some((kind) => cluster.list(kind).length);
+    return h(
+      "div",
+      { class: "stack" },
+      pageHeader("Overview", verdict(problems)),
+      h(
+        "div",
+        { class: "overview-tiles" },
+        healthTile("Workloads", "Deployment", workloads, "ready"),
+        healthTile("Pods", "Pod", pods, "ready"),
+        healthTile("Nodes", "Node", nodes, "ready"),
+        controlPlaneTile(replicas),
+      ),
+      isEmpty && welcome(),
+      problems.length > 0 && problemsCard(problems, limit, () => (limit += 25)),
+      h("div", { class: "columns overview-columns" }, capacityCard(usage.value), eventsCard()),
+    );
+  };
 }
