@@ -1,11 +1,11 @@
 """The changes in an answer have a limited size."""
 
-from h9s._pb import config_pb2
+from h9s._pb import config_pb2, meta_pb2
 from h9s.gateway.own_api.history.documents import MAX_FIELDS, MAX_VALUE_LENGTH, changed_fields, time_text
 
 
 def config_map(data):
-    return config_pb2.ConfigMap(metadata={"name": "a"}, data=data)
+    return config_pb2.ConfigMap(metadata=meta_pb2.ObjectMeta(name="a"), data=data)
 
 
 def test_a_long_value_is_cut_and_marked():

@@ -1,0 +1,69 @@
+// The history in the API, and where the user may read it.
+
+import { may } from "../cluster/permissions.js";
+import { describeResource, RESOURCES } from "../cluster/resources.js";
+import { cluster, memoized } from "../cluster/state.js";
+import { request } from "../core/api.js";
+import { route } from "../core/router.js";
+
+const API = "/apis/h9s.io/v1";
+const HISTORY = describeResource("h9s.io/v1", "HistoryPoint", "history");
+const SECONDS = { s: 1, m: 60, h: 3600, d: 86400 };
+
+/** Whether the user may read the history of a namespace, or without one of all. Undefined until it is known. */
+export const mayReadHistory = (namespace) => may("get", HISTORY, { namespace });
+
+const visibleNamespaces = memoized([...RESOURCES.keys()], () => {
+  const names = [...RESOURCES.keys()].flatMap((kind) => cluster.all(kind).map((each) => each.metadata.namespace));
+  return [...new Set(names)].filter(Boolean).sort();
+});
+
+/**
+ * The namespace whose history to show: the chosen one, or "" for all. A user who may not read all gets the
+ * first that is allowed. Null if there is none, undefined until it is known.
+ */
+export function historyNamespace() {
+  const chosen = route.params.namespace ?? "";
+  const isAllowed = mayReadHistory(chosen);
+  if (isAllowed !== false) return isAllowed && chosen;
+  for (const namespace of chosen ? [] : visibleNamespaces()) {
+    const answer = mayReadHistory(namespace);
+    if (answer !== false) return answer && namespace;
+  }
+  return null;
+}
+
+/** One page of `revisions` or `diffs`. `fields` are those of the field selector. */
+export function listPage(plural, namespace, fields, { signal, ...query }) {
+  const fieldSelector = Object.entries(fields)
+    .map(([name, value]) => `${name}=${String(value).replace(/[\\,=]/g, "\\$&")}`)
+    .join(",");
+  const scope = namespace ? `/namespaces/${encodeURIComponent(namespace)}` : "";
+  return request(`${API}${scope}/${plural}`, { query: { fieldSelector, ...query }, signal });
+}
+
+/** The fields that include or leave out what changes all the time. */
+export const routineFields = (isShown) => ({ all: isShown, status: isShown });
+
+/**
+ * The `{revision, time}` of a revision, a time, "now", or a duration such as "10m" before now. A duration that
+ * reaches beyond the history means its beginning.
+ */
+export async function findPoint(text, signal) {
+  const get = (name) => request(`${API}/history/${encodeURIComponent(name)}`, { signal });
+  const [, number, unit] = /^(\d+)([smhd])$/.exec(text) ?? [];
+  if (!unit) return get(text === "now" ? "latest" : text);
+  const [oldest, latest] = (await request(`${API}/history`, { signal })).items;
+  const time = Date.parse(latest.time) - number * SECONDS[unit] * 1000;
+  return time > Date.parse(oldest.time) ? get(new Date(time).toISOString()) : oldest;
+}
+
+/** Make objects as they were at a revision, all or none. Returns the Undo's status. */
+export async function undo(changes, toRevision, { dryRun, signal } = {}) {
+  const objects = changes.map(({ apiVersion, kind, namespace, name }) => ({ kind: kindName(apiVersion, kind), namespace, name }));
+  const body = { apiVersion: "h9s.io/v1", kind: "Undo", spec: { toRevision, objects } };
+  return (await request(`${API}/undos`, { method: "POST", query: { dryRun: dryRun ? "All" : null }, body, signal })).status;
+}
+
+/** "Deployment.apps". */
+export const kindName = (apiVersion, kind) => (apiVersion.includes("/") ? `${kind}.${apiVersion.split("/")[0]}` : kind);

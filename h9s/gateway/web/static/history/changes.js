@@ -1,0 +1,91 @@
+// How one change of an object looks: what was done, by whom, and its fields before and after.
+
+import { objectHref } from "../cluster/resources.js";
+import { text } from "../components/basics.js";
+import { icon } from "../components/icons.js";
+import { h, useStyles } from "../core/dom.js";
+import { capitalized, count } from "../core/format.js";
+
+await useStyles(new URL("../styles/history.css", import.meta.url));
+
+const ICONS = { created: "plus", deleted: "minus", changed: "edit", replaced: "restart", unchanged: "ok" };
+const FIRST_FIELDS = 4;
+const SHORT_VALUE = 60;
+
+export const isPerson = (author) => /^(admin|user)\/(?!system:)/.test(author);
+
+/** "alice", "scheduler", "node n1". */
+export function authorName(author) {
+  return author ? author.replace(/^(admin|user|component)\//, "").replace(/^node\//, "node ") : "an unknown author";
+}
+
+/** The address of the page of a change's object. */
+export function changeHref({ apiVersion, kind, namespace, name }, tab, params) {
+  return objectHref({ apiVersion, kind, metadata: { namespace, name } }, tab, params);
+}
+
+export const verbMark = (verb) => h("span", { class: ["history-verb", verb] }, icon(ICONS[verb]));
+
+/** "Changed Deployment web in shop". `link`: the name's address, if it is one. */
+export function changeTitle(change, { verb = capitalized(change.verb), link, hasNamespace } = {}) {
+  return h(
+    "span",
+    { class: "history-title" },
+    `${verb} ${change.kind} `,
+    h(link ? "a" : "span", { class: "strong", href: link }, text(change.name)),
+    hasNamespace && change.namespace && h("span", { class: "muted" }, " in ", text(change.namespace)),
+  );
+}
+
+/** The first fields of a change, and the others on demand. */
+export function fieldList({ fields = [], moreFields = 0 }, first = FIRST_FIELDS) {
+  if (!fields.length) return null;
+  const list = (some) => h("dl", { class: "history-fields" }, some.map(field));
+  const rest = fields.slice(first);
+  const omitted = moreFields > 0 && h("p", { class: "muted small" }, `${count(moreFields, "more field")} not shown`);
+  return [
+    list(fields.slice(0, first)),
+    rest.length > 0 ? h("details", { class: "history-more" }, h("summary", null, count(rest.length, "more field")), list(rest), omitted) : omitted,
+  ];
+}
+
+function field({ path, before, after, truncated }) {
+  const [old, now] = withoutCommonLines(valueText(before), valueText(after));
+  const isLong = [old, now].some((value) => value?.length > SHORT_VALUE || value?.includes("\n"));
+  const side = (tag, word, value) =>
+    value !== undefined && h(tag, null, h("span", { class: "visually-hidden" }, `${word} `), text(value));
+  return h(
+    "div",
+    { class: isLong ? "long" : null },
+    h("dt", null, text(path)),
+    h("dd", null, side("del", "before:", old), side("ins", "after:", now), truncated && h("span", { class: "muted" }, "Only the beginning is shown.")),
+  );
+}
+
+function valueText(value) {
+  if (value === undefined || (typeof value === "string" && value !== "")) return value;
+  const short = JSON.stringify(value);
+  return short.length > SHORT_VALUE ? JSON.stringify(value, null, 2) : short;
+}
+
+/** Of two long texts, the lines from the first to the last that differs, with one more at each end. */
+function withoutCommonLines(before, after) {
+  if (before === undefined || after === undefined) return [before, after];
+  const [old, now] = [before.split("\n"), after.split("\n")];
+  const shorter = Math.min(old.length, now.length);
+  let [head, tail] = [0, 0];
+  while (head < shorter && old[head] === now[head]) head += 1;
+  while (head + tail < shorter && old.at(-1 - tail) === now.at(-1 - tail)) tail += 1;
+  [head, tail] = [head > 2 ? head - 1 : 0, tail > 2 ? tail - 1 : 0];
+  const cut = (lines) => [...(head ? ["…"] : []), ...lines.slice(head, lines.length - tail), ...(tail ? ["…"] : [])];
+  return [cut(old).join("\n"), cut(now).join("\n")];
+}
+
+/** Whether each word of `query` occurs in the change or its author. */
+export function matches(change, author, query = "") {
+  const words = query.toLowerCase().split(/\s+/).filter(Boolean);
+  if (!words.length) return true;
+  const paths = change.fields?.map((each) => each.path) ?? [];
+  const whole = [change.verb, change.kind, change.namespace, change.name, author, ...paths].join("\n").toLowerCase();
+  return words.every((word) => whole.includes(word));
+}
