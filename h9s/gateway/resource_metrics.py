@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import orjson
@@ -20,31 +20,19 @@ from h9s.gateway.status import not_found
 
 Document = dict[str, Any]
 _Usage = api_pb2.NodeUsage | api_pb2.ContainerUsage
-_COLUMNS = {"Name": "name", "cpu": "quantity", "memory": "quantity", "Window": "duration"}
 
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
     """Get or list NodeMetrics or PodMetrics. What is not measured is left out; a warning names each node
     that did not answer."""
-    items = await (_pods(request) if request.resource.namespaced else _nodes(request))
-    if request.name and not items:
-        raise not_found(request.resource, request.name)
-    return await respond(request, items, _COLUMNS, _cells)
-
-
-async def respond(
-    request: ApiRequest,
-    items: list[Document],
-    columns: Mapping[str, str],
-    cells: Callable[[Document], list[str]],
-) -> web.StreamResponse:
-    """Answer a get or a list in the form that the client accepts. For a table, `columns` has the format of
-    each column by its name, and `cells` makes an item's row."""
     accepted = negotiate(request.http.headers.get("Accept", ""))
     resource = request.resource
+    items = await (_pods(request) if resource.namespaced else _nodes(request))
+    if request.name and not items:
+        raise not_found(resource, request.name)
     kind, api_version = accepted.form or resource.kind, accepted.form_version or resource.api_version
     if kind == TABLE:
-        content = _table(items, columns, cells, api_version)
+        content = _table(items, api_version)
     else:
         if accepted.form:
             items = [_partial(item, api_version) for item in items]
@@ -135,17 +123,13 @@ def _partial(item: Document, api_version: str) -> Document:
     return {"kind": "PartialObjectMetadata", "apiVersion": api_version, "metadata": item["metadata"]}
 
 
-def _table(
-    items: list[Document],
-    formats: Mapping[str, str],
-    cells: Callable[[Document], list[str]],
-    api_version: str,
-) -> Document:
+def _table(items: list[Document], api_version: str) -> Document:
+    formats = {"Name": "name", "cpu": "quantity", "memory": "quantity", "Window": "duration"}
     columns = [
         {"name": name, "type": "string", "format": form, "description": "", "priority": 0}
         for name, form in formats.items()
     ]
-    rows = [{"cells": cells(item), "object": _partial(item, api_version)} for item in items]
+    rows = [{"cells": _cells(item), "object": _partial(item, api_version)} for item in items]
     return {"metadata": {}, "columnDefinitions": columns, "rows": rows}
 
 

@@ -14,27 +14,22 @@ from h9s.api import quantity
 from h9s.api.kinds import M
 from h9s.errors import UnsupportedError
 from h9s.gateway import resource_metrics
+from h9s.gateway.own_api.answers import Document, Row, send_items
 from h9s.gateway.request import ApiRequest
-from h9s.gateway.resource_metrics import Document
 from h9s.gateway.status import bad_request
 
 #: The most pods or nodes in one answer: each has some 6 KiB.
 MAX_OBJECTS = 1000
-_COLUMNS = {
-    "Name": "name",
-    "CPU": "quantity",
-    "Peak CPU": "quantity",
-    "Memory": "quantity",
-    "Peak Memory": "quantity",
-    "Span": "duration",
-}
+_COLUMNS = ("Name", "CPU", "Peak CPU", "Memory", "Peak Memory", "Span")
 
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
     """Get or list. A pod or node without points has empty series; a warning names each node that did not
     answer."""
     items = await (_pods(request) if request.resource.namespaced else _nodes(request))
-    return await resource_metrics.respond(request, items, _COLUMNS, _cells)
+    return await send_items(
+        request, items, columns=_COLUMNS, rows=lambda item: [Row(item["metadata"], _cells(item))]
+    )
 
 
 async def _nodes(request: ApiRequest) -> list[Document]:

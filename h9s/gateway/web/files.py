@@ -31,12 +31,23 @@ _POLICY = (
     "script-src 'self'",
     "connect-src 'self'",
     "img-src 'self' data:",
-    # The terminal emulator writes style elements.
-    "style-src 'self' 'unsafe-inline'",
+    "style-src 'self'",
+    "frame-src 'self'",
     "base-uri 'none'",
     "form-action 'none'",
     "frame-ancestors 'none'",
     "require-trusted-types-for 'script'",
+)
+#: The terminal emulator is other people's code, and writes style elements. Its document has no origin, so it
+#: cannot read the session's token.
+_TERMINAL = "terminal/frame.html"
+_TERMINAL_POLICY = (
+    "sandbox allow-scripts",
+    "default-src 'none'",
+    "script-src 'self'",
+    "style-src 'self' 'unsafe-inline'",
+    "base-uri 'none'",
+    "frame-ancestors 'self'",
 )
 _HEADERS = {
     # A browser asks each time, so that it never mixes the modules of two versions after an upgrade.
@@ -82,6 +93,8 @@ class Files:
             raise unknown_path() from None
         # Weak, because it stands for both encodings.
         headers = {**_HEADERS, "ETag": f'W/"{file.digest}"'}
+        if name == _TERMINAL:
+            headers["Content-Security-Policy"] = "; ".join(_TERMINAL_POLICY)
         if any(tag.value in (file.digest, "*") for tag in http.if_none_match or ()):
             return web.Response(status=304, headers=headers)
         headers["Content-Type"] = media_type

@@ -6,7 +6,10 @@ from importlib import metadata
 from pathlib import Path
 
 #: By the name below /ui/: the distribution, and the file's path in it.
-FILES: dict[str, tuple[str, str]] = {}
+FILES: dict[str, tuple[str, str]] = {
+    "vendor/xterm.css": ("trame-xterm", "trame_xterm/module/serve/style.css"),
+    "vendor/xterm.js": ("trame-xterm", "trame_xterm/module/serve/trame-xterm.umd.js"),
+}
 
 
 def locate(name: str) -> Path:

@@ -50,8 +50,18 @@ async def test_the_page_may_load_only_its_own_files(browser):
     assert set(headers["Content-Security-Policy"].split("; ")) >= {
         "default-src 'none'",
         "script-src 'self'",
+        "style-src 'self'",
         "frame-ancestors 'none'",
         "require-trusted-types-for 'script'",
+    }
+
+
+async def test_the_terminal_emulator_runs_in_a_sandbox(browser):
+    policy = (await browser.get("/ui/terminal/frame.html")).headers["Content-Security-Policy"]
+    assert set(policy.split("; ")) >= {
+        "sandbox allow-scripts",
+        "default-src 'none'",
+        "frame-ancestors 'self'",
     }
 
 

@@ -1,0 +1,85 @@
+// A shell in a container, over the WebSocket of pods/exec.
+
+import { objectPath } from "../cluster/resources.js";
+import { openSocket } from "../core/api.js";
+import { redraw } from "../core/dom.js";
+
+// The first byte of a message names its channel.
+const [INPUT, OUTPUT, STATUS, SIZE] = [0, 1, 3, 4];
+const COMMAND = ["sh", "-c", "export TERM=xterm-256color; command -v bash >/dev/null && exec bash; exec sh"];
+// What a runtime reports for a program that it cannot start.
+const CANNOT_START = [126, 127];
+
+export class Shell {
+  /** connecting, open, exited, missing (the container has no shell) or broken. */
+  state = "connecting";
+  /** Once it has exited. */
+  exitCode = null;
+  /** Why it broke, if the gateway has said it. */
+  reason = "";
+  #socket;
+  #size;
+  #hasInput = false;
+  #isWanted = true;
+
+  /** `size`: `{columns, rows}`. `onoutput` gets bytes. */
+  constructor(pod, container, size, onoutput) {
+    const query = { container, command: COMMAND, stdin: true, stdout: true, tty: true };
+    this.#size = size;
+    this.#socket = openSocket(objectPath(pod, "exec"), query, ["v5.channel.k8s.io"]);
+    this.#socket.onopen = () => {
+      if (!this.#isWanted) return this.#socket.close();
+      this.state = "open";
+      this.resize(this.#size);
+      redraw();
+    };
+    this.#socket.onmessage = ({ data }) => {
+      const [channel, content] = [new Uint8Array(data)[0], new Uint8Array(data, 1)];
+      if (channel === OUTPUT) onoutput(content);
+      if (channel === STATUS && content.length) this.#finish(JSON.parse(new TextDecoder().decode(content)));
+    };
+    this.#socket.onclose = ({ reason }) => {
+      if (this.isActive) Object.assign(this, { state: "broken", reason });
+      redraw();
+    };
+  }
+
+  get isActive() {
+    return this.state === "connecting" || this.state === "open";
+  }
+
+  type(bytes) {
+    this.#hasInput = true;
+    this.#send(INPUT, bytes);
+  }
+
+  resize(size) {
+    this.#size = size;
+    this.#send(SIZE, new TextEncoder().encode(JSON.stringify({ Width: size.columns, Height: size.rows })));
+  }
+
+  close() {
+    this.#isWanted = false;
+    // Closing a socket that has not opened yet is an error.
+    if (this.#socket.readyState === WebSocket.OPEN) this.#socket.close();
+  }
+
+  #send(channel, bytes) {
+    if (this.#socket.readyState !== WebSocket.OPEN) return;
+    const message = new Uint8Array(bytes.length + 1);
+    message[0] = channel;
+    message.set(bytes, 1);
+    this.#socket.send(message);
+  }
+
+  #finish({ status, reason, message, details }) {
+    if (status === "Success" || reason === "NonZeroExitCode") {
+      this.exitCode = Number(details?.causes[0].message ?? 0);
+      this.state = CANNOT_START.includes(this.exitCode) && !this.#hasInput ? "missing" : "exited";
+    } else {
+      this.state = /executable file not found|no such file/i.test(message) ? "missing" : "broken";
+      this.reason = message;
+    }
+    redraw();
+  }
+}
