@@ -114,6 +114,7 @@ _OWN_PERMISSIONS: dict[str, tuple[Attributes, ...]] = {
     # Each kind also needs `list`; without that, its changes are left out.
     **dict.fromkeys(("diffs", "revisions"), (Attributes("get", "h9s.io", "history"),)),
     # For a Deployment, if the permissions are for all namespaces.
+    "submissions": (Attributes("get", "apps", "deployments"), Attributes("patch", "apps", "deployments")),
     "undos": (
         Attributes("get", "h9s.io", "history"),
         Attributes("get", "apps", "deployments"),

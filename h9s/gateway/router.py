@@ -75,7 +75,7 @@ class Router:
             "NodeMetrics": resource_metrics.serve,
             "PodMetrics": resource_metrics.serve,
             **dict.fromkeys(reviews.KINDS, reviews.review),
-            **own_api.handlers(client, cache, clock=clock, kill_command=kill_command),
+            **own_api.handlers(client, cache, self._definitions, clock=clock, kill_command=kill_command),
         }
 
     async def handle(self, http: web.BaseRequest, user: Identity | None) -> web.StreamResponse:

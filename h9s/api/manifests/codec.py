@@ -9,7 +9,7 @@ What reads and writes YAML is loaded when there is some: most commands of howbec
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from h9s._pb.extensions_pb2 import CustomObject
@@ -69,6 +69,17 @@ def load(
     return reading.objects
 
 
+def read_documents(
+    documents: Iterable[Any], *, unknown: list[UnknownKind], custom: Sequence[Kind] = ()
+) -> tuple[list[Loaded], list[ReadFault]]:
+    """As `load`, for the values of `yaml_text.documents`: the objects without a fault, and all faults."""
+    reading = _Reading("", unknown, custom)
+    for document in documents:
+        if document is not None:
+            reading.add(document, "", 0)
+    return reading.objects, reading.faults
+
+
 def from_dict(value: dict[str, Any], *, custom: Sequence[Kind] = ()) -> ApiObject:
     """The object of one manifest in JSON's types. Raises InvalidError with all faults."""
     reading = _Reading("", None, custom)
@@ -84,6 +95,24 @@ def to_dict(message: ApiObject) -> dict[str, Any]:
     """The manifest of an object in JSON's types: apiVersion and kind first, then metadata, spec, status."""
     kind = kind_of(message)
     return {"apiVersion": kind.api_version, "kind": kind.kind, **json_mapping.write(message)}
+
+
+def with_explicit_zeros(known: dict[str, Any], written: Mapping[str, Any]) -> dict[str, Any]:
+    """Return `known` with the fields that were written as false, 0 or empty."""
+    result = dict(known)
+    for name, value in written.items():
+        present = known.get(name)
+        if name not in known:
+            if value is not None and not value:
+                result[name] = value
+        elif isinstance(value, dict) and isinstance(present, dict):
+            result[name] = with_explicit_zeros(present, value)
+        elif isinstance(value, list) and isinstance(present, list):
+            result[name] = [
+                with_explicit_zeros(old, new) if isinstance(old, dict) and isinstance(new, dict) else old
+                for old, new in zip(present, value, strict=True)
+            ]
+    return result
 
 
 def list_to_dict(messages: Sequence[ApiObject]) -> dict[str, Any]:
@@ -151,9 +180,9 @@ class _Reading:
                     found.plural,
                 )
             warnings = (each._replace(path=prefix + each.path if each.path else "") for each in dropped)
-            self.objects.append(
-                Loaded(message, written, tuple(_text(each, self._source) for each in warnings))
-            )
+            if not faults:
+                texts = tuple(_text(each, self._source) for each in warnings)
+                self.objects.append(Loaded(message, written, texts))
         elif self._unknown is not None and _is_foreign(written):
             title = f"{written['kind']} ({written['apiVersion']})"
             self._unknown.append(

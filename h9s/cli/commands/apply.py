@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s.api.labels import Selector
+from h9s.api.managed_fields.ownership import ApplyOptions
 from h9s.cli.errors import CommandError
 from h9s.cli.options import (
     apply_options,
@@ -22,7 +23,6 @@ from h9s.cli.options import (
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.apply import Step, apply_manifests, find_prunable, plan_apply
 from h9s.cli.resources.manifests import kind_and_name, read_manifests
-from h9s.cli.resources.ownership import ApplyOptions
 from h9s.cli.session import Session
 from h9s.errors import UsageError
 

@@ -14,6 +14,7 @@ from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api.field_changes import hide_secrets
 from h9s.api.history import FREQUENT_KINDS, NOW, parse_revision_or_time
 from h9s.api.kinds import ApiObject
+from h9s.api.managed_fields.ownership import ApplyOptions
 from h9s.api.manifests import yaml_text
 from h9s.api.manifests.codec import to_dict
 from h9s.api.names import LAST_APPLIED
@@ -25,7 +26,6 @@ from h9s.cli.options import apply_options, command, filename_option, object_outp
 from h9s.cli.printers.objects import object_name, without_managed_fields
 from h9s.cli.resources.apply import Step, apply_manifests
 from h9s.cli.resources.manifests import read_manifests
-from h9s.cli.resources.ownership import ApplyOptions
 from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session
 from h9s.errors import ForbiddenError, H9sError, UsageError

@@ -26,12 +26,12 @@ from h9s._pb import (
 from h9s.api.defaults import set_defaults
 from h9s.api.kinds import ApiObject, Kind, is_unknown_kind, kind_of
 from h9s.api.managed_fields import ApplyConflictError
+from h9s.api.managed_fields.ownership import ApplyOptions, apply_document, was_applied
 from h9s.cli.concurrency import gather_bounded
 from h9s.cli.errors import CommandError
 from h9s.cli.printers.objects import object_name, print_warning
 from h9s.cli.resources.commits import commit_in_batches
 from h9s.cli.resources.manifests import Manifest
-from h9s.cli.resources.ownership import ApplyOptions, apply_document, was_applied
 from h9s.cli.resources.write import MAX_ATTEMPTS, MAX_BACKOFF, equal_except_revision, revision_of, written
 from h9s.client.operations import creation_order
 from h9s.client.served_objects import get_object

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_of
-from h9s.api.manifests.codec import UnknownKind, load, to_dict
+from h9s.api.manifests.codec import UnknownKind, load, to_dict, with_explicit_zeros
 from h9s.cli.errors import CommandError
 from h9s.cli.printers.objects import print_warning
 from h9s.cli.resources.files import read_manifest_files, source_name
@@ -161,24 +161,6 @@ def targets_of_manifests(paths: Sequence[str], session: Session) -> list[tuple[T
             raise CommandError(f"{manifest.source}: {kind_and_name(manifest.message)} has no metadata.name")
         wanted.append((Target(manifest.kind, metadata.name), Query(metadata.namespace)))
     return wanted
-
-
-def with_explicit_zeros(known: dict[str, Any], written: Mapping[str, Any]) -> dict[str, Any]:
-    """Return `known` with the fields that were written as false, 0 or empty. Pure."""
-    result = dict(known)
-    for name, value in written.items():
-        present = known.get(name)
-        if name not in known:
-            if value is not None and not value:
-                result[name] = value
-        elif isinstance(value, dict) and isinstance(present, dict):
-            result[name] = with_explicit_zeros(present, value)
-        elif isinstance(value, list) and isinstance(present, list):
-            result[name] = [
-                with_explicit_zeros(old, new) if isinstance(old, dict) and isinstance(new, dict) else old
-                for old, new in zip(present, value, strict=True)
-            ]
-    return result
 
 
 def _set_namespace(manifest: Manifest, session: Session) -> None:

@@ -13,8 +13,9 @@ from aiohttp import web
 
 from h9s.client import Client
 from h9s.clock import Clock
+from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.objects.cache import SerializationCache
-from h9s.gateway.own_api import changes, usage
+from h9s.gateway.own_api import changes, submissions, usage
 from h9s.gateway.own_api.history.reads import serve_diffs, serve_history, serve_revisions
 from h9s.gateway.own_api.history.undo import serve_undo
 from h9s.gateway.own_api.raft import Raft
@@ -24,7 +25,12 @@ Handler = Callable[[ApiRequest], Awaitable[web.StreamResponse]]
 
 
 def handlers(
-    own_client: Client, cache: SerializationCache, *, clock: Clock, kill_command: Sequence[str]
+    own_client: Client,
+    cache: SerializationCache,
+    definitions: Definitions,
+    *,
+    clock: Clock,
+    kill_command: Sequence[str],
 ) -> dict[str, Handler]:
     """The handler of each of `resources.OWN_RESOURCES`, by its kind. It serves all verbs.
 
@@ -40,5 +46,6 @@ def handlers(
         "Diff": serve_diffs,
         "HistoryPoint": serve_history,
         "Revision": serve_revisions,
+        "Submission": partial(submissions.serve, definitions=definitions, clock=clock),
         "Undo": serve_undo,
     }

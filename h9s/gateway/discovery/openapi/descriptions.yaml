@@ -64,6 +64,7 @@ kinds:
   StatefulSet: Runs numbered pods that keep their names and volumes.
   StorageClass: Says how volumes are made for the claims that name it.
   SubjectAccessReview: Asks whether a user may do one thing.
+  Submission: A request to check a text of manifests, and to write all of its objects or none.
   TokenRequest: Asks for a token of a ServiceAccount.
   TokenReview: Asks whether a token is valid, and whose it is.
   Undo: A request to make objects as they were at an earlier revision.

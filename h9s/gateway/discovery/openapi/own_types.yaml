@@ -75,6 +75,39 @@ FieldChange:
   after: [apiextensions.k8s.io/v1.JSON, "The later value, if the field has one."]
   truncated: [bool, "A value is only the first 4,096 characters of its text."]
 
+Submission:
+  metadata: [meta.ObjectMeta, "It needs no name."]
+  spec: [SubmissionSpec, "The manifests, and how to write them."]
+  status: [SubmissionStatus, "What was done, or in a dry run would be."]
+
+SubmissionSpec:
+  text: [string, "YAML or JSON with up to 1,000 objects, at most 1 MiB."]
+  namespace: [string, "For objects that name none. Default: default."]
+  mode: [string, "Apply (the default), Create, which refuses objects that exist, or Edit."]
+  original: [string, "For Edit: the object before the edit. Only what the text changes in it is written."]
+  force: [bool, "Write also fields that are in conflict."]
+
+SubmissionStatus:
+  objects: ["[]SubmittedObject", "The objects that were not refused, in the order of the text."]
+  problems: ["[]SubmissionProblem", "The first 100, warnings last. Only a dry run succeeds with others than warnings."]
+  moreProblems: [int32, "How many more there are."]
+
+SubmittedObject:
+  verb: [string, "created, changed or unchanged."]
+  apiVersion: [string, "Of the object."]
+  kind: [string, "Of the object."]
+  namespace: [string, "Of the object."]
+  name: [string, "Of the object."]
+  line: [int32, "Where it begins in the text."]
+  fields: ["[]FieldChange", "The first 100 fields that change."]
+  moreFields: [int32, "How many more change."]
+
+SubmissionProblem:
+  severity: [string, "Error, Warning, or Conflict if somebody else has written the field."]
+  line: [int32, "The line of the text, from 1, if it is known."]
+  path: [string, "The field, if it is about one."]
+  message: [string, "What is wrong."]
+
 Undo:
   metadata: [meta.ObjectMeta, "It needs no name."]
   spec: [UndoSpec, "Which objects to restore, and to which state."]

@@ -1,5 +1,25 @@
-import { pageHeader } from "../components/basics.js";
+// Runs something new: an image from a form, or any manifests.
 
-export default function Page() {
-  return () => pageHeader("Run");
+import { cluster } from "../cluster/state.js";
+import { button, card, emptyState, pageHeader, segmented } from "../components/basics.js";
+import { h } from "../core/dom.js";
+import { route, setParams } from "../core/router.js";
+import { Apply } from "../run/apply.js";
+import { Form } from "../run/form.js";
+
+const MODES = [["form", "Form"], ["yaml", "YAML"]];
+
+export default function Run() {
+  return () => {
+    const isYaml = route.params.mode === "yaml";
+    const choose = (mode) => setParams({ mode: mode === "yaml" ? mode : null });
+    const subtitle = isYaml ? "Create or change any objects, as howbectl apply does." : "Start an image, and keep it running.";
+    const header = pageHeader("Run", subtitle, segmented("Input", MODES, isYaml ? "yaml" : "form", choose));
+    return h("div", { class: "stack" }, header, cluster.isPast ? past() : h(isYaml ? Apply : Form));
+  };
+}
+
+function past() {
+  const action = button("Back to now", { onclick: () => setParams({ at: null }) });
+  return card({}, emptyState({ icon: "history", title: "Nothing can be run in the past", action }));
 }

@@ -15,6 +15,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from h9s.api.custom_kinds import version_of
 from h9s.api.kinds import ApiObject, CustomKind, Kind
 from h9s.api.managed_fields.last_applied import (
     LAST_APPLIED_PATH,
@@ -35,14 +36,13 @@ from h9s.api.managed_fields.updates import LAST_APPLIER
 from h9s.api.manifests.merge_rules import Shape
 from h9s.api.names import LAST_APPLIED
 from h9s.api.undo import LIFECYCLE
-from h9s.cli.resources.discovery import custom_version
 from h9s.errors import UsageError
 
 DEFAULT_MANAGER = "howbectl"
 
 _MAX_MANAGER_LENGTH = 128
 #: A manifest from `get -o yaml` has this metadata, but does not ask for it.
-_SERVER_METADATA = (
+SERVER_METADATA = (
     "creationTimestamp",
     "deletionTimestamp",
     "generation",
@@ -87,10 +87,11 @@ def apply_document(
 ) -> ApiObject:
     """Return the object to store for a manifest. Raises InvalidError and ApplyConflictError."""
     config = without_last_applied(document)
-    version = custom_version(kind)
+    definition = kind.definition if isinstance(kind, CustomKind) else None
+    version = None if definition is None else version_of(definition, kind.version)
     if version is None or version.subresources.HasField("status"):
         config.pop("status", None)
-    for name in _SERVER_METADATA:
+    for name in SERVER_METADATA:
         config["metadata"].pop(name, None)
     applier = Applier(live, config, kind, Manager(options.manager, APPLY), options.now)
     # --prune must also find an object whose manifest has only a name.

@@ -1,0 +1,125 @@
+"""The handler of submissions: checks a text of manifests, and writes all of its objects or none.
+
+A Submission itself is not stored. A dry run succeeds also for a wrong text: the problems are its result.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from aiohttp import web
+
+from h9s.api.suggestions import suggestion
+from h9s.clock import Clock
+from h9s.errors import FieldFault
+from h9s.gateway.custom.definitions import Definitions
+from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
+from h9s.gateway.objects.changes import require_type
+from h9s.gateway.objects.options import WriteOptions, field_of
+from h9s.gateway.own_api.submissions import plans
+from h9s.gateway.own_api.submissions.problems import ERROR, WARNING, Problem
+from h9s.gateway.own_api.submissions.reading import Manifest, Reading, read
+from h9s.gateway.own_api.submissions.transaction import Transaction
+from h9s.gateway.request import ApiRequest
+from h9s.gateway.responses import respond
+from h9s.gateway.status import StatusError, invalid
+
+MAX_TEXT_BYTES = 1024 * 1024
+_MAX_PROBLEMS = 100
+_MODES = ("Apply", "Create", "Edit")
+_SPEC_FIELDS = ("force", "mode", "namespace", "original", "text")
+
+
+@dataclass(frozen=True)
+class _Spec:
+    text: str
+    namespace: str
+    mode: str
+    original: str
+    force: bool
+
+
+async def serve(request: ApiRequest, *, definitions: Definitions, clock: Clock) -> web.StreamResponse:
+    """Answer with what was done to each object, or with `dryRun` would be."""
+    if request.content_type == PROTOBUF:
+        raise request.unsupported_media_type(JSON, YAML)
+    options, spec = WriteOptions.of(request), _spec(request, await request.document())
+    request.body_may_expand |= any("&" in text and "*" in text for text in (spec.text, spec.original))
+    reading = await _read(request, spec.text, spec.namespace, definitions)
+    planner: plans.Planner
+    if spec.mode == "Edit":
+        original = await _read(request, spec.original, spec.namespace, definitions)
+        if len(original.manifests) != 1 or _has_errors(original.problems):
+            raise _invalid(request, "spec.original", "required: the one object as it was before the edit")
+        _require_same_object(reading, original.manifests[0])
+        planner = partial(plans.edit, original=original.manifests[0], now=clock.wall(), force=spec.force)
+    else:
+        plan = plans.create if spec.mode == "Create" else plans.apply
+        planner = partial(plan, now=clock.wall(), force=spec.force)
+    transaction = Transaction(request, planner)
+    await transaction.run(reading.manifests, dry_run=options.dry_run or _has_errors(reading.problems))
+    problems = sorted(
+        dict.fromkeys([*reading.problems, *transaction.problems]),
+        key=lambda each: (each.severity == WARNING, each.line),
+    )
+    if _has_errors(problems) and not options.dry_run:
+        faults = [each.fault() for each in problems if each.severity != WARNING]
+        raise invalid(request.resource.group, request.resource.kind, "", faults)
+    if not options.dry_run:
+        request.warnings += (each.fault().message for each in problems)
+    status = {
+        "objects": transaction.results,
+        "problems": [each.document() for each in problems[:_MAX_PROBLEMS]],
+        "moreProblems": len(problems[_MAX_PROBLEMS:]),
+    }
+    kind = {"kind": request.resource.kind, "apiVersion": request.resource.api_version}
+    return respond(request, {**kind, "metadata": {}, "status": status}, 201)
+
+
+def _spec(request: ApiRequest, document: dict[str, Any]) -> _Spec:
+    require_type(document, request.resource.kind, request.resource.api_version)
+    for name in field_of(document, "spec", dict) or ():
+        if name not in _SPEC_FIELDS:
+            raise _invalid(request, f"spec.{name[:100]}", f"unknown field{suggestion(name, _SPEC_FIELDS)}")
+    spec = _Spec(
+        text=field_of(document, "spec.text", str) or "",
+        namespace=field_of(document, "spec.namespace", str) or "default",
+        mode=field_of(document, "spec.mode", str) or "Apply",
+        original=field_of(document, "spec.original", str) or "",
+        force=field_of(document, "spec.force", bool) or False,
+    )
+    if spec.mode not in _MODES:
+        raise _invalid(request, "spec.mode", f"unsupported value: there are {', '.join(_MODES)}")
+    if spec.original and spec.mode != "Edit":
+        raise _invalid(request, "spec.original", "forbidden: it is only for the mode Edit")
+    if any(len(text.encode()) > MAX_TEXT_BYTES for text in (spec.text, spec.original)):
+        message = "the text is larger than 1 MiB; `howbectl apply -f` takes larger files"
+        raise StatusError(413, "RequestEntityTooLarge", message)
+    return spec
+
+
+async def _read(request: ApiRequest, text: str, namespace: str, definitions: Definitions) -> Reading:
+    reading = await request.compute(lambda: read(text, namespace, ()))
+    if not reading.may_have_custom_kinds:
+        return reading
+    await definitions.refresh()
+    served = [each.stored for each in definitions.last_known() if each.stored is not None]
+    kinds = [*await request.compute(reading.defined_kinds), *served]
+    return await request.compute(lambda: read(text, namespace, kinds))
+
+
+def _require_same_object(reading: Reading, original: Manifest) -> None:
+    for other in [each for each in reading.manifests if each.identity != original.identity]:
+        reading.manifests.remove(other)
+        message = f"this must remain {original.title}: an edit cannot change kind, name or namespace"
+        reading.problems.append(other.problem(ERROR, "", message, at="metadata.name"))
+
+
+def _has_errors(problems: list[Problem]) -> bool:
+    return any(each.severity != WARNING for each in problems)
+
+
+def _invalid(request: ApiRequest, path: str, message: str) -> StatusError:
+    return invalid(request.resource.group, request.resource.kind, "", [FieldFault(path, message)])

@@ -1,0 +1,88 @@
+"""What is wrong with a text of manifests, and on which line. Pure."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any, NamedTuple
+
+from h9s.api.manifests.source_positions import MarkedDict, location
+from h9s.errors import FieldFault
+
+ERROR = "Error"
+#: Somebody else has written the field. `force` overrules that.
+CONFLICT = "Conflict"
+WARNING = "Warning"
+
+_MAX_LENGTH = 1000
+_LINE = re.compile(r"line ([0-9]+): (.*)", re.DOTALL)
+_ITEM = re.compile(r"\[([^]]*)]")
+
+
+class Problem(NamedTuple):
+    """`line` is from 1, or 0 if it is not known. `path` names the field, if it is about one."""
+
+    severity: str
+    line: int
+    path: str
+    message: str
+
+    @classmethod
+    def of_text(cls, severity: str, text: str) -> Problem:
+        """From a message of the manifests' reader, which may begin with its line."""
+        found = _LINE.fullmatch(text)
+        return cls(severity, int(found[1]), "", found[2]) if found else cls(severity, 0, "", text)
+
+    def document(self) -> dict[str, Any]:
+        """Its fields that have a value."""
+        fields = self._replace(path=_sendable(self.path), message=_sendable(self.message))._asdict()
+        return {name: value for name, value in fields.items() if value}
+
+    def fault(self) -> FieldFault:
+        """As a fault of the Submission."""
+        text = location("", self.line) + str(FieldFault(self.path, self.message))
+        return FieldFault("spec.text", _sendable(text))
+
+
+def _sendable(text: str) -> str:
+    """A message may quote a long value, or half of a surrogate pair."""
+    return text[:_MAX_LENGTH].encode(errors="replace").decode()
+
+
+def line_of(document: Any, path: str) -> int:
+    """The line of a field, or of the nearest one above it that is written; 0 if the text has no lines.
+
+    Items of lists may be named as `ports[0]`, `containers[web]` or `containers[name="web"]`.
+    """
+    line, value, rest = getattr(document, "line", 0), document, path.removeprefix(".")
+    while rest:
+        if isinstance(value, MarkedDict) and (step := _key_at(value, rest)):
+            key, rest = step
+            line, value = value.marks[key].line if key in value.marks else line, value[key]
+        elif isinstance(value, list) and (item := _ITEM.match(rest)):
+            value, rest = _item(value, item[1]), rest[item.end() :]
+            line = getattr(value, "line", line)
+        else:
+            break
+        rest = rest.removeprefix(".")
+    return int(line)
+
+
+def _key_at(mapping: dict[str, Any], path: str) -> tuple[str, str] | None:
+    """The key that a path begins with, and the rest. Keys such as those of labels have dots."""
+    for key in sorted(mapping, key=len, reverse=True):
+        for spelling in (f"[{key}]", key):
+            if spelling and path.startswith(spelling) and path[len(spelling) :][:1] in ("", ".", "["):
+                return key, path[len(spelling) :]
+    return None
+
+
+def _item(items: list[Any], selector: str) -> Any:
+    if re.fullmatch(r"[0-9]{1,9}", selector):
+        return items[int(selector)] if int(selector) < len(items) else None
+    name, is_keyed, wanted = selector.partition(",")[0].partition("=")
+    if not is_keyed:
+        name, wanted = "name", json.dumps(selector)
+    return next(
+        (each for each in items if isinstance(each, dict) and json.dumps(each.get(name)) == wanted), None
+    )

@@ -1,0 +1,136 @@
+"""Reads a text of manifests as howbectl does, but goes on after a wrong object. Pure."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from h9s._pb.extensions_pb2 import CustomResourceDefinition
+from h9s.api.custom_kinds import kind_of_definition
+from h9s.api.custom_resources import definitions, versions
+from h9s.api.custom_resources.schema_validation import schema_faults
+from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_of
+from h9s.api.manifests import codec, yaml_text
+from h9s.api.validation.definitions import spec_faults
+from h9s.errors import InvalidError
+from h9s.gateway.bodies import MAX_BODY_BYTES
+from h9s.gateway.own_api.submissions.problems import ERROR, WARNING, Problem, line_of
+
+#: As many as a transaction has operations.
+MAX_OBJECTS = 1000
+
+
+@dataclass(frozen=True)
+class Manifest:
+    """One object. `document` is what to apply; `written` is as the text has it, with its lines."""
+
+    kind: Kind
+    message: ApiObject
+    document: dict[str, Any]
+    written: dict[str, Any]
+
+    @property
+    def identity(self) -> tuple[str, str, str]:
+        """Resource, namespace and name."""
+        return self.kind.resource, self.message.metadata.namespace, self.message.metadata.name
+
+    @property
+    def title(self) -> str:
+        """`Deployment "web"`."""
+        return f'{self.kind.kind} "{self.message.metadata.name}"'
+
+    def problem(self, severity: str, path: str, message: str, *, at: str = "") -> Problem:
+        """On the line of `at`, or else of `path`."""
+        return Problem(severity, line_of(self.written, at or path), path.removeprefix("."), message)
+
+
+@dataclass
+class Reading:
+    """The objects of a text that could be read, and why the others could not."""
+
+    manifests: list[Manifest] = field(default_factory=list)
+    problems: list[Problem] = field(default_factory=list)
+    may_have_custom_kinds: bool = False
+
+    def defined_kinds(self) -> list[Kind]:
+        """The kinds of the valid definitions among the manifests, in each version."""
+        kinds: list[Kind | None] = []
+        for manifest in self.manifests:
+            if isinstance(manifest.message, CustomResourceDefinition):
+                definition = copy.deepcopy(manifest.message)
+                definitions.set_defaults(definition)
+                if not list(spec_faults(definition)) and not schema_faults(definition.SerializeToString()):
+                    kind = kind_of_definition(definition)
+                    kinds += (versions.served_kind(kind, each.name) for each in definition.spec.versions)
+        return [kind for kind in kinds if kind is not None]
+
+
+def read(text: str, namespace: str, custom: Sequence[Kind]) -> Reading:
+    """`namespace` is for objects that name none. Of equal `custom` kinds, the first counts."""
+    reading, unknown = Reading(), list[codec.UnknownKind]()
+    try:
+        documents = _documents(text.removeprefix("\ufeff"))
+    except InvalidError as error:
+        return Reading(problems=[Problem.of_text(ERROR, error.message)])
+    objects, faults = codec.read_documents(documents, unknown=unknown, custom=custom)
+    if len(objects) > MAX_OBJECTS:
+        message = f"there are more than {MAX_OBJECTS} objects; `howbectl apply -f` takes more"
+        return Reading(problems=[Problem(ERROR, 0, "", message)])
+    reading.problems += (Problem(ERROR, each.line, each.path, each.message) for each in faults)
+    for each in unknown:
+        reading.problems.append(Problem.of_text(ERROR, each.place + _unknown_kind(each, custom)))
+        reading.may_have_custom_kinds |= is_custom_group(each.api_version.rpartition("/")[0])
+    by_name = {(kind.api_version, kind.kind): kind for kind in reversed(custom)}
+    seen = set()
+    for loaded in objects:
+        reading.problems += (Problem.of_text(WARNING, each) for each in loaded.warnings)
+        manifest = _manifest(loaded, namespace, by_name)
+        if not manifest.message.metadata.name:
+            message = "required: apply finds an object by its name"
+            reading.problems.append(manifest.problem(ERROR, "metadata.name", message))
+        elif manifest.identity in seen:
+            message = f"{manifest.title} is given twice"
+            reading.problems.append(manifest.problem(ERROR, "", message, at="metadata.name"))
+        else:
+            seen.add(manifest.identity)
+            reading.manifests.append(manifest)
+    if not objects and not reading.problems:
+        reading.problems.append(Problem(ERROR, 0, "", "there are no objects in this text"))
+    return reading
+
+
+def _documents(text: str) -> list[Any]:
+    # The limit is for each document, and all of them together must keep it.
+    limit = MAX_BODY_BYTES // (1 + sum(line.startswith("---") for line in text.splitlines()))
+    documents = list(yaml_text.documents(text, max_alias_bytes=limit))
+    if not text.lstrip().startswith("{"):
+        return documents
+    # JSON is read without its lines. Read as YAML it has them, and nearly always the same values.
+    try:
+        with_lines = list(yaml_text.documents(f"--- {text}", max_alias_bytes=limit))
+    except InvalidError:
+        return documents
+    return with_lines if with_lines == documents else documents
+
+
+def _unknown_kind(unknown: codec.UnknownKind, custom: Sequence[Kind]) -> str:
+    named = (unknown.api_version.rpartition("/")[0], unknown.kind)
+    if others := sorted({repr(kind.api_version) for kind in custom if (kind.group, kind.kind) == named}):
+        return f"{unknown.api_version!r} has no kind {unknown.kind}: write {' or '.join(others)}"
+    return f"h9s has no kind {unknown.title}"
+
+
+def _manifest(loaded: codec.Loaded, namespace: str, custom: dict[tuple[str, str], Kind]) -> Manifest:
+    message = loaded.message
+    custom_kind = custom.get((kind_of(message).api_version, kind_of(message).kind))
+    kind = custom_kind or kind_of(message)
+    document = codec.with_explicit_zeros(codec.to_dict(message), loaded.written)
+    metadata = document.setdefault("metadata", {})
+    if kind.namespaced:
+        metadata["namespace"] = message.metadata.namespace = message.metadata.namespace or namespace
+    elif custom_kind:
+        message.metadata.namespace = ""
+        metadata.pop("namespace", None)
+    return Manifest(kind, message, document, loaded.written)

@@ -1,0 +1,161 @@
+"""Reads the objects that manifests name, and commits their plans in one transaction."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from h9s._pb import api_pb2
+from h9s.api.kinds import ApiObject
+from h9s.api.manifests.unsupported_fields import WHOLE_KIND
+from h9s.api.objects import from_object
+from h9s.client import operations
+from h9s.client.served_objects import as_served, get_object
+from h9s.errors import (
+    AdmissionError,
+    AlreadyExistsError,
+    ConflictError,
+    ForbiddenError,
+    H9sError,
+    InvalidError,
+    NotFoundError,
+    RefusedError,
+    TooLargeError,
+)
+from h9s.gateway.own_api.history.documents import changed_fields
+from h9s.gateway.own_api.submissions.plans import Planner
+from h9s.gateway.own_api.submissions.problems import ERROR, WARNING, Problem, line_of
+from h9s.gateway.own_api.submissions.reading import Manifest
+from h9s.gateway.request import ApiRequest
+
+#: What another writer may have caused.
+_RACES = (AlreadyExistsError, ConflictError, NotFoundError)
+#: What the text is to blame for. Other errors fail the request.
+_REFUSALS = (*_RACES, AdmissionError, ForbiddenError, InvalidError, RefusedError, TooLargeError)
+#: A commit tells only of its first refused operation, so each one costs another dry run.
+_MAX_REFUSALS = 10
+_CONCURRENT_READS = 16
+
+
+@dataclass
+class _Step:
+    manifest: Manifest
+    problems: list[Problem]
+    current: ApiObject | None = None
+    #: None: it cannot be written.
+    wanted: ApiObject | None = None
+
+    def refuse(self, error: H9sError) -> None:
+        faults = [(each.path, each.message) for each in getattr(error, "faults", ())]
+        path = "metadata.namespace" if error.message.startswith("namespace ") else ""
+        self.problems += (self.manifest.problem(ERROR, *each) for each in faults or [(path, error.message)])
+        self.wanted = None
+
+    def operation(self) -> api_pb2.Operation:
+        assert self.wanted is not None
+        if self.current is None:
+            return operations.create(self.wanted)
+        self.wanted.metadata.resource_version = self.current.metadata.resource_version
+        operation = operations.update(self.wanted)
+        operation.patch = True
+        return operation
+
+    def result(self) -> dict[str, Any]:
+        manifest, metadata = self.manifest, self.manifest.message.metadata
+        changes = changed_fields(self.current, self.wanted, with_status=False)
+        verb = "created" if self.current is None else "changed" if changes else "unchanged"
+        fields = {
+            "verb": verb,
+            "apiVersion": manifest.kind.api_version,
+            "kind": manifest.kind.kind,
+            "namespace": metadata.namespace,
+            "name": metadata.name,
+            "line": line_of(manifest.written, ""),
+        }
+        return {name: value for name, value in fields.items() if value} | changes
+
+
+class Transaction:
+    """One run. Afterwards `results` has the objects that were not refused, in the order of the text."""
+
+    def __init__(self, request: ApiRequest, planner: Planner) -> None:
+        self._request, self._client, self._planner = request, request.client, planner
+        self._reads = asyncio.Semaphore(_CONCURRENT_READS)
+        self.results: list[dict[str, Any]] = []
+        self.problems: list[Problem] = []
+
+    async def run(self, manifests: Sequence[Manifest], *, dry_run: bool) -> None:
+        """Write all objects, or none if there is a problem other than a warning. Raises H9sError."""
+        steps: list[_Step] = []
+        for outcome in await asyncio.gather(*map(self._plan, manifests), return_exceptions=True):
+            if isinstance(outcome, BaseException):
+                raise outcome
+            steps.append(outcome)
+        if await self._commit(steps, dry_run=dry_run):
+            size = sum(step.current.ByteSize() for step in steps if step.current is not None)
+            accepted = [step for step in steps if step.wanted is not None]
+            self.results = await self._request.compute(
+                lambda: [each.result() for each in accepted], size=size
+            )
+        self.problems += (problem for step in steps for problem in step.problems)
+
+    async def _plan(self, manifest: Manifest) -> _Step:
+        step = _Step(manifest, [])
+        async with self._reads:
+            try:
+                step.current = current = await self._read(manifest)
+                size = current.ByteSize() if current is not None else 0
+                plan = await self._request.compute(lambda: self._planner(manifest, current), size=size)
+                step.wanted, step.problems = plan
+            except _REFUSALS as error:
+                step.refuse(error)
+        return step
+
+    async def _read(self, manifest: Manifest) -> ApiObject | None:
+        _, namespace, name = manifest.identity
+        try:
+            return await get_object(self._client, manifest.kind, name, namespace)
+        except NotFoundError:
+            return None
+
+    async def _commit(self, steps: list[_Step], *, dry_run: bool) -> bool:
+        """Whether all steps were judged. The request's time limit ends the attempts after races."""
+        refusals = 0
+        while refusals < _MAX_REFUSALS:
+            work = [step for step in steps if step.wanted is not None and step.wanted != step.current]
+            if not work:
+                return True
+            work.sort(key=lambda step: operations.creation_order(step.manifest.message))
+            dry_run |= any(each.severity != WARNING for step in steps for each in step.problems)
+            try:
+                answer = await self._client.commit([step.operation() for step in work], dry_run=dry_run)
+            except _REFUSALS as error:
+                if error.operation is None:
+                    self.problems.append(Problem(ERROR, 0, "", error.message))
+                    return False
+                step = work[error.operation]
+                again = await self._plan(step.manifest) if isinstance(error, _RACES) else step
+                if again.current == step.current:
+                    step.refuse(error)
+                    refusals += 1
+                else:
+                    step.current, step.wanted, step.problems = again.current, again.wanted, again.problems
+            else:
+                await self._note(work, answer)
+                return True
+        return False
+
+    async def _note(self, work: list[_Step], answer: api_pb2.CommitResponse) -> None:
+        for warning in answer.warnings:
+            manifest, path, message = work[warning.operation].manifest, warning.path, warning.message
+            if path == WHOLE_KIND:
+                self.problems.append(manifest.problem(WARNING, "", f"{manifest.title} {message}", at=path))
+            else:
+                self.problems.append(
+                    manifest.problem(WARNING, path, f"has no effect: {message}" if path else message)
+                )
+        for step, stored in zip(work, answer.objects, strict=True):
+            if stored.HasField("value") and step.current is not None:
+                (step.wanted,) = await as_served(self._client, step.manifest.kind, [from_object(stored)])
