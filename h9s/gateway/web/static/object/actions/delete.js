@@ -1,0 +1,114 @@
+// Deletes an object, after a confirmation that names what goes with it.
+
+import { may } from "../../cluster/permissions.js";
+import { RESOURCES, apiPath, describeResource } from "../../cluster/resources.js";
+import { memoized } from "../../cluster/state.js";
+import { notice, text } from "../../components/basics.js";
+import { confirmAction } from "../../components/overlays.js";
+import { request } from "../../core/api.js";
+import { query } from "../../core/async.js";
+import { h } from "../../core/dom.js";
+import { count, integer } from "../../core/format.js";
+import { consequencesOf } from "./consequences.js";
+import { controllerOf } from "./target.js";
+
+const SYSTEM_NAMESPACES = ["default", "h9s-system", "kube-system"];
+const MOST_NAMES = 6;
+const DATA = [
+  ["deleted", "error", "The data in ", " is deleted for good."],
+  ["unknown", "warning", "The data in ", " is deleted for good, unless the volume's reclaim policy is Retain."],
+  ["kept", "info", "The data in ", " stays: the volume's reclaim policy is Retain."],
+];
+
+const isDefinition = ({ resource }) => resource.name === "customresourcedefinitions.apiextensions.k8s.io";
+
+export function deletion(target) {
+  const isPermanent = (target.is("Namespace") && SYSTEM_NAMESPACES.includes(target.name)) || target.resource.name === "clusternetworks.h9s.io";
+  if (isPermanent || !target.may("delete")) return null;
+  return { label: "Delete", icon: "trash", isDangerous: true, run: () => ask(target) };
+}
+
+function ask(target) {
+  const consequences = memoized([...RESOURCES.keys()], consequencesOf);
+  const needsName = target.is("Namespace", "Node") || isDefinition(target);
+  let typed = "";
+  const input = () => ({ type: "text", autocapitalize: "off", spellcheck: "false", value: typed, oninput: (event) => (typed = event.target.value) });
+  const body = () => [
+    explanation(target, consequences(target.object)),
+    needsName && h("label", { key: "name", class: "field" }, h("span", null, "Type ", h("code", null, text(target.name)), " to confirm"), h("input", input())),
+  ];
+  async function action() {
+    const answer = await target.delete();
+    return `${answer.metadata?.deletionTimestamp ? "Deleting" : "Deleted"} ${target.title}`;
+  }
+  const isReady = () => !needsName || typed.trim() === target.name;
+  confirmAction({ title: `Delete ${target.title}?`, label: "Delete", danger: true, body, action, isReady });
+}
+
+function explanation(target, { deleted, unseen, data, staying, users, creator }) {
+  const dataNotice = ([fate, level, before, after]) => {
+    const claims = data.filter((each) => each.fate === fate).map((each) => each.claim);
+    return claims.length > 0 && notice(level, before, names(claims), after);
+  };
+  const parts = [
+    DATA.map(dataNotice),
+    group("Deleted with it", deleted),
+    isDefinition(target) && h(DefinedObjects, { definition: target.object }),
+    group("Still used by", users),
+    group("Not deleted", staying),
+    creator && notice("info", `${creator.kind} `, text(creator.metadata.name), " will create a new one."),
+    unseen.length > 0 && notice("warning", `You may not see all that goes with it: ${unseen.map(plural).join(", ")}.`),
+    remarks(target, users).map((each) => h("p", { class: "muted" }, text(each))),
+  ].flat();
+  const nothing = "The page knows of nothing that goes with it.";
+  return h("div", { class: "stack" }, parts.some(Boolean) ? parts : h("p", null, nothing));
+}
+
+function remarks(target, users) {
+  const { object, name } = target;
+  const finalizers = (object.metadata.finalizers ?? []).filter((each) => !each.startsWith("kubernetes.io/pv"));
+  const isUsed = users.length > 0;
+  return [
+    target.is("Namespace") && "All else in the namespace goes too, such as roles, events and custom objects.",
+    target.is("Node") && "Pods that have a controller start again elsewhere. Data on its disk stays there. If its howbelet still runs, the node registers again.",
+    target.is("Pod") && !controllerOf(object) && "It has no controller, so nothing will replace it.",
+    target.is("Pod") && object.spec.volumes?.some((each) => each.emptyDir) && "The files in its emptyDir volumes are lost.",
+    target.is("ReplicaSet") && controllerOf(object) && object.spec.replicas === 0 && "Its revision can no longer be rolled back to.",
+    target.is("PersistentVolumeClaim") && isUsed && "It stays until no pod uses it.",
+    target.is("PersistentVolume") && isUsed && "It stays until its claim is deleted.",
+    target.is("PersistentVolume") && (object.spec.persistentVolumeReclaimPolicy === "Delete" ? "Its data is deleted for good." : "Its data stays on the node's disk, without a volume that leads to it."),
+    target.is("ConfigMap", "Secret") && isUsed && "These pods keep running, but a container that needs it cannot start again.",
+    target.is("Service") && "Its name and its address stop leading to pods. The pods keep running.",
+    ((target.is("ServiceAccount") && name === "default") || (target.is("ConfigMap") && name === "kube-root-ca.crt")) && "The cluster will create a new one.",
+    finalizers.length > 0 && `It stays until these finalizers are removed: ${finalizers.join(", ")}.`,
+  ].filter(Boolean);
+}
+
+const plural = (kind) => (kind.endsWith("s") ? `${kind}es` : `${kind.replace(/y$/, "ie")}s`);
+
+/** The first names, with commas. */
+function names(objects, total = objects.length) {
+  const first = objects.map((each) => each.metadata.name).sort().slice(0, MOST_NAMES);
+  return [first.map((name, index) => [index > 0 && ", ", text(name)]), total > first.length && ` and ${integer(total - first.length)} more`];
+}
+
+const section = (title, rows) => h("section", { class: "actions-group", "aria-label": title }, h("h3", null, title), h("dl", null, rows));
+const row = (term, content) => h("div", { key: term }, h("dt", null, text(term)), h("dd", null, content));
+
+function group(title, objects) {
+  const kinds = [...Map.groupBy(objects, (each) => each.kind)];
+  return kinds.length > 0 && section(title, kinds.map(([kind, own]) => row(count(own.length, kind, plural(kind)), names(own))));
+}
+
+/** The objects of a CustomResourceDefinition's kind, which the page does not follow. */
+function DefinedObjects({ definition: { spec } }, signal) {
+  const version = spec.versions.find((each) => each.served);
+  const resource = describeResource(`${spec.group}/${version?.name}`, spec.names.kind, spec.names.plural, spec.scope === "Namespaced");
+  let listing = null;
+  return () => {
+    if (version && may("list", resource)) listing ??= query(() => request(apiPath(resource), { query: { limit: 100 }, signal }), signal);
+    const { items, metadata } = listing?.value ?? {};
+    const known = items?.length ? [names(items, items.length + (metadata.remainingItemCount ?? 0))] : "There are none now.";
+    return section("Deleted with it", row(`Every ${resource.kind}`, items ? known : "In all namespaces."));
+  };
+}

@@ -1,0 +1,84 @@
+// Returns a workload to the pod template of an earlier revision, as `howbectl rollout undo` does.
+
+import { may } from "../../cluster/permissions.js";
+import { RESOURCES, apiPath, describeResource } from "../../cluster/resources.js";
+import { age, errorState, loadingState, notice, text } from "../../components/basics.js";
+import { confirmAction } from "../../components/overlays.js";
+import { request } from "../../core/api.js";
+import { query } from "../../core/async.js";
+import { h } from "../../core/dom.js";
+import { controllerOf } from "./target.js";
+import { ROLLED_OUT, pausedNotice, rolloutEffect } from "./workloads.js";
+
+const CONTROLLER_REVISIONS = describeResource("apps/v1", "ControllerRevision", "controllerrevisions");
+const CHANGE_CAUSE = "kubernetes.io/change-cause";
+// The next apply takes over what this manager has written, so a manifest stays the whole truth.
+const FIELD_MANAGER = "howbectl-rollout-undo";
+
+export function rollBack(target) {
+  if (!target.is(...ROLLED_OUT) || !target.may("patch")) return null;
+  const keepers = target.is("Deployment") ? RESOURCES.get("ReplicaSet") : CONTROLLER_REVISIONS;
+  if (!may("list", keepers, { namespace: target.object.metadata.namespace })) return null;
+  return { label: "Roll back", icon: "undo", run: () => askRevision(target, keepers) };
+}
+
+/** The newest first. */
+async function loadRevisions({ metadata, spec }, keepers) {
+  const labelSelector = Object.entries(spec.selector.matchLabels ?? {}).map((pair) => pair.join("=")).join(",");
+  const { items } = await request(apiPath(keepers, metadata.namespace), { query: { labelSelector } });
+  const own = items.filter((each) => controllerOf(each)?.uid === metadata.uid).map(revisionOf);
+  return own.filter((each) => each.number > 0).sort((a, b) => b.number - a.number);
+}
+
+function revisionOf({ metadata, revision, data, spec }) {
+  const template = structuredClone((data?.spec ?? spec).template);
+  if (!data) delete template.metadata?.labels?.["pod-template-hash"];
+  const number = revision ?? Number(metadata.annotations?.["deployment.kubernetes.io/revision"]);
+  return { number, template, cause: metadata.annotations?.[CHANGE_CAUSE], time: metadata.creationTimestamp };
+}
+
+function askRevision(target, keepers) {
+  const revisions = query(() => loadRevisions(target.object, keepers));
+  let picked = null;
+  const chosen = () => picked ?? revisions.value?.[1];
+
+  function option(revision, index) {
+    const { number, template, cause, time } = revision;
+    const input = { type: "radio", name: "revision", checked: revision === chosen(), disabled: index === 0 };
+    const restartedAt = template.metadata?.annotations?.["kubectl.kubernetes.io/restartedAt"];
+    const isRestart = restartedAt && restartedAt !== revisions.value[index + 1]?.template.metadata?.annotations?.["kubectl.kubernetes.io/restartedAt"];
+    return h(
+      "label",
+      { key: number },
+      h("input", { ...input, onchange: () => (picked = revision), ref: (made) => input.checked && made.focus() }),
+      h(
+        "span",
+        null,
+        h("span", { class: "row" }, h("span", { class: "strong" }, `Revision ${number}`), index === 0 && h("span", { class: "chip" }, "Current")),
+        template.spec.containers.map((each) => h("code", null, text(each.image))),
+        (cause || isRestart) && h("span", { class: "muted small" }, text(cause ?? "After a restart")),
+      ),
+      h("span", { class: "muted small" }, age(time, " ago")),
+    );
+  }
+
+  function body() {
+    if (target.object.spec.paused) return pausedNotice();
+    if (!revisions.value) return revisions.error ? errorState(revisions.error) : loadingState();
+    if (revisions.value.length < 2) return notice("info", "There is no earlier revision to go back to.");
+    return [
+      h("div", { class: "actions-revisions", role: "radiogroup", "aria-label": "Revision" }, revisions.value.map(option)),
+      h("p", { class: "muted" }, "The whole pod template returns, not only the image. ", rolloutEffect(target.object)),
+    ];
+  }
+
+  async function action() {
+    const { number, template, cause } = chosen();
+    const changes = { metadata: { annotations: { [CHANGE_CAUSE]: cause ?? null } }, spec: { template: { ...template, $patch: "replace" } } };
+    await target.patch(changes, { fieldManager: FIELD_MANAGER });
+    return `Rolling ${target.name} back to revision ${number}`;
+  }
+
+  const isReady = () => Boolean(chosen()) && !target.object.spec.paused;
+  confirmAction({ title: `Roll back ${target.title}`, label: "Roll back", body, action, isReady });
+}

@@ -1,0 +1,62 @@
+// The object that actions are about. Its requests name the uid, so they miss a later object of the same name.
+
+import { mayOn } from "../../cluster/permissions.js";
+import { apiPath, resourceOf } from "../../cluster/resources.js";
+import { cluster } from "../../cluster/state.js";
+import { request } from "../../core/api.js";
+
+export const FIELD_MANAGER = "h9s-web";
+
+export const controllerOf = ({ metadata }) => metadata.ownerReferences?.find((owner) => owner.controller);
+
+export const isFinished = (job) =>
+  job.status?.conditions?.some(({ type, status }) => ["Complete", "Failed"].includes(type) && status === "True");
+
+/** The autoscalers that set an object's replicas. */
+export function autoscalersOf({ kind, metadata }) {
+  const aimsAtIt = ({ spec }) => spec.scaleTargetRef.kind === kind && spec.scaleTargetRef.name === metadata.name;
+  return cluster.all("HorizontalPodAutoscaler").filter((each) => each.metadata.namespace === metadata.namespace && aimsAtIt(each));
+}
+
+export class Target {
+  /** `object` is kept up to date while it exists. */
+  constructor(object, resource) {
+    Object.assign(this, { object, resource, name: object.metadata.name });
+  }
+
+  get title() {
+    return `${this.resource.kind} ${this.name}`;
+  }
+
+  /** Whether it is of one of these built-in kinds. */
+  is(...kinds) {
+    return kinds.includes(resourceOf(this.resource)?.kind);
+  }
+
+  may(verb, subresource) {
+    return Boolean(mayOn(verb, this.resource, this.object, subresource));
+  }
+
+  /** A strategic merge patch. */
+  patch(changes, { subresource, fieldManager = FIELD_MANAGER } = {}) {
+    const body = { ...changes, metadata: { ...changes.metadata, uid: this.object.metadata.uid } };
+    const type = "application/strategic-merge-patch+json";
+    return request(this.#path(subresource), { method: "PATCH", query: { fieldManager }, type, body });
+  }
+
+  jsonPatch(operations) {
+    const body = [{ op: "test", path: "/metadata/uid", value: this.object.metadata.uid }, ...operations];
+    const query = { fieldManager: FIELD_MANAGER };
+    return request(this.#path(), { method: "PATCH", query, type: "application/json-patch+json", body });
+  }
+
+  /** With its dependents, as howbectl does it. */
+  delete() {
+    const body = { propagationPolicy: "Background", preconditions: { uid: this.object.metadata.uid } };
+    return request(this.#path(), { method: "DELETE", body });
+  }
+
+  #path(subresource) {
+    return apiPath(this.resource, this.object.metadata.namespace, this.name, subresource);
+  }
+}

@@ -1,0 +1,101 @@
+// The result of a check, beside the editor: the problems, and what happens to each object.
+
+import { objectLink, button, notice, status, text } from "../components/basics.js";
+import { icon } from "../components/icons.js";
+import { h, useStyles } from "../core/dom.js";
+import { capitalized, count, integer } from "../core/format.js";
+import { goToLine, levelOf } from "./editor.js";
+
+await useStyles(new URL("../styles/run.css", import.meta.url));
+
+const MOST_OBJECTS = 100;
+const MOST_FIELDS = 8;
+const LONGEST_VALUE = 120;
+const VERBS = new Map([
+  ["created", { icon: "plus", planned: "Will be created", done: "Created" }],
+  ["changed", { icon: "edit", planned: "Will be changed", done: "Changed" }],
+  ["unchanged", { icon: "minus", planned: "Stays as it is", done: "Unchanged" }],
+]);
+
+/** A few words on the state of a Submission, which screen readers announce. */
+export function verdict({ result, error, isChecking, isWriting }, idle = "") {
+  const counted = (severity) => result.problems.filter((each) => each.severity === severity).length;
+  const worst = result && ["Error", "Conflict", "Warning"].find(counted);
+  let state = { level: "ok", label: "No problems" };
+  if (isWriting || isChecking) state = { level: "busy", label: isWriting ? "Writing" : "Checking" };
+  else if (!result) state = error ? { level: "warning", label: "Not checked" } : { level: "idle", label: idle };
+  else if (worst) state = { level: levelOf({ severity: worst }), label: count(counted(worst), worst.toLowerCase()) };
+  return h("span", { class: "small", role: "status" }, state.label && status(state));
+}
+
+export const failure = ({ error }) => error && notice("error", text(capitalized(error.message)));
+
+export function submitButton(submission, label, onclick) {
+  const isForced = submission.hasConflicts && !submission.hasErrors;
+  const props = { kind: isForced ? "danger" : "primary", "aria-disabled": !submission.isReady, onclick };
+  return button(isForced ? `Overwrite and ${label.toLowerCase()}` : label, { ...props, title: "Ctrl+Enter" });
+}
+
+/** `isDone`: the objects have been written. */
+export function report({ objects, problems, moreProblems }, { isDone = false, isStale = false } = {}) {
+  const hasConflicts = problems.some((each) => each.severity === "Conflict");
+  const advice = "To keep the other value, write it here or leave the field as it was. Or overwrite it with yours.";
+  return h(
+    "div",
+    { class: "run-report", "aria-busy": isStale },
+    problems.length > 0 && h("ul", { "aria-label": "Problems" }, problems.map(problemRow), more(moreProblems, "li")),
+    hasConflicts && h("p", { class: "muted small" }, advice),
+    objects.length > 0 &&
+      h(
+        "ul",
+        { "aria-label": "Objects" },
+        objects.slice(0, MOST_OBJECTS).map((each) => objectRow(each, isDone)),
+        more(objects.length - MOST_OBJECTS, "li"),
+      ),
+  );
+}
+
+const more = (number, tag) => number > 0 && h(tag, { class: "muted small" }, `and ${integer(number)} more`);
+
+function problemRow(problem) {
+  const { severity, line, path, message } = problem;
+  const place = line && h("button", { type: "button", class: "link", onclick: () => goToLine(line) }, `line ${line}`);
+  return h(
+    "li",
+    { class: levelOf(problem) },
+    icon(levelOf(problem)),
+    h(
+      "div",
+      null,
+      h("p", null, text(capitalized(message))),
+      h("p", { class: "muted small" }, severity, line && [" on ", place], path && [" · ", h("code", null, text(path))]),
+    ),
+  );
+}
+
+function objectRow({ verb, apiVersion, kind, namespace, name, fields = [], moreFields = 0 }, isDone) {
+  const words = VERBS.get(verb);
+  const title = isDone ? objectLink({ apiVersion, kind, metadata: { namespace, name } }) : text(name);
+  return h(
+    "li",
+    { class: verb === "unchanged" ? "idle" : "info" },
+    icon(words.icon),
+    h(
+      "div",
+      null,
+      h("p", null, text(kind), " ", h("span", { class: "strong" }, title)),
+      h("p", { class: "muted small" }, isDone ? words.done : words.planned, namespace && [" in ", text(namespace)]),
+      fields.slice(0, MOST_FIELDS).map(fieldRow),
+      more(Math.max(fields.length - MOST_FIELDS, 0) + moreFields, "p"),
+    ),
+  );
+}
+
+function fieldRow({ path, before, after }) {
+  const shown = (tag, sign, value) => {
+    const written = typeof value === "string" && value ? value : JSON.stringify(value);
+    const short = written?.length > LONGEST_VALUE ? `${written.slice(0, LONGEST_VALUE)}…` : written;
+    return written && h(tag, null, sign, text(short));
+  };
+  return h("p", { class: "run-change mono" }, text(path), shown("del", "− ", before), shown("ins", "+ ", after));
+}
