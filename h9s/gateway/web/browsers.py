@@ -13,6 +13,10 @@ from h9s.api.sessions import page_url
 #: TLS extensions that browsers send, but no client library does: both numbers of Chromium's
 #: application_settings, and Firefox's delegated_credential.
 _BROWSER_EXTENSIONS = frozenset({17513, 17613, 34})
+#: For a WebSocket, Chromium sends none of these, and gives up if it is asked for a certificate. It is known
+#: by compress_certificate and session_ticket together with a reserved number (GREASE, RFC 8701).
+_CHROMIUM_EXTENSIONS = frozenset({27, 35})
+_GREASE = frozenset(range(0x0A0A, 0x10000, 0x1010))
 #: The headers of record and handshake, the version and the random bytes.
 _FIXED_BYTES = 5 + 4 + 2 + 32
 _PAGE_REQUEST = re.compile(rb"GET /(ui/?)? HTTP/1\.1\r\n")
@@ -22,7 +26,8 @@ _HOST = re.compile(rb"\r\nHost: ((?:[-.\w]{1,253}|\[[0-9a-f:.]{2,45}\]):[0-9]{1,
 
 def is_browser(client_hello: bytes) -> bool:
     """Whether a TLS connection that begins with these bytes comes from Chromium or Firefox."""
-    return not _BROWSER_EXTENSIONS.isdisjoint(_extensions(client_hello))
+    sent = set(_extensions(client_hello))
+    return bool(sent & _BROWSER_EXTENSIONS or (sent & _GREASE and sent >= _CHROMIUM_EXTENSIONS))
 
 
 def redirect_to_https(request: bytes) -> bytes | None:

@@ -24,6 +24,14 @@ def test_a_browser_is_known_once_its_extension_has_arrived(extension):
     assert [size for size in range(len(hello) + 1) if is_browser(hello[:size])] == [len(hello)]
 
 
+@pytest.mark.parametrize(
+    ("extensions", "expected"),
+    [((0xBABA, 27, 35, 43), True), ((27, 35, 43), False), ((0xBABA, 35, 43), False)],
+)
+def test_a_websocket_of_chromium_is_known_by_three_extensions_together(extensions, expected):
+    assert is_browser(client_hello(dict.fromkeys(extensions, b""))) is expected
+
+
 def test_the_number_of_an_extension_counts_nowhere_else():
     assert not is_browser(client_hello({51: b"\0\x22\0\0" * 8}) + b"\0\x22\0\0")
 
