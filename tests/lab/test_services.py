@@ -118,6 +118,9 @@ async def test_datagrams_of_one_socket_leave_an_endpoint_that_is_gone(
                 pass
     finally:
         await asking.communicate(b"\n")
+    # Process 1 of a container misses a SIGTERM that comes before it has a handler. The new pod would then
+    # stay for its whole grace period, and later tests would wait for it.
+    await await_ready_pods(client, "app=web", 2)
 
 
 async def test_a_client_with_affinity_stays_with_one_pod(
