@@ -64,6 +64,8 @@ class Raft:
             raise bad_request(f"the parameter sampleSeconds must be between 0 and {_MAX_SAMPLE_SECONDS}")
         state = await self._read(request, recent_seconds=max(seconds, SUMMARY_SECONDS))
         items = _named(request, state.replicas(sample_seconds=seconds))
+        for item in items:
+            item["spec"]["killable"] = bool(self._kill_command)
         return await send_items(request, items, columns=_REPLICA_COLUMNS, rows=_replica_rows)
 
     async def failovers(self, request: ApiRequest) -> web.StreamResponse:

@@ -93,6 +93,7 @@ async def test_the_leader_is_killed_once_and_another_replica_records_by_whom(thr
             ["r2", "Follower", "1"],
             ["r3", "Follower", "1"],
         ]
+        assert (await https.get(f"{REPLICAS}/r1")).json["spec"]["killable"]
         assert (await https.post(f"{FAILOVERS}?dryRun=All", KILL)).status == 201
         assert (await https.post(FAILOVERS, {"spec": {"kill": "r3"}})).status == 409
         assert not three.killed.exists()
@@ -147,7 +148,8 @@ async def test_nothing_is_killed_without_a_command_that_works_or_a_quorum_to_spa
 
 async def test_every_user_may_look_and_killing_needs_delete_on_replicas(client, gateway):
     async with gateway.https(await create_user(client, "bob")) as bob:
-        assert (await bob.get(f"{REPLICAS}/r1")).json["status"]["role"] == "Leader"
+        replica = (await bob.get(f"{REPLICAS}/r1")).json
+        assert (replica["status"]["role"], replica["spec"]["killable"]) == ("Leader", False)
         refused = await bob.post(FAILOVERS, KILL)
         assert (refused.status, 'cannot delete resource "replicas"' in refused.json["message"]) == (403, True)
         await allow(client, "bob", "delete", "replicas")

@@ -130,11 +130,12 @@ UndoStatus:
 
 Replica:
   metadata: [meta.ObjectMeta, "Its name is the replica's id."]
-  spec: [ReplicaMembership, "How the members list it."]
+  spec: [ReplicaMembership, "Its place in the cluster."]
   status: [ReplicaStatus, "What it says of itself. If it does not answer, only answers and lag are set."]
 ReplicaMembership:
   apiAddress: [string, "Where clients reach it."]
   peerAddress: [string, "Where the other replicas reach it."]
+  killable: [bool, "Whether this gateway lets a Failover kill it while it leads."]
   voter: [bool, "Otherwise it is a learner, which gets the log and counts for no majority."]
 ReplicaStatus:
   answers: [bool, "Whether it has answered the gateway."]

@@ -1,0 +1,32 @@
+// Plots of how long the disks and the commits took.
+
+import { card, emptyState, segmented } from "../components/basics.js";
+import { Chart, MAX_SERIES } from "../components/chart.js";
+import { h } from "../core/dom.js";
+import { SPAN_SECONDS } from "./monitor.js";
+import { milliseconds, nameOf } from "./summary.js";
+
+const STATISTICS = [["meanMs", "Mean"], ["maxMs", "Slowest"]];
+/** Even an idle cluster writes more often: its controllers renew their leases. */
+const GAP_MS = 5000;
+
+/** Props: `title`, `about`, `field` (diskLatency or commitLatency), and `state`, the value of `monitorRaft`. */
+export function Latency() {
+  let statistic = "meanMs";
+  return ({ title, about, field, state }) => {
+    const to = Math.floor((Date.now() + state.skew) / 1000) * 1000;
+    const series = state.replicas.slice(0, MAX_SERIES).map(nameOf).map((label) => ({
+      label,
+      points: [...(state.samples[field].get(label) ?? [])].map(([time, sample]) => [time, sample[statistic]]),
+    }));
+    const isMeasured = state.replicas.some(({ status }) => status[field]);
+    const plot = { label: title, series, from: to - SPAN_SECONDS * 1000, to, format: milliseconds, gap: GAP_MS, least: 1, height: 160 };
+    return card(
+      { title, aside: segmented(`${title} of each second`, STATISTICS, statistic, (chosen) => (statistic = chosen)) },
+      h("p", { class: "small muted raft-about" }, about),
+      isMeasured
+        ? h(Chart, plot)
+        : emptyState({ icon: "events", title: "Not measured", detail: "The apiservers are too old for this: upgrade them." }),
+    );
+  };
+}
