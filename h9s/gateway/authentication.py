@@ -18,7 +18,7 @@ from h9s.gateway.request import split_path
 from h9s.gateway.resources import OWN_RESOURCES, RESOURCES, Resource
 from h9s.gateway.status import StatusError, bad_request, unknown_path
 from h9s.gateway.streams.upgrades import TOKEN_PROTOCOL
-from h9s.pki import ROLE_USER, Identity
+from h9s.pki import ROLE_ADMIN, ROLE_USER, Identity
 
 _CONFIGURATION_PATH, _KEYS_PATH = "/.well-known/openid-configuration", "/openid/v1/jwks"
 #: With these, other systems verify tokens by themselves.
@@ -83,7 +83,8 @@ def needs_check(delegation: Delegation) -> bool:
     Not for the fixed roles; nor for a plain read, whose calls are checked anyway.
     """
     if has_fixed_role(delegation):
-        return False
+        # The handlers of `OWN_RESOURCES` may answer before they make a call, which would refuse a node.
+        return delegation.role != ROLE_ADMIN and not delegation.HasField("request")
     info = delegation.request
     resource = _built_in_resource(info)
     return info.verb not in ("get", "list") or bool(info.subresource) or not (resource and resource.stored)

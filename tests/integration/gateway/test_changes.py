@@ -59,7 +59,7 @@ class Reader:
 
     async def events(self, count):
         """Each as its type, resource and name."""
-        found = []
+        found: list[tuple[str, str, str]] = []
         while len(found) < count:
             line = await self.line()
             assert line["type"] == "CHANGE", line
