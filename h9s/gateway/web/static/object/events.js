@@ -1,5 +1,45 @@
-import { h } from "../core/dom.js";
+// The events of an object and of what it owns.
 
-export default function Part() {
-  return () => h("div");
+import { latestFirst } from "../cluster/health/verdict.js";
+import { resourceOf } from "../cluster/resources.js";
+import { cluster, memoized } from "../cluster/state.js";
+import { matching } from "../cluster/filter.js";
+import { card, emptyState, filterInput, forbiddenState } from "../components/basics.js";
+import { Table } from "../components/table.js";
+import { h } from "../core/dom.js";
+import { route } from "../core/router.js";
+import { eventColumns, eventText } from "../lists/columns.js";
+
+/** The events of an object and of all below it, the latest first. A namespace has those of its content. */
+export const eventsBelow = memoized(["Event", "ReplicaSet", "Job"], (object) => {
+  if (resourceOf(object)?.kind === "Namespace") {
+    return latestFirst(cluster.all("Event").filter((event) => event.metadata.namespace === object.metadata.name));
+  }
+  const below = new Set([object]);
+  for (const owner of below) if (owner.kind !== "Pod") for (const each of cluster.ownedBy(owner)) below.add(each);
+  // An earlier object of the same name had its own.
+  const isOwn = ({ involvedObject: { uid } }, owner) => !uid || !owner.metadata.uid || uid === owner.metadata.uid;
+  return latestFirst([...below].flatMap((each) => cluster.eventsOf(each).filter((event) => isOwn(event, each))));
+});
+
+/** A table of `events`, which says what each is about unless all are about `object`. */
+export function eventsTable(object, events, empty) {
+  const namesObject = events.some(({ involvedObject }) => involvedObject?.kind !== object.kind);
+  const columns = eventColumns(namesObject).filter((column) => column?.title !== "Namespace");
+  return h(Table, { label: "Events", rows: events, columns, empty });
+}
+
+export default function Events() {
+  const found = memoized([], (events, query) => matching(events, query, eventText));
+  return ({ object }) => {
+    if (cluster.isForbidden("Event")) return card({}, forbiddenState("events"));
+    const events = eventsBelow(object);
+    if (!events.length) return card({}, emptyState({ icon: "events", title: "No events", detail: "Nothing has happened lately. Old events are deleted." }));
+    return h(
+      "div",
+      { class: "stack" },
+      h("div", { class: "row list-toolbar" }, filterInput("Filter events")),
+      card({ flush: true }, eventsTable(object, found(events, route.params.q), emptyState({ title: "Nothing matches" }))),
+    );
+  };
 }

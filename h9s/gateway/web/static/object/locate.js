@@ -1,6 +1,7 @@
 // Finds the object that a page's address names: in the stream's cache, or else by asking the API.
 
 import { discover } from "../cluster/discovery.js";
+import { may } from "../cluster/permissions.js";
 import { RESOURCES, apiPath, resourceOf } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import { ApiError, request } from "../core/api.js";
@@ -20,22 +21,21 @@ const LISTS = Object.entries({
 });
 
 /** The address of the page that lists the objects of a resource. */
-export function listHref(resource) {
+export function listHref(resource, params) {
   const [page] = LISTS.find(([, kinds]) => kinds.includes(resourceOf(resource)?.kind)) ?? [];
-  return page ? href(`/${page}`) : href("/resources", { resource: resource.name });
+  return page ? href(`/${page}`, params) : href("/resources", { ...params, resource: resource.name });
 }
 
 /** The list's items, with their kind, at the revision `at` if that is given. Throws ApiError. */
 export async function listObjects(resource, namespace, { at, signal, ...parameters }) {
-  const version = at && { resourceVersion: await resourceVersionOf(at, signal), resourceVersionMatch: "Exact" };
+  const version = at && { resourceVersion: at, resourceVersionMatch: "Exact" };
   const list = await request(apiPath(resource, namespace), { query: { ...parameters, ...version }, signal });
   const items = (list.items ?? []).map((item) => ({ ...item, apiVersion: resource.apiVersion, kind: resource.kind }));
   return { items, isCut: Boolean(list.metadata?.continue) };
 }
 
-async function resourceVersionOf(at) {
-  return at;
-}
+/** Whether the store keeps the objects of a resource of discovery. Others, such as measurements, are computed. */
+export const hasPast = (resource) => resource.verbs.includes("watch");
 
 /** The object with all its fields, or null. It asks for a list, because a browser logs each 404 as an error. */
 export async function fetchObject(resource, { namespace, name }, at, signal) {
@@ -59,22 +59,27 @@ export function queryAtRevision(load, signal, every) {
   };
 }
 
+const forbidden = (resource) => new ApiError(403, `You may not list ${resource.name}.`);
+
 function followed(resource, metadata) {
   return () => {
-    const error = cluster.isForbidden(resource.kind) && new ApiError(403, `You may not list ${resource.name}.`);
+    const error = cluster.isForbidden(resource.kind) && forbidden(resource);
     return { resource, error, object: cluster.get(resource.kind, metadata.namespace, metadata.name) };
   };
 }
 
 function fetched(kind, group, metadata, signal) {
-  let resource;
-  const load = async (at, stop) => {
-    resource ??= (await discover(stop)).find((each) => each.kind === kind && each.group === group && each.verbs.includes("list"));
-    return resource && fetchObject(resource, metadata, at, stop);
-  };
-  const state = queryAtRevision(load, signal, POLL_MS);
+  const isWanted = (each) => each.kind === kind && each.group === group && each.verbs.includes("list");
+  let resource = null;
+  // A kind may be defined later, and a gateway that does not answer may come back.
+  const discovery = query(async (stop) => (resource ??= (await discover(stop)).find(isWanted)), signal, { every: POLL_MS });
+  const listed = queryAtRevision((at, stop) => fetchObject(resource, metadata, at, stop), signal, POLL_MS);
   return () => {
-    const { value, error, isLoading } = state();
+    if (!resource) return discovery;
+    if (cluster.isPast && !hasPast(resource)) return { resource, error: new ApiError(0, "Objects of this kind have no past.") };
+    const isAllowed = may("list", resource, metadata);
+    if (!isAllowed) return { resource, isLoading: isAllowed === undefined, error: isAllowed === false && forbidden(resource) };
+    const { value, error, isLoading } = listed();
     return { resource, error, isLoading, object: value };
   };
 }

@@ -42,11 +42,21 @@ export const secondsSince = (time) => (cluster.now() - Date.parse(time)) / 1000;
 export const eventTime = (event) =>
   event.series?.lastObservedTime ?? event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp;
 
-/** Events, the latest first. Within one second, the store's order decides. */
+const orders = new WeakMap();
+
+function orderOf(event) {
+  if (!orders.has(event)) {
+    // An event's name ends with the microsecond at which it was first seen.
+    const { name } = event.metadata;
+    orders.set(event, { event, time: Date.parse(eventTime(event)), suffix: name.slice(name.lastIndexOf(".")) });
+  }
+  return orders.get(event);
+}
+
+/** Events, the latest first. */
 export function latestFirst(events) {
-  const keyed = events.map((event) => [Date.parse(eventTime(event)), Number(event.metadata.resourceVersion), event]);
-  const byName = (one, other) => (one.metadata.name < other.metadata.name ? 1 : -1);
-  return keyed.sort((a, b) => b[0] - a[0] || b[1] - a[1] || byName(a[2], b[2])).map((each) => each[2]);
+  const byTime = (one, other) => other.time - one.time || (one.suffix < other.suffix ? 1 : -1);
+  return events.map(orderOf).sort(byTime).map((each) => each.event);
 }
 
 /** The latest event of this very object that passes `test`. */

@@ -1,0 +1,110 @@
+// The columns and cells that tables of objects share.
+
+import { healthOf } from "../cluster/health.js";
+import { containersOf } from "../cluster/health/pods.js";
+import { RANKS, eventTime, isUnwell } from "../cluster/health/verdict.js";
+import { podSpecOf, referenceTo, usersOf } from "../cluster/relations.js";
+import { age, objectLink, status, text } from "../components/basics.js";
+import { h, useStyles } from "../core/dom.js";
+import { integer } from "../core/format.js";
+import { route } from "../core/router.js";
+
+await useStyles(new URL("../styles/lists.css", import.meta.url));
+
+export const muted = (...children) => h("span", { class: "muted" }, children);
+export const NONE = muted("–");
+
+/** A link to an object that is known by kind and name. */
+export const linkTo = (kind, name, namespace) => name && objectLink(referenceTo({ kind, name }, namespace));
+
+/** A column of a user's text. */
+export function textColumn(title, value, name = "optional") {
+  const cell = (object) => (value(object) ? h("span", { class: "list-text", title: value(object) }, text(value(object))) : NONE);
+  return { title, class: name, sort: (object) => value(object) ?? "", cell };
+}
+
+export function numberColumn(title, value, name = "optional") {
+  return { title, class: `number ${name}`, sort: value, cell: (object) => (value(object) ? integer(value(object)) : muted(0)) };
+}
+
+function nameCell(object) {
+  const health = healthOf(object);
+  return [objectLink(object), isUnwell(health) && h("p", { class: "list-cause" }, text(health.cause))];
+}
+
+export const NAME = { title: "Name", class: "wide list-name", sort: (object) => object.metadata.name, cell: nameCell };
+export const KIND = textColumn("Kind", (object) => object.kind, "extra muted");
+const NAMESPACE = textColumn("Namespace", (object) => object.metadata.namespace, "optional muted");
+
+/** Left out while the page shows one namespace. */
+export const namespaceColumn = () => !route.params.namespace && NAMESPACE;
+
+export const STATUS = {
+  title: "Status",
+  class: "list-status",
+  sort: (object) => `${RANKS[healthOf(object).level]}${healthOf(object).label}`,
+  cell: (object) => h("span", { title: healthOf(object).cause || null }, status(healthOf(object))),
+};
+
+export const AGE = {
+  title: "Age",
+  class: "number optional muted list-age",
+  sort: (object) => -Date.parse(object.metadata.creationTimestamp) || 0,
+  cell: (object) => age(object.metadata.creationTimestamp),
+};
+
+export const IMAGE = textColumn("Image", (object) => podSpecOf(object)?.containers?.map((each) => each.image).join(", "), "extra muted");
+
+/** Links to the first few objects, and how many more there are. */
+export function someLinks(objects, limit = 3) {
+  const links = objects.slice(0, limit).map((each, index) => [index > 0 && ", ", objectLink(each)]);
+  return [links, objects.length > limit && muted(` and ${integer(objects.length - limit)} more`)];
+}
+
+export const USED_BY = {
+  title: "Used by",
+  class: "wide list-links",
+  sort: (object) => -usersOf(object).length,
+  cell: (object) => (usersOf(object).length ? someLinks(usersOf(object)) : NONE),
+};
+
+export const restartsOf = ({ status: { containerStatuses = [], initContainerStatuses = [] } = {} }) =>
+  [...containerStatuses, ...initContainerStatuses].reduce((sum, each) => sum + (each.restartCount ?? 0), 0);
+
+function readyContainers(pod) {
+  const lasting = containersOf(pod).filter((each) => !each.isInit);
+  return `${lasting.filter((each) => each.status.ready).length}/${lasting.length}`;
+}
+
+export const READY = { title: "Ready", class: "number optional", cell: readyContainers };
+export const RESTARTS = numberColumn("Restarts", restartsOf);
+
+/** The reason of an event, with its type as a shape. */
+export function eventReason(event) {
+  const isWarning = event.type === "Warning";
+  return [isWarning && h("span", { class: "visually-hidden" }, "Warning: "), status({ level: isWarning ? "warning" : "idle", label: event.reason })];
+}
+
+export const eventText = ({ reason, message, involvedObject }) => `${reason} ${message} ${involvedObject?.kind} ${involvedObject?.name}`;
+const eventCount = (event) => event.series?.count ?? event.count ?? 1;
+export const eventSubject = ({ involvedObject = {} }) => referenceTo(involvedObject, involvedObject.namespace);
+
+/** The columns of events. `namesObject`: they are about several objects. */
+export function eventColumns(namesObject) {
+  const about = (event) => {
+    const subject = eventSubject(event);
+    return h("p", { class: "list-about" }, muted(text(subject.kind), " "), subject.metadata.name && objectLink(subject));
+  };
+  const message = (event) => [
+    h("p", { class: "list-narrow" }, eventReason(event)),
+    namesObject && about(event),
+    h("p", { class: namesObject ? "list-cause" : null }, text(event.message)),
+  ];
+  return [
+    { title: "Reason", class: "optional list-reason", sort: (event) => event.reason ?? "", cell: eventReason },
+    { title: "Message", class: "wide list-message", cell: message },
+    namesObject && namespaceColumn() && textColumn("Namespace", (event) => event.involvedObject?.namespace, "extra muted"),
+    numberColumn("Times", eventCount, "optional muted"),
+    { title: "Last", class: "number muted list-age", sort: (event) => -Date.parse(eventTime(event)), cell: (event) => age(eventTime(event)) },
+  ];
+}

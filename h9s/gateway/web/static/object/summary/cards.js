@@ -1,0 +1,85 @@
+// The cards of a summary that belong to one kind or a few.
+
+import { healthOf } from "../../cluster/health.js";
+import { hasEnded } from "../../cluster/health/pods.js";
+import { isUnwell } from "../../cluster/health/verdict.js";
+import { rolloutOf } from "../../cluster/health/workloads.js";
+import { contentOf, isManaged, usersOf } from "../../cluster/relations.js";
+import { RESOURCES } from "../../cluster/resources.js";
+import { cluster } from "../../cluster/state.js";
+import { card, emptyState, forbiddenState, meter, text } from "../../components/basics.js";
+import { Table } from "../../components/table.js";
+import { h } from "../../core/dom.js";
+import { bytes, cores, integer, parseQuantity } from "../../core/format.js";
+import { AGE, NAME, RESTARTS, STATUS, numberColumn, someLinks, textColumn } from "../../lists/columns.js";
+import { bar, rolloutBar } from "../../lists/progress.js";
+import { listHref } from "../locate.js";
+
+const KIND = textColumn("Kind", (object) => object.kind, "optional muted");
+const byName = (one, other) => (one.metadata.name < other.metadata.name ? -1 : 1);
+
+function figures(pairs) {
+  const figure = ([label, value]) => h("div", { key: label }, h("dt", null, label), h("dd", null, integer(value)));
+  return h("dl", { class: "summary-figures" }, pairs.filter(Boolean).map(figure));
+}
+
+export function rollout(workload) {
+  const { wanted, ready, updated, old } = rolloutOf(workload);
+  const pairs = [["Wanted", wanted], ["Ready", ready], [old ? "New version" : "Up to date", updated], old > 0 && ["Old version", old]];
+  return card({ title: "Pods" }, figures(pairs), rolloutBar(workload));
+}
+
+export function completions({ spec, status: { succeeded = 0, active = 0, failed = 0 } = {} }) {
+  const wanted = spec.completions ?? 1;
+  const pairs = [["Wanted", wanted], ["Succeeded", succeeded], ["Running", active], ["Failed", failed]];
+  return card({ title: "Pods" }, figures(pairs), bar([["done", succeeded], ["begun", active]], wanted));
+}
+
+function gauges(title, rows) {
+  const gauge = ([label, fraction, figure]) =>
+    h("li", { key: label }, h("p", { class: "row between" }, text(label), h("span", { class: "muted number" }, figure)), meter(fraction, label, fraction >= 0.9 && "warning"));
+  return card({ title }, h("ul", { class: "summary-gauges" }, rows.map(gauge)));
+}
+
+export function quota({ spec, status }) {
+  const row = ([name, limit]) => [name, parseQuantity(status?.used?.[name]) / (parseQuantity(limit) || 1), `${status?.used?.[name] ?? 0} of ${limit}`];
+  return gauges("Used", Object.entries(spec?.hard ?? {}).map(row));
+}
+
+export function requests(node) {
+  if (cluster.isForbidden("Pod")) return null;
+  const pods = cluster.podsOn(node.metadata.name).filter((pod) => !hasEnded(pod));
+  const sum = (name) => pods.flatMap((pod) => pod.spec.containers).reduce((total, each) => total + parseQuantity(each.resources?.requests?.[name]), 0);
+  const row = (label, name, used, format) => {
+    const offered = parseQuantity(node.status?.allocatable?.[name]);
+    return [label, offered && used / offered, `${format(used)} of ${format(offered)}`];
+  };
+  return gauges("Requested by its pods", [row("Cpu", "cpu", sum("cpu"), cores), row("Memory", "memory", sum("memory"), bytes), row("Pods", "pods", pods.length, integer)]);
+}
+
+export function podsOnNode(node) {
+  const rows = cluster.podsOn(node.metadata.name).sort((one, other) => isUnwell(healthOf(other)) - isUnwell(healthOf(one)) || byName(one, other));
+  const columns = [NAME, textColumn("Namespace", (pod) => pod.metadata.namespace, "optional muted"), STATUS, RESTARTS, AGE];
+  const empty = cluster.isForbidden("Pod") ? forbiddenState("pods") : emptyState({ icon: "pods", title: "No pod runs here" });
+  return card({ title: "Pods", flush: true }, h(Table, { label: "Pods", rows, columns, empty, pageSize: 15 }));
+}
+
+export function users(object) {
+  const empty = emptyState({ icon: "workloads", title: "Nothing uses it", detail: "No workload or pod that you may see names it." });
+  return card({ title: "Used by", flush: true }, h(Table, { label: "Used by", rows: usersOf(object), columns: [NAME, KIND, STATUS], empty, pageSize: 10 }));
+}
+
+export function content({ metadata: { name: namespace } }) {
+  const rows = contentOf(namespace);
+  const unwell = rows.flatMap(([, objects]) => objects.filter((each) => !isManaged(each) && isUnwell(healthOf(each))));
+  const columns = [
+    { title: "Kind", class: "wide", cell: ([kind]) => h("a", { href: listHref(RESOURCES.get(kind), { namespace }) }, kind) },
+    { title: "Names", class: "wide optional list-links", cell: ([, objects]) => someLinks(objects) },
+    numberColumn("Number", ([, objects]) => objects.length, ""),
+  ];
+  const empty = emptyState({ title: "It is empty" });
+  return [
+    unwell.length > 0 && card({ title: "Not well", flush: true }, h(Table, { label: "Not well", rows: unwell, columns: [NAME, KIND, STATUS], pageSize: 10 })),
+    card({ title: "Content", flush: true }, h(Table, { label: "Content", rows, columns, rowKey: ([kind]) => kind, empty })),
+  ];
+}
