@@ -16,6 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple, NoReturn
 
+from h9s.api.https_redirect import redirect_to_https
 from h9s.client.gateways import Address
 from h9s.kubeconfig import LOCAL_API_HOST
 from h9s.time_limit import time_limit
@@ -124,7 +125,7 @@ class LocalApi:
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             async with time_limit(self._timings.handshake):
-                answer = await self._first_answer(await _read_client_hello(reader))
+                answer = await self._first_answer(await _read_client_hello(reader, writer))
             self._connections[answer.gateway] |= {writer, answer.writer}
             try:
                 await _forward(reader, writer, answer)
@@ -159,9 +160,12 @@ class LocalApi:
         raise ConnectionError("no gateway answers")
 
 
-async def _read_client_hello(reader: asyncio.StreamReader) -> bytes:
+async def _read_client_hello(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bytes:
     header = await reader.readexactly(_TLS_HEADER_BYTES)
     if header[0] != _TLS_HANDSHAKE:
+        # Not passed on: plain text must not leave this machine.
+        if redirect := redirect_to_https(header + await reader.read(_BUFFER_BYTES)):
+            await _send(writer, redirect)
         raise ConnectionError("the client does not speak TLS")
     return header + await reader.readexactly(int.from_bytes(header[-2:]))
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import socket
 
-from playwright.sync_api import expect
+import pytest
+from playwright.sync_api import Error, expect
 
 from h9s.gateway.web.browsers import is_browser
 from tests.web.links import expect_signed_in, expect_signed_out, new_link
@@ -47,13 +48,24 @@ def test_a_viewer_sees_one_namespace_until_revoked(cluster, api, namespace, open
 
     page.goto("#/services?view=list")
     expect(page.get_by_role("table", name="Services").get_by_role("link")).to_have_text(["own"])
-    page.goto("#/nodes")
-    expect(page.get_by_role("main")).to_contain_text("You may not see")
+    page.goto("#/")
+    expect(page.get_by_role("main")).to_contain_text("You may not see nodes")
     check_accessibility(page)
 
     console.allow("status of 401")
     api.request("DELETE", f"/apis/h9s.io/v1/users/{user}")
     expect_signed_out(page, "has been revoked")
+
+
+def test_what_a_pod_answers_through_the_gateway_cannot_read_the_token(api, open_page, token, console):
+    # The browser asks for the icon of any document.
+    console.allow("favicon")
+    pods = "/api/v1/namespaces/default/pods"
+    name = api.request("GET", f"{pods}?labelSelector=app=hello")["items"][0]["metadata"]["name"]
+    page = open_page(token, extra_http_headers={"Authorization": f"Bearer {token}"})
+    assert page.goto(f"{pods}/{name}/proxy/").status == 200
+    with pytest.raises(Error, match="SecurityError"):
+        page.evaluate("localStorage.getItem('h9s.token')")
 
 
 def test_a_gateway_recognizes_this_browser_by_its_handshake(open_page, console):

@@ -108,7 +108,8 @@ async def test_of_many_at_once_one_signs_in(client, browser):
 async def test_signing_in_succeeds_if_the_leader_cannot_tell_the_outcome(
     apiserver, client, browser, monkeypatch
 ):
-    code, submit, lost = await new_code(client), apiserver.store.submit, []
+    code, submit = await new_code(client), apiserver.store.submit
+    lost: list[object] = []
 
     def lose_outcome(transaction, on_outcome):
         if lost or not any("/session-" in each.key for each in transaction.mutations):
