@@ -28,6 +28,8 @@ logger = logging.getLogger(__name__)
 
 #: The first byte of every TLS connection.
 _HANDSHAKE_RECORD = b"\x16"
+_RECORD_HEADER_BYTES = 5
+_PEEK_BYTES = 4096
 _BACKLOG = 4096
 #: How many connections are accepted before other work gets a turn. A handshake takes milliseconds.
 _ACCEPT_BATCH = 2
@@ -182,8 +184,7 @@ class TlsAcceptor:
         try:
             with connection:
                 async with time_limit(self._handshake_seconds):
-                    await _readable(connection)
-                first = connection.recv(4096, socket.MSG_PEEK)
+                    first = await _peek(connection)
                 if is_for_apiserver(first):
                     await self._pass_through(connection)
                 elif first.startswith(_HANDSHAKE_RECORD):
@@ -253,6 +254,19 @@ def _disconnect(connection: socket.socket) -> None:
         connection.shutdown(socket.SHUT_RDWR)
     except OSError as error:
         logger.debug("a connection has ended already: %s", error)
+
+
+async def _peek(connection: socket.socket) -> bytes:
+    """The first bytes, which stay unread; of TLS, the first record. A browser's takes two packets."""
+    await _readable(connection)
+    first = connection.recv(_PEEK_BYTES, socket.MSG_PEEK)
+    size = min(_RECORD_HEADER_BYTES + int.from_bytes(first[3:_RECORD_HEADER_BYTES]), _PEEK_BYTES)
+    if not first.startswith(_HANDSHAKE_RECORD) or len(first) >= size:
+        return first
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, size)
+    await _readable(connection)
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
+    return connection.recv(_PEEK_BYTES, socket.MSG_PEEK)
 
 
 async def _refuse_plain_text(connection: socket.socket, request: bytes) -> None:

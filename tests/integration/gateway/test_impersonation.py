@@ -122,6 +122,8 @@ async def test_by_itself_a_gateway_may_call_only_what_it_needs(apiserver):
     assert allowed == {
         # An empty key is invalid. Gateways read only definitions and APIServices.
         "Get",
+        "SignIn",
+        "SignOut",
         "Status",
         "Certificates",
         "RenewCertificate",

@@ -139,6 +139,20 @@ async def test_plain_http_is_told_to_use_https():
     assert "use https://" in status["message"]
 
 
+async def test_a_client_is_judged_by_its_whole_hello_also_if_that_comes_in_parts(monkeypatch):
+    judged: asyncio.Queue[bytes] = asyncio.Queue()
+    monkeypatch.setattr("h9s.gateway.tls.is_browser", judged.put_nowait)
+    hello = b"\x16\x03\x01" + (1800).to_bytes(2) + bytes(1800)
+    async with running(server_of()) as gateway, connected(gateway, tls=False) as (_, writer):
+        writer.write(hello[:1400])
+        # The server takes connections in order, so it has seen the first part when it answers this one.
+        async with connected(gateway, tls=False) as (other_reader, other_writer):
+            other_writer.write(GET + b"\r\n")
+            await read_response(other_reader)
+        writer.write(hello[1400:])
+        assert await judged.get() == hello
+
+
 async def test_slow_headers_time_out_but_watches_and_idle_connections_do_not():
     echo = Echo()
     async with (
