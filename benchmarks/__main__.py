@@ -25,6 +25,7 @@ from benchmarks.scale import ScaleSettings, run_scale
 from benchmarks.services import ServicesSettings, run_services
 from benchmarks.startup import StartupSettings, run_startup
 from benchmarks.store import StoreSettings, run_store
+from benchmarks.web import WebSettings, run_web
 from h9s.command_line import run_command
 from h9s.errors import UsageError
 
@@ -39,9 +40,10 @@ S = TypeVar(
     ScaleSettings,
     CliSettings,
     GatewaySettings,
+    WebSettings,
 )
 
-NAMES = ("store", "growth", "failover", "startup", "idle", "services", "scale", "cli", "gateway")
+NAMES = ("store", "growth", "failover", "startup", "idle", "services", "scale", "cli", "gateway", "web")
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
@@ -51,12 +53,12 @@ NAMES = ("store", "growth", "failover", "startup", "idle", "services", "scale", 
 @click.option(
     "--seconds",
     type=click.FloatRange(min=0.5),
-    help="store, idle, services, scale, gateway: how long each measurement takes.",
+    help="store, idle, services, scale, gateway, web: how long each measurement takes.",
 )
 @click.option(
     "--rounds",
     type=click.IntRange(min=1),
-    help="store, failover, startup, services, cli, gateway: how often.",
+    help="store, failover, startup, services, cli, gateway, web: how often.",
 )
 @click.option(
     "--objects",
@@ -74,13 +76,13 @@ NAMES = ("store", "growth", "failover", "startup", "idle", "services", "scale", 
     "--nodes",
     multiple=True,
     type=click.IntRange(min=1),
-    help="scale: how many simulated nodes; may be given several times, with as many --pods.",
+    help="scale: how many simulated nodes; may be given several times, with as many --pods. web: how many.",
 )
 @click.option(
     "--pods",
     multiple=True,
     type=click.IntRange(min=1),
-    help="scale: how many pods at once on those nodes. gateway: how many in the long list.",
+    help="scale: how many pods at once on those nodes. gateway: how many in the long list. web: how many.",
 )
 @click.option(
     "--soak",
@@ -112,7 +114,8 @@ def main(
     store: writes, reads and watches. growth: the store with 1,000 to 300,000 objects. failover: how long
     writes fail when the leader is killed. startup: many replicas at once, on Docker. scale: many pods at once
     on many simulated nodes. cli: the processor time of howbectl. gateway: the REST API, beside
-    Kubernetes' apiserver if its programs are there.
+    Kubernetes' apiserver if its programs are there. web: the web page in Chromium, also with a large
+    recorded cluster.
 
     In a laboratory of hosts, as root: idle: what h9s takes of an idle machine, one of three servers.
     services: requests through services, and how quickly changes take effect.
@@ -132,6 +135,8 @@ def main(
             "nodes": nodes or None,
             "pods": pods or None,
             "listed_pods": max(pods, default=None),
+            "recorded_nodes": max(nodes, default=None),
+            "recorded_pods": max(pods, default=None),
             "soak_minutes": soak,
         }
         settings, measurement = _choose(benchmark, folder, peer=peer, requested=requested)
@@ -180,6 +185,9 @@ def _choose(
         case "gateway":
             gateway = _changed(GatewaySettings(), requested)
             return gateway, run_gateway(folder, gateway)
+        case "web":
+            web = _changed(WebSettings(), requested)
+            return web, run_web(folder, web)
         case _:
             idle = _changed(IdleSettings(), requested)
             return idle, run_idle(idle)
