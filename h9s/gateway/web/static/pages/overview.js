@@ -97,7 +97,7 @@ function controlPlaneTile(replicas) {
   if (!replicas?.value || replicas.error) return unknown(replicas?.error ? "No answer" : "Loading");
   const states = replicas.value.items.map((each) => ({ name: each.metadata.name, ...each.status }));
   const up = states.filter((each) => each.answers).length;
-  const leader = states.find((each) => each.role === "leader");
+  const [leader] = states.filter((each) => each.role === "Leader").sort((one, other) => other.term - one.term);
   const summary = leader
     ? { level: up === states.length ? "ok" : "warning", label: `${leader.name} leads, term ${leader.term}` }
     : { level: "error", label: "No leader" };
