@@ -13,3 +13,62 @@ def test_the_search_leads_to_an_object_by_keyboard(page):
     page.keyboard.press("Enter")
     expect(page).to_have_title("hello · h9s")
     expect(page.get_by_role("main")).to_be_focused()
+
+
+def test_the_filter_has_a_shortcut_and_stays_in_the_address(page):
+    page.goto("#/services")
+    expect(page.get_by_role("searchbox")).to_be_visible()
+    page.keyboard.press("/")
+    page.keyboard.type("no such thing")
+    expect(page.get_by_text("No Service matches the filter")).to_be_visible()
+    page.reload()
+    expect(page.get_by_role("searchbox")).to_have_value("no such thing")
+
+
+def test_a_phone_reaches_pages_through_the_menu(open_page, token):
+    page = open_page(token, viewport={"width": 360, "height": 700})
+    page.goto("#/no/such/page")
+    expect(page.get_by_text("There is no such page")).to_be_visible()
+    page.get_by_role("button", name="Menu", exact=True).press("Enter")
+    expect(page.get_by_role("link", name="Overview", exact=True)).to_be_focused()
+    page.keyboard.press("Tab")
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("heading", level=1)).to_have_text("Nodes")
+    expect(page.get_by_role("navigation", name="Pages", exact=True)).to_be_hidden()
+
+
+def test_the_chosen_theme_stays(page):
+    page.goto("#/")
+    light = page.evaluate("getComputedStyle(document.body).backgroundColor")
+    page.get_by_role("button", name="Use the dark theme").click()
+    page.reload()
+    expect(page.get_by_role("button", name="Use the light theme")).to_be_visible()
+    expect(page.locator("body")).not_to_have_css("background-color", light)
+
+
+def test_keyed_elements_keep_their_identity_and_the_focus_in_any_order(open_page):
+    page = open_page(None)
+    page.goto("")
+    faults = page.evaluate(
+        """async () => {
+          const { h, mount, redraw } = await import("./core/dom.js?own");
+          const root = document.body.appendChild(document.createElement("div"));
+          const [faults, ended] = [[], []];
+          const Item = ({ id }, signal) => {
+            signal.onabort = () => ended.push(id);
+            return () => h("input", { id });
+          };
+          let order = "abcde";
+          mount(root, () => [...order].map((id) => h(Item, { key: id, id })));
+          const focused = root.querySelector("#c");
+          focused.focus();
+          for (order of ["edcba", "cabde", "abdec", "xcy", "ycax", "c"]) {
+            redraw();
+            await new Promise(requestAnimationFrame);
+            const shown = [...root.children].map((each) => each.id).join("");
+            if (shown !== order || document.activeElement !== focused) faults.push([order, shown]);
+          }
+          return [faults, ended.join("")];
+        }"""
+    )
+    assert faults == [[], "abdeyax"]

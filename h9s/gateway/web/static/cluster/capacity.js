@@ -3,6 +3,7 @@
 import { request } from "../core/api.js";
 import { query } from "../core/async.js";
 import { parseQuantity } from "../core/format.js";
+import { hasEnded } from "./health/pods.js";
 import { cluster } from "./state.js";
 
 const POLL_MS = 10_000;
@@ -14,7 +15,7 @@ const add = (one, other) => ({ cpu: one.cpu + other.cpu, memory: one.memory + ot
 const larger = (one, other) => ({ cpu: Math.max(one.cpu, other.cpu), memory: Math.max(one.memory, other.memory) });
 export const total = (all) => all.reduce(add, NOTHING);
 
-export const hasEnded = (pod) => pod.status?.phase === "Succeeded" || pod.status?.phase === "Failed";
+export { hasEnded };
 
 /** What a pod takes of its node, as the scheduler counts it. */
 export function requestsOf(pod) {

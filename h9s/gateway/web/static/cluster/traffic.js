@@ -2,6 +2,11 @@
 
 import { cluster, memoized } from "./state.js";
 
+/** Whether it is the Service of the cluster's DNS. That has no endpoints: each node's proxy answers. */
+export const isClusterDns = ({ metadata }) => metadata.namespace === "kube-system" && metadata.name === "kube-dns";
+/** Whether the control plane itself keeps this Service. */
+export const isBuiltIn = (service) => isClusterDns(service) || (service.metadata.namespace === "default" && service.metadata.name === "kubernetes");
+
 const known = new WeakMap();
 
 function endpointsIn(slice) {
@@ -24,11 +29,15 @@ function describeEndpoint({ addresses, conditions = {}, nodeName, targetRef }, p
  * proxy, these go to the ready endpoints or, if there are none, to those that terminate but still serve.
  */
 export function endpointsOf(service, port) {
-  const hasPort = (endpoint) => !port || endpoint.ports.some((each) => (each.name ?? "") === (port.name ?? ""));
-  const all = cluster.slicesOf(service).flatMap(endpointsIn).filter(hasPort);
+  const name = (port ?? service.spec.ports?.[0])?.name ?? "";
+  const all = cluster
+    .slicesOf(service)
+    .flatMap(endpointsIn)
+    .map((endpoint) => ({ ...endpoint, port: endpoint.ports.find((each) => (each.name ?? "") === name)?.port }))
+    .filter((endpoint) => !port || endpoint.port);
   // For a moment, two slices may have the same endpoint. The ready one counts.
   const ordered = [...all.filter((each) => !each.isReady), ...all.filter((each) => each.isReady)];
-  const endpoints = [...new Map(ordered.map((each) => [`${each.address} ${each.pod?.name}`, each])).values()];
+  const endpoints = [...new Map(ordered.map((each) => [`${each.address} ${each.port} ${each.pod?.name}`, each])).values()];
   const ready = endpoints.filter((each) => each.isReady);
   const chosen = new Set(ready.length ? ready : endpoints.filter((each) => each.isDraining));
   return endpoints.map((each) => ({ ...each, share: chosen.has(each) ? 1 / chosen.size : 0 }));

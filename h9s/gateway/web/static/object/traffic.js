@@ -2,7 +2,7 @@
 
 import { objectHref } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
-import { endpointsOf, leadsTo, routesOf, routesTo } from "../cluster/traffic.js";
+import { endpointsOf, isClusterDns, leadsTo, routesOf, routesTo } from "../cluster/traffic.js";
 import { card, status, text } from "../components/basics.js";
 import { h, useStyles } from "../core/dom.js";
 import { count, percent } from "../core/format.js";
@@ -39,14 +39,14 @@ function serviceBox(service, port) {
   return box(link(service), text(details.filter(Boolean).join(" · ")), { class: "traffic-box service" });
 }
 
-function endpointBox(endpoint, port, isEven) {
-  const { pod, address, nodeName, share } = endpoint;
-  const number = port && endpoint.ports.find((each) => (each.name ?? "") === (port.name ?? ""))?.port;
+function endpointBox(endpoint, isEven) {
+  const { pod, nodeName, share } = endpoint;
+  const address = endpoint.port ? `${endpoint.address}:${endpoint.port}` : endpoint.address;
   const part = share < 0.01 ? "<1%" : percent(share);
   const label = share ? (isEven ? part : "Serves") : endpoint.isTerminating ? "Terminating" : "Not ready";
   return box(
     [pod ? link({ kind: "Pod", metadata: pod }) : text(address), status({ level: share ? "ok" : "idle", label })],
-    text([number ? `${address}:${number}` : address, nodeName].filter(Boolean).join(" on ")),
+    text([pod ? address : "Not a pod", nodeName].filter(Boolean).join(" on ")),
     { class: ["traffic-box", !share && "unused"] },
   );
 }
@@ -54,16 +54,17 @@ function endpointBox(endpoint, port, isEven) {
 function destinations(service, port) {
   const { spec } = service;
   if (spec.type === "ExternalName") return box(text(spec.externalName), "Outside the cluster");
+  if (isClusterDns(service)) return box("howbe-proxy", "On the client's own node");
   if (cluster.isForbidden("EndpointSlice")) return box("Endpoints", "You may not see them");
   const endpoints = endpointsOf(service, port);
   const selector = Object.entries(spec.selector ?? {}).map((pair) => pair.join("="));
   if (!endpoints.length) return problem("No endpoints", selector.length ? text(`No running pod has ${selector.join(", ")}`) : "There is no selector");
   const isEven = spec.clusterIP !== "None" && spec.internalTrafficPolicy !== "Local";
-  const nameOf = (each) => each.pod?.name ?? each.address;
+  const nameOf = (each) => each.pod?.name ?? `${each.address} ${each.port}`;
   endpoints.sort((one, other) => (nameOf(one) < nameOf(other) ? -1 : 1));
   const rest = endpoints.slice(LIMIT);
   return [
-    endpoints.slice(0, LIMIT).map((each) => endpointBox(each, port, isEven)),
+    endpoints.slice(0, LIMIT).map((each) => endpointBox(each, isEven)),
     rest.length > 0 && box(count(rest.length, "more endpoint"), `${rest.filter((each) => each.share).length} of them serve`),
   ];
 }

@@ -2,7 +2,9 @@
 
 import { allocatableOf, queryNodeUsage, requestsOf, total } from "../cluster/capacity.js";
 import { healthOf } from "../cluster/health.js";
+import { eventTime, latestFirst } from "../cluster/health/verdict.js";
 import { may } from "../cluster/permissions.js";
+import { WORKLOAD_KINDS, isManaged } from "../cluster/relations.js";
 import { RESOURCES, objectHref } from "../cluster/resources.js";
 import { cluster, memoized } from "../cluster/state.js";
 import { age, card, emptyState, forbiddenState, meter, objectLink, pageHeader, status, text } from "../components/basics.js";
@@ -15,17 +17,12 @@ import { href, route } from "../core/router.js";
 
 await useStyles(new URL("../styles/overview.css", import.meta.url));
 
-const WORKLOADS = ["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController"];
 const OTHERS = ["CronJob", "Job", "Pod", "Service", "Ingress", "PersistentVolumeClaim", "HorizontalPodAutoscaler"];
 const LEVELS = ["ok", "busy", "warning", "error", "idle"];
 const CLUSTER_STATUS = { group: "h9s.io", plural: "clusterstatus", namespaced: false };
-const [PROBLEMS, EVENTS, MACHINES] = [6, 8, 5];
+const [PROBLEMS, EVENTS, MACHINES] = [6, 6, 5];
 const POLL_MS = 2000;
 const NEARLY_FULL = 0.9;
-
-// The owner's cause tells of what it controls.
-const isTopLevel = ({ metadata }) => !metadata.ownerReferences?.some((owner) => owner.controller && RESOURCES.has(owner.kind));
-const timeOf = (event) => event.series?.lastObservedTime ?? event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp;
 
 function tally(objects) {
   const levels = Object.fromEntries(LEVELS.map((level) => [level, 0]));
@@ -35,24 +32,15 @@ function tally(objects) {
 
 // Health depends on the time too, so the second is an argument.
 const survey = memoized([...RESOURCES.keys()], () => {
-  const topLevel = (kinds) => kinds.flatMap((kind) => cluster.list(kind).filter(isTopLevel));
-  const [nodes, workloads] = [cluster.list("Node"), topLevel(WORKLOADS)];
+  // The cause of an owner tells of what it controls.
+  const topLevel = (kinds) => kinds.flatMap((kind) => cluster.list(kind).filter((each) => !isManaged(each)));
+  const [nodes, workloads] = [cluster.list("Node"), topLevel(WORKLOAD_KINDS)];
   const judged = [...nodes, ...workloads, ...topLevel(OTHERS)].map((object) => ({ object, health: healthOf(object) }));
   const problems = ["error", "warning"].flatMap((level) => judged.filter((each) => each.health.level === level));
   return { nodes: tally(nodes), workloads: tally(workloads), pods: tally(cluster.list("Pod")), problems };
 });
 
-const latestEvents = memoized(["Event"], () => {
-  const order = (event) => `${timeOf(event)} ${event.metadata.resourceVersion.padStart(24, "0")}`;
-  const latest = [];
-  for (const event of cluster.list("Event")) {
-    const entry = { event, key: order(event) };
-    if (latest.length === EVENTS && entry.key < latest.at(-1).key) continue;
-    latest.push(entry);
-    latest.sort((one, other) => (one.key < other.key ? 1 : -1)).splice(EVENTS);
-  }
-  return latest.map((each) => each.event);
-});
+const latestEvents = memoized(["Event"], () => latestFirst(cluster.list("Event")).slice(0, EVENTS));
 
 const machines = memoized(["Node", "Pod"], (usage) =>
   cluster.all("Node").map((node) => ({
@@ -180,7 +168,7 @@ function eventsCard() {
         h("div", { class: "truncate" }, h("span", { class: "strong" }, text(event.reason)), " ", kind && metadata.name && h("a", { class: "muted", href: objectHref({ kind, apiVersion, metadata }) }, text(metadata.name))),
         h("div", { class: "muted small truncate", title: event.message }, text(event.message)),
       ),
-      h("span", { class: "muted small" }, age(timeOf(event))),
+      h("span", { class: "muted small" }, age(eventTime(event))),
     );
   };
   const events = latestEvents();
@@ -206,7 +194,7 @@ export default function Overview(_, signal) {
   return () => {
     if (may("get", CLUSTER_STATUS)) replicas ??= query(() => request("/apis/h9s.io/v1/replicas", { signal }), signal, { every: POLL_MS });
     const { nodes, workloads, pods, problems } = survey(Math.floor(cluster.now() / 1000));
-    const isEmpty = !cluster.isPast && !cluster.isForbidden("Pod") && !["Pod", ...WORKLOADS].some((kind) => cluster.list(kind).length);
+    const isEmpty = !cluster.isPast && !cluster.isForbidden("Pod") && !["Pod", ...WORKLOAD_KINDS].some((kind) => cluster.list(kind).length);
     return h(
       "div",
       { class: "stack" },

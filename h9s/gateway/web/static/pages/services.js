@@ -3,7 +3,7 @@
 import { matching } from "../cluster/filter.js";
 import { healthOf } from "../cluster/health.js";
 import { cluster, memoized } from "../cluster/state.js";
-import { endpointsOf, routesOf, routesTo } from "../cluster/traffic.js";
+import { endpointsOf, isBuiltIn, isClusterDns, routesOf, routesTo } from "../cluster/traffic.js";
 import { age, card, emptyState, filterInput, forbiddenState, objectLink, pageHeader, segmented, status, text } from "../components/basics.js";
 import { Table } from "../components/table.js";
 import { h } from "../core/dom.js";
@@ -18,12 +18,14 @@ const addressOf = ({ spec, status }) =>
   status?.loadBalancer?.ingress?.[0]?.ip ?? spec.externalName ?? (spec.clusterIP === "None" ? "Headless" : spec.clusterIP);
 const urlsOf = (ingress) => routesOf(ingress).map((each) => each.url);
 const serviceText = (service) => [service.spec.type, addressOf(service), ...portsOf(service), ...routesTo(service).map((each) => each.url)].join(" ");
-const services = memoized(["Service", "Ingress"], (query) => matching(cluster.list("Service"), query, serviceText));
+const services = memoized(["Service", "Ingress"], (query) =>
+  matching(cluster.list("Service"), query, serviceText).toSorted((one, other) => isBuiltIn(one) - isBuiltIn(other)),
+);
 const ingresses = memoized(["Ingress"], (query) => matching(cluster.list("Ingress"), query, (each) => urlsOf(each).join(" ")));
 const few = (values) => text(values.slice(0, 3).join(", ") + (values.length > 3 ? ", …" : ""));
 
 function endpointsCell(service) {
-  if (service.spec.type === "ExternalName" || cluster.isForbidden("EndpointSlice")) return "–";
+  if (service.spec.type === "ExternalName" || isClusterDns(service) || cluster.isForbidden("EndpointSlice")) return "–";
   const endpoints = endpointsOf(service);
   return `${integer(endpoints.filter((each) => each.isReady).length)} of ${integer(endpoints.length)}`;
 }

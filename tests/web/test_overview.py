@@ -1,0 +1,66 @@
+import re
+
+from playwright.sync_api import expect
+
+from tests.web.support import HOSTILE, check_accessibility, check_no_markup, deployment
+
+
+def test_the_overview_says_what_is_not_well_until_it_is_mended(page, api, namespace):
+    page.goto(f"#/?namespace={namespace}")
+    expect(page.get_by_text("Nothing runs here yet")).to_be_visible()
+    expect(page.get_by_role("link", name=re.compile("^Nodes.*ready"))).to_contain_text("2 of 2 ready")
+    expect(page.get_by_role("link", name=re.compile("^Control plane"))).to_contain_text(
+        re.compile(r"r\d leads")
+    )
+
+    large = api.create(deployment("large", resources={"requests": {"cpu": "5000"}}), namespace)
+    problems = page.get_by_role("list", name="Problems")
+    expect(problems).to_contain_text("too little free cpu")
+    expect(problems.get_by_role("listitem")).to_have_count(1)
+    expect(page.get_by_text(f"1 object needs attention in {namespace}.")).to_be_visible()
+
+    container = {"name": "main", "image": "h9s-hello:1", "resources": {"requests": {"cpu": "125m"}}}
+    api.patch(large, {"spec": {"template": {"spec": {"containers": [container]}}}})
+    expect(problems).to_have_count(0)
+    expect(page.get_by_role("link", name=re.compile("^Workloads.*ready"))).to_contain_text("1 of 1 ready")
+    expect(page.locator(".overview-gauge", has_text="Requested").first).to_contain_text("125m")
+
+    event = {
+        "apiVersion": "v1",
+        "kind": "Event",
+        "metadata": {"name": "note"},
+        "involvedObject": {"kind": "Pod", "namespace": namespace, "name": HOSTILE},
+        "message": HOSTILE,
+        "lastTimestamp": "2100-01-01T00:00:00Z",
+    }
+    api.create(event, namespace)
+    expect(page.locator(".overview-events li").first).to_contain_text(HOSTILE)
+    check_no_markup(page)
+    check_accessibility(page)
+
+
+def test_requests_are_followed_from_an_ingress_to_the_endpoints(page, api, namespace):
+    web = api.create(deployment("web", replicas=2), namespace)
+    spec = {"selector": {"app": "web"}, "ports": [{"port": 80, "targetPort": 8080}]}
+    api.create({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}, namespace)
+    paths = [
+        {"path": path, "pathType": "Prefix", "backend": {"service": {"name": name, "port": {"number": 80}}}}
+        for path, name in (("/", "web"), ("/old", "gone"))
+    ]
+    rules = {"rules": [{"host": "shop.example", "http": {"paths": paths}}]}
+    ingress = {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": "shop"}}
+    api.create(ingress | {"spec": rules}, namespace)
+
+    page.goto(f"#/services?namespace={namespace}")
+    endpoints = page.get_by_role("list", name="They go to").get_by_role("listitem")
+    expect(endpoints).to_contain_text(["50%", "50%"])
+    api.patch(web, {"spec": {"replicas": 1}})
+    expect(endpoints).to_have_text([re.compile(r"web-.*100%.*:8080 on n\d")])
+
+    page.get_by_role("link", name="shop.example/").click()
+    expect(page.get_by_role("list", name="They pass").last).to_contain_text("Service gone does not exist")
+    check_accessibility(page)
+
+    page.goto(f"#/services?namespace={namespace}&view=list")
+    expect(page.get_by_role("table", name="Services")).to_contain_text("1 of 1")
+    expect(page.get_by_role("table", name="Ingresses")).to_contain_text("shop.example/old")
