@@ -1,0 +1,1 @@
+"""The README's screenshots of the web page, and the script that takes them."""
