@@ -5,6 +5,7 @@ import { containersOf } from "../cluster/health/pods.js";
 import { RANKS, eventTime, isUnwell } from "../cluster/health/verdict.js";
 import { podSpecOf, referenceTo, usersOf } from "../cluster/relations.js";
 import { age, objectLink, status, text } from "../components/basics.js";
+import { icon } from "../components/icons.js";
 import { h, useStyles } from "../core/dom.js";
 import { integer } from "../core/format.js";
 import { route } from "../core/router.js";
@@ -82,7 +83,7 @@ export const RESTARTS = numberColumn("Restarts", restartsOf);
 /** The reason of an event, with its type as a shape. */
 export function eventReason(event) {
   const isWarning = event.type === "Warning";
-  return [isWarning && h("span", { class: "visually-hidden" }, "Warning: "), status({ level: isWarning ? "warning" : "idle", label: event.reason })];
+  return [isWarning && h("span", { class: "visually-hidden" }, "Warning: "), h("span", { class: ["status", isWarning ? "warning" : "idle"] }, icon(isWarning ? "warning" : "info"), text(event.reason))];
 }
 
 export const eventText = ({ reason, message, involvedObject }) => `${reason} ${message} ${involvedObject?.kind} ${involvedObject?.name}`;

@@ -1,5 +1,7 @@
 // Bars that show how far a rollout or a Job has come.
 
+import { healthOf } from "../cluster/health.js";
+import { isUnwell } from "../cluster/health/verdict.js";
 import { rolloutOf } from "../cluster/health/workloads.js";
 import { cluster } from "../cluster/state.js";
 import { h } from "../core/dom.js";
@@ -21,7 +23,7 @@ export function rolloutBar(workload) {
   const current = workload.kind === "Deployment" && cluster.ownedBy(workload).find((each) => revisionOf(each) === revisionOf(workload));
   // Other controllers do not say which pods are ready. They replace a pod only while the others are.
   const readyNew = Math.min(current ? (current.status?.readyReplicas ?? 0) : Math.max(ready - old, 0), updated);
-  return bar([["done", readyNew], ["begun", updated - readyNew], ["old", old]], wanted);
+  return bar([["done", readyNew], [isUnwell(healthOf(workload)) ? "missing" : "begun", updated - readyNew], ["old", old]], wanted);
 }
 
 export function rolloutCell(workload) {

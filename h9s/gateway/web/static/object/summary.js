@@ -19,6 +19,7 @@ import { Tree, hasTree } from "./tree.js";
 const Traffic = lazy(() => import("./traffic.js"));
 const LATEST_EVENTS = 5;
 const MAX_ANNOTATION = 300;
+const BOOKKEEPING = /^deployment\.kubernetes\.io\/|\/last-applied-configuration$/;
 
 // By kind: the cards above the tree.
 const LEADING = new Map([
@@ -69,7 +70,7 @@ function labels({ metadata }) {
 }
 
 function annotations({ metadata }) {
-  const entries = Object.entries(metadata.annotations ?? {}).filter(([key]) => !key.endsWith("/last-applied-configuration"));
+  const entries = Object.entries(metadata.annotations ?? {}).filter(([key]) => !BOOKKEEPING.test(key));
   const cut = (value) => (value.length > MAX_ANNOTATION ? `${value.slice(0, MAX_ANNOTATION)}…` : value);
   const item = ([key, value]) => h("li", null, h("p", { class: "muted small" }, text(key)), h("p", null, text(cut(value))));
   return entries.length > 0 && card({ title: "Annotations" }, h("ul", { class: "summary-list" }, entries.map(item)));

@@ -9,7 +9,7 @@ import { listing } from "../lists/listing.js";
 
 const NODE = {
   title: "Node",
-  class: "extra list-links",
+  class: "extra",
   sort: (pod) => pod.spec.nodeName ?? "",
   cell: (pod) => linkTo("Node", pod.spec.nodeName) || NONE,
 };

@@ -14,7 +14,7 @@ function obstacle(object) {
   const users = kind === "PersistentVolumeClaim" ? usersOf(object) : [];
   if (users.length) return `it is still used by ${named(users)}`;
   const claim = kind === "PersistentVolume" && object.status?.phase === "Bound" && object.spec.claimRef;
-  if (claim) return `the claim ${claim.name} still uses it`;
+  if (claim) return `the claim “${claim.name}” still uses it`;
   const content = kind === "Namespace" ? contentOf(object.metadata.name).flatMap(([, objects]) => objects) : [];
   if (content.length) return `it still holds ${named(content)}`;
   const { finalizers = [] } = object.metadata;

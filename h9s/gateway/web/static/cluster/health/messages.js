@@ -25,7 +25,7 @@ export function schedulingClause(message = "") {
   const clauses = reasons.split(/, (?=\d+ )/).map((each) => {
     const [, number, reason] = /^(\d+) (.*)$/s.exec(each);
     const [pattern, one, many] = REJECTIONS.find(([candidate]) => candidate.test(reason)) ?? REJECTIONS.at(-1);
-    const all = number === "1" ? "the only node" : `all ${count(Number(number), "node")}`;
+    const all = ["the only node", "both nodes"][number - 1] ?? `all ${count(Number(number), "node")}`;
     return `${number === total ? all : count(Number(number), "node")} ${reason.replace(pattern, number === "1" ? one : many)}`;
   });
   return listed(clauses);
@@ -35,7 +35,7 @@ export function schedulingClause(message = "") {
 export function missingClause(message = "") {
   const match = /\b(configmap|secret|persistentvolume(?:claim)?) ['"]([^'"]+)['"] (not found|has no key .*|is not bound.*)/i.exec(message);
   if (!match) return message;
-  return `the ${KINDS.get(match[1].toLowerCase())} ${match[2]} ${match[3].replace("not found", "does not exist")}`;
+  return `the ${KINDS.get(match[1].toLowerCase())} “${match[2]}” ${match[3].replace("not found", "does not exist")}`;
 }
 
 /** Why an image cannot be pulled, without the chain of calls that a runtime reports. */
@@ -54,5 +54,5 @@ export function pullClause(image, { reason, message = "" }) {
 /** Why a controller may not create a pod or a Job. */
 export function refusalClause(message = "") {
   const match = /resource quota "([^"]+)" would be exceeded.*limited to (.+)/s.exec(message);
-  return match ? `the quota ${match[1]} allows only ${match[2]}` : message.replace(/^Error creating( job)?: /, "");
+  return match ? `the quota “${match[1]}” allows only ${match[2]}` : message.replace(/^Error creating( job)?: /, "");
 }

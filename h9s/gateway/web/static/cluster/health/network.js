@@ -9,7 +9,7 @@ import { isUnwell, verdict } from "./verdict.js";
 function withoutPods({ metadata, spec: { selector } }) {
   const wouldMatch = (each) => each.metadata.namespace === metadata.namespace && hasLabels(each.spec?.template, selector);
   const workload = WORKLOAD_KINDS.map((kind) => cluster.all(kind).find(wouldMatch)).find(Boolean);
-  const name = workload && `${workload.kind} ${workload.metadata.name}`;
+  const name = workload && `${workload.kind} “${workload.metadata.name}”`;
   if (workload?.spec.replicas === 0) return verdict("idle", "No endpoints", `the ${name} is scaled to zero`);
   const labels = Object.entries(selector).map(([key, value]) => `${key}=${value}`);
   const clause = name ? `the ${name} has no pods` : `no pod has the ${labels.length > 1 ? "labels" : "label"} ${labels.join(", ")}`;
@@ -25,7 +25,7 @@ export function serviceHealth(service) {
   if (slices.length) {
     const isServed = (port) => slices.some((slice) => slice.ports?.some((each) => (each.name ?? "") === (port.name ?? "")));
     const lost = ports.find((port) => typeof port.targetPort === "string" && !isServed(port));
-    return lost ? verdict("warning", "Port missing", `its pods have no port named ${lost.targetPort}`) : verdict("ok", "Ready");
+    return lost ? verdict("warning", "Port missing", `its pods have no port named “${lost.targetPort}”`) : verdict("ok", "Ready");
   }
   if (!Object.keys(selector).length) return verdict("idle", "No endpoints", "it has no selector, and no ready endpoint was added");
   const pods = podsSelectedBy(service.metadata.namespace, selector).filter((pod) => !hasEnded(pod) && !pod.metadata.deletionTimestamp);
@@ -38,15 +38,15 @@ export function serviceHealth(service) {
 function backendHealth(namespace, { service: wanted }) {
   if (!wanted) return verdict("error", "Bad backend", "one of its backends is not a Service");
   const service = cluster.get("Service", namespace, wanted.name);
-  if (!service) return verdict("error", "No Service", `the Service ${wanted.name} does not exist`);
+  if (!service) return verdict("error", "No Service", `the Service “${wanted.name}” does not exist`);
   const { name, number } = wanted.port ?? {};
   const hasPort = service.spec.ports?.some((port) => (name ? port.name === name : port.port === number));
   if (!hasPort && service.spec.type !== "ExternalName") {
-    return verdict("error", "Port missing", `the Service ${wanted.name} has no port ${name ?? number}`);
+    return verdict("error", "Port missing", `the Service “${wanted.name}” has no port ${name ?? number}`);
   }
   const health = serviceHealth(service);
   if (health.level === "ok") return health;
-  return verdict(health.level, health.label, health.clause && `at the Service ${wanted.name}, ${health.clause}`);
+  return verdict(health.level, health.label, health.clause && `at the Service “${wanted.name}”, ${health.clause}`);
 }
 
 export function ingressHealth({ metadata: { namespace }, spec }) {
@@ -56,6 +56,6 @@ export function ingressHealth({ metadata: { namespace }, spec }) {
   const found = backends.map((backend) => backendHealth(namespace, backend));
   const isMissing = ({ secretName }) => secretName && !cluster.get("Secret", namespace, secretName);
   const tls = !cluster.isForbidden("Secret") && spec.tls?.find(isMissing);
-  if (tls) found.push(verdict("warning", "No certificate", `the Secret ${tls.secretName} does not exist`));
+  if (tls) found.push(verdict("warning", "No certificate", `the Secret “${tls.secretName}” does not exist`));
   return found.find(isUnwell) ?? found.find(({ level }) => level !== "ok") ?? verdict("ok", "Ready");
 }

@@ -30,12 +30,12 @@ export function nodeHealth(node) {
 export function claimHealth(claim) {
   const { phase } = claim.status ?? {};
   if (phase === "Bound") return verdict("ok", "Bound");
-  if (phase === "Lost") return verdict("error", "Lost", `its volume ${claim.spec.volumeName} is gone or belongs to another claim`);
+  if (phase === "Lost") return verdict("error", "Lost", `its volume “${claim.spec.volumeName}” is gone or belongs to another claim`);
   const name = claim.spec.storageClassName;
   const storageClass = name && cluster.get("StorageClass", "", name);
   const event = latestEvent(claim);
   const isClassMissing = name && !storageClass && (!cluster.isForbidden("StorageClass") || /^storageclass.*not found/.test(event?.message));
-  if (isClassMissing) return verdict("error", "Pending", `the StorageClass ${name} does not exist`);
+  if (isClassMissing) return verdict("error", "Pending", `the StorageClass “${name}” does not exist`);
   const waitsForPod = event ? event.reason === "WaitForFirstConsumer" : storageClass?.volumeBindingMode === "WaitForFirstConsumer";
   if (waitsForPod) return verdict("idle", "Waiting", "it gets its volume when a pod that uses it is scheduled");
   if (!event) return verdict("busy", "Pending");
@@ -52,11 +52,11 @@ export function volumeHealth({ status: { phase = "Pending", message } = {} }) {
 export function autoscalerHealth(autoscaler) {
   const { scaleTargetRef: target, maxReplicas } = autoscaler.spec;
   const unable = conditionIs(autoscaler, "AbleToScale", "False");
-  if (unable?.message?.endsWith("not found")) return verdict("error", "No target", `the ${target.kind} ${target.name} does not exist`);
+  if (unable?.message?.endsWith("not found")) return verdict("error", "No target", `the ${target.kind} “${target.name}” does not exist`);
   if (unable) return verdict("error", "Cannot scale", unable.message);
   const active = condition(autoscaler, "ScalingActive");
   if (!active) return verdict("busy", "Starting");
-  if (active.reason === "ScalingDisabled") return verdict("idle", "Off", `the ${target.kind} ${target.name} is scaled to zero`);
+  if (active.reason === "ScalingDisabled") return verdict("idle", "Off", `the ${target.kind} “${target.name}” is scaled to zero`);
   if (active.status === "False") {
     const isEarly = secondsSince(active.lastTransitionTime) < METRICS_SECONDS && !/missing request/.test(active.message);
     return verdict(isEarly ? "busy" : "warning", "No metrics", `it cannot measure the load: ${active.message}`);

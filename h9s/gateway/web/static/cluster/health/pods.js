@@ -43,7 +43,7 @@ export function troubleOf(pods) {
   const verb = (VERBS.get(label) ?? ["cannot start", "cannot start"])[worst.length === 1 ? 0 : 1];
   const all = ["its pod", "both pods"][pods.length - 1] ?? `all ${count(pods.length, "pod")}`;
   const subject = worst.length === pods.length ? all : `${integer(worst.length)} of ${count(pods.length, "pod")}`;
-  return { ...verdict(level, label, `${subject} ${verb}: ${detail}`), detail };
+  return verdict(level, label, `${subject} ${verb}: ${detail}`);
 }
 
 export const hasEnded = (pod) => pod.status?.phase === "Succeeded" || pod.status?.phase === "Failed";
@@ -103,7 +103,7 @@ function ending({ spec }, { reason, exitCode = 0, message }, isPast) {
     const verb = isPast ? "needed" : "needs";
     return limit ? `${verb} more memory than its limit of ${limit}` : `${verb} more memory than the node has`;
   }
-  if (reason === "ContainerCannotRun" || reason === "StartError") return `cannot be run: ${commandClause(message)}`;
+  if (reason === "ContainerCannotRun" || reason === "StartError") return `cannot be run (${commandClause(message)})`;
   if (!exitCode) return "ends with code 0, but is expected to keep running";
   const hint = { 126: " (its command cannot be run)", 127: " (a command was not found)", 137: " (it was killed)" }[exitCode];
   return `${isPast ? "exited" : "exits"} with code ${exitCode}${hint ?? ""}`;
@@ -111,7 +111,7 @@ function ending({ spec }, { reason, exitCode = 0, message }, isPast) {
 
 function commandClause(message = "") {
   const [, command] = /exec: \\?"(.+?)\\?": .*(?:not found|no such file)/s.exec(message) ?? [];
-  return command ? `the command ${command} is not in its image` : message.replace(/ \(back-off .*\)$/s, "");
+  return command ? `the command “${command}” is not in its image` : message.replace(/ \(back-off .*\)$/s, "");
 }
 
 function containerObstacle(pod, container) {
@@ -124,7 +124,8 @@ function containerObstacle(pod, container) {
   if (!waiting?.message) return null;
   const missing = missingClause(waiting.message);
   if (missing !== waiting.message) return verdict(/not bound/.test(missing) ? "warning" : "error", "Cannot start", missing);
-  return verdict("error", "Cannot start", `${title} cannot be started: ${commandClause(waiting.message)}`);
+  const detail = commandClause(waiting.message);
+  return { ...verdict("error", "Cannot start", `${title} cannot start: ${detail}`), detail };
 }
 
 function crash(pod, container, level) {
