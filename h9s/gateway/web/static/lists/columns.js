@@ -35,7 +35,7 @@ function nameCell(object) {
 
 export const NAME = { title: "Name", class: "wide list-name", sort: (object) => object.metadata.name, cell: nameCell };
 export const KIND = textColumn("Kind", (object) => object.kind, "extra muted");
-const NAMESPACE = textColumn("Namespace", (object) => object.metadata.namespace, "optional muted");
+export const NAMESPACE = textColumn("Namespace", (object) => object.metadata.namespace, "muted list-namespace");
 
 /** Left out while the page shows one namespace. */
 export const namespaceColumn = () => !route.params.namespace && NAMESPACE;
@@ -81,14 +81,14 @@ export const READY = { title: "Ready", class: "number optional", cell: readyCont
 export const RESTARTS = numberColumn("Restarts", restartsOf);
 
 /** The reason of an event, with its type as a shape. */
-export function eventReason(event) {
+function eventReason(event) {
   const isWarning = event.type === "Warning";
   return [isWarning && h("span", { class: "visually-hidden" }, "Warning: "), h("span", { class: ["status", isWarning ? "warning" : "idle"] }, icon(isWarning ? "warning" : "info"), text(event.reason))];
 }
 
 export const eventText = ({ reason, message, involvedObject }) => `${reason} ${message} ${involvedObject?.kind} ${involvedObject?.name}`;
 const eventCount = (event) => event.series?.count ?? event.count ?? 1;
-export const eventSubject = ({ involvedObject = {} }) => referenceTo(involvedObject, involvedObject.namespace);
+const eventSubject = ({ involvedObject = {} }) => referenceTo(involvedObject, involvedObject.namespace);
 
 /** The columns of events. `namesObject`: they are about several objects. */
 export function eventColumns(namesObject) {
@@ -97,12 +97,11 @@ export function eventColumns(namesObject) {
     return h("p", { class: "list-about" }, muted(text(subject.kind), " "), subject.metadata.name && objectLink(subject));
   };
   const message = (event) => [
-    h("p", { class: "list-narrow" }, eventReason(event)),
     namesObject && about(event),
     h("p", { class: namesObject ? "list-cause" : null }, text(event.message)),
   ];
   return [
-    { title: "Reason", class: "optional list-reason", sort: (event) => event.reason ?? "", cell: eventReason },
+    { title: "Reason", class: "list-reason", sort: (event) => event.reason ?? "", cell: eventReason },
     { title: "Message", class: "wide list-message", cell: message },
     namesObject && namespaceColumn() && textColumn("Namespace", (event) => event.involvedObject?.namespace, "extra muted"),
     numberColumn("Times", eventCount, "optional muted"),

@@ -17,6 +17,8 @@ import Summary from "../object/summary.js";
 await useStyles(new URL("../styles/object.css", import.meta.url));
 
 const WITH_PODS = ["Pod", ...WORKLOAD_KINDS, "Job", "CronJob"];
+// After these, a container's own words say most.
+const ENDINGS = ["Crashing", "Restarting", "Failed", "Retrying", "Last run failed"];
 const Actions = lazy(() => import("../object/actions.js"));
 const History = lazy(() => import("../object/history.js"));
 // Without `kinds`, every kind has the tab.
@@ -50,6 +52,12 @@ function tabLinks(object, offered, current) {
   return tabs("Parts of this object", offered.map(link));
 }
 
+function cause(object, health, tab) {
+  const hasLogs = ENDINGS.includes(health.label) && WITH_PODS.includes(resourceOf(object)?.kind) && !cluster.isPast;
+  const link = hasLogs && tab.path !== "logs" && [" ", h("a", { href: objectHref(object, "logs") }, "Read the logs")];
+  return h("div", { class: ["notice object-cause", health.level], role: "status" }, icon(health.level), h("p", null, text(health.cause), link));
+}
+
 function present(object, resource) {
   const health = healthOf(object);
   const offered = TABS.filter(({ kinds }) => !kinds || kinds.includes(resourceOf(object)?.kind));
@@ -57,7 +65,7 @@ function present(object, resource) {
   const actions = !cluster.isPast && h("div", { class: "object-actions" }, h(Actions, { object, resource }));
   return [
     header(object, resource, health !== STATELESS && health, actions),
-    health.cause && h("p", { class: ["notice object-cause", health.level], role: "status" }, icon(health.level), text(health.cause)),
+    health.cause && cause(object, health, tab),
     tabLinks(object, offered, tab),
     h(tab.component, { key: `${tab.path} ${object.metadata.uid}`, object, resource }),
   ];

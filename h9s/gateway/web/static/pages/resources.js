@@ -21,13 +21,17 @@ const POLL_MS = 3000;
 const COLUMNS = [
   {
     title: "Kind",
-    class: "wide",
+    class: "wide list-name",
     sort: (each) => each.kind,
     cell: (each) => h("a", { href: href("/resources", { resource: each.name }) }, text(each.kind)),
   },
   { title: "API group", class: "wide muted", sort: (each) => each.apiVersion, cell: (each) => text(each.apiVersion) },
   textColumn("Scope", (each) => (each.namespaced ? "Namespace" : "Cluster"), "optional muted"),
 ];
+
+// These groups serve the objects of others under a second name.
+const ALIASES = ["extensions", "events.k8s.io"];
+const isListed = ({ group, verbs }) => verbs.includes("list") && !ALIASES.includes(group);
 
 function kindsTable(resources) {
   const words = (route.params.q ?? "").toLowerCase().split(/\s+/);
@@ -69,7 +73,7 @@ function Objects({ resource, namespace }, signal) {
 
 export default function Resources(_, signal) {
   const listable = async (stop) =>
-    (await discover(stop)).filter((each) => each.verbs.includes("list")).sort((one, other) => one.kind.localeCompare(other.kind));
+    (await discover(stop)).filter(isListed).sort((one, other) => one.kind.localeCompare(other.kind));
   const resources = query(listable, signal, { every: 10_000 });
 
   function content(resource) {

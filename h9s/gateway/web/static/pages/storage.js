@@ -21,7 +21,7 @@ const CLAIM = {
 const classColumns = () => [
   { ...NAME, cell: (each) => [NAME.cell(each), isDefaultClass(each) && [" ", h("span", { class: "chip" }, "Default")]] },
   textColumn("Provisioner", (each) => each.provisioner, "optional muted"),
-  { title: "Data after its claim", cell: (each) => (each.reclaimPolicy === "Retain" ? "Kept" : "Deleted") },
+  { title: "Reclaim policy", cell: (each) => each.reclaimPolicy },
   AGE,
 ];
 

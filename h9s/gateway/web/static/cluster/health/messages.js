@@ -56,3 +56,9 @@ export function refusalClause(message = "") {
   const match = /resource quota "([^"]+)" would be exceeded.*limited to (.+)/s.exec(message);
   return match ? `the quota “${match[1]}” allows only ${match[2]}` : message.replace(/^Error creating( job)?: /, "");
 }
+
+/** What a probe met, without the pod's address. */
+export function probeClause(message) {
+  const [, port] = /:(\d+)\S*: .*connection refused/i.exec(message) ?? [];
+  return port ? `nothing listens on port ${port}` : message.replace(/^\w+ probe failed:? ?|\[Errno \d+\] /g, "").trim();
+}

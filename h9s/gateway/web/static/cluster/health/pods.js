@@ -2,7 +2,7 @@
 
 import { count, integer } from "../../core/format.js";
 import { deletionHealth } from "./deletion.js";
-import { missingClause, pullClause, schedulingClause } from "./messages.js";
+import { missingClause, probeClause, pullClause, schedulingClause } from "./messages.js";
 import { RANKS, condition, conditionIs, eventTime, isUnwell, latestEvent, listed, secondsSince, verdict } from "./verdict.js";
 
 const RUNNING = verdict("ok", "Running");
@@ -141,7 +141,7 @@ function crash(pod, container, level) {
 
 function probeDetail(pod, kind) {
   const event = latestEvent(pod, ({ reason, message }) => reason === "Unhealthy" && message?.toLowerCase().startsWith(kind));
-  const detail = event?.message.replace(/^\w+ probe failed:? ?/, "").trim();
+  const detail = event && probeClause(event.message);
   return detail ? ` (${detail})` : "";
 }
 

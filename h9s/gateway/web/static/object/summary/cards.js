@@ -1,5 +1,6 @@
 // The cards of a summary that belong to one kind or a few.
 
+import { allocatableOf, requestsOf, total } from "../../cluster/capacity.js";
 import { healthOf } from "../../cluster/health.js";
 import { hasEnded } from "../../cluster/health/pods.js";
 import { isUnwell } from "../../cluster/health/verdict.js";
@@ -11,11 +12,12 @@ import { card, emptyState, forbiddenState, meter, text } from "../../components/
 import { Table } from "../../components/table.js";
 import { h } from "../../core/dom.js";
 import { bytes, cores, integer, parseQuantity } from "../../core/format.js";
-import { AGE, NAME, RESTARTS, STATUS, numberColumn, someLinks, textColumn } from "../../lists/columns.js";
+import { AGE, NAME, NAMESPACE, RESTARTS, STATUS, numberColumn, someLinks } from "../../lists/columns.js";
 import { bar, rolloutBar } from "../../lists/progress.js";
 import { listHref } from "../locate.js";
 
-const KIND = textColumn("Kind", (object) => object.kind, "optional muted");
+const KIND = { title: "Kind", class: "optional muted", sort: (object) => object.kind, cell: (object) => object.kind };
+const WIDE_NAME = { ...NAME, class: `${NAME.class} summary-wide` };
 const byName = (one, other) => (one.metadata.name < other.metadata.name ? -1 : 1);
 
 function figures(pairs) {
@@ -49,24 +51,25 @@ export function quota({ spec, status }) {
 export function requests(node) {
   if (cluster.isForbidden("Pod")) return null;
   const pods = cluster.podsOn(node.metadata.name).filter((pod) => !hasEnded(pod));
-  const sum = (name) => pods.flatMap((pod) => pod.spec.containers).reduce((total, each) => total + parseQuantity(each.resources?.requests?.[name]), 0);
-  const row = (label, name, used, format) => {
-    const offered = parseQuantity(node.status?.allocatable?.[name]);
-    return [label, offered && used / offered, `${format(used)} of ${format(offered)}`];
-  };
-  return gauges("Requested by its pods", [row("Cpu", "cpu", sum("cpu"), cores), row("Memory", "memory", sum("memory"), bytes), row("Pods", "pods", pods.length, integer)]);
+  const [requested, allocatable] = [total(pods.map(requestsOf)), allocatableOf(node)];
+  const row = (label, used, offered, format) => [label, offered && used / offered, `${format(used)} of ${format(offered)}`];
+  return gauges("Requested by its pods", [
+    row("Cpu", requested.cpu, allocatable.cpu, cores),
+    row("Memory", requested.memory, allocatable.memory, bytes),
+    row("Pods", pods.length, parseQuantity(node.status?.allocatable?.pods), integer),
+  ]);
 }
 
 export function podsOnNode(node) {
   const rows = cluster.podsOn(node.metadata.name).sort((one, other) => isUnwell(healthOf(other)) - isUnwell(healthOf(one)) || byName(one, other));
-  const columns = [NAME, textColumn("Namespace", (pod) => pod.metadata.namespace, "optional muted"), STATUS, RESTARTS, AGE];
+  const columns = [NAME, NAMESPACE, STATUS, RESTARTS, AGE];
   const empty = cluster.isForbidden("Pod") ? forbiddenState("pods") : emptyState({ icon: "pods", title: "No pod runs here" });
   return card({ title: "Pods", flush: true }, h(Table, { label: "Pods", rows, columns, empty, pageSize: 15 }));
 }
 
 export function users(object) {
   const empty = emptyState({ icon: "workloads", title: "Nothing uses it", detail: "No workload or pod that you may see names it." });
-  return card({ title: "Used by", flush: true }, h(Table, { label: "Used by", rows: usersOf(object), columns: [NAME, KIND, STATUS], empty, pageSize: 10 }));
+  return card({ title: "Used by", flush: true }, h(Table, { label: "Used by", rows: usersOf(object), columns: [WIDE_NAME, KIND, STATUS], empty, pageSize: 10 }));
 }
 
 export function content({ metadata: { name: namespace } }) {
@@ -79,7 +82,7 @@ export function content({ metadata: { name: namespace } }) {
   ];
   const empty = emptyState({ title: "It is empty" });
   return [
-    unwell.length > 0 && card({ title: "Not well", flush: true }, h(Table, { label: "Not well", rows: unwell, columns: [NAME, KIND, STATUS], pageSize: 10 })),
+    unwell.length > 0 && card({ title: "Not well", flush: true }, h(Table, { label: "Not well", rows: unwell, columns: [WIDE_NAME, KIND, STATUS], pageSize: 10 })),
     card({ title: "Content", flush: true }, h(Table, { label: "Content", rows, columns, rowKey: ([kind]) => kind, empty })),
   ];
 }

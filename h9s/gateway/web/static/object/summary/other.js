@@ -23,7 +23,7 @@ function rules(role) {
     resourceNames?.length > 0 && h("p", { class: "list-cause" }, "Only ", text(resourceNames.join(", "))),
   ];
   const columns = [
-    { title: "May", class: "wide list-name", cell: ({ verbs = [] }) => text(verbs.join(", ")) },
+    { title: "May", class: "wide summary-verbs", cell: ({ verbs = [] }) => text(verbs.join(", ")) },
     { title: "On", class: "wide", cell: targets },
   ];
   return table("Rules", role.rules ?? [], columns, "It allows nothing");
