@@ -264,7 +264,12 @@ async def _peek(connection: socket.socket) -> bytes:
     if not first.startswith(_HANDSHAKE_RECORD) or len(first) >= size:
         return first
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, size)
-    await _readable(connection)
+    try:
+        await _readable(connection)
+    except asyncio.CancelledError:
+        # With unread bytes, closing would reset the connection.
+        connection.recv(size)
+        raise
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
     return connection.recv(_PEEK_BYTES, socket.MSG_PEEK)
 
