@@ -3,7 +3,6 @@
 import { WORKLOAD_KINDS, hasLabels, podsSelectedBy } from "../relations.js";
 import { cluster } from "../state.js";
 import { isClusterDns } from "../traffic.js";
-import { isClusterDns } from "../traffic.js";
 import { hasEnded, podHealth, troubleOf } from "./pods.js";
 import { isUnwell, verdict } from "./verdict.js";
 
@@ -20,7 +19,6 @@ function withoutPods({ metadata, spec: { selector } }) {
 export function serviceHealth(service) {
   const { type, selector = {}, ports = [] } = service.spec;
   if (type === "ExternalName") return verdict("ok", "External");
-  if (isClusterDns(service)) return verdict("ok", "Built in");
   if (isClusterDns(service)) return verdict("ok", "Built in");
   if (cluster.isForbidden("EndpointSlice")) return verdict("idle", "Unknown", "you may not see its endpoints");
   const slices = cluster.slicesOf(service).filter((slice) => slice.endpoints?.some((each) => each.conditions?.ready !== false));
