@@ -22,6 +22,8 @@ logger = logging.getLogger(__name__)
 INTERVAL, RETENTION = 15, 3600
 #: How long a request waits for the present usage. Without it, it gets the stored points.
 _PRESENT_SECONDS = 2.5
+#: Sooner after a point, the present usage is left out: over so few seconds it would look like a spike.
+_PRESENT_WINDOW = 5.0
 _MAX_VALUE = 2**32 - 1
 
 
@@ -62,7 +64,8 @@ class Series:
         """All points, and one for `present` as `add` would make it. `epoch`: the wall time at monotonic
         time 0, so that a step of the wall clock does not disorder the points."""
         points = list(zip(self._times, self._cpu, self._memory, strict=True))
-        if present is not None and (point := self._point(present, age)):
+        is_due = present is not None and (not points or present.at - points[-1][0] >= _PRESENT_WINDOW)
+        if present is not None and is_due and (point := self._point(present, age)):
             points.append(point)
         return api_pb2.UsageSeries(
             times=[round(epoch) + at for at, _, _ in points],
@@ -109,8 +112,8 @@ class UsageHistory:
             await asyncio.sleep(INTERVAL)
 
     async def read(self, request: api_pb2.UsageHistoryRequest) -> api_pb2.UsageHistoryResponse:
-        """The history of the pods that the request names, or else of the node. Each series ends with the
-        present usage, so a new container has a point after a second."""
+        """The history of the pods that the request names, or else of the node. Each series ends with a
+        recent point, so a new container has a point after a second."""
         response = api_pb2.UsageHistoryResponse(interval_seconds=INTERVAL)
         epoch = self._clock.wall() - self._clock.monotonic()
         if not request.pod_uids:

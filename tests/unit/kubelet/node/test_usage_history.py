@@ -151,7 +151,7 @@ def test_points_outlast_the_container_but_not_the_pod(tmp_path: Path) -> None:
 def test_the_node_has_the_cpu_time_of_its_machine(tmp_path: Path) -> None:
     async def work(node: Node) -> None:
         node.proc.joinpath("stat").write_text(f"cpu  {100 + 200 * INTERVAL} 0 50 900 10 0 5 0 0 0\n")
-        await asyncio.sleep(INTERVAL + 2)
+        await asyncio.sleep(INTERVAL + 6)
         assert (await node.history.read(api_pb2.UsageHistoryRequest())).node.cpu_micros == [2_000_000, 0]
 
     on_node(tmp_path, work)

@@ -15,3 +15,6 @@ export function containersOf(pod) {
     }),
   );
 }
+
+/** What tells a pod from the others of its workload: the random end of its name, or "db-0" in a StatefulSet. */
+export const shortName = (name) => /-([a-z0-9]{5})$/.exec(name)?.[1] ?? name;

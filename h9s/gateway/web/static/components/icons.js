@@ -35,6 +35,7 @@ const PATHS = {
   theme: `${RING}v12.5M8 5l3.5-2M8 8l5.3-3M8 11l6.1-3.5`,
   leave: "M6 2.5H3v11h3M6.5 8H14M11 5l3 3-3 3",
   lock: "M3.5 7h9v6.5h-9zM5.5 7V4.8a2.5 2.5 0 0 1 5 0V7",
+  follow: "M8 2.5v11M4 9.5l4 4 4-4",
   download: "M8 2v8M4.5 6.8L8 10.3l3.5-3.5M2.5 13.5h11",
   copy: "M5.5 5.5h8v8h-8zM10.5 3.3v-.8h-8v8h.8",
   trash: "M2.5 4.2h11M6 4.2V2.3h4v1.9M4 4.2l.6 9.5h6.8l.6-9.5",

@@ -1,6 +1,6 @@
 // The tab Logs: of a pod, or of all pods of a workload in the order of time.
 
-import { containersOf } from "../cluster/containers.js";
+import { containersOf, shortName } from "../cluster/containers.js";
 import { may } from "../cluster/permissions.js";
 import { RESOURCES } from "../cluster/resources.js";
 import { cluster, memoized, podsOf } from "../cluster/state.js";
@@ -91,12 +91,13 @@ function LogPanel(_, signal) {
     const all = paused ?? reader.lines;
     const lines = filter(all, pattern);
     const hasPods = object.kind !== "Pod" && !choice.pod;
-    const nameOf = names(hasPods ? object.metadata.name : null, !choice.container && choice.containers.length > 1);
-    const follow = { icon: "down", "aria-pressed": !paused, onclick: () => onfollow(Boolean(paused)) };
+    const nameOf = names(hasPods, !choice.container && choice.containers.length > 1);
+    const sourceWidth = Math.max(...sources.map(({ pod, container }) => nameOf({ pod: pod.metadata.name, container }).length), 5);
+    const follow = { icon: "follow", "aria-pressed": !paused, onclick: () => onfollow(Boolean(paused)) };
     const saving = { icon: "download", disabled: !sources.length, "aria-disabled": isDownloading };
     return h(
       "section",
-      { class: "card log", "aria-label": "Logs" },
+      { class: "card log", "aria-label": "Logs", style: { "--source-width": `${sourceWidth}ch` } },
       h(
         "div",
         { class: "row log-bar" },
@@ -135,10 +136,8 @@ function choosers(object, { pod, pods, container, containers, previous, hasResta
   ];
 }
 
-// Pods are told apart by the end of their names.
-function sourceNames(owner, hasContainers) {
-  const podName = (name) => (/-\d+$/.test(name) && name.length < owner.length + 6 ? name : name.split("-").at(-1));
-  return ({ pod, container }) => [owner !== null && podName(pod), hasContainers && container].filter(Boolean).join("/");
+function sourceNames(hasPods, hasContainers) {
+  return ({ pod, container }) => [hasPods && shortName(pod), hasContainers && container].filter(Boolean).join("/");
 }
 
 function notices(failures, { sources, total }) {

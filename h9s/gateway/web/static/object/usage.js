@@ -1,7 +1,7 @@
 // The tab Usage: CPU and memory of a pod, a workload or a node over the last hour, beside requests and limits.
 
 import { allocatableOf, hasEnded, requestsOf } from "../cluster/capacity.js";
-import { containersOf } from "../cluster/containers.js";
+import { containersOf, shortName } from "../cluster/containers.js";
 import { may } from "../cluster/permissions.js";
 import { apiPath, describeResource } from "../cluster/resources.js";
 import { cluster, memoized, podsOf } from "../cluster/state.js";
@@ -19,7 +19,7 @@ import { average, combined, highest, pointsOf, sum } from "../usage/series.js";
 const POD_USAGE = describeResource("h9s.io/v1", "PodUsage", "podusages");
 const NODE_USAGE = describeResource("h9s.io/v1", "NodeUsage", "nodeusages", false);
 const PLOTS = [
-  { resource: "cpu", title: "CPU", format: cores, least: 0.004 },
+  { resource: "cpu", title: "CPU", format: (value) => cores(Number(value.toFixed(4))), least: 0.004, unit: "1000m is one core" },
   { resource: "memory", title: "Memory", format: bytes, least: 2 ** 20, isBinary: true },
 ];
 const RANGES = [["5", "5 min"], ["15", "15 min"], ["60", "1 hour"]];
@@ -70,7 +70,7 @@ function Plots({ object }, signal) {
               h("div", { class: "row" }, shown.controls, h("p", { class: "muted small" }, shown.remark)),
               segmented("Time range", RANGES, range, (minutes) => setParams({ minutes })),
             ),
-            h("div", { class: "columns" }, PLOTS.map((each, index) => card({ title: each.title }, plot(each, index)))),
+            h("div", { class: "columns" }, PLOTS.map((each, index) => card({ title: each.title, aside: h("span", { class: "muted small" }, each.unit) }, plot(each, index)))),
             shown.rows && card({ title: "Pods", flush: true }, h(Table, { label: "Usage by pod", rows: shown.rows, columns: COLUMNS })),
           ],
     );
@@ -91,7 +91,7 @@ async function load(object, signal) {
   const newest = items.flatMap((item) => item.containers ?? [item]).map((each) => (each.times.at(-1) ?? 0) * 1000);
   const warnings = [...(response.headers.get("Warning") ?? "").matchAll(/299 - "((?:[^"\\]|\\.)*)"/g)];
   const warning = warnings.length ? `${warnings[0][1].replace(/\\(.)/g, "$1")}${warnings[1] ? " (and other nodes)" : ""}.` : "";
-  return { items, pods, warning, now: highest([Date.parse(response.headers.get("Date")), ...newest]) };
+  return { items, pods, warning, now: highest([Date.parse(response.headers.get("Date")) || Date.now(), ...newest]) };
 }
 
 function sharedLabels([first, ...others]) {
@@ -150,7 +150,7 @@ function seriesOf(rows, resource, step, isTotal) {
   const summary = (label, combine) => ({ label, points: combined(measured.map((row) => row[resource]), step, combine) });
   if (isTotal) return [summary("Used", sum)];
   if (measured.length > MAX_SERIES) return [summary("Average pod", average), summary("Highest pod", highest)];
-  return measured.map((row) => ({ label: row.metadata.name, points: row[resource] }));
+  return measured.map((row) => ({ label: shortName(row.metadata.name), points: row[resource] }));
 }
 
 // One container without a limit means that there is none. Pods that differ have no line in common.

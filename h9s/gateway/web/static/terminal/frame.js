@@ -43,10 +43,12 @@ function isForProgram({ key, shiftKey, ctrlKey }) {
 
 function openTerminal(screenReaderMode) {
   hooks.unmount?.();
+  pendingBytes = 0;
   const props = { options: { ...OPTIONS, screenReaderMode }, listen: ["input", "binary", "resize"] };
   globalThis.trame_xterm.install({ component: (_, { setup }) => (terminal = setup(props, { emit, expose() {} })) });
   hooks.mount();
-  pendingBytes = 0;
+  // The input is the only stop for the Tab key.
+  document.querySelector(".xterm").tabIndex = -1;
   terminal.attachCustomKeyEventHandler(isForProgram);
   terminal.fit();
 }
