@@ -45,9 +45,15 @@ class Packages:
         # Nothing is installed, so every dependency is wanted.
         (folder / "status").touch()
         self._has_lists = False
+        self._fetched: dict[tuple[str, ...], list[Path]] = {}
 
     def fetch(self, names: Sequence[str]) -> list[Path]:
         """The packages and all that they depend on, the needed before who needs them. Raises PackageError."""
+        if (key := tuple(names)) not in self._fetched:
+            self._fetched[key] = self._download(names)
+        return list(self._fetched[key])
+
+    def _download(self, names: Sequence[str]) -> list[Path]:
         if not self._has_lists:
             self._apt("update")
             self._has_lists = True
@@ -64,6 +70,8 @@ class Packages:
             "Dir::State::Lists": self._folder / "lists",
             "Dir::State::status": self._folder / "status",
             "Dir::Cache": self._folder / "cache",
+            # Containers turn this cache off. Without it, each call reads all lists again for a second.
+            "Dir::Cache::pkgcache": "pkgcache.bin",
             # The fetching is done by whoever runs this, who may not be root.
             "APT::Sandbox::User": "root",
             "Debug::NoLocking": "true",
