@@ -17,7 +17,7 @@ export const LONGEST_RUN_MS = 5 * 60_000;
 /** How long the single writes are kept. */
 export const WINDOW_MS = 16_000;
 
-/** One run. It ends when `stopAt` has come, or `signal` aborts. Times are milliseconds since 1970. */
+/** One run. It ends after `duration`, or when `signal` aborts. Times are milliseconds since 1970. */
 export class Counter {
   acknowledged = 0;
   lost = 0;
@@ -29,21 +29,42 @@ export class Counter {
   writes = [];
   /** Since when the present write waits, or null. */
   waitingSince = null;
-  /** Without a rest between writes, so that even a short pause is met. */
-  isHurried = false;
   startedAt = Date.now();
   endedAt = null;
   error = null;
   name = "";
   #stored = null;
+  #stopAt;
+  #isHurried = false;
 
-  constructor(namespace, stopAt, signal) {
-    Object.assign(this, { namespace, stopAt });
+  constructor(namespace, duration, signal) {
+    this.namespace = namespace;
+    this.#stopAt = this.startedAt + duration;
     this.#run(signal);
   }
 
   get isRunning() {
     return this.endedAt === null;
+  }
+
+  get isStopping() {
+    return Date.now() >= this.#stopAt;
+  }
+
+  stop() {
+    this.#stopAt = 0;
+  }
+
+  /** Do not end within the next `ms`, unless it is stopping or has run for very long. */
+  goOnFor(ms) {
+    if (this.isStopping) return;
+    this.#stopAt = Math.min(Math.max(this.#stopAt, Date.now() + ms), this.startedAt + 2 * LONGEST_RUN_MS);
+  }
+
+  /** Write without a rest until `promise` settles, so that even a short pause is met. Returns its result. */
+  hurryUntil(promise) {
+    this.#isHurried = true;
+    return promise.finally(() => (this.#isHurried = false));
   }
 
   get #path() {
@@ -80,15 +101,15 @@ export class Counter {
 
   async #countUp(signal) {
     let readAt = 0;
-    while (Date.now() < this.stopAt && !signal.aborted) {
+    while (!this.isStopping && !signal.aborted) {
       const began = performance.now();
       await this.#write(signal);
-      if (began - readAt > READ_MS && !this.isHurried) {
+      if (began - readAt > READ_MS && !this.#isHurried) {
         await this.#read(signal).catch(rethrowUnlessPassing);
         readAt = began;
       }
       redraw();
-      if (!this.isHurried) await sleep(began + WRITE_MS - performance.now(), signal);
+      if (!this.#isHurried) await sleep(began + WRITE_MS - performance.now(), signal);
     }
     await this.#read(signal);
   }
@@ -97,7 +118,7 @@ export class Counter {
     const began = performance.now();
     this.waitingSince = Date.now();
     while (!(await this.#attempt(signal))) {
-      if (Date.now() >= this.stopAt) return;
+      if (this.isStopping) return;
     }
     const duration = performance.now() - began;
     this.writes = this.writes.filter(({ at }) => at > this.waitingSince - WINDOW_MS);
@@ -139,7 +160,7 @@ export class Counter {
     const isLeftOver = ({ metadata }) =>
       metadata.namespace === this.namespace &&
       metadata.labels?.[LABEL] &&
-      Date.parse(this.#stored.metadata.creationTimestamp) - Date.parse(metadata.creationTimestamp) > 2 * LONGEST_RUN_MS;
+      Date.parse(this.#stored.metadata.creationTimestamp) - Date.parse(metadata.creationTimestamp) > 3 * LONGEST_RUN_MS;
     for (const name of [this.name, ...cluster.all("ConfigMap").filter(isLeftOver).map((each) => each.metadata.name)]) {
       await request(apiPath(CONFIG_MAPS, this.namespace, name), { method: "DELETE" }).catch((error) => {
         if (error.code !== 404) this.error ??= new Error(`the ConfigMap ${name} could not be deleted: ${error.message}`);
@@ -149,7 +170,7 @@ export class Counter {
 
   // Only a request with `keepalive` outlives its page.
   #deleteWhileLeaving() {
-    this.stopAt = 0;
+    this.stop();
     const headers = { Authorization: `Bearer ${session.token}` };
     if (this.name) fetch(this.#path, { method: "DELETE", headers, keepalive: true });
   }

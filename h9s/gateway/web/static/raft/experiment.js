@@ -5,7 +5,7 @@ import { RESOURCES } from "../cluster/resources.js";
 import { button, card, notice, text } from "../components/basics.js";
 import { request } from "../core/api.js";
 import { sleep } from "../core/async.js";
-import { h, redraw } from "../core/dom.js";
+import { h } from "../core/dom.js";
 import { capitalized, integer } from "../core/format.js";
 import { route } from "../core/router.js";
 import { Counter, LONGEST_RUN_MS, WINDOW_MS } from "./counter.js";
@@ -13,6 +13,7 @@ import { OWN_API } from "./monitor.js";
 import { leaderOf, milliseconds, nameOf, reasonAgainstKilling } from "./summary.js";
 
 const REPLICAS = { group: "h9s.io", plural: "replicas" };
+const VERBS = ["create", "get", "patch", "delete"];
 /** So many writes come before a kill, to compare with. */
 const WRITES_BEFORE = 20;
 /** Long enough to see the replica come back, and short enough that the failover is still in the picture. */
@@ -22,76 +23,68 @@ const NOTICEABLE_MS = 300;
 
 /** Props: `state`, the value of `monitorRaft`; `isStale`, whether it could not be read again. */
 export function Experiment(_, signal) {
-  let [counter, victim, outcome, latest] = [null, "", null, null];
+  let [counter, isKilling, outcome, replicas] = [null, false, null, []];
   const namespace = () => route.params.namespace || "default";
-  const mayWrite = () =>
-    ["create", "get", "patch", "delete"].every((verb) => may(verb, RESOURCES.get("ConfigMap"), { namespace: namespace() }));
+  const mayWrite = () => VERBS.every((verb) => may(verb, RESOURCES.get("ConfigMap"), { namespace: namespace() }));
 
-  function toggle() {
-    outcome = counter?.isRunning ? outcome : null;
-    if (counter?.isRunning) counter.stopAt = 0;
-    else counter = new Counter(namespace(), Date.now() + LONGEST_RUN_MS, signal);
+  function start(duration) {
+    [counter, outcome] = [new Counter(namespace(), duration, signal), null];
   }
 
   async function kill() {
-    [victim, outcome] = [nameOf(leaderOf(latest.replicas)), null];
-    if (!counter?.isRunning && mayWrite()) counter = new Counter(namespace(), Date.now() + AFTER_KILL_MS, signal);
-    const running = counter;
-    const keepWriting = () => {
-      if (!running?.stopAt) return;
-      const until = Math.max(running.stopAt, Date.now() + AFTER_KILL_MS);
-      running.stopAt = Math.min(until, running.startedAt + 2 * LONGEST_RUN_MS);
-    };
-    keepWriting();
-    while (running?.isRunning && running.acknowledged < WRITES_BEFORE && !signal.aborted) await sleep(20, signal);
-    if (running) running.isHurried = true;
-    try {
-      const body = { apiVersion: "h9s.io/v1", kind: "Failover", spec: { kill: victim } };
-      outcome = { failover: await request(`${OWN_API}/failovers`, { method: "POST", body, signal }) };
-    } catch (error) {
-      outcome = { error };
+    [isKilling, outcome] = [true, null];
+    if (!counter?.isRunning && mayWrite()) start(AFTER_KILL_MS);
+    const writing = counter?.isRunning ? counter : null;
+    writing?.goOnFor(AFTER_KILL_MS);
+    while (writing?.isRunning && writing.acknowledged < WRITES_BEFORE && !signal.aborted) await sleep(20, signal);
+    const killed = killLeader(replicas, signal).then((failover) => ({ failover }), (error) => ({ error }));
+    outcome = await (writing ? writing.hurryUntil(killed) : killed);
+    writing?.goOnFor(AFTER_KILL_MS);
+    isKilling = false;
+  }
+
+  function writeButton() {
+    if (!counter?.isRunning) {
+      const onclick = () => isKilling || start(LONGEST_RUN_MS);
+      return mayWrite() && button("Start writing", { icon: "play", onclick });
     }
-    keepWriting();
-    victim = "";
-    // The write that met the failover may still be on its way.
-    if (running) sleep(200, signal).then(() => (running.isHurried = false));
-    redraw();
+    const props = { icon: "pause", "aria-disabled": counter.isStopping, onclick: () => counter.stop() };
+    return button(counter.isStopping ? "Stopping…" : "Stop writing", props);
+  }
+
+  function killButton(isBlocked) {
+    const props = { "aria-disabled": isBlocked, "aria-describedby": "raft-progress", onclick: () => isBlocked || kill() };
+    return button("Kill the leader", { kind: "danger", icon: "bolt", ...props });
   }
 
   return ({ state, isStale }) => {
-    latest = state;
-    const isKillable = state.replicas.some(({ spec }) => spec.killable);
+    replicas = state.replicas;
+    const isKillable = replicas.some(({ spec }) => spec.killable);
     const mayKill = isKillable && may("delete", REPLICAS);
     if (!mayKill && !counter && !mayWrite()) return null;
-    const obstacle = isStale ? "The replicas cannot be read." : reasonAgainstKilling(state.replicas);
-    const isBlocked = Boolean(victim || obstacle);
-    const actions = h(
-      "div",
-      { class: "row" },
-      (counter?.isRunning || mayWrite()) &&
-        button(counter?.isRunning ? "Stop writing" : "Start writing", { icon: counter?.isRunning ? "pause" : "play", onclick: toggle }),
-      mayKill &&
-        button("Kill the leader", {
-          kind: "danger",
-          icon: "bolt",
-          "aria-disabled": isBlocked,
-          "aria-describedby": "raft-progress",
-          onclick: () => isBlocked || kill(),
-        }),
-    );
-    const progress = victim ? ["Killing ", text(victim), "…"] : [story(outcome?.failover), mayKill && obstacle];
+    const obstacle = isStale ? "The replicas cannot be read." : reasonAgainstKilling(replicas);
+    const aside = h("div", { class: "row" }, writeButton(), mayKill && killButton(isKilling || Boolean(obstacle)));
+    const progress = isKilling ? "Killing the leader…" : [story(outcome?.failover), mayKill && obstacle];
+    const picture = counter ? timeline(counter, state) : invitation(mayKill, isKillable);
     return card(
-      { title: mayKill ? "Lose the leader, and no write" : "Count writes", aside: actions },
+      { title: "Writes through a failover", aside },
       h(
         "div",
         { class: "stack" },
         outcome?.error && notice("error", text(capitalized(outcome.error.message))),
         counter?.error && notice("error", "The counter has stopped: ", text(counter.error.message)),
-        h("div", { class: "raft-experiment" }, figures(counter), counter ? timeline(counter, state) : invitation(mayKill, isKillable)),
+        h("div", { class: "raft-experiment" }, figures(counter), picture),
         h("p", { id: "raft-progress", class: "raft-progress", role: "status" }, progress),
       ),
     );
   };
+}
+
+async function killLeader(replicas, signal) {
+  const leader = leaderOf(replicas);
+  if (!leader) throw new Error("there is no leader to kill");
+  const body = { apiVersion: "h9s.io/v1", kind: "Failover", spec: { kill: nameOf(leader) } };
+  return request(`${OWN_API}/failovers`, { method: "POST", body, signal });
 }
 
 function story(failover) {
@@ -102,7 +95,9 @@ function story(failover) {
 
 function invitation(mayKill, isKillable) {
   const killing = "Killing the leader sends SIGKILL to its process, which starts again a few seconds later.";
-  const why = isKillable ? "To kill the leader, you need the permission to delete replicas." : "Only a cluster of h9s up lets you kill its leader here.";
+  const why = isKillable
+    ? "To kill the leader meanwhile, you need the permission to delete replicas."
+    : "Start it, and stop the leader's machine to see what a failover costs.";
   return h(
     "div",
     { class: "raft-invitation" },
@@ -120,10 +115,10 @@ function figures(counter) {
   const stage = counter?.isRunning ? (isPaused ? "a write is waiting" : "writing") : "finished";
   return h(
     "dl",
-    { class: "raft-figures" },
+    { class: ["raft-figures", !counter && "raft-unused"] },
     figure("Acknowledged", counter ? integer(counter.acknowledged) : "–", counter ? stage : "writes"),
     figure("Lost", isRead ? integer(counter.lost) : "–", isRead ? `${integer(counter.readBack)} read back` : "by reading back", counter?.lost ? "error" : null),
-    figure("Longest pause", longest ? milliseconds(longest) : "–", "of one write"),
+    figure("Longest pause", longest ? milliseconds(longest) : "–", "as this page saw it"),
   );
 }
 

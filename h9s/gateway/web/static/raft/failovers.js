@@ -22,7 +22,7 @@ function change({ status }) {
 const COLUMNS = [
   { title: "Term", class: "number", cell: ({ status }) => status.term },
   { title: "Leader", class: "wide", cell: change },
-  { title: "No leader for", class: "number", cell: ({ status }) => milliseconds(status.leaderlessMs) },
+  { title: "Leaderless", class: "number", cell: ({ status }) => milliseconds(status.leaderlessMs) },
 ];
 
 /** `failovers`: the newest first. */
@@ -30,8 +30,8 @@ export function failoversCard(failovers) {
   const empty = emptyState({
     icon: "raft",
     title: "No failovers",
-    detail: "The leader has not changed since these replicas started.",
+    detail: "No replica has seen the leader change since it started.",
   });
   const table = { label: "Failovers", rows: failovers, columns: COLUMNS, rowKey: (row) => row.metadata.name, pageSize: 6, empty };
-  return card({ title: "Failovers", flush: true }, h(Table, table));
+  return card({ title: "Failovers", flush: true }, h("div", { class: "raft-failovers" }, h(Table, table)));
 }

@@ -8,6 +8,8 @@ export const OWN_API = "/apis/h9s.io/v1";
 /** As long as replicas keep their latencies. */
 export const SPAN_SECONDS = 120;
 const POLL_MS = 250;
+/** After a change of the leadership. A new leader records its failover a moment after the others know it. */
+const FAILOVER_READS = 3;
 
 /**
  * Returns a `query` whose value has `replicas`, `failovers` (the newest first), and:
@@ -19,7 +21,7 @@ const POLL_MS = 250;
 export function monitorRaft(signal) {
   const lastIndex = new Map();
   const samples = { diskLatency: new Map(), commitLatency: new Map() };
-  let [failovers, leadership, askedAt] = [[], null, -Infinity];
+  let [failovers, leadership, readsLeft, askedAt] = [[], null, 0, -Infinity];
 
   async function load() {
     const now = Date.now();
@@ -29,11 +31,11 @@ export function monitorRaft(signal) {
     const answering = replicas.filter(({ status }) => status.answers);
     const time = Math.max(...answering.map(({ status }) => Date.parse(status.time)), 0) || now;
     for (const replica of answering) remember(replica, time);
-    // The first commit of a new leader shows that it has finished its record of the failover.
-    const state = JSON.stringify(answering.map(({ status }) => [status.term, status.leader, status.commitLatency?.count > 0]));
-    if (state !== leadership) {
+    const state = JSON.stringify(answering.map(({ status }) => [status.term, status.leader]));
+    if (state !== leadership) [leadership, readsLeft] = [state, FAILOVER_READS];
+    if (readsLeft > 0) {
       failovers = (await request(`${OWN_API}/failovers`, { signal })).items.reverse();
-      leadership = state;
+      readsLeft -= 1;
     }
     return { replicas, failovers, skew: time - now, lastIndex, samples };
   }

@@ -7,7 +7,7 @@ import { isBehind, latestTerm, leaderOf, nameOf } from "./summary.js";
 
 const ENTRIES = 16;
 const [WIDTH, ORBIT, RADIUS] = [260, 92, 29];
-const ENTRY_STATES = { committed: "Committed", stored: "Not yet committed", missing: "Missing" };
+const ENTRY_STATES = { committed: "Committed", stored: "Uncommitted", missing: "Missing" };
 
 /** `state`: the value of `monitorRaft`. `isStale`: it could not be read again, so only the names still hold. */
 export function replicasCard(state, isStale) {
@@ -46,8 +46,10 @@ function roleOf(replica, leader) {
 function lane(replica, leader, end, newest) {
   const { answers, term, commitIndex, appliedIndex, lag } = replica.status;
   const behind = lag ?? (leader && Math.max(leader.status.lastLogIndex - end, 0));
-  const figure = (label, value) =>
-    h("div", null, h("dt", null, label), h("dd", null, Number.isFinite(value) ? integer(value) : "–"));
+  // Its log may have grown after it was last heard.
+  const isEstimate = !answers && lag === undefined;
+  const figure = (label, value, sign) =>
+    h("div", null, h("dt", null, label), h("dd", null, Number.isFinite(value) ? [sign, integer(value)] : "–"));
   return h(
     "li",
     { key: nameOf(replica), class: ["raft-lane", !answers && "raft-silent"], "aria-label": nameOf(replica) },
@@ -61,10 +63,10 @@ function lane(replica, leader, end, newest) {
       "dl",
       null,
       figure("Term", term),
-      figure("Log", end),
+      figure("Log", end, isEstimate && "≥"),
       figure("Committed", commitIndex),
       figure("Applied", appliedIndex),
-      figure("Lag", behind),
+      figure("Lag", behind, isEstimate && "≤"),
     ),
     log(end ?? 0, commitIndex ?? end ?? 0, newest, Number.isFinite(end)),
   );
