@@ -1,0 +1,111 @@
+"""Killing a replica of `h9s up` for a while. The replicas here are processes that only sleep."""
+
+from __future__ import annotations
+
+import shutil
+import signal
+from collections.abc import Iterator
+from dataclasses import replace
+
+import pytest
+
+from h9s.errors import UsageError
+from h9s.local import bring_up, manager, restarts
+from h9s.local.components import KILL_OPTION
+from h9s.local.layout import REPLICA_IDS, Layout
+from h9s.local.manager import LocalCluster, exclusive, existing_cluster
+from h9s.local.processes import ProcessRecord, save_record, start_detached
+from h9s.local.progress import NoProgress
+from h9s.local.settings import Settings, save_settings
+from tests.integration.apiserver.serving import until
+
+SLEEP = (shutil.which("sleep") or "sleep", "1000")
+#: It takes any further arguments, and waits for a signal without a child.
+IDLE = ("/bin/sh", "-c", "kill -STOP $$")
+
+
+@pytest.fixture
+def cluster(tmp_path, monkeypatch) -> Iterator[LocalCluster]:
+    """Its replicas run. The process that would start one again does nothing."""
+    layout = Layout(tmp_path)
+    layout.run_dir.mkdir()
+    layout.log_dir.mkdir()
+    save_settings(Settings("test", layout.base_port, 1, "process", gateways=True), tmp_path)
+    monkeypatch.setattr(restarts, "restart_command", lambda *_: IDLE)
+    made = existing_cluster(layout)
+    for name in REPLICA_IDS:
+        run(made, name)
+    yield made
+    made.stop_all()
+
+
+@pytest.fixture
+def started(monkeypatch) -> list[str]:
+    names: list[str] = []
+    monkeypatch.setattr(LocalCluster, "start", lambda _, name: names.append(name))
+    return names
+
+
+def run(cluster: LocalCluster, name: str, command: tuple[str, ...] = SLEEP) -> ProcessRecord:
+    record = start_detached(command, log=cluster.layout.log_file(name))
+    save_record(record, cluster.layout.record_file(name))
+    return record
+
+
+def test_only_that_replica_is_killed_and_then_started(cluster, started):
+    restarts.kill_for_a_while(cluster.layout, "r2")
+    restarter = cluster.record("restart-r2")
+    try:
+        assert cluster.running() == ["r1", "r3"]
+        restarts.start_after_a_while(cluster.layout, "r2", seconds=0)
+        assert started == ["r2"]
+        assert not cluster.layout.record_file("restart-r2").exists()
+    finally:
+        restarter.signal(signal.SIGKILL)
+
+
+def test_a_cluster_that_is_stopped_meanwhile_stays_stopped(cluster, started):
+    restarts.kill_for_a_while(cluster.layout, "r2")
+    restarter = cluster.record("restart-r2")
+    cluster.stop_all()
+    assert not restarter.is_alive()
+    restarts.start_after_a_while(cluster.layout, "r2", seconds=0)
+    assert started == []
+
+
+def test_a_second_replica_is_not_killed(cluster):
+    restarts.kill_for_a_while(cluster.layout, "r2")
+    with pytest.raises(UsageError, match="r2 must be started first"):
+        restarts.kill_for_a_while(cluster.layout, "r1")
+    assert cluster.running() == ["r1", "r3"]
+
+
+def test_another_process_with_a_replicas_pid_is_not_killed(cluster):
+    stranger, path = cluster.record("r1"), cluster.layout.record_file("r1")
+    save_record(replace(stranger, start_ticks=stranger.start_ticks - 1), path)
+    try:
+        with pytest.raises(UsageError, match="r1 must be started first"):
+            restarts.kill_for_a_while(cluster.layout, "r1")
+        assert stranger.is_alive()
+    finally:
+        save_record(stranger, path)
+
+
+def test_nothing_is_killed_that_is_no_replica_or_would_not_come_back(cluster, monkeypatch):
+    run(cluster, "scheduler")
+    with pytest.raises(UsageError, match="'scheduler' is none of the replicas"):
+        restarts.kill_for_a_while(cluster.layout, "scheduler")
+    with exclusive(cluster.layout), pytest.raises(UsageError, match="starting or stopping"):
+        restarts.kill_for_a_while(cluster.layout, "r1")
+    monkeypatch.setattr(restarts, "restart_command", lambda *_: (str(cluster.layout.state_dir / "missing"),))
+    with pytest.raises(manager.ProcessError, match="cannot run"):
+        restarts.kill_for_a_while(cluster.layout, "r1")
+    assert cluster.running() == [*REPLICA_IDS, "scheduler"]
+
+
+@pytest.mark.parametrize(("options", "left"), [((KILL_OPTION, "h9s"), [*REPLICA_IDS, "g1"]), ((), [])])
+async def test_up_stops_processes_whose_gateways_cannot_kill_the_leader(cluster, options, left):
+    gateway = run(cluster, "g1", (*IDLE, *options))
+    await until(lambda: gateway.command() == [*IDLE, *options])
+    bring_up._stop_if_outdated(cluster, NoProgress())
+    assert cluster.running() == left
