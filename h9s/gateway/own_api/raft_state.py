@@ -13,6 +13,8 @@ from h9s.gateway.resources import OWN_VERSION
 #: The mean and the maximum of a latency are those of this many seconds.
 SUMMARY_SECONDS = 10
 _MAX_FAILOVERS = 20
+#: While writes are on their way, the slower follower always lacks a few entries.
+_USUAL_LAG = 100
 _CAUSES = {
     Failover.CONNECTION_LOST: "ConnectionLost",
     Failover.SILENCE: "Silence",
@@ -86,7 +88,7 @@ class RaftState:
             return f"it is not the leader, {leader.replica_id} is"
         answering = {answer.replica_id for answer in self.answers.values()}
         others = [member for member in leader.replicas if member.voter and member.id != name]
-        missing = [one.id for one in others if not (one.id in answering and one.connected and one.caught_up)]
+        missing = [one.id for one in others if one.id not in answering or not _keeps_up(one, leader)]
         if len(others) - len(missing) > (len(others) + 1) // 2:
             return ""
         why = (
@@ -97,6 +99,17 @@ class RaftState:
         return f"the cluster would lose its quorum: {why}"
 
 
+def _lag(member: Replica, leader: ClusterStatusResponse) -> int | None:
+    """None if it is not known: a new leader takes the log of a replica for empty until it hears from it."""
+    is_known = member.HasField("lag_entries") and member.lag_entries < leader.last_log_index
+    return member.lag_entries if is_known else None
+
+
+def _keeps_up(member: Replica, leader: ClusterStatusResponse) -> bool:
+    lag = _lag(member, leader)
+    return member.connected and (member.caught_up or (lag is not None and lag <= _USUAL_LAG))
+
+
 def _replica(
     member: Replica,
     answer: ClusterStatusResponse | None,
@@ -104,9 +117,8 @@ def _replica(
     sample_seconds: int,
 ) -> Document:
     status: Document = {"answers": answer is not None}
-    # A new leader takes the log of a replica for empty until it hears from it.
-    if leader is not None and member.HasField("lag_entries") and member.lag_entries < leader.last_log_index:
-        status["lag"] = member.lag_entries
+    if leader is not None and (lag := _lag(member, leader)) is not None:
+        status["lag"] = lag
     if answer is not None:
         status |= _own_account(answer, is_voter=member.voter, sample_seconds=sample_seconds)
     return {

@@ -18,7 +18,7 @@ def answer(name, *, leader="r1", term=4, names=NAMES, lags=None):
         role=role,
         leader_id=leader,
         term=term,
-        last_log_index=50,
+        last_log_index=500,
         wall_time_ms=NOW * 1000 + 5,
     )
     for member in names:
@@ -60,7 +60,7 @@ def test_a_replica_that_does_not_answer_has_only_the_lag_that_the_leader_knows()
 
 
 def test_a_new_leader_does_not_know_the_lag_of_a_replica_that_it_has_not_heard():
-    assert statuses(state(answer("r1", lags={"r3": 50})))["r3"] == {"answers": False}
+    assert statuses(state(answer("r1", lags={"r3": 500})))["r3"] == {"answers": False}
 
 
 def test_a_leader_of_an_earlier_term_is_not_believed():
@@ -116,7 +116,8 @@ FIVE = (*NAMES, "r4", "r5")
         ([answer(name, leader="r2") for name in NAMES], "it is not the leader, r2 is"),
         ([answer("r1", leader="")], "no replica leads"),
         ([answer("r1"), answer("r2")], "quorum: r3 must answer and catch up first"),
-        ([answer(name, lags={"r2": 9}) for name in NAMES], "quorum: r2 must answer and catch up first"),
+        ([answer(name, lags={"r2": 9}) for name in NAMES], ""),
+        ([answer(name, lags={"r2": 101}) for name in NAMES], "quorum: r2 must answer and catch up first"),
         ([answer(name, names=FIVE) for name in NAMES], "quorum: r4 and r5 must answer and catch up first"),
         ([answer(name, names=NAMES[:2]) for name in NAMES[:2]], "quorum: there are too few voters"),
     ],

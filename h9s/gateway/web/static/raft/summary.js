@@ -4,7 +4,7 @@ import { capitalized } from "../core/format.js";
 
 const NAMES = new Intl.ListFormat("en");
 /** A follower is always a few entries behind while writes are on their way. */
-const USUAL_LAG = 10;
+const USUAL_LAG = 100;
 
 export const nameOf = (replica) => replica.metadata.name;
 export const isBehind = ({ status }) => status.lag > USUAL_LAG;
