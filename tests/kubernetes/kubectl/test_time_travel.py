@@ -20,7 +20,8 @@ def test_a_change_is_listed_compared_and_undone(kubectls):
         objects = [{"kind": "ConfigMap", "namespace": kubectl.namespace, "name": "settings"}]
         spec = {"toRevision": first, "objects": objects}
         undo = json.dumps({"apiVersion": "h9s.io/v1", "kind": "Undo", "spec": spec})
-        assert "path: data.A" in kubectl("create -f - --dry-run=server -o yaml", undo)
+        # kubectl 1.20 refuses a dry run for kinds that cannot be patched.
+        assert "path: data.A" in kubectls[0]("create -f - --dry-run=server -o yaml", undo)
         assert kubectl.field("configmap settings", ".data.A") == "2"
         assert kubectl("create -f -", undo) == f"undo.h9s.io/to-{first} created\n"
         assert kubectl.field("configmap settings", ".data.A") == "1"

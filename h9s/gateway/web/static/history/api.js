@@ -13,9 +13,11 @@ const SECONDS = { s: 1, m: 60, h: 3600, d: 86400 };
 /** Whether the user may read the history of a namespace, or without one of all. Undefined until it is known. */
 export const mayReadHistory = (namespace) => may("get", HISTORY, { namespace });
 
+// Those in which the user has seen objects. They stay, since an earlier revision may have none.
+const seen = new Set();
 const visibleNamespaces = memoized([...RESOURCES.keys()], () => {
-  const names = [...RESOURCES.keys()].flatMap((kind) => cluster.all(kind).map((each) => each.metadata.namespace));
-  return [...new Set(names)].filter(Boolean).sort();
+  for (const kind of RESOURCES.keys()) for (const each of cluster.all(kind)) seen.add(each.metadata.namespace);
+  return [...seen].filter(Boolean).sort();
 });
 
 /**

@@ -11,6 +11,7 @@ await useStyles(new URL("../styles/history.css", import.meta.url));
 const ICONS = { created: "plus", deleted: "minus", changed: "edit", replaced: "restart", unchanged: "ok" };
 const FIRST_FIELDS = 4;
 const SHORT_VALUE = 60;
+const CONTEXT_LINES = 2;
 
 export const isPerson = (author) => /^(admin|user)\/(?!system:)/.test(author);
 
@@ -50,16 +51,21 @@ export function fieldList({ fields = [], moreFields = 0 }, first = FIRST_FIELDS)
 }
 
 function field({ path, before, after, truncated }) {
-  const [old, now] = withoutCommonLines(valueText(before), valueText(after));
+  const [old, now] = [valueText(before), valueText(after)];
   const isLong = [old, now].some((value) => value?.length > SHORT_VALUE || value?.includes("\n"));
-  const side = (tag, word, value) =>
-    value !== undefined && h(tag, null, h("span", { class: "visually-hidden" }, `${word} `), text(value));
   return h(
     "div",
     { class: isLong ? "long" : null },
     h("dt", null, text(path)),
-    h("dd", null, side("del", "before:", old), side("ins", "after:", now), truncated && h("span", { class: "muted" }, "Only the beginning is shown.")),
+    h("dd", null, isLong ? lines(old, now) : inline(old, now), truncated && h("span", { class: "muted" }, "Only the beginning is compared.")),
   );
+}
+
+const spoken = (word) => h("span", { class: "visually-hidden" }, `${word} `);
+
+function inline(old, now) {
+  const side = (tag, value) => (value === undefined ? h("i", { class: "muted" }, "unset") : h(tag, null, text(value)));
+  return [side("del", old), h("span", { class: "muted", "aria-hidden": true }, "→"), spoken("becomes"), side("ins", now)];
 }
 
 function valueText(value) {
@@ -68,17 +74,20 @@ function valueText(value) {
   return short.length > SHORT_VALUE ? JSON.stringify(value, null, 2) : short;
 }
 
-/** Of two long texts, the lines from the first to the last that differs, with one more at each end. */
-function withoutCommonLines(before, after) {
-  if (before === undefined || after === undefined) return [before, after];
-  const [old, now] = [before.split("\n"), after.split("\n")];
+/** Two long values from the first to the last line that differs, with a little context. */
+function lines(before, after) {
+  const [old, now] = [before?.split("\n") ?? [], after?.split("\n") ?? []];
   const shorter = Math.min(old.length, now.length);
   let [head, tail] = [0, 0];
   while (head < shorter && old[head] === now[head]) head += 1;
   while (head + tail < shorter && old.at(-1 - tail) === now.at(-1 - tail)) tail += 1;
-  [head, tail] = [head > 2 ? head - 1 : 0, tail > 2 ? tail - 1 : 0];
-  const cut = (lines) => [...(head ? ["…"] : []), ...lines.slice(head, lines.length - tail), ...(tail ? ["…"] : [])];
-  return [cut(old).join("\n"), cut(now).join("\n")];
+  const block = (tag, word, some) => some.length > 0 && h(tag, null, word && spoken(word), text(some.join("\n")));
+  return [
+    block("span", "", old.slice(Math.max(head - CONTEXT_LINES, 0), head)),
+    block("del", "removed:", old.slice(head, old.length - tail)),
+    block("ins", "added:", now.slice(head, now.length - tail)),
+    block("span", "", old.slice(old.length - tail).slice(0, CONTEXT_LINES)),
+  ];
 }
 
 /** Whether each word of `query` occurs in the change or its author. */

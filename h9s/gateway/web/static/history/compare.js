@@ -119,6 +119,6 @@ function difference(item, selected, hasNamespace) {
       verbMark(change.verb),
       h("div", null, changeTitle(change, { link: changeHref(change, "history"), hasNamespace }), fieldList(change, 8)),
     ),
-    h("p", { class: "history-author muted", title: item.author }, "by ", text(authorName(item.author)), h("time", { datetime: item.time }, ` at ${clockTime(item.time)}`)),
+    h("p", { class: "history-author muted", title: item.author }, "last written by ", text(authorName(item.author)), h("time", { datetime: item.time }, ` at ${clockTime(item.time)}`)),
   );
 }

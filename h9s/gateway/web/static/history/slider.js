@@ -14,7 +14,7 @@ import { Feed, perArguments } from "./feed.js";
 import { confirmUndo, mayRestore } from "./undo.js";
 
 const SPANS = [
-  ["10m", "10 minutes"],
+  ["10m", "10 min"],
   ["1h", "1 hour"],
   ["6h", "6 hours"],
   ["oldest", "All"],
@@ -81,7 +81,7 @@ export default function Slider(_, signal) {
       "section",
       { class: "time-bar", "aria-label": "Time travel" },
       h("div", { class: "time-bar-head" }, caption(at, revisions), actions(at, Boolean(feed))),
-      namespace !== null && track(at, revisions, start),
+      namespace === null ? h("p", { class: "muted small" }, "You may not read the history.") : track(at, revisions, start),
     );
   };
 }

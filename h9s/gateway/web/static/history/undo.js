@@ -55,7 +55,7 @@ function preview({ value, error }, hasEffect) {
   const together = value.objects.length > 1 ? " All objects are restored, or none." : "";
   return [
     h("ul", { class: "history-plan", "aria-label": "What will change" }, value.objects.map(planned)),
-    h("p", { class: "muted small" }, `This is a new change, so you can undo it too. Data in volumes is not restored.${together}`),
+    h("p", { class: "muted small" }, `This takes back all changes since then, as a new change. Data in volumes is not restored.${together}`),
   ];
 }
 

@@ -70,11 +70,13 @@ function Changes(_, signal) {
   };
 }
 
-function actions({ revision, changes }) {
+function actions({ revision, author, changes }) {
   const [first] = changes;
   // The revision that deleted an object no longer has it.
   const at = first.verb === "deleted" ? revision - 1 : revision;
-  const undoable = changes.length <= MAX_OBJECTS ? changes.filter(canUndo) : [];
+  // The control plane and the nodes would only do it again.
+  const isByUser = /^(admin|user)\//.test(author);
+  const undoable = isByUser && changes.length <= MAX_OBJECTS ? changes.filter(canUndo) : [];
   const onclick = () => confirmUndo(undoable, revision - 1);
   return [
     undoable.length > 0 && button("Undo…", { kind: "quiet", "aria-label": `Undo revision ${revision}`, onclick }),
