@@ -20,13 +20,14 @@ const SPANS = [
   ["oldest", "All"],
 ];
 const MOVE_MS = 80;
+const START_MS = 15_000;
 const MARK_PAGES = 10;
 const MARK_POSITIONS = 200;
 
 export default function Slider(_, signal) {
   // `wanted`: where the thumb is, until the page has followed. `heldMax`: the scale stays while it is dragged.
   let [span, wanted, heldMax] = ["1h", null, null];
-  const startOf = perArguments(signal, (lifetime, name) => query(() => findPoint(name, lifetime), lifetime));
+  const startOf = perArguments(signal, (lifetime, name) => query(() => findPoint(name, lifetime), lifetime, { every: START_MS }));
   const feedOf = perArguments(signal, (lifetime, namespace) => new Feed(namespace, routineFields(false), lifetime, 200));
   for (const name of ["pointerup", "pointercancel"]) addEventListener(name, () => (heldMax = null), { signal });
 

@@ -35,7 +35,7 @@ function actionsOf(object, item, newest) {
   const isRestorable = mayRestore({ ...change, verb: isGone ? "deleted" : "changed" });
   const restore = (label, name, revision) =>
     button(label, { kind: "quiet", "aria-label": name, onclick: () => confirmUndo([change], revision) });
-  // A deletion may have taken several revisions. The state before the last one has all that undo restores.
+  // The revision that deleted an object no longer has it.
   const at = change.verb === "deleted" ? item.revision - 1 : item.revision;
   const canUndo = item === newest && change.verb !== "created";
   return [
