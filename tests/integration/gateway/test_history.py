@@ -210,7 +210,7 @@ async def test_an_object_of_a_deleted_namespace_returns_only_together_with_it(ht
     await https.request("PUT", f"{namespace}/finalize", json={"metadata": {"name": "shop"}, "spec": {}})
 
     alone = await https.post(f"{OWN}/undos", {"spec": spec})
-    assert (alone.status, alone.json["message"]) == (404, 'namespace "shop" not found')
+    assert (alone.status, alone.json["message"]) == (404, 'namespace "shop" not found: create it first')
     spec["objects"].append({"kind": "Namespace", "name": "shop"})
     await created(https, f"{OWN}/undos", {"spec": spec})
     assert (await https.get(f"{namespace}/configmaps/a")).status == 200

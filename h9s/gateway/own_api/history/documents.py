@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import copy
 import json
-from typing import Any
+from typing import Any, cast
 
 from h9s.api.field_changes import ABSENT, FieldChange, document_changes, hide_secrets
 from h9s.api.kinds import ApiObject, CustomKind, kind_of
@@ -57,6 +58,9 @@ def changed_fields(
     """`fields`, and `moreFields` if some are left out. Nothing if no field differs, or a state is missing."""
     if before is None or after is None:
         return {}
+    before, after = _essential(before, with_status), _essential(after, with_status)
+    if before == after:
+        return {}
     old, new = _compared(before, with_status), _compared(after, with_status)
     hide_secrets(old, new)
     changes = document_changes(old, new)
@@ -67,10 +71,20 @@ def changed_fields(
     return {name: value for name, value in found.items() if value}
 
 
+def _essential(message: ApiObject, with_status: bool) -> ApiObject:
+    """A copy without what is not compared. Most changes then need no document, which is slow to make."""
+    stripped: Any = copy.deepcopy(message)
+    stripped.metadata.ClearField("managed_fields")
+    stripped.metadata.ClearField("resource_version")
+    if not with_status and "status" in message.DESCRIPTOR.fields_by_name:
+        stripped.ClearField("status")
+    return cast(ApiObject, stripped)
+
+
 def _compared(message: ApiObject, with_status: bool) -> Document:
     document = to_dict(message)
     if not with_status:
-        document.pop("status", None)
+        document.pop("status", None)  # of a custom object
     metadata = document["metadata"]
     # So that the first label is a field of its own, and this annotation, which has a Secret's values, none.
     metadata.setdefault("labels", {})

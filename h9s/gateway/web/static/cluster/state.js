@@ -67,6 +67,8 @@ export const cluster = {
   get: (kind, namespace, name) => shown().get(kind, RESOURCES.get(kind)?.namespaced ? namespace : "", name),
   /** All objects of a kind, by namespace and name. Read the array only, and do not keep it. */
   all: (kind) => shown().list(kind),
+  /** Like `all`, in the present, whatever the page shows. */
+  allNow: (kind) => (informer.cache ?? EMPTY).list(kind),
   /** Like `all`, in the namespace that the user has chosen. */
   list: (kind) => inNamespace.get(kind)(),
   /** The objects of followed kinds that name this one as an owner, in no order. */

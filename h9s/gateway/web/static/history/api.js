@@ -13,11 +13,10 @@ const SECONDS = { s: 1, m: 60, h: 3600, d: 86400 };
 /** Whether the user may read the history of a namespace, or without one of all. Undefined until it is known. */
 export const mayReadHistory = (namespace) => may("get", HISTORY, { namespace });
 
-// Those in which the user has seen objects. They stay, since an earlier revision may have none.
-const seen = new Set();
-const visibleNamespaces = memoized([...RESOURCES.keys()], () => {
-  for (const kind of RESOURCES.keys()) for (const each of cluster.all(kind)) seen.add(each.metadata.namespace);
-  return [...seen].filter(Boolean).sort();
+// Of the present, since an earlier revision may have no objects in them. Its argument is the latest revision.
+const visibleNamespaces = memoized([], () => {
+  const names = [...RESOURCES.keys()].flatMap((kind) => cluster.allNow(kind).map((each) => each.metadata.namespace));
+  return [...new Set(names)].filter(Boolean).sort();
 });
 
 /**
@@ -28,11 +27,11 @@ export function historyNamespace() {
   const chosen = route.params.namespace ?? "";
   const isAllowed = mayReadHistory(chosen);
   if (isAllowed !== false) return isAllowed && chosen;
-  for (const namespace of chosen ? [] : visibleNamespaces()) {
+  for (const namespace of chosen ? [] : visibleNamespaces(cluster.latestRevision)) {
     const answer = mayReadHistory(namespace);
     if (answer !== false) return answer && namespace;
   }
-  return null;
+  return cluster.latestRevision ? null : undefined;
 }
 
 /** One page of `revisions` or `diffs`. `fields` are those of the field selector. */
