@@ -142,7 +142,7 @@ class LargeCluster:
         self._changes = self._interleaved()
 
     def lists(self) -> bytes:
-        """The lines up to SYNCED."""
+        """The LIST lines of the beginning."""
         texts, first_of_apps = self._texts, range(0, self._pods, _REPLICAS)
         events = [
             text for kind, resource, text in self._recording.start if (kind, resource) == ("ADDED", "events")
@@ -154,17 +154,16 @@ class LargeCluster:
             "events": [self._copy(text, slot) for slot in range(0, self._pods, 10) for text in events],
             **{each: [self._copy(texts[each], slot) for slot in first_of_apps] for each in _OF_AN_APP},
         }
-        listed = (line for resource, items in objects.items() for line in lines.lists(resource, items))
-        return b"".join([*listed, lines.synced(self.revision, 0, [])])
+        return b"".join(line for resource, items in objects.items() for line in lines.lists(resource, items))
 
-    def next_change(self) -> bytes:
+    def next_change(self) -> list[bytes]:
         """The lines up to the next change of a pod, a revision each."""
-        sent = b""
+        sent: list[bytes] = []
         resource = ""
         while resource != "pods":
             event_type, resource, text = next(self._changes)
             self.revision += 1
-            sent += b"".join(
+            sent.extend(
                 lines.changes([lines.event(self.revision, event_type, resource, text)], self.revision)
             )
         return sent

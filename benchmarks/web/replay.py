@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import queue
 import ssl
 import tempfile
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from urllib.parse import urlsplit
+from urllib.parse import parse_qs, urlsplit
 
 from playwright.sync_api import Page
 
@@ -26,38 +25,44 @@ PAGES = {
 
 
 class Replay:
-    """Serves one stream."""
+    """The stream of one cluster. A page can resume it."""
 
     def __init__(self, cluster: LargeCluster) -> None:
-        self.cluster = cluster
-        self._lists = cluster.lists()
-        #: Lines with their last revision. None ends the stream.
-        self._waiting: queue.SimpleQueue[tuple[bytes, int] | None] = queue.SimpleQueue()
+        self._cluster = cluster
+        self._lists, self._listed_at = cluster.lists(), cluster.revision
+        #: The line of each revision after the lists.
+        self._lines: list[bytes] = []
+        self._changed = threading.Condition()
+        self._has_ended = False
 
     def change(self, pods: int) -> int:
         """Send so many changes of pods, with what goes with them. Returns their last revision."""
-        self._waiting.put((b"".join(self.cluster.next_change() for _ in range(pods)), self.cluster.revision))
-        return self.cluster.revision
+        with self._changed:
+            for _ in range(pods):
+                self._lines += self._cluster.next_change()
+            self._changed.notify_all()
+        return self._cluster.revision
 
     def end(self) -> None:
         """End the stream."""
-        self._waiting.put(None)
+        with self._changed:
+            self._has_ended = True
+            self._changed.notify_all()
 
-    def body(self, path: str) -> Iterator[bytes]:
+    def body(self, url: str) -> Iterator[bytes]:
         """The parts of the answer, each when it is due."""
-        if path == _NODE_METRICS:
-            yield self.cluster.node_metrics()
+        if urlsplit(url).path == _NODE_METRICS:
+            yield self._cluster.node_metrics()
             return
-        yield self._lists
-        revision = 1
-        while True:
-            try:
-                if (waiting := self._waiting.get(timeout=BOOKMARK_SECONDS)) is None:
-                    return
-                sent, revision = waiting
-            except queue.Empty:
-                sent = lines.bookmark(revision, "")
-            yield sent
+        after = parse_qs(urlsplit(url).query).get("after")
+        revision = int(after[0]) if after else self._listed_at
+        yield (b"" if after else self._lists) + lines.synced(revision, 0, [])
+        while not self._has_ended:
+            with self._changed:
+                if revision == self._cluster.revision:
+                    self._changed.wait(BOOKMARK_SECONDS)
+                due, revision = self._lines[revision - self._listed_at :], self._cluster.revision
+            yield b"".join(due) or lines.bookmark(revision, "")
 
 
 @contextmanager
@@ -87,10 +92,10 @@ def replaying(page: Page, cluster: LargeCluster) -> Iterator[Replay]:
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         server.socket = _tls().wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
-        origin = f"https://127.0.0.1:{server.server_port}"
+        address = f"127.0.0.1:{server.server_port}"
         page.route(
             lambda url: urlsplit(url).path in (CHANGES, _NODE_METRICS),
-            lambda route: route.continue_(url=origin + urlsplit(route.request.url).path),
+            lambda route: route.continue_(url=urlsplit(route.request.url)._replace(netloc=address).geturl()),
         )
         try:
             yield replay

@@ -19,7 +19,11 @@ DRAWS = 9
 DRAWN = """async (revision) => {
   const { cluster } = await import("./cluster/state.js");
   const { sleep } = await import("./core/async.js");
-  while (cluster.revision < revision) await sleep(10);
+  const patience = AbortSignal.timeout(60_000);
+  while (cluster.revision < revision) {
+    patience.throwIfAborted();
+    await sleep(10);
+  }
   await sleep(50);
   await new Promise((drawn) => requestAnimationFrame(() => setTimeout(drawn)));
   return cluster.all("Pod").length;
