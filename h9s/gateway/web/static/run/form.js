@@ -10,8 +10,8 @@ import { h } from "../core/dom.js";
 import { capitalized } from "../core/format.js";
 import { navigate, route, setParams } from "../core/router.js";
 import { toDocuments } from "../core/yaml.js";
-import { untilShown } from "./arrival.js";
 import { replaceText } from "./apply.js";
+import { untilShown } from "./arrival.js";
 import { CodeView } from "./code.js";
 import { draft, drafts } from "./drafts.js";
 import { levelOf } from "./editor.js";
@@ -31,7 +31,9 @@ function defaultNamespace() {
 export function Form(_, signal) {
   const form = draft("form", blank);
   const submission = new Submission(signal);
-  let [wasSubmitted, created, serial] = [false, null, form.variables.at(-1)?.key ?? 0];
+  let [wasSubmitted, created] = [false, null];
+  // The keys of the last row of variables, and of the one that gets the focus when it appears.
+  let [serial, added] = [form.variables.at(-1)?.key ?? 0, null];
 
   /** The form with its defaults, its YAML, and the first problem of each field. */
   function evaluate() {
@@ -107,7 +109,6 @@ export function Form(_, signal) {
       button("Add a variable", { key: "add", id: "run-add", icon: "plus", onclick: add }),
     );
   }
-  let added = null;
 
   function fields({ defaults, values, isNew, problems }) {
     const one = (name, label, props) => field(name, label, props, problems);
@@ -115,7 +116,7 @@ export function Form(_, signal) {
     const address = port ? ["Other pods reach it at ", text(`${values.name}.${values.namespace}:${port}`), "."] : "";
     const toggle = { type: "checkbox", checked: form.isExposed, onchange: (event) => (form.isExposed = event.target.checked) };
     return [
-      one("image", "Image", { placeholder: "nginx:1.27", "aria-required": true }),
+      one("image", "Image", { placeholder: "Such as nginx:1.27", "aria-required": true }),
       h(
         "div",
         { class: "run-pair" },

@@ -68,7 +68,7 @@ function problemRow(problem) {
       "div",
       null,
       h("p", null, text(capitalized(message))),
-      h("p", { class: "muted small" }, severity, line && [" on ", place], path && [" · ", h("code", null, text(path))]),
+      h("p", { class: "muted small" }, severity, line && [" on ", place], path && [" · ", h("code", null, fieldPath(path))]),
     ),
   );
 }
@@ -97,5 +97,8 @@ function fieldRow({ path, before, after }) {
     const short = written?.length > LONGEST_VALUE ? `${written.slice(0, LONGEST_VALUE)}…` : written;
     return written && h(tag, null, sign, text(short));
   };
-  return h("p", { class: "run-change mono" }, text(path), shown("del", "− ", before), shown("ins", "+ ", after));
+  return h("p", { class: "run-change mono" }, fieldPath(path), shown("del", "−", before), shown("ins", "+", after));
 }
+
+/** It wraps between its parts. */
+const fieldPath = (path) => text(path.split(/(?=[.[])/).map((part) => [h("wbr"), part]));

@@ -14,10 +14,11 @@ import { controllerOf } from "./target.js";
 
 const SYSTEM_NAMESPACES = ["default", "h9s-system", "kube-system"];
 const MOST_NAMES = 6;
+const MOST_ROWS = 4;
 const DATA = [
-  ["deleted", "error", "The data in ", " is deleted for good."],
-  ["unknown", "warning", "The data in ", " is deleted for good, unless the volume's reclaim policy is Retain."],
-  ["kept", "info", "The data in ", " stays: the volume's reclaim policy is Retain."],
+  ["deleted", "error", "The data of ", " is deleted for good."],
+  ["unknown", "warning", "The data of ", " is deleted for good, unless the volume's reclaim policy is Retain."],
+  ["kept", "info", "The data of ", " stays: the volume's reclaim policy is Retain."],
 ];
 
 const isDefinition = ({ resource }) => resource.name === "customresourcedefinitions.apiextensions.k8s.io";
@@ -48,7 +49,7 @@ function ask(target) {
 function explanation(target, { deleted, unseen, data, staying, users, creator }) {
   const dataNotice = ([fate, level, before, after]) => {
     const claims = data.filter((each) => each.fate === fate).map((each) => each.claim);
-    return claims.length > 0 && notice(level, before, names(claims), after);
+    return claims.length > 0 && notice(level, before, claims.length > 1 ? "the claims " : "the claim ", names(claims), after);
   };
   const parts = [
     DATA.map(dataNotice),
@@ -92,11 +93,18 @@ function names(objects, total = objects.length) {
   return [first.map((name, index) => [index > 0 && ", ", text(name)]), total > first.length && ` and ${integer(total - first.length)} more`];
 }
 
-const section = (title, rows) => h("section", { class: "actions-group", "aria-label": title }, h("h3", null, title), h("dl", null, rows));
+function section(title, rows) {
+  // A long list scrolls by itself, so that the warning above it and the buttons stay in view.
+  const list = h("dl", rows.length > MOST_ROWS ? { class: "long", tabindex: 0 } : null, rows);
+  return h("section", { class: "actions-group", "aria-label": title }, h("h3", null, title), list);
+}
+
 const row = (term, content) => h("div", { key: term }, h("dt", null, text(term)), h("dd", null, content));
 
 function group(title, objects) {
-  const kinds = [...Map.groupBy(objects, (each) => each.kind)];
+  // What people have made comes before what controllers have.
+  const isDerived = ([, own]) => own.every(controllerOf);
+  const kinds = [...Map.groupBy(objects, (each) => each.kind)].sort((a, b) => isDerived(a) - isDerived(b));
   return kinds.length > 0 && section(title, kinds.map(([kind, own]) => row(count(own.length, kind, plural(kind)), names(own))));
 }
 
@@ -109,6 +117,6 @@ function DefinedObjects({ definition: { spec } }, signal) {
     if (version && may("list", resource)) listing ??= query(() => request(apiPath(resource), { query: { limit: 100 }, signal }), signal);
     const { items, metadata } = listing?.value ?? {};
     const known = items?.length ? [names(items, items.length + (metadata.remainingItemCount ?? 0))] : "There are none now.";
-    return section("Deleted with it", row(`Every ${resource.kind}`, items ? known : "In all namespaces."));
+    return section("Deleted with it", [row(`Every ${resource.kind}`, items ? known : "In all namespaces.")]);
   };
 }

@@ -8,10 +8,11 @@ import { request } from "../../core/api.js";
 import { query } from "../../core/async.js";
 import { h } from "../../core/dom.js";
 import { controllerOf } from "./target.js";
-import { ROLLED_OUT, pausedNotice, rolloutEffect } from "./workloads.js";
+import { RESTARTED_AT, ROLLED_OUT, pausedNotice, rolloutEffect } from "./workloads.js";
 
 const CONTROLLER_REVISIONS = describeResource("apps/v1", "ControllerRevision", "controllerrevisions");
 const CHANGE_CAUSE = "kubernetes.io/change-cause";
+const FIELD_NAMES = new Map([["env", "variables"], [RESTARTED_AT, "the last restart"]]);
 // The next apply takes over what this manager has written, so a manifest stays the whole truth.
 const FIELD_MANAGER = "howbectl-rollout-undo";
 
@@ -37,6 +38,15 @@ function revisionOf({ metadata, revision, data, spec }) {
   return { number, template, cause: metadata.annotations?.[CHANGE_CAUSE], time: metadata.creationTimestamp };
 }
 
+/** The names of the fields of a pod or its containers in which two templates differ. */
+function differences(one, other, name = "") {
+  if (typeof one !== "object" && typeof other !== "object") return one === other ? [] : [name];
+  const isOutline = ["", "metadata", "spec", "annotations", "container"].includes(name);
+  if (name === "containers" && one.length !== other.length) return [name];
+  const nameOf = (key) => (name === "containers" ? "container" : isOutline ? (FIELD_NAMES.get(key) ?? key) : name);
+  return Object.keys({ ...one, ...other }).flatMap((key) => differences(one?.[key], other?.[key], nameOf(key)));
+}
+
 function askRevision(target, keepers) {
   const revisions = query(() => loadRevisions(target.object, keepers));
   let picked = null;
@@ -45,8 +55,7 @@ function askRevision(target, keepers) {
   function option(revision, index) {
     const { number, template, cause, time } = revision;
     const input = { type: "radio", name: "revision", checked: revision === chosen(), disabled: index === 0 };
-    const restartedAt = template.metadata?.annotations?.["kubectl.kubernetes.io/restartedAt"];
-    const isRestart = restartedAt && restartedAt !== revisions.value[index + 1]?.template.metadata?.annotations?.["kubectl.kubernetes.io/restartedAt"];
+    const differing = [...new Set(differences(template, revisions.value[0].template))];
     return h(
       "label",
       { key: number },
@@ -56,7 +65,8 @@ function askRevision(target, keepers) {
         null,
         h("span", { class: "row" }, h("span", { class: "strong" }, `Revision ${number}`), index === 0 && h("span", { class: "chip" }, "Current")),
         template.spec.containers.map((each) => h("code", null, text(each.image))),
-        (cause || isRestart) && h("span", { class: "muted small" }, text(cause ?? "After a restart")),
+        cause && h("span", { class: "small" }, text(cause)),
+        differing.length > 0 && h("span", { class: "muted small" }, "Differs in ", text(differing.join(", "))),
       ),
       h("span", { class: "muted small" }, age(time, " ago")),
     );

@@ -41,22 +41,27 @@ export class Target {
   patch(changes, { subresource, fieldManager = FIELD_MANAGER } = {}) {
     const body = { ...changes, metadata: { ...changes.metadata, uid: this.object.metadata.uid } };
     const type = "application/strategic-merge-patch+json";
-    return request(this.#path(subresource), { method: "PATCH", query: { fieldManager }, type, body });
+    return this.#request({ method: "PATCH", query: { fieldManager }, type, body }, subresource);
   }
 
   jsonPatch(operations) {
     const body = [{ op: "test", path: "/metadata/uid", value: this.object.metadata.uid }, ...operations];
     const query = { fieldManager: FIELD_MANAGER };
-    return request(this.#path(), { method: "PATCH", query, type: "application/json-patch+json", body });
+    return this.#request({ method: "PATCH", query, type: "application/json-patch+json", body });
   }
 
   /** With its dependents, as howbectl does it. */
   delete() {
     const body = { propagationPolicy: "Background", preconditions: { uid: this.object.metadata.uid } };
-    return request(this.#path(), { method: "DELETE", body });
+    return this.#request({ method: "DELETE", body });
   }
 
-  #path(subresource) {
-    return apiPath(this.resource, this.object.metadata.namespace, this.name, subresource);
+  async #request(options, subresource) {
+    try {
+      return await request(apiPath(this.resource, this.object.metadata.namespace, this.name, subresource), options);
+    } catch (error) {
+      if (![409, 422].includes(error.code) || !/\buid\b/i.test(error.message)) throw error;
+      throw new Error(`${this.title} has been replaced by another of that name, so nothing was done.`, { cause: error });
+    }
   }
 }

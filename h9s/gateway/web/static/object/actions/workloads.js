@@ -8,6 +8,7 @@ import { count } from "../../core/format.js";
 import { autoscalersOf, controllerOf } from "./target.js";
 
 export const ROLLED_OUT = ["Deployment", "StatefulSet", "DaemonSet"];
+export const RESTARTED_AT = "kubectl.kubernetes.io/restartedAt";
 const MOST_REPLICAS = 2 ** 31 - 1;
 
 const focusAll = (input) => {
@@ -95,7 +96,7 @@ export function restart(target) {
     isPaused() ? pausedNotice() : h("p", null, `It has ${count(podsOf(target.object).length, "pod")}. `, rolloutEffect(target.object));
   async function action() {
     // With milliseconds, so that a second restart always differs from the first.
-    const annotations = { "kubectl.kubernetes.io/restartedAt": new Date().toISOString() };
+    const annotations = { [RESTARTED_AT]: new Date().toISOString() };
     await target.patch({ spec: { template: { metadata: { annotations } } } });
     return `Restarting ${target.name}`;
   }
