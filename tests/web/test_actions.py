@@ -42,13 +42,14 @@ def test_a_deployment_is_changed_restarted_paused_rolled_back_and_scaled(page, a
     manifest = deployment("web", replicas=0)
     manifest["metadata"]["annotations"] = {CHANGE_CAUSE: HOSTILE}
     web = api.create(manifest, namespace)
-    page.goto(f"#/object/Deployment/{namespace}/web")
+    page.goto(f"#/object/Deployment/{namespace}/web/yaml")
+    expect(page.locator(".yaml-view")).to_contain_text('revision: "1"')
     dialog = act(page, "Change image", in_menu=True)
     dialog.get_by_label("Image of main").fill("h9s-hello:2")
     confirm(dialog)
     expect(actions(page).get_by_role("button", name="More")).to_be_focused()
     assert image_of(api.get(web)) == "h9s-hello:2"
-    expect(page.get_by_role("main").get_by_role("link", name=re.compile("^web-"))).to_have_count(2)
+    expect(page.locator(".yaml-view")).to_contain_text('revision: "2"')
     api.patch(web, {"metadata": {"annotations": {CHANGE_CAUSE: "later"}}})
 
     act(page, "Pause rollouts", in_menu=True)
@@ -59,7 +60,7 @@ def test_a_deployment_is_changed_restarted_paused_rolled_back_and_scaled(page, a
     assert "kubectl.kubernetes.io/restartedAt" in api.get(web)["spec"]["template"]["metadata"]["annotations"]
 
     dialog = act(page, "Roll back", in_menu=True)
-    dialog.get_by_role("radio", name=re.compile("Revision 1.*h9s-hello:1.*Differs in.*image")).check()
+    dialog.get_by_role("radio", name=re.compile("Revision 1.*h9s-hello:1.*Differs in.*restart")).check()
     check_no_markup(page)
     check_accessibility(page)
     confirm(dialog)
@@ -91,8 +92,9 @@ def test_a_stateful_set_is_rolled_back_and_its_deletion_names_what_goes_and_stay
     request = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
     claims = [{"metadata": {"name": "data"}, "spec": request}]
     db = api.create(stateful_set(replicas=1, volumeClaimTemplates=claims), namespace)
+    page.goto(f"#/object/Pod/{namespace}/db-0")
+    expect(act(page, "Delete")).to_contain_text("StatefulSet db will create a new one")
     page.goto(f"#/object/StatefulSet/{namespace}/db")
-    expect(page.get_by_role("main").get_by_role("link", name="db-0", exact=True)).to_be_visible()
     dialog = act(page, "Change image", in_menu=True)
     dialog.get_by_label("Image of main").fill("h9s-hello:2")
     confirm(dialog)
@@ -104,8 +106,6 @@ def test_a_stateful_set_is_rolled_back_and_its_deletion_names_what_goes_and_stay
     dialog = act(page, "Delete", in_menu=True)
     expect(dialog.get_by_role("region", name="Deleted with it")).to_contain_text("db-0")
     expect(dialog.get_by_role("region", name="Not deleted")).to_contain_text("data-db-0")
-    page.goto(f"#/object/Pod/{namespace}/db-0")
-    expect(act(page, "Delete")).to_contain_text("StatefulSet db will create a new one")
 
     page.set_viewport_size({"width": 360, "height": 700})
     page.goto(f"#/object/Namespace/-/{namespace}")

@@ -139,7 +139,9 @@ def test_the_form_runs_an_image_and_never_overwrites_a_workload(page, api, names
     expect(main.get_by_label("Image")).to_have_accessible_description("Name an image.")
     expect(main.get_by_label("Image")).to_be_focused()
     page.keyboard.type("h9s-hello:1\n")
-    expect(main.get_by_label("Name")).to_have_accessible_description('Deployment "h9s-hello" exists already')
+    expect(main.get_by_label("Name", exact=True)).to_have_accessible_description(
+        'Deployment "h9s-hello" exists already'
+    )
     assert api.get(taken)["spec"] == taken["spec"]
 
     for label, value in (("Name", "web"), ("Replicas", "2"), ("Port", "80800"), ("Memory", "64")):

@@ -104,12 +104,10 @@ def _merged(before: Any, mine: Any, theirs: Any, path: str, contested: list[str]
         return mine
     if isinstance(mine, dict) and isinstance(theirs, dict):
         before = before if isinstance(before, dict) else {}
-        merged = {
-            key: _merged(
-                *(each.get(key, ABSENT) for each in (before, mine, theirs)), f"{path}.{key}", contested
-            )
-            for key in {**theirs, **mine}
-        }
+        merged = {}
+        for key in theirs | mine:
+            old, own, other = (each.get(key, ABSENT) for each in (before, mine, theirs))
+            merged[key] = _merged(old, own, other, f"{path}.{key}", contested)
         return {key: value for key, value in merged.items() if value is not ABSENT}
     if (names := _names(before)) and names == _names(mine) == _names(theirs):
         items = enumerate(zip(before, mine, theirs, strict=True))

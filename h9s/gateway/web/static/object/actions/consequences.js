@@ -1,5 +1,6 @@
 // What follows from deleting an object, as far as the user can see it.
 
+import { contentOf, hasLabels, referenceTo, resolve, usersOf } from "../../cluster/relations.js";
 import { RESOURCES, resourceOf } from "../../cluster/resources.js";
 import { cluster } from "../../cluster/state.js";
 import { autoscalersOf, controllerOf, isFinished } from "./target.js";
@@ -41,17 +42,17 @@ export function consequencesOf(object) {
     unseen: (kind === "Namespace" ? CONTENT : (OWNED.get(kind) ?? [])).filter(cluster.isForbidden),
     data: claims.map((claim) => ({ claim, fate: fateOfData(claim) })),
     staying: related(object, kind, all).filter((each) => !gone.has(each.metadata.uid)),
-    users: usersOf(object, kind),
+    users: needing(object, kind),
     creator: creatorOf(object, kind),
   };
 }
 
 function deletedWith(object, kind) {
-  if (kind === "Namespace") return CONTENT.flatMap((each) => inNamespace(each, object.metadata.name));
+  if (kind === "Namespace") return contentOf(object.metadata.name).flatMap(([, objects]) => objects);
   const found = new Map([object, ...(kind === "Node" ? cluster.podsOn(object.metadata.name) : [])].map((each) => [each.metadata.uid, each]));
   // An object goes with its last owner. A Map visits what is added while it is read.
   const goes = (owner, { metadata }) =>
-    found.has(owner.uid) || (resourceOf(owner) && !cluster.isForbidden(owner.kind) && cluster.get(owner.kind, metadata.namespace, owner.name)?.metadata.uid !== owner.uid);
+    found.has(owner.uid) || (resourceOf(owner) && !cluster.isForbidden(owner.kind) && !resolve(referenceTo(owner, metadata.namespace)));
   for (const owner of found.values()) {
     for (const each of cluster.ownedBy(owner)) {
       if (each.metadata.ownerReferences.every((other) => goes(other, each))) found.set(each.metadata.uid, each);
@@ -63,8 +64,12 @@ function deletedWith(object, kind) {
 function fateOfData(claim) {
   const volume = cluster.get("PersistentVolume", "", claim.spec.volumeName);
   if (!volume) return "unknown";
-  return volume.spec.persistentVolumeReclaimPolicy === "Retain" ? "kept" : "deleted";
+  return losesData(volume) ? "deleted" : "kept";
 }
+
+/** Whether a volume's data goes with it. That takes a provisioner, so that of a volume made by hand stays. */
+export const losesData = ({ metadata, spec }) =>
+  spec.persistentVolumeReclaimPolicy === "Delete" && Boolean(metadata.annotations?.["pv.kubernetes.io/provisioned-by"]);
 
 function related(object, kind, all) {
   const { name, namespace } = object.metadata;
@@ -72,11 +77,8 @@ function related(object, kind, all) {
   const mounted = new Set(all.filter((each) => each.kind === "Pod").flatMap(claimNames));
   const prefixes = (object.spec?.volumeClaimTemplates ?? []).map((each) => `${each.metadata.name}-${name}-`);
   const isOwn = (claim) => mounted.has(claim) || prefixes.some((each) => claim.startsWith(each) && /^\d+$/.test(claim.slice(each.length)));
-  const labels = controllerOf(object) ? undefined : object.spec?.template?.metadata?.labels;
-  const selects = ({ spec: { selector = {} } }) => {
-    const pairs = Object.entries(selector);
-    return labels && pairs.length > 0 && pairs.every(([key, value]) => labels[key] === value);
-  };
+  const template = controllerOf(object) ? undefined : object.spec?.template;
+  const selects = ({ spec: { selector = {} } }) => Object.keys(selector).length > 0 && hasLabels(template, selector);
   return [
     ...inNamespace(CLAIM, namespace).filter((each) => isOwn(each.metadata.name)),
     ...inNamespace("Service", namespace).filter(selects),
@@ -84,29 +86,11 @@ function related(object, kind, all) {
   ];
 }
 
-function usersOf(object, kind) {
+function needing(object, kind) {
   const { name, namespace } = object.metadata;
   if (kind === "Service") return inNamespace("Ingress", namespace).filter((each) => backendsOf(each).includes(name));
   if (kind === "PersistentVolume") return cluster.all(CLAIM).filter((each) => each.spec.volumeName === name);
-  const namesIn = NAMES_IN_POD.get(kind);
-  return namesIn ? inNamespace("Pod", namespace).filter((pod) => !hasEnded(pod) && namesIn(pod).includes(name)) : [];
-}
-
-const NAMES_IN_POD = new Map([
-  [CLAIM, claimNames],
-  ["ServiceAccount", (pod) => [pod.spec.serviceAccountName]],
-  ["ConfigMap", (pod) => sourcesOf(pod, "configMap")],
-  ["Secret", (pod) => [...sourcesOf(pod, "secret"), ...(pod.spec.imagePullSecrets ?? []).map((each) => each.name)]],
-]);
-
-/** The names in a pod's volumes and variables. `field` is "configMap" or "secret". */
-function sourcesOf({ spec }, field) {
-  const volumes = (spec.volumes ?? []).flatMap((each) => [each, ...(each.projected?.sources ?? [])]);
-  const variables = [...spec.containers, ...(spec.initContainers ?? [])].flatMap(({ env = [], envFrom = [] }) => [
-    ...env.map((each) => each.valueFrom?.[`${field}KeyRef`]),
-    ...envFrom.map((each) => each[`${field}Ref`]),
-  ]);
-  return [...volumes.map((each) => each[field]), ...variables].map((each) => each?.name ?? each?.secretName);
+  return kind ? usersOf(object) : [];
 }
 
 function backendsOf({ spec }) {

@@ -9,7 +9,7 @@ import { request } from "../../core/api.js";
 import { query } from "../../core/async.js";
 import { h } from "../../core/dom.js";
 import { count, integer } from "../../core/format.js";
-import { consequencesOf } from "./consequences.js";
+import { consequencesOf, losesData } from "./consequences.js";
 import { controllerOf } from "./target.js";
 
 const SYSTEM_NAMESPACES = ["default", "h9s-system", "kube-system"];
@@ -18,7 +18,7 @@ const MOST_ROWS = 4;
 const DATA = [
   ["deleted", "error", "The data of ", " is deleted for good."],
   ["unknown", "warning", "The data of ", " is deleted for good, unless the volume's reclaim policy is Retain."],
-  ["kept", "info", "The data of ", " stays: the volume's reclaim policy is Retain."],
+  ["kept", "info", "The data of ", " stays in its volume."],
 ];
 
 const isDefinition = ({ resource }) => resource.name === "customresourcedefinitions.apiextensions.k8s.io";
@@ -77,8 +77,8 @@ function remarks(target, users) {
     target.is("ReplicaSet") && controllerOf(object) && object.spec.replicas === 0 && "Its revision can no longer be rolled back to.",
     target.is("PersistentVolumeClaim") && isUsed && "It stays until no pod uses it.",
     target.is("PersistentVolume") && isUsed && "It stays until its claim is deleted.",
-    target.is("PersistentVolume") && (object.spec.persistentVolumeReclaimPolicy === "Delete" ? "Its data is deleted for good." : "Its data stays on the node's disk, without a volume that leads to it."),
-    target.is("ConfigMap", "Secret") && isUsed && "These pods keep running, but a container that needs it cannot start again.",
+    target.is("PersistentVolume") && (losesData(object) ? "Its data is deleted for good." : "Its data stays on the node's disk, without a volume that leads to it."),
+    target.is("ConfigMap", "Secret") && isUsed && "Pods keep running, but a container that needs it cannot start again.",
     target.is("Service") && "Its name and its address stop leading to pods. The pods keep running.",
     ((target.is("ServiceAccount") && name === "default") || (target.is("ConfigMap") && name === "kube-root-ca.crt")) && "The cluster will create a new one.",
     finalizers.length > 0 && `It stays until these finalizers are removed: ${finalizers.join(", ")}.`,

@@ -12,6 +12,7 @@ import { RESTARTED_AT, ROLLED_OUT, pausedNotice, rolloutEffect } from "./workloa
 
 const CONTROLLER_REVISIONS = describeResource("apps/v1", "ControllerRevision", "controllerrevisions");
 const CHANGE_CAUSE = "kubernetes.io/change-cause";
+const POLL_MS = 1000;
 const FIELD_NAMES = new Map([["env", "variables"], [RESTARTED_AT, "the last restart"]]);
 // The next apply takes over what this manager has written, so a manifest stays the whole truth.
 const FIELD_MANAGER = "howbectl-rollout-undo";
@@ -24,9 +25,9 @@ export function rollBack(target) {
 }
 
 /** The newest first. */
-async function loadRevisions({ metadata, spec }, keepers) {
+async function loadRevisions({ metadata, spec }, keepers, signal) {
   const labelSelector = Object.entries(spec.selector.matchLabels ?? {}).map((pair) => pair.join("=")).join(",");
-  const { items } = await request(apiPath(keepers, metadata.namespace), { query: { labelSelector } });
+  const { items } = await request(apiPath(keepers, metadata.namespace), { query: { labelSelector }, signal });
   const own = items.filter((each) => controllerOf(each)?.uid === metadata.uid).map(revisionOf);
   return own.filter((each) => each.number > 0).sort((a, b) => b.number - a.number);
 }
@@ -48,9 +49,8 @@ function differences(one, other, name = "") {
 }
 
 function askRevision(target, keepers) {
-  const revisions = query(() => loadRevisions(target.object, keepers));
-  let picked = null;
-  const chosen = () => picked ?? revisions.value?.[1];
+  let [revisions, picked] = [{}, null];
+  const chosen = () => revisions.value?.slice(1).find((each) => picked === null || each.number === picked);
 
   function option(revision, index) {
     const { number, template, cause, time } = revision;
@@ -59,7 +59,7 @@ function askRevision(target, keepers) {
     return h(
       "label",
       { key: number },
-      h("input", { ...input, onchange: () => (picked = revision), ref: (made) => input.checked && made.focus() }),
+      h("input", { ...input, onchange: () => (picked = number), ref: (made) => input.checked && made.focus() }),
       h(
         "span",
         null,
@@ -72,7 +72,13 @@ function askRevision(target, keepers) {
     );
   }
 
-  function body() {
+  // The controller may not have recorded the latest change yet.
+  function Revisions(_, signal) {
+    revisions = query(() => loadRevisions(target.object, keepers, signal), signal, { every: POLL_MS });
+    return () => h("div", { class: "stack" }, content());
+  }
+
+  function content() {
     if (target.object.spec.paused) return pausedNotice();
     if (!revisions.value) return revisions.error ? errorState(revisions.error) : loadingState();
     if (revisions.value.length < 2) return notice("info", "There is no earlier revision to go back to.");
@@ -90,5 +96,5 @@ function askRevision(target, keepers) {
   }
 
   const isReady = () => Boolean(chosen()) && !target.object.spec.paused;
-  confirmAction({ title: `Roll back ${target.title}`, label: "Roll back", body, action, isReady });
+  confirmAction({ title: `Roll back ${target.title}`, label: "Roll back", body: () => h(Revisions), action, isReady });
 }
