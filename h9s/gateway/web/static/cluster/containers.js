@@ -1,19 +1,14 @@
-// The containers of a pod, with what its status says about each. Pure.
+// The containers and pods that a user can look into. Pure.
 
-const LISTS = [
-  ["containers", "containerStatuses"],
-  ["initContainers", "initContainerStatuses"],
-  ["ephemeralContainers", "ephemeralContainerStatuses"],
-];
+import { containersOf } from "./health/pods.js";
 
-/** `{name, spec, status}`, the ordinary containers first. `status` is empty until the node has reported it. */
-export function containersOf(pod) {
-  return LISTS.flatMap(([specs, statuses]) =>
-    (pod.spec[specs] ?? []).map((spec) => {
-      const status = pod.status?.[statuses]?.find((each) => each.name === spec.name) ?? {};
-      return { name: spec.name, spec, status };
-    }),
-  );
+/** `{name, spec, status}`: the ordinary containers, then init containers, then those of `kubectl debug`. */
+export function allContainersOf(pod) {
+  const isOrdinary = (each) => !each.isInit && !each.isSidecar;
+  const own = containersOf(pod).sort((one, other) => isOrdinary(other) - isOrdinary(one));
+  const statusOf = ({ name }) => pod.status?.ephemeralContainerStatuses?.find((each) => each.name === name) ?? {};
+  const added = (pod.spec.ephemeralContainers ?? []).map((spec) => ({ spec, status: statusOf(spec) }));
+  return [...own, ...added].map(({ spec, status }) => ({ name: spec.name, spec, status }));
 }
 
 /** What tells a pod from the others of its workload: the random end of its name, or "db-0" in a StatefulSet. */

@@ -1,6 +1,6 @@
 // The tab Logs: of a pod, or of all pods of a workload in the order of time.
 
-import { containersOf, shortName } from "../cluster/containers.js";
+import { allContainersOf, shortName } from "../cluster/containers.js";
 import { may } from "../cluster/permissions.js";
 import { RESOURCES } from "../cluster/resources.js";
 import { cluster, memoized, podsOf } from "../cluster/state.js";
@@ -38,7 +38,7 @@ export default function Logs() {
 function choiceOf(object, pod, container, previous) {
   const pods = podsOf(object).toSorted((one, other) => (one.metadata.name < other.metadata.name ? -1 : 1));
   const chosen = pods.filter((each) => !pod || each.metadata.name === pod);
-  const all = chosen.flatMap((each) => containersOf(each).map((one) => ({ pod: each, ...one })));
+  const all = chosen.flatMap((each) => allContainersOf(each).map((one) => ({ pod: each, ...one })));
   const sources = all.filter((each) => !container || each.name === container).map((each) => sourceOf(each, previous));
   // Those that run come first, so that a new pod joins however many have ended.
   const readable = sources.filter((each) => each.run).sort((one, other) => other.isRunning - one.isRunning);

@@ -1,7 +1,7 @@
 // The tab Terminal: a shell in a running container of a pod, or of one of a workload's pods.
 
 import { hasEnded } from "../cluster/capacity.js";
-import { containersOf } from "../cluster/containers.js";
+import { allContainersOf } from "../cluster/containers.js";
 import { mayOn } from "../cluster/permissions.js";
 import { RESOURCES } from "../cluster/resources.js";
 import { cluster, podsOf } from "../cluster/state.js";
@@ -18,7 +18,7 @@ const SCREEN_READER_KEY = "h9s.terminal.screenReader";
 const DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container";
 const MAX_OPTIONS = 200;
 
-const runningIn = (pod) => containersOf(pod).filter((each) => each.status.state?.running).map((each) => each.name);
+const runningIn = (pod) => allContainersOf(pod).filter((each) => each.status.state?.running).map((each) => each.name);
 
 export default function Terminal() {
   // It stays when its container ends, so that the last output can still be read.

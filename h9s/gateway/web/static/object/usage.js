@@ -1,7 +1,7 @@
 // The tab Usage: CPU and memory of a pod, a workload or a node over the last hour, beside requests and limits.
 
 import { allocatableOf, hasEnded, requestsOf } from "../cluster/capacity.js";
-import { containersOf, shortName } from "../cluster/containers.js";
+import { allContainersOf, shortName } from "../cluster/containers.js";
 import { may } from "../cluster/permissions.js";
 import { apiPath, describeResource } from "../cluster/resources.js";
 import { cluster, memoized, podsOf } from "../cluster/state.js";
@@ -106,7 +106,7 @@ const amountOf = ({ spec }, kind, resource) => parseQuantity(spec.resources?.[ki
 // Init containers count only while they run.
 function activeContainers(pod) {
   if (hasEnded(pod)) return [];
-  return containersOf(pod).filter(({ spec, status }) => pod.spec.containers.includes(spec) || status.state?.running);
+  return allContainersOf(pod).filter(({ spec, status }) => pod.spec.containers.includes(spec) || status.state?.running);
 }
 
 function ofNode(node, { items, pods }) {
