@@ -118,7 +118,7 @@ def test_written_yaml_reads_back_to_the_same_values(page):
     rng = random.Random(1)
     pieces = [each for each in TRAPS if len(each) < 20] + list("01eE_:.-+ \n\tax")
     strings = TRAPS + ["".join(rng.choices(pieces, k=rng.randint(2, 4))) for _ in range(1000)]
-    others = [0, -1, 1.5, 1e21, 1e-7, True, None, {}, [], [[1, [2]], {"a": [{"b": {}}]}]]
+    others: list[object] = [0, -1, 1.5, 1e21, 1e-7, True, None, {}, [], [[1, [2]], {"a": [{"b": {}}]}]]
     value = {"others": others, "strings": [{each: each, "list": [each]} for each in strings]}
     page.goto("#/run")
     write = "async (json) => (await import('./core/yaml.js')).toYaml(JSON.parse(json))"

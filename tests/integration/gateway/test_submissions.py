@@ -8,7 +8,7 @@ import json
 import yaml
 
 from h9s.client import Client
-from tests.integration.gateway.custom.widgets import WIDGETS, definition, widget
+from tests.integration.gateway.custom.widgets import WIDGETS, define, definition, widget
 from tests.integration.gateway.objects import DEPLOYMENTS, MAPS, config_map, created, patch
 from tests.integration.gateway.test_history import rule, user_with
 
@@ -163,6 +163,15 @@ async def test_an_edit_keeps_what_others_changed_meanwhile_and_names_what_both_c
     await https.request("DELETE", path)
     await verbs(https, WEB)
     assert "deleted and created again" in (await problems(https, mine, force=True, **edit))[0]
+
+
+async def test_a_misspelled_field_of_a_custom_object_is_named(https):
+    await define(https)
+    await created(https, WIDGETS, widget(size=1))
+    original = yaml.safe_dump(widget(size=1))
+    for spec in ({}, {"mode": "Edit", "original": original}):
+        (found,) = await problems(https, original.replace("size", "sise"), **spec)
+        assert " 6 spec.sise " in found
 
 
 async def test_an_object_that_appears_before_the_commit_is_not_overwritten(https, monkeypatch):

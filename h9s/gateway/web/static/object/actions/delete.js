@@ -75,7 +75,7 @@ function remarks(target, users) {
     target.is("Pod") && !controllerOf(object) && "It has no controller, so nothing will replace it.",
     target.is("Pod") && object.spec.volumes?.some((each) => each.emptyDir) && "The files in its emptyDir volumes are lost.",
     target.is("ReplicaSet") && controllerOf(object) && object.spec.replicas === 0 && "Its revision can no longer be rolled back to.",
-    target.is("PersistentVolumeClaim") && isUsed && "It stays until no pod uses it.",
+    target.is("PersistentVolumeClaim") && isUsed && "It goes as soon as no pod uses it. New pods that need it cannot start.",
     target.is("PersistentVolume") && isUsed && "It stays until its claim is deleted.",
     target.is("PersistentVolume") && (losesData(object) ? "Its data is deleted for good." : "Its data stays on the node's disk, without a volume that leads to it."),
     target.is("ConfigMap", "Secret") && isUsed && "Pods keep running, but a container that needs it cannot start again.",
