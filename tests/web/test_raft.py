@@ -106,9 +106,11 @@ def test_a_viewer_watches_the_writes_of_a_namespace_and_cannot_kill(open_page, a
     check_accessibility(page)
 
 
-def test_a_lost_quorum_is_explained(page, cluster, faults, console):
-    console.allow("status of 50[34]")
-    page.goto("#/raft")
+def test_a_lost_quorum_is_explained_and_writes_wait_for_its_return(page, cluster, namespace, faults, console):
+    console.allow("status of (409|50[34])")
+    page.goto(f"#/raft?namespace={namespace}")
+    page.get_by_role("button", name="Start writing").click()
+    expect(figure(page, "Lost")).to_have_text("0")
     kill = page.get_by_role("button", name="Kill the leader")
     expect(kill).to_be_enabled()
     leader = run_blocking(leader_id(cluster))
@@ -118,5 +120,9 @@ def test_a_lost_quorum_is_explained(page, cluster, faults, console):
     expect(kill).to_be_disabled()
     faults.freeze(second)
     expect(page.get_by_text("A majority of the replicas is missing")).to_be_visible()
+    expect(page.get_by_text("a write is waiting")).to_be_visible()
     faults.repair()
     expect(kill).to_be_enabled()
+    page.get_by_role("button", name="Stop writing").click()
+    expect(page.get_by_text("finished")).to_be_visible()
+    expect(figure(page, "Lost")).to_have_text("0")

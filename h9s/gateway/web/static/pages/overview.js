@@ -14,6 +14,7 @@ import { query } from "../core/async.js";
 import { h, useStyles } from "../core/dom.js";
 import { bytes, cores, count, integer, percent } from "../core/format.js";
 import { href, route } from "../core/router.js";
+import { leaderOf, raftHealth } from "../raft/summary.js";
 
 await useStyles(new URL("../styles/overview.css", import.meta.url));
 
@@ -82,14 +83,14 @@ function controlPlaneTile(replicas) {
   const unknown = (label) => unknownTile("Control plane", "/raft", label);
   if (cluster.isPast) return unknown("Has no past");
   if (may("get", CLUSTER_STATUS) === false) return unknown("Not permitted");
-  if (!replicas?.value || replicas.error) return unknown(replicas?.error ? "No answer" : "Loading");
-  const states = replicas.value.items.map((each) => ({ name: each.metadata.name, ...each.status }));
-  const up = states.filter((each) => each.answers).length;
-  const [leader] = states.filter((each) => each.role === "Leader").sort((one, other) => other.term - one.term);
-  const summary = leader
-    ? { level: up === states.length ? "ok" : "warning", label: `${leader.name} leads, term ${leader.term}` }
-    : { level: "error", label: "No leader" };
-  return tile("Control plane", "/raft", outOf(up, states.length, "replicas"), { ok: up, error: states.length - up }, summary);
+  if (!replicas?.value && !replicas?.error) return unknown("Loading");
+  const health = raftHealth(replicas.value?.items, replicas.error);
+  if (replicas.error) return unknown(health.level === "error" ? health.label : "No answer");
+  const { items } = replicas.value;
+  const [up, leader] = [items.filter((each) => each.status.answers).length, leaderOf(items)];
+  const isLed = leader && health.level !== "error";
+  const summary = isLed ? { ...health, label: `${leader.metadata.name} leads, term ${leader.status.term}` } : health;
+  return tile("Control plane", "/raft", outOf(up, items.length, "replicas"), { ok: up, error: items.length - up }, summary);
 }
 
 function problemsCard(problems, limit, showMore) {

@@ -71,10 +71,6 @@ export class Counter {
     return apiPath(CONFIG_MAPS, this.namespace, this.name);
   }
 
-  get #count() {
-    return Number(this.#stored.data?.count);
-  }
-
   async #run(signal) {
     const leave = () => this.#deleteWhileLeaving();
     addEventListener("pagehide", leave);
@@ -100,18 +96,25 @@ export class Counter {
   }
 
   async #countUp(signal) {
-    let readAt = 0;
+    await Promise.all([this.#keepWriting(signal), this.#keepReading(signal)]).finally(() => this.stop());
+    await this.#resync(signal);
+  }
+
+  async #keepWriting(signal) {
     while (!this.isStopping && !signal.aborted) {
       const began = performance.now();
       await this.#write(signal);
-      if (began - readAt > READ_MS && !this.#isHurried) {
-        await this.#read(signal).catch(rethrowUnlessPassing);
-        readAt = began;
-      }
       redraw();
       if (!this.#isHurried) await sleep(began + WRITE_MS - performance.now(), signal);
     }
-    await this.#read(signal);
+  }
+
+  // Beside the writes: a read that waits for a leader must not hide that writes would wait too.
+  async #keepReading(signal) {
+    while (!this.isStopping && !signal.aborted) {
+      await this.#read(signal).catch(rethrowUnlessPassing);
+      await sleep(READ_MS, signal);
+    }
   }
 
   async #write(signal) {
@@ -131,27 +134,32 @@ export class Counter {
   /** Whether the next count was acknowledged. */
   async #attempt(signal) {
     const { resourceVersion } = this.#stored.metadata;
-    const body = { metadata: { resourceVersion }, data: { count: String(this.#count + 1) } };
+    const body = { metadata: { resourceVersion }, data: { count: String(countOf(this.#stored) + 1) } };
     try {
       this.#stored = await request(this.#path, { method: "PATCH", type: "application/merge-patch+json", body, signal });
       return true;
     } catch (error) {
       if (error.code !== 409) rethrowUnlessPassing(error);
     }
-    await this.#read(signal).catch((error) => {
+    await this.#resync(signal).catch((error) => {
       rethrowUnlessPassing(error);
       return sleep(RETRY_MS, signal);
     });
     return false;
   }
 
-  // A higher count is no loss: a write whose answer did not arrive may have been made.
   async #read(signal) {
-    const expected = this.#count;
-    this.#stored = await request(this.#path, { signal });
-    if (!Number.isSafeInteger(this.#count)) throw new Error("somebody else has changed its ConfigMap");
-    this.lost += Math.max(expected - this.#count, 0);
-    this.readBack = this.#count;
+    const found = await request(this.#path, { signal });
+    if (!Number.isSafeInteger(countOf(found))) throw new Error("somebody else has changed its ConfigMap");
+    this.readBack = countOf(found);
+    return found;
+  }
+
+  // A higher count is no loss: a write whose answer did not arrive may have been made.
+  async #resync(signal) {
+    const expected = countOf(this.#stored);
+    this.#stored = await this.#read(signal);
+    this.lost += Math.max(expected - countOf(this.#stored), 0);
   }
 
   // Also what a browser that crashed has left behind.
@@ -175,6 +183,8 @@ export class Counter {
     if (this.name) fetch(this.#path, { method: "DELETE", headers, keepalive: true });
   }
 }
+
+const countOf = (configMap) => Number(configMap.data?.count);
 
 /** Only the loss of a gateway, of a leader or of time is worth another attempt. */
 function rethrowUnlessPassing(error) {

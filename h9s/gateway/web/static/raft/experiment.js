@@ -25,7 +25,7 @@ const NOTICEABLE_MS = 300;
 export function Experiment(_, signal) {
   let [counter, isKilling, outcome, replicas] = [null, false, null, []];
   const namespace = () => route.params.namespace || "default";
-  const mayWrite = () => VERBS.every((verb) => may(verb, RESOURCES.get("ConfigMap"), { namespace: namespace() }));
+  let [mayWrite, mayDelete] = [false, false];
 
   function start(duration) {
     [counter, outcome] = [new Counter(namespace(), duration, signal), null];
@@ -33,7 +33,7 @@ export function Experiment(_, signal) {
 
   async function kill() {
     [isKilling, outcome] = [true, null];
-    if (!counter?.isRunning && mayWrite()) start(AFTER_KILL_MS);
+    if (!counter?.isRunning && mayWrite) start(AFTER_KILL_MS);
     const writing = counter?.isRunning ? counter : null;
     writing?.goOnFor(AFTER_KILL_MS);
     while (writing?.isRunning && writing.acknowledged < WRITES_BEFORE && !signal.aborted) await sleep(20, signal);
@@ -46,7 +46,7 @@ export function Experiment(_, signal) {
   function writeButton() {
     if (!counter?.isRunning) {
       const onclick = () => isKilling || start(LONGEST_RUN_MS);
-      return mayWrite() && button("Start writing", { icon: "play", onclick });
+      return mayWrite && button("Start writing", { icon: "play", onclick });
     }
     const props = { icon: "pause", "aria-disabled": counter.isStopping, onclick: () => counter.stop() };
     return button(counter.isStopping ? "Stopping…" : "Stop writing", props);
@@ -60,8 +60,13 @@ export function Experiment(_, signal) {
   return ({ state, isStale }) => {
     replicas = state.replicas;
     const isKillable = replicas.some(({ spec }) => spec.killable);
-    const mayKill = isKillable && may("delete", REPLICAS);
-    if (!mayKill && !counter && !mayWrite()) return null;
+    // Without a leader these questions would hang, and take up the browser's few connections.
+    if (!isStale && leaderOf(replicas)) {
+      mayWrite = VERBS.every((verb) => may(verb, RESOURCES.get("ConfigMap"), { namespace: namespace() }));
+      mayDelete = isKillable && may("delete", REPLICAS);
+    }
+    const mayKill = isKillable && mayDelete;
+    if (!mayKill && !counter && !mayWrite) return null;
     const obstacle = isStale ? "The replicas cannot be read." : reasonAgainstKilling(replicas);
     const aside = h("div", { class: "row" }, writeButton(), mayKill && killButton(isKilling || Boolean(obstacle)));
     const progress = isKilling ? "Killing the leader…" : [story(outcome?.failover), mayKill && obstacle];

@@ -34,7 +34,7 @@ export function monitorRaft(signal) {
     const state = JSON.stringify(answering.map(({ status }) => [status.term, status.leader]));
     if (state !== leadership) [leadership, readsLeft] = [state, FAILOVER_READS];
     if (readsLeft > 0) {
-      failovers = (await request(`${OWN_API}/failovers`, { signal })).items.reverse();
+      failovers = merged(failovers, (await request(`${OWN_API}/failovers`, { signal })).items);
       readsLeft -= 1;
     }
     return { replicas, failovers, skew: time - now, lastIndex, samples };
@@ -51,4 +51,11 @@ export function monitorRaft(signal) {
   }
 
   return query(load, signal, { every: POLL_MS });
+}
+
+/** The newest first. What was seen stays when its witnesses restart, and the new leader's account is the best. */
+function merged(known, fresh) {
+  const isBest = ({ status }) => status.witness === status.to;
+  const byTerm = new Map([...known, ...fresh, ...known.filter(isBest)].map((each) => [each.status.term, each]));
+  return [...byTerm.values()].sort((one, other) => other.status.term - one.status.term);
 }

@@ -80,7 +80,7 @@ function log(end, committed, newest, isKnown) {
   return h(
     "div",
     { class: "raft-log", role: "img", "aria-label": label },
-    indexes.map((index) => h("span", { key: index, class: `raft-entry raft-${stateOf(index)}` }, index <= end && lastDigits(index))),
+    indexes.map((index) => h("span", { key: index, class: `raft-entry raft-${isKnown ? stateOf(index) : "unknown"}` }, index <= end && lastDigits(index))),
   );
 }
 

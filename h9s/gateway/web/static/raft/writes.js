@@ -18,11 +18,12 @@ const CHOICES = [[true, "All"], [false, "No leases or events"]];
 
 /** Props: `state`, the value of `monitorRaft`. */
 export function Writes() {
-  let [isAll, isPaused] = [true, false];
+  let [isAll, isPaused, isAllowed] = [true, false, undefined];
   return ({ state }) => {
     const { namespace } = route.params;
-    const isAllowed = may("get", HISTORY, { namespace });
     const leader = leaderOf(state.replicas);
+    // Without a leader the question would hang.
+    if (leader) isAllowed = may("get", HISTORY, { namespace });
     const controls = h(
       "div",
       { class: "row" },
