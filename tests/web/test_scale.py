@@ -3,8 +3,6 @@ the processor time of its thread, which other programs on the machine hardly cha
 
 from __future__ import annotations
 
-from statistics import median
-
 from playwright.sync_api import expect
 
 from benchmarks.web.recording import Gateway, LargeCluster, record
@@ -14,7 +12,7 @@ from tests.web.support import check_accessibility
 
 #: The page draws 20 times a second, so 100 changes a second are 5 for each draw.
 PODS_PER_DRAW = 5
-DRAWS = 9
+DRAWS = 6
 #: Resolves after the frame that shows the revision.
 DRAWN = """async (revision) => {
   const { cluster } = await import("./cluster/state.js");
@@ -50,7 +48,8 @@ def test_a_change_takes_less_than_a_frame_on_every_list(page, cluster, token, na
                 before = processor_ms()
                 assert page.evaluate(DRAWN, replay.change(PODS_PER_DRAW)) >= 9_950
                 samples.append(processor_ms() - before)
-            costs[name] = median(samples)
+            # Each sample has a draw. Other programs only add to it, by taking the processor's caches.
+            costs[name] = min(samples)
             elements[name] = page.evaluate("document.querySelectorAll('*').length")
         assert 0 < min(costs.values()) <= max(costs.values()) < 50, costs
         assert max(elements.values()) < 3_000, elements

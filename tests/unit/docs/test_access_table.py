@@ -18,7 +18,9 @@ FOR_EVERY_USER = {
     "CreateSignInLink",
     *("Certificates", "RenewCertificate", "Status", "Resolve", "TokenKeys", "Discover"),
     *("Identify", "ReviewSelf", "ReviewAccess", "ReviewRules"),
-    *("replicas.h9s.io", "failovers.h9s.io"),
+    *("replicas.h9s.io", "failovers.h9s.io", "history.h9s.io"),
+    # It has only objects that the user may list and watch: see test_changes.py.
+    "changes.h9s.io",
     "selfsubjectreviews.authentication.k8s.io",
     "selfsubjectaccessreviews.authorization.k8s.io",
     "selfsubjectrulesreviews.authorization.k8s.io",

@@ -23,6 +23,7 @@ from h9s.gateway.health import CHECKS
 from h9s.gateway.resources import ALL_VERBS
 from h9s.gateway.web.sessions import SESSION_PATH
 from tests.integration.gateway.access.objects import FIXED_NAMES, example_among
+from tests.integration.gateway.objects import DEPLOYMENT
 from tests.integration.gateway.serving import Https
 
 _METHODS = {
@@ -34,6 +35,7 @@ _METHODS = {
 }
 _NAMED = {"metadata": {"name": NAME}}
 _ACCESS = {"resourceAttributes": {"verb": "get", "resource": "pods", "namespace": NAMESPACE}}
+_DEPLOYMENT = {**DEPLOYMENT, "metadata": {"name": "new", "namespace": NAMESPACE}}
 #: By kind, for what is not stored.
 _BODIES: dict[str, dict[str, Any]] = {
     "Binding": {**_NAMED, "target": {"name": NAME}},
@@ -44,6 +46,13 @@ _BODIES: dict[str, dict[str, Any]] = {
     "SelfSubjectAccessReview": {"spec": _ACCESS},
     "SelfSubjectRulesReview": {"spec": {"namespace": NAMESPACE}},
     "SubjectAccessReview": {"spec": {**_ACCESS, "user": NAME}},
+    "Submission": {"spec": {"text": json.dumps(_DEPLOYMENT)}},
+    "Undo": {
+        "spec": {
+            "to": "latest",
+            "objects": [{"kind": "Service", "namespace": "kube-system", "name": "kube-dns"}],
+        }
+    },
     "TokenReview": {"spec": {"token": "none"}},
 }
 _SUFFIXES = {"exec": "?stdout=1&command=true", "attach": "?stdout=1", "proxy": "/healthz"}
@@ -55,11 +64,13 @@ _FAILURES = {
     "changes.h9s.io": (400,),
     "nodes/proxy": (503, 405),
 }
-#: There is no replica or failover of the example's name, and this gateway kills no leader.
-_RAFT_FAILURES = {
+#: There is no replica or failover of the example's name, and this gateway kills no leader. The latest
+#: revision may be in another namespace.
+_OWN_FAILURES = {
     ("failovers.h9s.io", "create"): (405,),
     ("failovers.h9s.io", "get"): (404,),
     ("replicas.h9s.io", "get"): (404,),
+    ("revisions.h9s.io", "get"): (200, 404),
 }
 #: Several requests in one turn of the event loop take less time than each in its own.
 _CONNECTIONS = 16
@@ -168,6 +179,7 @@ def _requests(base: str, collection: str, resource: Any, example: Any) -> Iterat
         resource["kind"],
         example["metadata"]["name"],
     )
+    name = "latest" if plural in ("history", "revisions") else name
     target = f"{plural}.{group}".removesuffix(".") + (subresource and f"/{subresource}")
     table = page.NAMESPACED if resource["namespaced"] else page.CLUSTER_WIDE
     one = f"{collection}/{name}" + (subresource and f"/{subresource}{_SUFFIXES.get(subresource, '')}")
@@ -176,9 +188,9 @@ def _requests(base: str, collection: str, resource: Any, example: Any) -> Iterat
     version = {"resourceVersion": example["metadata"]["resourceVersion"]} if kind == "Widget" else {}
     for verb in resource["verbs"]:
         call, failures = Call(table, target, verb), _FAILURES.get(target, ())
-        if (target, verb) in _RAFT_FAILURES:
+        if (target, verb) in _OWN_FAILURES:
             url, sent = (collection, _BODIES[kind]) if verb == "create" else (one, None)
-            yield RestRequest(call, url, sent, _RAFT_FAILURES[target, verb])
+            yield RestRequest(call, url, sent, _OWN_FAILURES[target, verb])
         elif verb in ("list", "watch"):
             query = "?watch=1" if verb == "watch" else ""
             yield RestRequest(call, collection + query, failures=failures)

@@ -37,10 +37,19 @@ export function healthOf(object) {
   if (object.kind === "Pod" && resourceOf(object)) return podHealth(object);
   const [revision, second] = [cluster.revision, Math.floor(cluster.now() / 1000)];
   let entry = known.get(object);
+  if (entry?.holdsUntil > cluster.now()) return entry.health;
   if (entry?.revision !== revision || entry.second !== second) {
     const rule = RULES.get(resourceOf(object)?.kind) ?? other.conditionHealth;
     entry = { revision, second, health: object.metadata.deletionTimestamp ? deletionHealth(object) : rule(object) };
+    entry.holdsUntil = holdsUntil(rule, entry.health);
     known.set(object, entry);
   }
   return entry.health;
+}
+
+// A node's health depends only on the node. A ready workload changes itself when one of its pods stops being
+// ready, so it is judged again only each second or two, and not all of them in the same frame.
+function holdsUntil(rule, { level }) {
+  if (rule === other.nodeHealth && level === "ok") return Infinity;
+  return rule === workloadHealth && level === "ok" ? cluster.now() + 1000 * (1 + Math.random()) : 0;
 }

@@ -15,7 +15,16 @@ const PROPERTIES = new Set(["value", "checked", "selected"]);
  * the page redraws). Children may be nested arrays; null, undefined and booleans show nothing.
  */
 export function h(type, props, ...children) {
-  return { type, props: props ?? {}, children: children.flat(Infinity).map(toNode) };
+  return { type, props: props ?? {}, children: flattened(children, []) };
+}
+
+// Several times as fast as Array.flat.
+function flattened(children, nodes) {
+  for (const child of children) {
+    if (Array.isArray(child)) flattened(child, nodes);
+    else nodes.push(toNode(child));
+  }
+  return nodes;
 }
 
 function toNode(child) {
@@ -99,7 +108,10 @@ function patch(instance, node) {
 }
 
 function patchChildren(parent, instances, nodes) {
-  if (!instances.length && !nodes.length) return instances;
+  if (instances.length === nodes.length && nodes.every((node, index) => isSame(instances[index], node))) {
+    nodes.forEach((node, index) => patch(instances[index], node));
+    return instances;
+  }
   const identity = (node, index) => (node.props.key === undefined ? index : `key ${node.props.key}`);
   const known = new Map(instances.map((instance, index) => [identity(instance.node, index), instance]));
   const result = nodes.map((node, index) => {

@@ -7,10 +7,11 @@ import { age, facts, meter, status, text } from "../components/basics.js";
 import { icon } from "../components/icons.js";
 import { h } from "../core/dom.js";
 import { count, integer, percent } from "../core/format.js";
-import { href } from "../core/router.js";
+import { href, route } from "../core/router.js";
 import { fractionOf, MEASURES, requestedOn, shadeOf } from "./load.js";
 
 const NEARLY_FULL = 0.9;
+const hrefs = new WeakMap();
 
 /** Each level has its icon. Among many pods, one that is well is a plain square, so that the others stand out. */
 export const stateMark = (level, isNamed) =>
@@ -43,6 +44,12 @@ export function nodeCard(group, view) {
   );
 }
 
+// Making an address takes longer than all else of a pod's cell.
+function hrefOf(pod) {
+  if (hrefs.get(pod)?.params !== route.params) hrefs.set(pod, { params: route.params, href: objectHref(pod) });
+  return hrefs.get(pod).href;
+}
+
 const groupHref = ({ name, node }) => (node ? objectHref(node) : href("/pods", { q: name || "pending" }));
 
 function meters(load, chosen) {
@@ -64,7 +71,7 @@ function podLink(pod, { load, measure, isNamed }, props) {
   const amount = measure && load.ofPod(pod)?.[measure];
   const figure = measure && (amount === undefined ? "Not measured" : MEASURES.get(measure).format(amount));
   const mark = measure ? loadMark(amount ? shadeOf(amount, measure) : 0) : stateMark(level, isNamed);
-  const all = { href: objectHref(pod), class: ["nodes-pod", !measure && level], ...props };
+  const all = { href: hrefOf(pod), class: ["nodes-pod", !measure && level], ...props };
   if (!isNamed) return h("a", { ...all, "aria-label": `${name}, ${figure || label}` }, mark);
   const detail = h("span", { class: "truncate muted" }, h("span", { class: "nodes-state" }, text(figure || label)), " · ", namespace);
   return h("a", all, mark, h("span", { class: "truncate strong" }, text(name)), detail);
