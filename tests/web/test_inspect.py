@@ -144,12 +144,12 @@ def test_a_terminal_runs_commands_follows_its_size_and_lets_the_keyboard_go(
     run("until [ $(stty size | cut -d' ' -f2) -lt 60 ]; do sleep 0.05; done; echo narrow$?")
     page.set_viewport_size({"width": 360, "height": 800})
     expect(screen).to_contain_text("narrow0")
-    keys.press("Shift+Tab")
-    expect(page.get_by_role("button", name="New shell")).to_be_focused()
 
     run("exit 3")
     expect(page.get_by_text("Ended with code 3")).to_be_visible()
-    page.get_by_role("button", name="New shell").click()
+    keys.press("Shift+Tab")
+    expect(page.get_by_role("button", name="New shell")).to_be_focused()
+    page.keyboard.press("Enter")
     expect(page.get_by_text("Connected", exact=True)).to_be_visible()
     page.get_by_label("Container").select_option("bare")
     expect(page.get_by_text("This container's image has no shell")).to_be_visible()
@@ -165,7 +165,7 @@ def test_a_viewer_sees_a_pods_usage_but_gets_no_terminal(open_page: Any, api: Ap
     page.get_by_role("link", name="Usage").click()
     memory = page.get_by_role("slider", name="Memory usage")
     expect(memory).to_have_attribute("aria-valuetext", re.compile(r"Used [1-9][\d.,]* [KM]iB"))
-    expect(page.get_by_role("figure").last).to_contain_text(re.compile("Request8 MiBLimit64 MiB"))
+    expect(page.get_by_role("figure").last).to_contain_text("Request 8 MiB · Limit 64 MiB")
     expect(page.get_by_role("figure").first).not_to_contain_text("Limit")
 
 
@@ -179,10 +179,10 @@ def test_plots_have_gaps_totals_and_a_readout_for_the_keyboard(page: Page, api: 
 
     pods = api.request("GET", "/api/v1/namespaces/default/pods")["items"]
     names = [each["metadata"]["name"] for each in pods if each["metadata"]["name"].startswith("hello-")]
-    now = int(time.time())
+    now = int(time.time()) // 15 * 15
     series = {
         "name": "main",
-        "times": [now - ago for ago in (1800, 1785, 30, 15, 0)],
+        "times": [now - ago for ago in (3000, 2985, 30, 15, 0)],
         "cpuMillis": [10, 20, 30, 40, 50],
         "memoryBytes": [2**20] * 5,
     }

@@ -173,8 +173,8 @@ function legend({ limits, format }, shown) {
   const entry = (kind, label, value) =>
     h(
       "li",
-      { class: kind ? null : "chart-legend-limit" },
-      kind && h("svg", { class: kind, width: 22, height: 8, "aria-hidden": true }, h("path", { class: "chart-line", d: "M1 4.5H21" })),
+      null,
+      h("svg", { class: kind, width: 22, height: 8, "aria-hidden": true }, h("path", { class: "chart-line", d: "M1 4.5H21" })),
       h("span", { class: "truncate muted", title: label }, text(label)),
       h("span", { class: "chart-value" }, value),
     );
@@ -182,7 +182,8 @@ function legend({ limits, format }, shown) {
     "ul",
     { class: "chart-legend" },
     shown.map(({ label, point }, number) => entry(seriesClass(number), label, point ? format(point[1]) : "–")),
-    limits.map(({ label, value }) => entry(null, label, format(value))),
+    limits.length > 0 &&
+      h("li", { class: "muted" }, limits.map(({ label, value }) => `${label} ${format(value)}`).join(" · ")),
   );
 }
 

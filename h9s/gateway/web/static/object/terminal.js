@@ -82,6 +82,7 @@ function Session(_, signal) {
     redraw();
   }
   addEventListener("message", onmessage, { signal });
+  addEventListener("pagehide", () => shell?.endInput(), { signal });
   signal.addEventListener("abort", () => shell?.close());
 
   function start(wanted) {

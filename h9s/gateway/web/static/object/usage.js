@@ -22,7 +22,7 @@ const PLOTS = [
   { resource: "cpu", title: "CPU", format: (value) => cores(Number(value.toFixed(4))), least: 0.004, unit: "1000m is one core" },
   { resource: "memory", title: "Memory", format: bytes, least: 2 ** 20, isBinary: true },
 ];
-const RANGES = [["5", "5 min"], ["15", "15 min"], ["60", "1 hour"]];
+const RANGES = [["5", "5 min"], ["15", "15 min"], ["30", "30 min"], ["60", "1 hour"]];
 const [MINUTE_MS, TIMEOUT_MS, FEW_PODS] = [60_000, 30_000, 50];
 
 export default function Usage() {

@@ -2,6 +2,7 @@
 
 import { objectPath } from "../cluster/resources.js";
 import { openSocket } from "../core/api.js";
+import { sleep } from "../core/async.js";
 import { redraw } from "../core/dom.js";
 
 // The first byte of a message names its channel.
@@ -9,6 +10,9 @@ const [INPUT, OUTPUT, STATUS, SIZE] = [0, 1, 3, 4];
 const COMMAND = ["sh", "-c", "export TERM=xterm-256color; command -v bash >/dev/null && exec bash; exec sh"];
 // What a runtime reports for a program that it cannot start.
 const CANNOT_START = [126, 127];
+// Ctrl+C and Ctrl+D.
+const [INTERRUPT, END_OF_INPUT] = [Uint8Array.of(3), Uint8Array.of(4)];
+const [KEY_MS, START_MS] = [500, 10_000];
 
 export class Shell {
   /** connecting, open, exited, missing (the container has no shell) or broken. */
@@ -19,23 +23,28 @@ export class Shell {
   reason = "";
   #socket;
   #size;
+  // Resolves with the first output.
+  #started;
   #hasInput = false;
   #isWanted = true;
 
   /** `size`: `{columns, rows}`. `onoutput` gets bytes. */
   constructor(pod, container, size, onoutput) {
     const query = { container, command: COMMAND, stdin: true, stdout: true, tty: true };
+    const { promise, resolve: start } = Promise.withResolvers();
+    this.#started = Promise.race([promise, sleep(START_MS)]);
     this.#size = size;
     this.#socket = openSocket(objectPath(pod, "exec"), query, ["v5.channel.k8s.io"]);
     this.#socket.onopen = () => {
-      if (!this.#isWanted) return this.#socket.close();
+      if (!this.#isWanted) return this.close();
       this.state = "open";
       this.resize(this.#size);
       redraw();
     };
     this.#socket.onmessage = ({ data }) => {
       const [channel, content] = [new Uint8Array(data)[0], new Uint8Array(data, 1)];
-      if (channel === OUTPUT) onoutput(content);
+      if (channel === OUTPUT && content.length) start();
+      if (channel === OUTPUT && this.#isWanted) onoutput(content);
       if (channel === STATUS && content.length) this.#finish(JSON.parse(new TextDecoder().decode(content)));
     };
     this.#socket.onclose = ({ reason }) => {
@@ -58,10 +67,22 @@ export class Shell {
     this.#send(SIZE, new TextEncoder().encode(JSON.stringify({ Width: size.columns, Height: size.rows })));
   }
 
-  close() {
+  /** End the shell as a user would, since Docker leaves it running when the connection closes. */
+  async close() {
     this.#isWanted = false;
-    // Closing a socket that has not opened yet is an error.
-    if (this.#socket.readyState === WebSocket.OPEN) this.#socket.close();
+    // A socket that has not opened yet cannot be closed without an error. It comes here again when it opens.
+    if (this.#socket.readyState !== WebSocket.OPEN) return;
+    await this.#started;
+    this.#send(INPUT, INTERRUPT);
+    await sleep(KEY_MS);
+    this.endInput();
+    await sleep(KEY_MS);
+    this.#socket.close();
+  }
+
+  /** For a page that closes and cannot wait: it ends a shell that waits at an empty prompt. */
+  endInput() {
+    this.#send(INPUT, END_OF_INPUT);
   }
 
   #send(channel, bytes) {

@@ -6,17 +6,20 @@ export function pointsOf({ times, cpuMillis, memoryBytes }, resource) {
 }
 
 /**
- * Combine several series into one with a point every `step`, back from the newest. Nodes measure at different
+ * Combine several series into one with a point every `step` and one for the newest moment. Nodes measure at different
  * moments, so each series gives its nearest point, if that is within a step. `combine` gets these values.
  */
 export function combined(series, step, combine) {
   const filled = series.filter((points) => points.length);
   if (filled.length < 2) return filled[0]?.map(([time, value]) => [time, combine([value])]) ?? [];
   const last = Math.max(...filled.map((points) => points.at(-1)[0]));
-  const steps = Math.floor((last - Math.min(...filled.map((points) => points[0][0]))) / step);
+  const first = Math.min(...filled.map((points) => points[0][0]));
+  // Multiples of the step, so that old points keep still while new ones come.
+  const times = [];
+  for (let time = Math.round(first / step) * step; time < last - step / 3; time += step) times.push(time);
   const places = filled.map(() => 0);
   const result = [];
-  for (let time = last - steps * step; time <= last; time += step) {
+  for (const time of [...times, last]) {
     const values = [];
     for (const [index, points] of filled.entries()) {
       const distance = (place) => Math.abs((points[place]?.[0] ?? Infinity) - time);
