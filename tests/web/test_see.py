@@ -1,0 +1,256 @@
+"""The lists of objects, the page of an object, and the causes that they name."""
+
+from __future__ import annotations
+
+import base64
+import re
+from typing import Any
+
+from playwright.sync_api import Locator, Page, expect
+
+from tests.web.support import HOSTILE, Document, check_accessibility, check_no_markup, deployment
+
+SLEEP = ["sleep", "600"]
+PHONE: Any = {"width": 360, "height": 740}
+LONG_AGO = "2020-01-01T00:00:00Z"
+HEALTH = """async (objects) => {
+  const { healthOf } = await import("./cluster/health.js");
+  return objects.map(healthOf).map(({ level, label, cause }) => `${level} | ${label} | ${cause}`);
+}"""
+REVISION = "import('./cluster/state.js').then(({ cluster }) => cluster.revision)"
+
+
+def manifest(version: str, kind: str, name: str, **fields: Any) -> Document:
+    return {
+        "apiVersion": version,
+        "kind": kind,
+        **fields,
+        "metadata": {"name": name, **fields.get("metadata", {})},
+    }
+
+
+def row(page: Page, name: str) -> Locator:
+    link = page.get_by_role("link", name=name, exact=True)
+    return page.get_by_role("row").filter(has=page.locator("td:first-child").filter(has=link))
+
+
+def names(page: Page) -> Locator:
+    return page.locator("tbody td:first-child > a")
+
+
+def test_lists_name_the_cause_of_each_fault_and_filter_by_it(page, api, namespace):
+    job_pod = {"containers": [{"name": "main", "image": "h9s-hello:1", "command": ["sh", "-c", "exit 4"]}]}
+    job = {"backoffLimit": 0, "template": {"spec": {**job_pod, "restartPolicy": "Never"}}}
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
+    for each in (
+        deployment("calm", command=SLEEP),
+        deployment("crash", command=["sh", "-c", "exit 3"]),
+        deployment("huge", replicas=2, resources={"requests": {"cpu": "9999"}}),
+        deployment("unknown", image="nothing:1"),
+        deployment("unset", command=SLEEP, envFrom=[{"configMapRef": {"name": "settings"}}]),
+        manifest("batch/v1", "Job", "migrate", spec=job),
+        manifest("v1", "PersistentVolumeClaim", "data", spec={**claim, "storageClassName": "ssd"}),
+        manifest("v1", "Service", "huge", spec={"selector": {"app": "huge"}, "ports": [{"port": 80}]}),
+    ):
+        api.create(each, namespace)
+
+    page.goto(f"#/workloads?namespace={namespace}")
+    no_node = "pods find no node: both nodes have too little free cpu."
+    for name, cause in {
+        "crash": "container main exits with code 3.",
+        "huge": f"Both {no_node}",
+        "unknown": "Its pod cannot start: the process runtime has no program for the image nothing:1.",
+        "unset": "Its pod cannot start: the ConfigMap “settings” does not exist.",
+        "calm": "Ready",
+    }.items():
+        expect(row(page, name)).to_contain_text(cause)
+    expect(names(page)).to_have_text(["crash", "huge", "unknown", "unset", "calm"])
+    check_accessibility(page)
+    page.get_by_role("button", name="Name", exact=True).click()
+    expect(names(page).first).to_have_text("calm")
+    page.get_by_role("searchbox").fill("configmap")
+    expect(names(page)).to_have_text(["unset"])
+    page.get_by_role("button", name="Well 0", exact=True).click()
+    page.get_by_role("button", name="Clear the filter").click()
+    expect(names(page)).to_have_count(5)
+
+    page.goto(f"#/pods?namespace={namespace}&q=app%3Dhuge")
+    expect(page.get_by_text("No node can take it: both nodes have too little free cpu.")).to_have_count(2)
+    page.set_viewport_size(PHONE)
+    check_accessibility(page)
+    page.goto(f"#/jobs?namespace={namespace}")
+    expect(row(page, "migrate")).to_contain_text("1 failed attempt: container main exited with code 4.")
+    page.goto(f"#/storage?namespace={namespace}")
+    expect(row(page, "data")).to_contain_text("The StorageClass “ssd” does not exist.")
+    page.goto(f"#/events?namespace={namespace}&state=warning&q=huge")
+    expect(page.get_by_role("row").nth(1)).to_contain_text("FailedScheduling")
+    page.goto(f"#/object/Service/{namespace}/huge")
+    expect(page.get_by_text(f"Nothing answers, because both {no_node}")).to_be_visible()
+
+
+def test_a_workload_shows_its_rollout_its_tree_and_its_end(page, api, namespace):
+    api.create(manifest("v1", "ResourceQuota", "small", spec={"hard": {"pods": "2"}}), namespace)
+    web = api.create(deployment("web", replicas=2, command=SLEEP), namespace)
+    page.goto(f"#/object/Deployment/{namespace}/web")
+    tree = page.get_by_role("list", name="Tree")
+    expect(tree.get_by_text("Running")).to_have_count(2)
+
+    api.patch(web, {"spec": {"template": {"metadata": {"annotations": {"note": HOSTILE}}}}})
+    expect(page.get_by_text("cannot be created: the quota “small” allows only pods=2.")).to_be_visible()
+    expect(page.locator(".summary-figures div")).to_have_text(
+        ["Wanted2", "Ready2", "New version0", "Old version2"]
+    )
+    expect(tree.get_by_text("version 2")).to_be_visible()
+    check_accessibility(page)
+    page.get_by_role("link", name="Workloads").click()
+    expect(row(page, "web").filter(has_text=namespace)).to_contain_text("0 new, 2 old")
+    page.go_back()
+
+    tree.get_by_role("link", name=re.compile(r"^web-\w+-\w+$")).first.click()
+    expect(tree.locator("[aria-current]")).to_contain_text("Pod web-")
+    api.delete(web)
+    expect(page.get_by_text("This Pod has been deleted")).to_be_visible()
+    page.get_by_role("link", name="Show its history").click()
+    expect(page.get_by_role("main").get_by_role("link", name="History", exact=True)).to_have_attribute(
+        "aria-current", "page"
+    )
+
+
+def test_values_stay_text_and_those_of_a_secret_wait_for_a_click(page, api, namespace):
+    notes = {"annotations": {"note": HOSTILE}}
+    settings = api.create(
+        manifest("v1", "ConfigMap", "settings", data={"motto": HOSTILE}, metadata=notes), namespace
+    )
+    data = {"password": base64.b64encode(HOSTILE.encode()).decode(), "key": "//4A"}
+    api.create(manifest("v1", "Secret", "login", data=data), namespace)
+    api.create(deployment("user", replicas=0, envFrom=[{"secretRef": {"name": "login"}}]), namespace)
+    about = {"kind": "ConfigMap", "namespace": namespace, "name": "settings"}
+    api.create(manifest("v1", "Event", "odd", involvedObject=about, reason="Odd", message=HOSTILE), namespace)
+    asked: list[str] = []
+    page.on("request", lambda request: asked.append(request.url))
+
+    page.goto(f"#/object/ConfigMap/{namespace}/settings")
+    expect(page.get_by_text(HOSTILE)).to_have_count(3)
+    check_no_markup(page)
+    before = page.evaluate(REVISION)
+    api.patch(settings, {"data": {"motto": "calm"}})
+    expect(page.get_by_label("Value of motto")).to_have_text("calm")
+    page.goto(f"#/object/ConfigMap/{namespace}/settings?at={before}")
+    expect(page.get_by_label("Value of motto")).to_have_text(HOSTILE)
+
+    page.goto(f"#/configuration?namespace={namespace}&state=used")
+    expect(names(page)).to_have_text(["login"])
+    expect(row(page, "login").get_by_role("link", name="user")).to_be_visible()
+    names(page).click()
+    expect(page.get_by_role("heading", name="password")).to_be_visible()
+    assert not [url for url in asked if "/secrets" in url]
+    page.get_by_role("button", name="Show values").click()
+    expect(page.get_by_label("Value of password")).to_have_text(HOSTILE)
+    expect(page.get_by_text("3 B of binary data")).to_be_visible()
+    check_no_markup(page)
+    check_accessibility(page)
+    page.get_by_role("button", name="Hide values").click()
+    expect(page.get_by_text(HOSTILE)).to_have_count(0)
+
+
+def test_a_custom_resource_has_a_page_also_in_the_past(page, api, namespace):
+    # It has the name of a built-in kind.
+    group = f"{namespace}.example.com"
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    spec = {
+        "group": group,
+        "scope": "Namespaced",
+        "names": {"kind": "Job", "plural": "jobs"},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+    }
+    definition = api.create(
+        manifest("apiextensions.k8s.io/v1", "CustomResourceDefinition", f"jobs.{group}", spec=spec)
+    )
+    try:
+        page.goto(f"#/resources?q={group}")
+        names(page).click()
+        expect(page.get_by_text("No jobs")).to_be_visible()
+        path = f"/apis/{group}/v1/namespaces/{namespace}/jobs"
+        status = {"conditions": [None, {"type": "Ready", "status": "False", "message": "the oven is cold"}]}
+        api.request(
+            "POST",
+            path,
+            manifest(f"{group}/v1", "Job", "bake", spec={"steps": [{"say": HOSTILE}]}, status=status),
+        )
+        page.reload()
+        row(page, "bake").get_by_role("link").click()
+        expect(page.get_by_text("The oven is cold.")).to_be_visible()
+        expect(page.get_by_text(HOSTILE)).to_be_visible()
+        expect(page.get_by_role("link", name="Logs")).to_have_count(0)
+        check_no_markup(page)
+
+        revision = int(api.request("GET", f"{path}/bake")["metadata"]["resourceVersion"][:-8])
+        api.request("DELETE", f"{path}/bake")
+        expect(page.get_by_text("This Job has been deleted")).to_be_visible()
+        page.goto(f"{page.url}?at={revision}")
+        expect(page.get_by_text("The oven is cold.")).to_be_visible()
+    finally:
+        page.goto("about:blank")
+        api.delete(definition)
+
+
+def test_a_viewer_is_told_what_is_empty_and_what_is_forbidden(open_page, api, namespace):
+    page = open_page(api.create_user(namespace, "view", namespace), viewport=PHONE, color_scheme="dark")
+    page.goto(f"#/jobs?namespace={namespace}")
+    expect(page.get_by_text(f"No jobs in {namespace}")).to_be_visible()
+    page.goto("#/configuration")
+    expect(page.get_by_text("You may not see: Secrets.")).to_be_visible()
+    check_accessibility(page)
+    page.goto(f"#/object/Secret/{namespace}/any")
+    expect(page.get_by_text("You may not list secrets.")).to_be_visible()
+    page.goto("#/object/ClusterRole.rbac.authorization.k8s.io/-/view")
+    expect(page.get_by_text("You may not list clusterroles")).to_be_visible()
+    page.goto("#/object/Nonsense/-/any")
+    expect(page.get_by_text("The cluster has no such kind")).to_be_visible()
+
+
+def pod(
+    state: Document, *, ready: Document | None = None, last: Document | None = None, **spec: Any
+) -> Document:
+    status = {
+        "phase": "Running",
+        "conditions": [{"type": "Ready", "status": "False", **(ready or {})}],
+        "containerStatuses": [{"name": "web", "state": state, "lastState": last or {}}],
+    }
+    containers = [{"name": "web", "image": "shop:2", **spec}]
+    return manifest("v1", "Pod", "any", spec={"nodeName": "n9", "containers": containers}, status=status)
+
+
+def test_faults_that_take_long_or_need_docker_have_causes_too(page):
+    running = {"running": {"startedAt": LONG_AGO}}
+    back_off = {"waiting": {"reason": "CrashLoopBackOff", "message": "back-off 10s"}}
+    killed = {"terminated": {"reason": "OOMKilled", "exitCode": 137}}
+    pull = {"reason": "ImagePullBackOff", "message": "cannot pull image shop:2: manifest unknown"}
+    silent = {"type": "Ready", "status": "Unknown", "message": "no heartbeat from its howbelet for 8 s"}
+    held = {"deletionTimestamp": LONG_AGO, "finalizers": ["example.com/hold"]}
+    backend = {"service": {"name": "gone", "port": {"number": 80}}}
+    cases = [
+        (pod({"waiting": {"reason": "ContainerCreating"}}), r"busy \| Starting \| $"),
+        (pod(running, ready={"status": "True"}), r"ok \| Running \| $"),
+        (
+            pod(back_off, last=killed, resources={"limits": {"memory": "16Mi"}}),
+            r"error .* its limit of 16Mi\.$",
+        ),
+        (pod({"waiting": pull}), r"error .* The image shop:2 does not exist in its registry\.$"),
+        (pod(running, readinessProbe={}), r"warning .* The readiness probe of container web fails\.$"),
+        (pod(running, readinessProbe={"initialDelaySeconds": 2**31 - 1}), r"busy \| Starting"),
+        (
+            pod(running, ready={"reason": "NodeNotReady"}),
+            r"error \| Node lost \| The node n9 is not ready\.$",
+        ),
+        (manifest("v1", "Node", "n9", status={"conditions": [silent]}), r"error .* No heartbeat from its"),
+        (manifest("v1", "Secret", "any", metadata=held), r"warning .* the finalizer example.com/hold\.$"),
+        (
+            manifest("networking.k8s.io/v1", "Ingress", "any", spec={"defaultBackend": backend}),
+            r"error .* The Service “gone” does not exist\.$",
+        ),
+    ]
+    page.goto("#/storage")
+    expect(page.get_by_role("heading", name="Storage", exact=True)).to_be_visible()
+    for found, (_, wanted) in zip(page.evaluate(HEALTH, [each for each, _ in cases]), cases, strict=True):
+        assert re.match(wanted, found), found
