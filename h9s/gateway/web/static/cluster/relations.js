@@ -71,17 +71,21 @@ export function needsOf(object) {
   return Object.entries(names).flatMap(([kind, all]) => [...new Set(all)].filter(Boolean).map((name) => [kind, name]));
 }
 
-const needs = new WeakMap();
+const uses = new WeakMap();
+
+function usesOf(object) {
+  // The template of its owner speaks for a pod. But a StatefulSet gives each pod its own claims.
+  const managed = isManaged(object);
+  if (managed && object.metadata.ownerReferences[0].kind !== "StatefulSet") return [];
+  const own = needsOf(object).filter(([kind]) => !managed || kind === "PersistentVolumeClaim");
+  return own.map(([kind, name]) => `${kind} ${object.metadata.namespace} ${name}`);
+}
 
 const usersByName = memoized(USER_KINDS, () => {
   const users = new Map();
-  for (const object of USER_KINDS.flatMap(cluster.all)) {
-    // The template of its owner speaks for a pod. But a StatefulSet gives each pod its own claims.
-    if (isManaged(object) && object.metadata.ownerReferences[0].kind !== "StatefulSet") continue;
-    if (!needs.has(object)) needs.set(object, needsOf(object));
-    for (const [kind, name] of needs.get(object)) {
-      if (isManaged(object) && kind !== "PersistentVolumeClaim") continue;
-      const key = `${kind} ${object.metadata.namespace} ${name}`;
+  for (const object of [].concat(...USER_KINDS.map(cluster.all))) {
+    if (!uses.has(object)) uses.set(object, usesOf(object));
+    for (const key of uses.get(object)) {
       if (users.has(key)) users.get(key).push(object);
       else users.set(key, [object]);
     }

@@ -17,9 +17,11 @@ export const eventsBelow = memoized(["Event", "ReplicaSet", "Job"], (object) => 
   }
   const below = new Set([object]);
   for (const owner of below) if (owner.kind !== "Pod") for (const each of cluster.ownedBy(owner)) below.add(each);
-  // An earlier object of the same name had its own.
-  const isOwn = ({ involvedObject: { uid } }, owner) => !uid || !owner.metadata.uid || uid === owner.metadata.uid;
-  return latestFirst([...below].flatMap((each) => cluster.eventsOf(each).filter((event) => isOwn(event, each))));
+  const uids = new Set([...below].map((each) => each.metadata.uid));
+  // An earlier object of the same name had its own. One that is gone is known only by its name.
+  const byName = cluster.eventsOf(object).filter(({ involvedObject }) => !involvedObject.uid || !object.metadata.uid);
+  const byUid = cluster.all("Event").filter(({ involvedObject }) => involvedObject?.uid && uids.has(involvedObject.uid));
+  return latestFirst(byName.concat(byUid));
 });
 
 /** A table of `events`, which says what each is about unless all are about `object`. */

@@ -37,8 +37,9 @@ export async function listObjects(resource, namespace, { at, signal, ...paramete
 /** Whether the store keeps the objects of a resource of discovery. Others, such as measurements, are computed. */
 export const hasPast = (resource) => resource.verbs.includes("watch");
 
-/** The object with all its fields, or null. It asks for a list, because a browser logs each 404 as an error. */
+/** The object with all its fields, or null. A stored one is listed, because a browser logs each 404 as an error. */
 export async function fetchObject(resource, { namespace, name }, at, signal) {
+  if (resource.verbs && !hasPast(resource)) return request(apiPath(resource, namespace, name), { signal });
   const { items } = await listObjects(resource, namespace, { fieldSelector: `metadata.name=${name}`, at, signal });
   return items.find((each) => each.metadata.name === name) ?? null;
 }

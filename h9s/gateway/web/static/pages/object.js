@@ -60,9 +60,12 @@ function cause(object, health, tab) {
 
 function present(object, resource) {
   const health = healthOf(object);
-  const offered = TABS.filter(({ kinds }) => !kinds || kinds.includes(resourceOf(object)?.kind));
+  // An object without a uid, such as a measurement, is computed: it can only be read.
+  const isStored = Boolean(object.metadata.uid);
+  const fits = ({ path, kinds }) => (isStored ? !kinds || kinds.includes(resourceOf(object)?.kind) : !path);
+  const offered = TABS.filter(fits);
   const tab = offered.find(({ path }) => path === route.segments[4]) ?? offered[0];
-  const actions = !cluster.isPast && h("div", { class: "object-actions" }, h(Actions, { object, resource }));
+  const actions = isStored && !cluster.isPast && h("div", { class: "object-actions" }, h(Actions, { object, resource }));
   return [
     header(object, resource, health !== STATELESS && health, actions),
     health.cause && cause(object, health, tab),

@@ -31,7 +31,8 @@ const COLUMNS = [
 
 // These groups serve the objects of others under a second name.
 const ALIASES = ["extensions", "events.k8s.io"];
-const isListed = ({ group, verbs }) => verbs.includes("list") && !ALIASES.includes(group);
+// What h9s.io computes, such as diffs, has pages of its own.
+const isListed = (each) => each.verbs.includes("list") && !ALIASES.includes(each.group) && (each.group !== "h9s.io" || hasPast(each));
 
 function kindsTable(resources) {
   const words = (route.params.q ?? "").toLowerCase().split(/\s+/);

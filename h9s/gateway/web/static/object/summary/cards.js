@@ -74,7 +74,7 @@ export function users(object) {
 
 export function content({ metadata: { name: namespace } }) {
   const rows = contentOf(namespace);
-  const unwell = rows.flatMap(([, objects]) => objects.filter((each) => !isManaged(each) && isUnwell(healthOf(each))));
+  const unwell = rows.flatMap(([, objects]) => objects.filter((each) => isUnwell(healthOf(each)) && !isManaged(each)));
   const columns = [
     { title: "Kind", class: "wide", cell: ([kind]) => h("a", { href: listHref(RESOURCES.get(kind), { namespace }) }, kind) },
     { title: "Names", class: "wide optional list-links", cell: ([, objects]) => someLinks(objects) },
