@@ -99,6 +99,9 @@ class RestRequest(NamedTuple):
         """As the page names it; or a description of an answer that is none of them. `response` begins with
         its status."""
         status = int(response[:3])
+        if self.call.target == "submissions.h9s.io" and status == 422 and b" is forbidden: User " in response:
+            # It reports a missing permission as the problem of a line.
+            status = 403
         if status in self.failures or (not self.failures and 200 <= status < 300):
             return page.YES
         return str(status) if status in (401, 403) else repr(response[:500])
