@@ -44,7 +44,7 @@ class Gateway:
             "Content-Type": "application/json",
             "Connection": "close",
         }
-        connection.request(method, path, body and json.dumps(body), headers)
+        connection.request(method, path, json.dumps(body) if body else None, headers)
         response = connection.getresponse()
         if response.status >= 300:
             with response:
