@@ -11,8 +11,9 @@ from collections.abc import Iterator
 #: application_settings, and Firefox's delegated_credential.
 _BROWSER_EXTENSIONS = frozenset({17513, 17613, 34})
 #: For a WebSocket, Chromium sends none of these, and gives up if it is asked for a certificate. It is known
-#: by compress_certificate and session_ticket together with a reserved number (GREASE, RFC 8701).
-_CHROMIUM_EXTENSIONS = frozenset({27, 35})
+#: by a reserved number (GREASE, RFC 8701), session_ticket, and Brotli in compress_certificate. Apple's TLS
+#: library, which programs use too, may differ only in the last: it offers zlib.
+_SESSION_TICKET, _COMPRESS_CERTIFICATE, _BROTLI = 35, 27, b"\0\2"
 _GREASE = frozenset(range(0x0A0A, 0x10000, 0x1010))
 #: The headers of record and handshake, the version and the random bytes.
 _FIXED_BYTES = 5 + 4 + 2 + 32
@@ -20,12 +21,15 @@ _FIXED_BYTES = 5 + 4 + 2 + 32
 
 def is_browser(client_hello: bytes) -> bool:
     """Whether a TLS connection that begins with these bytes comes from Chromium or Firefox."""
-    sent = set(_extensions(client_hello))
-    return bool(sent & _BROWSER_EXTENSIONS or (sent & _GREASE and sent >= _CHROMIUM_EXTENSIONS))
+    sent = dict(_extensions(client_hello))
+    if sent.keys() & _BROWSER_EXTENSIONS:
+        return True
+    offers_brotli = _BROTLI in sent.get(_COMPRESS_CERTIFICATE, b"")
+    return offers_brotli and _SESSION_TICKET in sent and not _GREASE.isdisjoint(sent)
 
 
-def _extensions(hello: bytes) -> Iterator[int]:
-    """The types of the extensions, as far as the ClientHello has arrived (RFC 8446, 4.1.2)."""
+def _extensions(hello: bytes) -> Iterator[tuple[int, bytes]]:
+    """The type and content of each extension, as far as the ClientHello has arrived (RFC 8446, 4.1.2)."""
     offset = _FIXED_BYTES
     # Session id, cipher suites, compression methods.
     for length_bytes in (1, 2, 1):
@@ -33,5 +37,6 @@ def _extensions(hello: bytes) -> Iterator[int]:
     end = min(len(hello), offset + 2 + int.from_bytes(hello[offset : offset + 2]))
     offset += 2
     while offset + 4 <= end:
-        yield int.from_bytes(hello[offset : offset + 2])
-        offset += 4 + int.from_bytes(hello[offset + 2 : offset + 4])
+        start, size = offset + 4, int.from_bytes(hello[offset + 2 : offset + 4])
+        yield int.from_bytes(hello[offset : offset + 2]), hello[start : start + size]
+        offset = start + size

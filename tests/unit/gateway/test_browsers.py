@@ -30,7 +30,13 @@ def test_a_browser_is_known_once_its_extension_has_arrived(extension):
     [((0xBABA, 27, 35, 43), True), ((27, 35, 43), False), ((0xBABA, 35, 43), False)],
 )
 def test_a_websocket_of_chromium_is_known_by_three_extensions_together(extensions, expected):
-    assert is_browser(client_hello(dict.fromkeys(extensions, b""))) is expected
+    brotli = vector(b"\0\2", 1)
+    assert is_browser(client_hello({each: brotli if each == 27 else b"" for each in extensions})) is expected
+
+
+def test_a_program_with_apples_library_is_no_browser():
+    zlib = vector(b"\0\1", 1)
+    assert not is_browser(client_hello({0xBABA: b"", 35: b"", 43: b"", 27: zlib}))
 
 
 def test_the_number_of_an_extension_counts_nowhere_else():
