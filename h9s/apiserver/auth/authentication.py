@@ -129,12 +129,13 @@ class Authenticator:
             delegation = _delegation_of(context.invocation_metadata() or ())
         except UnauthenticatedError:
             return None
-        if gateway.role != ROLE_GATEWAY or delegation is None or not delegation.HasField("request"):
+        if gateway.role != ROLE_GATEWAY or delegation is None:
             return None
-        request = delegation.request
-        return Identity(
-            name="", role="", request=request, source=request.source_address, gateway=gateway.name
-        )
+        request = delegation.request if delegation.HasField("request") else None
+        source = delegation.request.source_address or delegation.source_address
+        if request is None and not source:
+            return None
+        return Identity(name="", role="", request=request, source=source, gateway=gateway.name)
 
     async def renewed(self, caller: Identity) -> Identity:
         """The caller of an open stream, authenticated anew. Raises as `authenticate` does."""

@@ -15,7 +15,7 @@ from h9s.api.objects import decode, object_key
 from h9s.api.upgrades import NAMESPACE, is_upgrade_order
 from h9s.apiserver.admission.node_restriction import restrict_node
 from h9s.apiserver.admission.policies.params import NAMING_PARAMS, needed_to_write
-from h9s.apiserver.auth import access_review, authorization, gateway_requests
+from h9s.apiserver.auth import access_review, authorization, gateway_requests, session_leases
 from h9s.apiserver.auth.attributes import (
     ANY,
     OWN_GROUP,
@@ -24,6 +24,7 @@ from h9s.apiserver.auth.attributes import (
     forbidden,
     refusal,
 )
+from h9s.apiserver.auth.authentication import SYSTEM
 from h9s.apiserver.auth.authorization import is_through_gateway
 from h9s.apiserver.auth.escalation import EVERYTHING, GRANTING, ReadObject, has_same_effect, refuse_escalation
 from h9s.apiserver.auth.methods import METHODS
@@ -192,6 +193,11 @@ class Authorizer:
         """One operation of a Commit, before anything is read. Then see `authorize_change`."""
         if kind is _JOIN_TOKEN:
             _refuse_gateways(caller, "write jointokens")
+        is_creation = operation.verb == _Op.CREATE and caller.role != SYSTEM.role
+        if is_creation and session_leases.is_reserved(kind, namespace, name):
+            raise ForbiddenError(
+                "only the apiservers create the Leases of sign-in links: `howbectl web` prints a new link"
+            )
         if caller.role != ROLE_USER:
             authorization.authorize_any_operation(caller, kind)
             return

@@ -1,17 +1,19 @@
 """The Lease that stands for a sign-in link, and then for its session. Pure.
 
 Nothing in it lets a reader sign in: it has only hashes of secrets. Nor can a writer make a session, because
-the CA's key has signed whose link it is. Deleting it ends the link or the session.
+the CA's key has signed whose link it is, and only apiservers create it. Deleting it ends the link or the
+session.
 """
 
 from __future__ import annotations
 
 import hashlib
+import re
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.coordination_pb2 import Lease
-from h9s.api.kinds import kind_of
+from h9s.api.kinds import Kind, kind_of
 from h9s.api.objects import collection_prefix, decode, object_key
 from h9s.client.election import NAMESPACE
 from h9s.store.model import KeyValue
@@ -23,12 +25,18 @@ LABEL = "h9s.io/sign-in"
 SIGNED_LINK = "h9s.io/signed-link"
 _ATTEMPT = "h9s.io/attempt-sha256"
 _PREFIX = "session-"
+_NAME = re.compile(rf"{_PREFIX}[0-9a-f]{{32}}")
 _KIND = kind_of(Lease)
 
 
 def name_for(code: str) -> str:
     """The name of the Lease of a link."""
     return _PREFIX + _digest(code.encode())
+
+
+def is_reserved(kind: Kind, namespace: str, name: str) -> bool:
+    """Whether only apiservers may create the object: a copy of a deleted Lease would be an unused link."""
+    return kind is _KIND and namespace == NAMESPACE and _NAME.fullmatch(name) is not None
 
 
 def find(view: View, name: str) -> Lease | None:

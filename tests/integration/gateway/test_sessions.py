@@ -14,6 +14,7 @@ from h9s._pb.coordination_pb2 import Lease
 from h9s.api.sessions import LINK_SECONDS, SESSION_SECONDS, SESSIONS_LEVEL
 from h9s.apiserver.auth import session_leases, sessions
 from h9s.certificates import CertificateInfo
+from h9s.client import operations
 from h9s.errors import ForbiddenError, UnavailableError, UnsupportedError
 from tests.integration.apiserver.serving import CLOCK, serving, until
 from tests.integration.apiserver.users import allow, client_with, create_account, create_user
@@ -205,7 +206,7 @@ async def test_only_the_owner_of_a_certificate_gets_a_link(apiserver, client, br
         await client.sessions.sign_in(await new_code(client), RequestInfo())
 
 
-async def test_writing_leases_makes_no_link(client, browser):
+async def test_writing_leases_makes_no_link(apiserver, client, browser):
     code = await new_code(client)
     link = await lease_of(client, code)
     signed = link.metadata.annotations[session_leases.SIGNED_LINK]
@@ -213,9 +214,13 @@ async def test_writing_leases_makes_no_link(client, browser):
     now = int(CLOCK.wall())
     for own_code, text in (("copied", signed), ("unsigned", "")):
         name = session_leases.name_for(own_code)
-        await client.create(
-            session_leases.for_link(name, holder="admin/root", signed_link=text, now=now, expires_at=now + 60)
+        own = session_leases.for_link(
+            name, holder="admin/root", signed_link=text, now=now, expires_at=now + 60
         )
+        with pytest.raises(ForbiddenError):
+            await client.create(own)
+        # Apiservers of the previous version let it be created.
+        await apiserver.server._sessions._commit(operations.create(own), 30)
         assert "no trusted CA has signed" in await refusal_of(browser, own_code)
     assert (await browser.post(SESSION, {"code": code})).status == 201
     link.metadata.ClearField("resource_version")
@@ -289,3 +294,33 @@ async def test_sign_ins_are_audited_and_no_secret_is_kept(client, browser, tmp_p
     kept = backup + log.read_bytes() + caplog.text.encode()
     assert code.encode() not in kept
     assert token.rpartition(".")[2].encode() not in kept
+
+
+async def test_a_deleted_lease_cannot_be_put_back_to_use_its_link_again(apiserver, client, browser):
+    code = await new_code(client)
+    link = await lease_of(client, code)
+    token = (await browser.post(SESSION, {"code": code})).json["token"]
+    await browser.request("DELETE", SESSION, **bearer(token))
+    named = {"kind": "Lease", "namespace": SYSTEM, "name": link.metadata.name}
+    undo = {"spec": {"toRevision": int(link.metadata.resource_version), "objects": [named]}}
+    answer = await browser.post("/apis/h9s.io/v1/undos", undo, **bearer(await sign_in(browser, client)))
+    await refusal_of(browser, code)
+    assert (answer.status, "howbectl web" in answer.json["message"]) == (403, True)
+    link.metadata.ClearField("resource_version")
+    async with apiserver.client("scheduler", pki.ROLE_COMPONENT) as scheduler:
+        with pytest.raises(ForbiddenError, match="sign-in links"):
+            await scheduler.create(link)
+    link.metadata.name = "session-store"
+    await client.create(link)
+
+
+async def test_a_refused_token_is_audited_with_its_origin_also_for_computed_resources(browser, tmp_path):
+    assert (await browser.get("/apis/h9s.io/v1/history", **bearer("nonsense"))).status == 401
+    log = tmp_path / "audit.log"
+
+    def refusals():
+        return [line for line in log.read_text().split("\n")[:-1] if "Unauthenticated" in line]
+
+    await until(lambda: log.exists() and bool(refusals()))
+    event = json.loads(refusals()[0])
+    assert (event.get("gateway"), event["source"]) == ("g1", "127.0.0.1")
