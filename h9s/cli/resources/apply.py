@@ -32,7 +32,7 @@ from h9s.cli.errors import CommandError
 from h9s.cli.printers.objects import object_name, print_warning
 from h9s.cli.resources.commits import commit_in_batches
 from h9s.cli.resources.manifests import Manifest
-from h9s.cli.resources.write import MAX_ATTEMPTS, MAX_BACKOFF, equal_except_revision, revision_of, written
+from h9s.cli.resources.write import MAX_ATTEMPTS, MAX_BACKOFF, has_changed, revision_of, written
 from h9s.client.operations import creation_order
 from h9s.client.served_objects import get_object
 from h9s.errors import (
@@ -226,7 +226,7 @@ def _result(step: Step, message: ApiObject) -> Step:
     if (
         step.action is Action.UPDATE
         and step.before is not None
-        and equal_except_revision(message, step.before)
+        and not has_changed(step.before, step.message, message)
     ):
         # Only the way to write a value was different.
         return Step(Action.UNCHANGED, message, before=step.before)

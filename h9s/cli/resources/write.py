@@ -214,13 +214,19 @@ async def update_with_retry(
         else:
             updated = await written(client, kind_of(cls), response.objects[0], wanted)
             assert isinstance(updated, class_of(cls))
-            return updated, not equal_except_revision(updated, current)
+            return updated, has_changed(current, wanted, updated)
     raise AssertionError("unreachable: the last attempt returns or raises")
 
 
-def equal_except_revision(one: ApiObject, other: ApiObject) -> bool:
-    """Return whether two objects differ only in resourceVersion. After a dry run, it is the version of no
-    object."""
-    one, other = copy.deepcopy(one), copy.deepcopy(other)
-    one.metadata.resource_version = other.metadata.resource_version = ""
-    return one == other
+def has_changed(before: ApiObject, sent: ApiObject, answered: ApiObject) -> bool:
+    """Return whether an update has changed an object, or a dry run would."""
+    # An update that removes the last finalizer ends the object, and is answered with its state before that.
+    if (
+        before.metadata.HasField("deletion_timestamp")
+        and sent.metadata.finalizers != before.metadata.finalizers
+    ):
+        return True
+    before, answered = copy.deepcopy(before), copy.deepcopy(answered)
+    # After a dry run, it is the version of no object.
+    before.metadata.resource_version = answered.metadata.resource_version = ""
+    return before != answered

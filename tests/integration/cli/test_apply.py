@@ -10,7 +10,7 @@ import yaml
 
 from h9s.api.manifests.codec import load_manifests
 from h9s.errors import InvalidError
-from tests.integration.cli.conftest import Howbectl
+from tests.integration.cli.conftest import Howbectl, Run
 
 SHARED = Path(__file__).parents[4] / "shared" / "manifests"
 EXAMPLES = Path(__file__).parents[3] / "cluster" / "examples"
@@ -184,3 +184,15 @@ def test_pruning_is_one_revision_with_the_apply(howbectl: Howbectl) -> None:
     result = howbectl("apply --prune -l prune=me -f -", stdin=config.replace("NAME", "new"))
     assert result.lines == ["configmap/new created", "configmap/old pruned"]
     assert howbectl("get configmap old").exit_code == 1
+
+
+def test_removing_the_last_finalizer_of_a_deleted_object_is_a_change(run: Run) -> None:
+    plain = "kind: ConfigMap\nmetadata: {name: held}"
+    for command, said in (
+        ("patch cm held --type=merge -p 'metadata: {finalizers: null}'", "patched"),
+        ("apply -f -", "configured"),
+    ):
+        run("apply -f -", stdin="kind: ConfigMap\nmetadata: {name: held, finalizers: [example.com/hold]}")
+        run("delete cm held --wait=false")
+        assert run(command, stdin=plain) == f"configmap/held {said}\n"
+        assert "held" not in run("get cm -o name")
