@@ -43,11 +43,12 @@ _MAX_ALIAS_BYTES = 16 * 1024 * 1024
 _UNFINISHED = object()
 
 
-def documents(text: str, *, source: str = "", max_alias_bytes: int = _MAX_ALIAS_BYTES) -> Iterator[Any]:
+def documents(text: str, *, source: str = "", max_alias_bytes: int | None = None) -> Iterator[Any]:
     """The values of all documents in a text, mappings as `MarkedDict`; None for an empty document.
 
     `source` names the text in errors. Raises InvalidError with the line where it is malformed, or where
-    the aliases of a document repeat more than `max_alias_bytes`.
+    aliases repeat too much: more than `max_alias_bytes` in the whole text, or without that, 16 MiB in one
+    document.
     """
     # Where YAML reads JSON at all it loses half of it: surrogate pairs, tabs, some white space.
     if text.lstrip()[:1] in ("{", "[") and (value := _json(text)) is not None:
@@ -154,10 +155,11 @@ def _error(problem: str, place: Any) -> yaml.YAMLError:
     return yaml.constructor.ConstructorError(None, None, problem, place.start_mark)
 
 
-def _check_limits(text: str, max_alias_bytes: int) -> None:
+def _check_limits(text: str, max_alias_bytes: int | None) -> None:
     """PyYAML builds nodes recursively, in C without a limit: deep nesting would end the process. And aliases
     of aliases double a document with each line."""
     size = repeated = 0
+    limit = _MAX_ALIAS_BYTES if max_alias_bytes is None else max_alias_bytes
     anchor_sizes: dict[str | None, int] = {}
     open_collections: list[tuple[str | None, int]] = []
     for event in yaml.parse(text, Loader=_Loader):
@@ -175,9 +177,9 @@ def _check_limits(text: str, max_alias_bytes: int) -> None:
         elif isinstance(event, yaml.AliasEvent):
             size += anchor_sizes.get(event.anchor, 0)
             repeated += anchor_sizes.get(event.anchor, 0)
-            if repeated > max_alias_bytes:
-                raise _error(f"aliases repeat more than {max_alias_bytes} bytes", event)
-        elif isinstance(event, yaml.DocumentStartEvent):
+            if repeated > limit:
+                raise _error(f"aliases repeat more than {limit} bytes", event)
+        elif isinstance(event, yaml.DocumentStartEvent) and max_alias_bytes is None:
             repeated = 0
 
 

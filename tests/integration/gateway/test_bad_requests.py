@@ -32,6 +32,7 @@ CASES = [
     ("POST", MAPS, "yaml", "a:\n\tb: c", 400, "not with tabs"),
     ("POST", MAPS, "yaml", "a: b\n---\nc: d", 400, "one YAML document"),
     ("POST", MAPS, "yaml", ALIASES, 400, "aliases repeat"),
+    ("POST", MAPS, "yaml", f"---\n{ALIASES.partition('a15:')[0]}" * 20, 400, "aliases repeat"),
     ("POST", MAPS, "vnd.kubernetes.protobuf", "k8s\0\xff", 400, "protobuf"),
     ("POST", MAPS, "xml", "<a/>", 415, "application/xml"),
     ("POST", f"{MAPS}?dryRun=yes", "json", "{}", 422, "dryRun"),

@@ -199,6 +199,11 @@ async def test_it_needs_the_permissions_of_apply_and_shows_no_value_of_a_secret(
             assert ("forbidden" in status["problems"][0]["message"], status["objects"]) == (True, [])
 
 
+async def test_one_of_many_documents_may_use_most_of_the_limit_for_aliases(https):
+    repeating = f"kind: ConfigMap\nmetadata: {{name: a}}\ndata: {{x: &x {'x' * 10_000}, z: *x}}\n"
+    assert await verbs(https, repeating + "---\n" * 500) == ["created a"]
+
+
 async def test_limits_and_wrong_requests_are_refused(https):
     large = io.BytesIO(json.dumps({"spec": {"text": "#" * (1024 * 1024 + 1)}}).encode())
     headers = {"Content-Type": "application/json"}

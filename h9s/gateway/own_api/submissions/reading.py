@@ -102,14 +102,12 @@ def read(text: str, namespace: str, custom: Sequence[Kind]) -> Reading:
 
 
 def _documents(text: str) -> list[Any]:
-    # The limit is for each document, and all of them together must keep it.
-    limit = MAX_BODY_BYTES // (1 + sum(line.startswith("---") for line in text.splitlines()))
-    documents = list(yaml_text.documents(text, max_alias_bytes=limit))
+    documents = list(yaml_text.documents(text, max_alias_bytes=MAX_BODY_BYTES))
     if not text.lstrip().startswith("{"):
         return documents
     # JSON is read without its lines. Read as YAML it has them, and nearly always the same values.
     try:
-        with_lines = list(yaml_text.documents(f"--- {text}", max_alias_bytes=limit))
+        with_lines = list(yaml_text.documents(f"--- {text}", max_alias_bytes=MAX_BODY_BYTES))
     except InvalidError:
         return documents
     return with_lines if with_lines == documents else documents
