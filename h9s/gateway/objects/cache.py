@@ -19,6 +19,7 @@ from h9s.api import resource_versions
 from h9s.api.custom_resources import versions
 from h9s.api.kinds import ApiObject
 from h9s.api.kubernetes.documents import metadata_document, to_document
+from h9s.api.names import LAST_APPLIED
 from h9s.api.objects import decode
 from h9s.gateway.custom.resources import CustomResource
 from h9s.gateway.encoding.tables import RowCells
@@ -28,7 +29,6 @@ from h9s.gateway.resources import Resource
 _MAX_BYTES = 192 * 1024 * 1024
 #: Replaced and deleted versions stay for a while: other watches are about to send them too.
 _MAX_OUTDATED_BYTES = 8 * 1024 * 1024
-_LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 _Key: TypeAlias = tuple[Resource, int, bytes]
 
@@ -157,7 +157,7 @@ class SerializationCache:
 
 def _abridge(message: ApiObject) -> None:
     message.metadata.ClearField("managed_fields")
-    message.metadata.annotations.pop(_LAST_APPLIED, None)
+    message.metadata.annotations.pop(LAST_APPLIED, None)
     if isinstance(message, Secret):
         # Other tools keep copies of the whole Secret in annotations of their own.
         message.metadata.ClearField("annotations")

@@ -8,19 +8,46 @@ from typing import Any, NamedTuple
 import orjson
 from aiohttp import web
 
+from h9s.api.fields import FieldSelector
+from h9s.api.labels import Selector
 from h9s.gateway.negotiation import METADATA, PROTOBUF, TABLE, negotiate
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.responses import send_json
-from h9s.gateway.status import StatusError
+from h9s.gateway.status import StatusError, bad_request
 
 Document = dict[str, Any]
 
+#: Lists of every resource can be selected by these.
+METADATA_FIELDS = ("metadata.name", "metadata.namespace")
+
 
 class Row(NamedTuple):
-    """A row of a Table. kubectl takes the column NAMESPACE from `metadata`."""
+    """A row of a Table. kubectl takes the column NAMESPACE from `item`, and sorts by its fields."""
 
-    metadata: Document
+    item: Document
     cells: Sequence[Any]
+
+
+def metadata_filter(request: ApiRequest, own_fields: Sequence[str] = ()) -> Callable[[Document], bool]:
+    """Whether the request's selectors match an item without labels. Tools send them to every resource.
+
+    `own_fields` are left to the caller. Raises StatusError for other fields, and InvalidError.
+    """
+    is_labelled_so = Selector.parse(request.query.get("labelSelector", "")).matches({})
+    fields = FieldSelector.parse(request.query.get("fieldSelector", "")).requirements
+    known = (*own_fields, *METADATA_FIELDS)
+    for each in fields:
+        if each.path not in known:
+            hint = f"{request.resource.plural} can be selected by {', '.join(known)}"
+            raise bad_request(f"field label not supported: {each.path}; {hint}")
+    return lambda item: (
+        is_labelled_so
+        and all(
+            (item["metadata"].get(each.path.removeprefix("metadata."), "") == each.value) == each.equal
+            for each in fields
+            if each.path in METADATA_FIELDS
+        )
+    )
 
 
 async def send_items(
@@ -40,12 +67,17 @@ async def send_items(
     def partial(of: Document) -> Document:
         return {"kind": METADATA, "apiVersion": api_version, "metadata": of}
 
+    def of_row(item: Document) -> Document:
+        if request.query.get("includeObject") == "Object":
+            return {"kind": resource.kind, "apiVersion": resource.api_version, **item}
+        return partial(item["metadata"])
+
     content: Document = {"metadata": metadata or {}}
     if kind == TABLE:
         column = {"type": "string", "format": "", "description": "", "priority": 0}
         content["columnDefinitions"] = [{"name": name, **column} for name in columns]
         content["rows"] = [
-            {"cells": row.cells, "object": partial(row.metadata)} for item in items for row in rows(item)
+            {"cells": row.cells, "object": of_row(row.item)} for item in items for row in rows(item)
         ]
     else:
         items = [partial(item["metadata"]) for item in items] if accepted.form else items

@@ -19,7 +19,7 @@ from h9s.clock import Clock
 from h9s.durations import human_duration
 from h9s.errors import FieldFault, H9sError, UnsupportedError
 from h9s.gateway.objects.options import WriteOptions, field_of
-from h9s.gateway.own_api.answers import Document, Row, send_items
+from h9s.gateway.own_api.answers import Document, Row, metadata_filter, send_items
 from h9s.gateway.own_api.raft_state import SUMMARY_SECONDS, RaftState
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.resources import OWN_VERSION
@@ -188,14 +188,13 @@ class Raft:
         age = human_duration(self._clock.wall() - datetime.fromisoformat(status["time"]).timestamp())
         texts = [status[key] for key in ("from", "to", "cause")]
         cells = [failover["metadata"]["name"], *texts, f"{status['leaderlessMs']:.0f}ms", age]
-        return [Row(failover["metadata"], cells)]
+        return [Row(failover, cells)]
 
 
 def _named(request: ApiRequest, items: list[Document]) -> list[Document]:
-    """All items, or the one that the path names."""
-    if request.query.get("labelSelector") or request.query.get("fieldSelector"):
-        raise bad_request(f"{request.resource.plural} cannot be selected by labels or fields")
-    found = [item for item in items if request.name in ("", item["metadata"]["name"])]
+    """The selected items, or the one that the path names."""
+    selected = filter(metadata_filter(request), items)
+    found = [item for item in selected if request.name in ("", item["metadata"]["name"])]
     if request.name and not found:
         raise not_found(request.resource, request.name)
     return found
@@ -246,7 +245,7 @@ def _replica_rows(replica: Document) -> list[Row]:
     )
     latencies = (_latency_cell(status.get(key)) for key in ("diskLatency", "commitLatency"))
     cells = [replica["metadata"]["name"], status.get("role", "NoAnswer"), *map(str, numbers), *latencies]
-    return [Row(replica["metadata"], cells)]
+    return [Row(replica, cells)]
 
 
 def _latency_cell(latency: Document | None) -> str:

@@ -27,9 +27,7 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
     """Get or list. A pod or node without points has empty series; a warning names each node that did not
     answer."""
     items = await (_pods(request) if request.resource.namespaced else _nodes(request))
-    return await send_items(
-        request, items, columns=_COLUMNS, rows=lambda item: [Row(item["metadata"], _cells(item))]
-    )
+    return await send_items(request, items, columns=_COLUMNS, rows=lambda item: [Row(item, _cells(item))])
 
 
 async def _nodes(request: ApiRequest) -> list[Document]:

@@ -101,6 +101,37 @@ async def test_revisions_name_time_author_and_fields_and_an_exact_list_has_the_o
     assert (await https.get(MAPS, params=exact)).json["items"][0]["data"] == {"x": "1"}
 
 
+async def test_selectors_that_tools_send_to_every_resource_work(https):
+    await created(https, MAPS, config_map("a"))
+    for plural, name in (
+        ("diffs", "configmap.a"),
+        ("revisions", str(await latest(https))),
+        ("history", "latest"),
+        ("replicas", "r1"),
+    ):
+        for labels, fields, expected in (
+            ("app=web", "", []),
+            ("!app", f"metadata.name={name}", [name]),
+            ("", f"metadata.name={name},metadata.name!={name}", []),
+            ("", "metadata.namespace=elsewhere", []),
+        ):
+            page = await listed(https, plural, fields, labelSelector=labels)
+            assert [each["metadata"]["name"] for each in page["items"]] == expected, (plural, labels, fields)
+
+
+async def test_a_row_has_its_own_change_to_sort_by(https, client):
+    first = await latest(https)
+    await create_together(client, ["a", "b"])
+    answer = await https.get(
+        f"{OWN}/revisions",
+        params={"fieldSelector": f"from={first}", "includeObject": "Object"},
+        headers={"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io"},
+    )
+    objects = [row["object"] for row in answer.json["rows"]]
+    assert [(each["kind"], each["revision"]) for each in objects] == [("Revision", first + 1)] * 2
+    assert [[change["name"] for change in each["changes"]] for each in objects] == [["a"], ["b"]]
+
+
 async def test_pages_have_each_selected_change_once(https, client, monkeypatch):
     monkeypatch.setattr(history_service, "_SEARCHED_REVISIONS", 3)
     monkeypatch.setattr(history_service, "_MAX_DIFFERENCES", 2)

@@ -185,7 +185,7 @@ async def test_without_a_quorum_only_an_administrators_certificate_gets_an_answe
 
 
 async def test_bad_requests_are_refused(https, gateway):
-    for query in ("sampleSeconds=121", "sampleSeconds=-1", "sampleSeconds=x", "labelSelector=a%3Db"):
+    for query in ("sampleSeconds=121", "sampleSeconds=-1", "sampleSeconds=x", "fieldSelector=a%3Db"):
         assert (await https.get(f"{REPLICAS}?{query}")).status == 400, query
     for body, status in (({"spec": {"kill": 1}}, 400), ({**KILL, "kind": "Pod"}, 400), ({}, 422)):
         assert (await https.post(FAILOVERS, body)).status == status, body

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from h9s._pb import api_pb2, history_pb2
@@ -14,6 +15,7 @@ from h9s.client import Client
 from h9s.client.history import Point
 from h9s.client.operations import key_of
 from h9s.errors import CompactedError, FutureRevisionError, InvalidError, UsageError
+from h9s.gateway.own_api.answers import Document, metadata_filter
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.status import bad_request
 
@@ -37,11 +39,13 @@ class Query:
     #: `from` and `to` as they are written; "" if they are not.
     start: str
     end: str
+    #: Whether the selectors that every resource has match a Revision or a Diff.
+    matches: Callable[[Document], bool]
 
     @classmethod
     async def of(cls, request: ApiRequest) -> Query:
         """Raises StatusError, and InvalidError for an unknown kind."""
-        fields = _selected_fields(request)
+        matches, fields = metadata_filter(request, _FIELDS), _selected_fields(request)
         key, name = api_pb2.ObjectKey(), fields.get("name", "")
         namespace = request.namespace
         skipped = _INTERNAL_KINDS if _flag(fields, "all", False) else _INTERNAL_KINDS | FREQUENT_KINDS
@@ -54,9 +58,8 @@ class Query:
         elif name:
             raise bad_request("the field selector name needs kind")
         start, end = fields.get("from", ""), fields.get("to", "")
-        return cls(
-            key, namespace, skipped, fields.get("author", ""), _flag(fields, "status", True), start, end
-        )
+        author, with_status = fields.get("author", ""), _flag(fields, "status", True)
+        return cls(key, namespace, skipped, author, with_status, start, end, matches)
 
     @property
     def filter(self) -> history_pb2.HistoryFilter | None:
@@ -76,14 +79,10 @@ class Query:
 
 
 def _selected_fields(request: ApiRequest) -> dict[str, str]:
-    plural = request.resource.plural
-    if request.query.get("labelSelector"):
-        raise bad_request(f"{plural} have no labels: use a field selector")
     fields: dict[str, str] = {}
     for each in FieldSelector.parse(request.query.get("fieldSelector", "")).requirements:
         if each.path not in _FIELDS:
-            known = ", ".join(_FIELDS)
-            raise bad_request(f"field label not supported: {each.path}; {plural} can be selected by {known}")
+            continue
         if not each.equal or each.path in fields:
             raise bad_request(f"the field selector takes {each.path} once, with =")
         fields[each.path] = each.value

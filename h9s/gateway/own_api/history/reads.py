@@ -10,7 +10,7 @@ from aiohttp import web
 from h9s._pb import history_pb2
 from h9s.client.history import object_change
 from h9s.errors import FutureRevisionError
-from h9s.gateway.own_api.answers import Row, send_items
+from h9s.gateway.own_api.answers import Row, metadata_filter, send_items
 from h9s.gateway.own_api.history.documents import (
     Document,
     change_document,
@@ -31,15 +31,16 @@ _CHANGE_COLUMNS = ("Revision", "Time", "Author", "Verb", "Object", "Fields")
 
 async def serve_history(request: ApiRequest) -> web.StreamResponse:
     """The revision and time that a name means. The list has `oldest` and `latest`."""
-    items = []
+    items: list[Document] = []
     for name in [request.name] if request.name else [OLDEST, LATEST]:
         point = await find_point(request.client, name)
         time = {"time": time_text(point.time)} if point.time else {}
         items.append({"metadata": {"name": name}, "revision": point.revision, **time})
 
     def rows(item: Document) -> list[Row]:
-        return [Row(item["metadata"], [item["metadata"]["name"], item["revision"], _seconds(item)])]
+        return [Row(item, [item["metadata"]["name"], item["revision"], _seconds(item)])]
 
+    items = items if request.name else list(filter(metadata_filter(request), items))
     return await send_items(request, items, columns=("Name", "Revision", "Time"), rows=rows)
 
 
@@ -59,6 +60,7 @@ async def serve_revisions(request: ApiRequest) -> web.StreamResponse:
             wanted.up_to_revision = await find_revision(client, query.end)
     limit = min(max(request.integer("limit") or 0, 0) or _DEFAULT_REVISIONS, _MAX_REVISIONS)
     items, rest = await _read_revisions(request, query, wanted, limit)
+    items = list(filter(query.matches, items))
     metadata = {"continue": f"{wanted.after_revision}-{rest}-"} if rest and query.start else {}
     if rest and not query.start:
         request.warnings.append(
@@ -126,6 +128,7 @@ async def serve_diffs(request: ApiRequest) -> web.StreamResponse:
     except FutureRevisionError as error:
         raise bad_request(error.message) from error
     items = await request.compute(partial(_diffs, page, query), size=page.ByteSize())
+    items = list(filter(query.matches, items))
     token = f"{page.from_revision}-{page.to_revision}-{page.continue_token}"
     metadata = {"continue": token} if page.continue_token else {}
     return await send_items(request, items, metadata, columns=_CHANGE_COLUMNS, rows=_diff_rows)
@@ -172,7 +175,7 @@ def _parse_token(token: str) -> tuple[int, int, str]:
 
 
 def _revision_rows(item: Document) -> list[Row]:
-    return [_row(item, change) for change in item["changes"]]
+    return [_row({**item, "changes": [change]}, change) for change in item["changes"]]
 
 
 def _diff_rows(item: Document) -> list[Row]:
@@ -182,7 +185,8 @@ def _diff_rows(item: Document) -> list[Row]:
 def _row(item: Document, change: Document) -> Row:
     metadata = {"name": item["metadata"]["name"], "namespace": change.get("namespace", "")}
     about = [change["verb"], object_text(change), fields_text(change)]
-    return Row(metadata, [item["revision"], _seconds(item), item["author"] or "<unknown>", *about])
+    cells = [item["revision"], _seconds(item), item["author"] or "<unknown>", *about]
+    return Row({**item, "metadata": metadata}, cells)
 
 
 def _seconds(item: Document) -> str:
