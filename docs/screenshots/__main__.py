@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
+from typing import Literal
 
 from playwright.sync_api import Page, expect
 
@@ -17,17 +18,17 @@ from h9s.local.temporary import temporary_cluster
 
 HERE = Path(__file__).parent
 _PATIENCE_MS = 90_000
+_WORKERS = 4
 
 
 def take_screenshots(page: Page, folder: Path) -> None:
-    """Save each page in both themes. `page` is signed in to a cluster of `h9s up` that has shop.yaml."""
+    """Save four pages. `page` is signed in to a cluster of `h9s up` that has shop.yaml."""
 
-    def save(name: str) -> None:
+    def save(name: str, theme: Literal["light", "dark"]) -> None:
         expect(page.locator(".skeleton")).to_have_count(0)
         page.mouse.move(0, 0)
-        for theme in ("light", "dark"):
-            page.emulate_media(color_scheme=theme)
-            page.screenshot(path=folder / f"{name}-{theme}.png", animations="disabled")
+        page.emulate_media(color_scheme=theme)
+        page.screenshot(path=folder / f"{name}.png", animations="disabled")
 
     page.goto("#/")
     expect(page.get_by_role("list", name="Problems")).to_contain_text("Crashing")
@@ -35,18 +36,22 @@ def take_screenshots(page: Page, folder: Path) -> None:
     page.reload()
     expect(page.get_by_text("Used", exact=True)).to_have_count(2)
     expect(page.get_by_text(re.compile(r"r\d leads"))).to_be_visible()
-    save("overview")
+    save("overview", "light")
 
     page.goto("#/object/Deployment/shop/storefront")
     expect(page.get_by_role("heading", level=1)).to_have_text("storefront")
-    save("workload")
+    save("workload", "dark")
 
-    page.goto("#/services?namespace=shop")
-    expect(page.get_by_text("25%")).to_have_count(4)
-    save("services")
+    page.goto("#/nodes")
+    expect(page.get_by_text(re.compile(r"\d+% used"))).to_have_count(2 * _WORKERS)
+    save("nodes", "light")
 
     page.goto("#/raft")
-    save("raft")
+    page.get_by_role("button", name="Kill the leader").click()
+    expect(page.get_by_text(re.compile(r"r\d was killed"))).to_be_visible()
+    expect(page.get_by_text("Healthy", exact=True)).to_be_hidden()
+    expect(page.get_by_text("Healthy", exact=True)).to_be_visible()
+    save("raft", "dark")
 
 
 def _browse(running: Running, folder: Path) -> None:
@@ -63,7 +68,7 @@ def _browse(running: Running, folder: Path) -> None:
 
 
 async def _run(state_dir: Path, folder: Path) -> None:
-    async with temporary_cluster(state_dir, workers=3, gateways=True) as running:
+    async with temporary_cluster(state_dir, workers=_WORKERS, gateways=True) as running:
         await asyncio.to_thread(_browse, running, folder)
 
 
