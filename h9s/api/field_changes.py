@@ -69,9 +69,12 @@ def document_changes(before: Mapping[str, Any], after: Mapping[str, Any]) -> lis
 def hide_secrets(old: dict[str, Any], new: dict[str, Any]) -> None:
     """If the documents are two states of a Secret, replace their values, in place, by marks that show only
     which differ."""
-    if (new.get("apiVersion"), new.get("kind")) != ("v1", "Secret"):
-        return
-    before, after = old.get("data", {}), new.get("data", {})
+    if (new.get("apiVersion"), new.get("kind")) == ("v1", "Secret"):
+        hide_values(old.get("data", {}), new.get("data", {}))
+
+
+def hide_values(before: dict[str, Any], after: dict[str, Any]) -> None:
+    """Replace the values of two states of a map, in place, by marks that show only which differ."""
     for key in {*before, *after}:
         same = before.get(key) == after.get(key)
         if key in before:

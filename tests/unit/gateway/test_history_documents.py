@@ -21,3 +21,12 @@ def test_fields_beyond_the_limit_are_counted():
 
 def test_a_time_keeps_its_milliseconds():
     assert time_text(1_700_000_000.123) == "2023-11-14T22:13:20.123000Z"
+
+
+def test_a_copy_of_a_secret_in_its_annotations_is_not_shown():
+    def secret(value):
+        metadata = meta_pb2.ObjectMeta(name="a", annotations={"original": f"key: {value}", "same": "x"})
+        return config_pb2.Secret(metadata=metadata, data={"key": value.encode()})
+
+    fields = changed_fields(secret("old"), secret("new"))["fields"]
+    assert [(each["before"], each["after"]) for each in fields] == [("*** (before)", "*** (after)")] * 2
