@@ -60,7 +60,7 @@ def _browse(running: Running, folder: Path) -> None:
     subprocess.run([*howbectl, "apply", "-f", str(HERE / "shop.yaml")], check=True)
     expect.set_options(timeout=_PATIENCE_MS)
     with chromium() as browser:
-        size = {"width": 1280, "height": 860}
+        size = {"width": 1440, "height": 900}
         page = new_context(browser, layout.local_api_address, None, viewport=size).new_page()
         page.goto(running.sign_in_link)
         expect(page.get_by_role("heading", level=1)).to_have_text("Overview")
