@@ -25,7 +25,10 @@ async function* messages(query, signal) {
   let timer = setTimeout(() => ended.abort(), SILENCE_MS);
   let pausedAt = performance.now();
   try {
-    const response = await send(PATH, { query: { resources, ...query }, signal: AbortSignal.any([signal, ended.signal]) });
+    const response = await send(PATH, {
+      query: { resources, ...query },
+      signal: AbortSignal.any([signal, ended.signal]),
+    });
     for await (const line of linesOf(response)) {
       clearTimeout(timer);
       const message = JSON.parse(line);
@@ -120,10 +123,13 @@ export class Informer {
   #redrawSoon() {
     if (this.#isDrawPending) return;
     this.#isDrawPending = true;
-    setTimeout(() => {
-      this.#isDrawPending = false;
-      this.#drawnAt = performance.now();
-      redraw();
-    }, this.#drawnAt + REDRAW_MS - performance.now());
+    setTimeout(
+      () => {
+        this.#isDrawPending = false;
+        this.#drawnAt = performance.now();
+        redraw();
+      },
+      this.#drawnAt + REDRAW_MS - performance.now(),
+    );
   }
 }

@@ -23,7 +23,14 @@ export function may(verb, { group, plural, namespaced }, { namespace, name, subr
     if (!rules.incomplete) return false;
   }
   // The rules of a namespace do not say which of them hold outside it.
-  const resourceAttributes = { verb, group, resource: plural, subresource, name, namespace: namespaced ? namespace : "" };
+  const resourceAttributes = {
+    verb,
+    group,
+    resource: plural,
+    subresource,
+    name,
+    namespace: namespaced ? namespace : "",
+  };
   const ask = () => review("SelfSubjectAccessReview", { resourceAttributes });
   return remembered(JSON.stringify(resourceAttributes), ask)?.allowed;
 }

@@ -32,9 +32,11 @@ export function ownersOf(object) {
 }
 
 /** Whether a controller that the page follows manages it. */
-export const isManaged = ({ metadata }) => metadata.ownerReferences?.some((each) => each.controller && resourceOf(each)) ?? false;
+export const isManaged = ({ metadata }) =>
+  metadata.ownerReferences?.some((each) => each.controller && resourceOf(each)) ?? false;
 
-export const hasLabels = (object, labels) => Object.entries(labels).every(([key, value]) => object?.metadata?.labels?.[key] === value);
+export const hasLabels = (object, labels) =>
+  Object.entries(labels).every(([key, value]) => object?.metadata?.labels?.[key] === value);
 
 const podsByLabel = memoized(["Pod"], () => new Map());
 
@@ -42,8 +44,14 @@ const podsByLabel = memoized(["Pod"], () => new Map());
 export function podsSelectedBy(namespace, labels) {
   const [[key, value]] = Object.entries(labels);
   const index = podsByLabel();
-  if (!index.has(key)) index.set(key, Map.groupBy(cluster.all("Pod"), (pod) => pod.metadata.labels?.[key]));
-  return (index.get(key).get(value) ?? []).filter((pod) => pod.metadata.namespace === namespace && hasLabels(pod, labels));
+  if (!index.has(key))
+    index.set(
+      key,
+      Map.groupBy(cluster.all("Pod"), (pod) => pod.metadata.labels?.[key]),
+    );
+  return (index.get(key).get(value) ?? []).filter(
+    (pod) => pod.metadata.namespace === namespace && hasLabels(pod, labels),
+  );
 }
 
 /** The spec of a pod, or of the pods that a controller makes. */
@@ -56,7 +64,10 @@ export function needsOf(object) {
   const spec = podSpecOf(object);
   const containers = [...(spec?.initContainers ?? []), ...(spec?.containers ?? [])];
   const volumes = (spec?.volumes ?? []).flatMap((volume) => volume.projected?.sources ?? [volume]);
-  const variables = containers.flatMap(({ env = [], envFrom = [] }) => [...envFrom, ...env.map((each) => each.valueFrom ?? {})]);
+  const variables = containers.flatMap(({ env = [], envFrom = [] }) => [
+    ...envFrom,
+    ...env.map((each) => each.valueFrom ?? {}),
+  ]);
   const sources = [...volumes, ...variables];
   const names = {
     ConfigMap: sources.map((each) => (each.configMap ?? each.configMapRef ?? each.configMapKeyRef)?.name),
@@ -94,9 +105,12 @@ const usersByName = memoized(USER_KINDS, () => {
 });
 
 /** The workloads, lone pods and Ingresses that use a ConfigMap, a Secret, a claim or a ServiceAccount. */
-export const usersOf = ({ kind, metadata }) => usersByName().get(`${kind} ${metadata.namespace} ${metadata.name}`) ?? [];
+export const usersOf = ({ kind, metadata }) =>
+  usersByName().get(`${kind} ${metadata.namespace} ${metadata.name}`) ?? [];
 
-const CONTENT_KINDS = [...RESOURCES.values()].filter((each) => each.namespaced && each.kind !== "Event").map((each) => each.kind);
+const CONTENT_KINDS = [...RESOURCES.values()]
+  .filter((each) => each.namespaced && each.kind !== "Event")
+  .map((each) => each.kind);
 
 /** What a namespace holds, as `[kind, objects]` for each kind that it has. */
 export const contentOf = memoized(CONTENT_KINDS, (namespace) =>

@@ -27,7 +27,10 @@ export function followRoute() {
   if (!at) return;
   next.loading = new AbortController();
   loadRevision(at, next.loading.signal)
-    .then((cache) => (next.cache = cache), (error) => Object.assign(next, { cache: null, error }))
+    .then(
+      (cache) => (next.cache = cache),
+      (error) => Object.assign(next, { cache: null, error }),
+    )
     .finally(() => {
       next.loading = null;
       redraw();

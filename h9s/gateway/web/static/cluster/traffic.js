@@ -5,14 +5,18 @@ import { cluster, memoized } from "./state.js";
 /** Whether it is the Service of the cluster's DNS. That has no endpoints: each node's proxy answers. */
 export const isClusterDns = ({ metadata }) => metadata.namespace === "kube-system" && metadata.name === "kube-dns";
 /** Whether the control plane itself keeps this Service. */
-export const isBuiltIn = (service) => isClusterDns(service) || (service.metadata.namespace === "default" && service.metadata.name === "kubernetes");
+export const isBuiltIn = (service) =>
+  isClusterDns(service) || (service.metadata.namespace === "default" && service.metadata.name === "kubernetes");
 
 const known = new WeakMap();
 
 function endpointsIn(slice) {
   if (!known.has(slice)) {
     const endpoints = (slice.endpoints ?? []).filter((each) => each.addresses?.length);
-    known.set(slice, endpoints.map((each) => describeEndpoint(each, slice.ports ?? [])));
+    known.set(
+      slice,
+      endpoints.map((each) => describeEndpoint(each, slice.ports ?? [])),
+    );
   }
   return known.get(slice);
 }
@@ -37,7 +41,9 @@ export function endpointsOf(service, port) {
     .filter((endpoint) => !port || endpoint.port);
   // For a moment, two slices may have the same endpoint. The ready one counts.
   const ordered = [...all.filter((each) => !each.isReady), ...all.filter((each) => each.isReady)];
-  const endpoints = [...new Map(ordered.map((each) => [`${each.address} ${each.port} ${each.pod?.name}`, each])).values()];
+  const endpoints = [
+    ...new Map(ordered.map((each) => [`${each.address} ${each.port} ${each.pod?.name}`, each])).values(),
+  ];
   const ready = endpoints.filter((each) => each.isReady);
   const chosen = new Set(ready.length ? ready : endpoints.filter((each) => each.isDraining));
   return endpoints.map((each) => ({ ...each, share: chosen.has(each) ? 1 / chosen.size : 0 }));
@@ -46,17 +52,23 @@ export function endpointsOf(service, port) {
 /** The rules of an Ingress that lead to a Service: `{ingress, url, serviceName, port}`. */
 export function routesOf(ingress) {
   const { rules = [], defaultBackend } = ingress.spec ?? {};
-  const paths = rules.flatMap((rule) => (rule.http?.paths ?? []).map((each) => [`${rule.host ?? "*"}${each.path ?? ""}`, each.backend]));
+  const paths = rules.flatMap((rule) =>
+    (rule.http?.paths ?? []).map((each) => [`${rule.host ?? "*"}${each.path ?? ""}`, each.backend]),
+  );
   return [...paths, ["all other requests", defaultBackend]]
     .filter(([, backend]) => backend?.service)
     .map(([url, { service }]) => ({ ingress, url, serviceName: service.name, port: service.port ?? {} }));
 }
 
 const routesByService = memoized(["Ingress"], () =>
-  Map.groupBy(cluster.all("Ingress").flatMap(routesOf), (each) => `${each.ingress.metadata.namespace} ${each.serviceName}`),
+  Map.groupBy(
+    cluster.all("Ingress").flatMap(routesOf),
+    (each) => `${each.ingress.metadata.namespace} ${each.serviceName}`,
+  ),
 );
 
 export const routesTo = ({ metadata }) => routesByService().get(`${metadata.namespace} ${metadata.name}`) ?? [];
 
 /** Whether the port that a route names is this port of its Service. */
-export const leadsTo = (route, port) => (route.port.name ? route.port.name === port.name : route.port.number === port.port);
+export const leadsTo = (route, port) =>
+  route.port.name ? route.port.name === port.name : route.port.number === port.port;

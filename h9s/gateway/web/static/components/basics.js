@@ -64,10 +64,19 @@ export function card({ title, aside, flush }, ...children) {
 /** Pairs of term and value. Pairs without a value are left out. */
 export function facts(pairs) {
   const given = pairs.filter((pair) => pair && pair[1] != null && pair[1] !== "" && pair[1] !== false);
-  return h("dl", { class: "facts" }, given.map(([term, value]) => h("div", { key: term }, h("dt", null, term), h("dd", null, value))));
+  return h(
+    "dl",
+    { class: "facts" },
+    given.map(([term, value]) => h("div", { key: term }, h("dt", null, term), h("dd", null, value))),
+  );
 }
 
-export const chips = (values) => h("ul", { class: "chips" }, values.map((value) => h("li", null, text(value))));
+export const chips = (values) =>
+  h(
+    "ul",
+    { class: "chips" },
+    values.map((value) => h("li", null, text(value))),
+  );
 
 /** `level` is info, ok, busy, warning or error. */
 export function notice(level, ...children) {
@@ -76,18 +85,34 @@ export function notice(level, ...children) {
 }
 
 export function emptyState({ icon: name = "search", title, detail, action }) {
-  return h("div", { class: "empty" }, icon(name), h("p", { class: "strong" }, title), detail && h("p", null, detail), action);
+  return h(
+    "div",
+    { class: "empty" },
+    icon(name),
+    h("p", { class: "strong" }, title),
+    detail && h("p", null, detail),
+    action,
+  );
 }
 
 export function errorState(error, action) {
   const isForbidden = error.code === 403;
   const title = isForbidden ? "You may not see this" : "This could not be loaded";
-  return emptyState({ icon: isForbidden ? "lock" : "warning", title, detail: text(capitalized(error.message)), action });
+  return emptyState({
+    icon: isForbidden ? "lock" : "warning",
+    title,
+    detail: text(capitalized(error.message)),
+    action,
+  });
 }
 
 /** `what`: a plural, such as "nodes". */
 export function forbiddenState(what) {
-  return emptyState({ icon: "lock", title: `You may not see ${what}`, detail: "An administrator can bind a role to you." });
+  return emptyState({
+    icon: "lock",
+    title: `You may not see ${what}`,
+    detail: "An administrator can bind a role to you.",
+  });
 }
 
 export function loadingState(label = "Loading") {
@@ -98,7 +123,12 @@ export function loadingState(label = "Loading") {
 export function filterInput(label) {
   const oninput = (event) => setParams({ q: event.target.value });
   const props = { type: "search", "aria-label": label, placeholder: label, value: route.params.q, oninput };
-  return h("label", { class: "filter" }, icon("search"), h("input", { ...props, "data-filter": true, spellcheck: "false" }));
+  return h(
+    "label",
+    { class: "filter" },
+    icon("search"),
+    h("input", { ...props, "data-filter": true, spellcheck: "false" }),
+  );
 }
 
 /** A choice among a few `[value, label]` pairs. */
@@ -119,6 +149,7 @@ export function select(label, options, chosen, onchoose) {
 
 /** Links to the parts of a page: `{label, href, isCurrent}`. */
 export function tabs(label, links) {
-  const link = (each) => h("a", { key: each.label, href: each.href, "aria-current": each.isCurrent ? "page" : null }, each.label);
+  const link = (each) =>
+    h("a", { key: each.label, href: each.href, "aria-current": each.isCurrent ? "page" : null }, each.label);
   return h("nav", { class: "tabs", "aria-label": label }, links.map(link));
 }

@@ -81,7 +81,10 @@ export function Chart(_, signal) {
   };
 }
 
-function layOut({ series, from, to, format = String, isBinary, least = 0, gap = Infinity, limits = [], height = 180 }, width) {
+function layOut(
+  { series, from, to, format = String, isBinary, least = 0, gap = Infinity, limits = [], height = 180 },
+  width,
+) {
   const inside = ([time]) => time >= from && time <= to;
   const visible = series.map((each) => {
     const runs = runsOf(each.points.filter(inside), gap);
@@ -104,7 +107,16 @@ function layOut({ series, from, to, format = String, isBinary, least = 0, gap = 
 }
 
 function movedBy(key, index, count) {
-  const steps = { ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1, PageDown: -10, PageUp: 10, Home: -count, End: count };
+  const steps = {
+    ArrowLeft: -1,
+    ArrowDown: -1,
+    ArrowRight: 1,
+    ArrowUp: 1,
+    PageDown: -10,
+    PageUp: 10,
+    Home: -count,
+    End: count,
+  };
   return key in steps ? Math.min(Math.max(index + steps[key], 0), count - 1) : undefined;
 }
 
@@ -174,7 +186,11 @@ function legend({ limits, format }, shown) {
     h(
       "li",
       null,
-      h("svg", { class: kind, width: 22, height: 8, "aria-hidden": true }, h("path", { class: "chart-line", d: "M1 4.5H21" })),
+      h(
+        "svg",
+        { class: kind, width: 22, height: 8, "aria-hidden": true },
+        h("path", { class: "chart-line", d: "M1 4.5H21" }),
+      ),
       h("span", { class: "truncate muted", title: label }, text(label)),
       h("span", { class: "chart-value" }, value),
     );

@@ -8,7 +8,10 @@ export function lazy(load) {
   let [component, error] = [null, null];
   const preload = () =>
     load()
-      .then((module) => (component = module.default), (failure) => (error = failure))
+      .then(
+        (module) => (component = module.default),
+        (failure) => (error = failure),
+      )
       .finally(redraw);
 
   function Lazy() {

@@ -68,10 +68,13 @@ export function toast(message, level = "ok") {
   const entry = { key: ++serial, message, level };
   toasts = [...toasts.slice(-2), entry];
   redraw();
-  setTimeout(() => {
-    toasts = toasts.filter((each) => each !== entry);
-    redraw();
-  }, level === "ok" ? TOAST_MS : 2 * TOAST_MS);
+  setTimeout(
+    () => {
+      toasts = toasts.filter((each) => each !== entry);
+      redraw();
+    },
+    level === "ok" ? TOAST_MS : 2 * TOAST_MS,
+  );
 }
 
 export function overlays() {

@@ -26,7 +26,8 @@ export function Table() {
   function ordered({ rows, columns }) {
     const column = columns.find((each) => each?.title === order?.title);
     if (!order || !column) return rows;
-    if (last.rows !== rows || last.order !== order) last = { rows, order, result: sorted(rows, column, order.direction) };
+    if (last.rows !== rows || last.order !== order)
+      last = { rows, order, result: sorted(rows, column, order.direction) };
     return last.result;
   }
 
@@ -39,7 +40,9 @@ export function Table() {
     return h(
       "th",
       { key: title, scope: "col", class: name, "aria-sort": { 1: "ascending", "-1": "descending" }[direction] },
-      sort ? h("button", { type: "button", onclick }, title, direction !== 0 && icon(direction > 0 ? "up" : "down")) : title,
+      sort
+        ? h("button", { type: "button", onclick }, title, direction !== 0 && icon(direction > 0 ? "up" : "down"))
+        : title,
     );
   }
 
@@ -49,7 +52,10 @@ export function Table() {
       "nav",
       { class: "pager", "aria-label": `Pages of ${label}` },
       `${integer(page * size + 1)}–${integer(Math.min((page + 1) * size, total))} of ${integer(total)}`,
-      iconButton("left", "Previous page", { "aria-disabled": page === 0, onclick: () => (page = Math.max(page - 1, 0)) }),
+      iconButton("left", "Previous page", {
+        "aria-disabled": page === 0,
+        onclick: () => (page = Math.max(page - 1, 0)),
+      }),
       iconButton("right", "Next page", { "aria-disabled": !hasNext, onclick: () => (page += hasNext ? 1 : 0) }),
     );
   }
@@ -60,7 +66,11 @@ export function Table() {
     const columns = props.columns.filter(Boolean);
     page = Math.min(page, Math.ceil(rows.length / pageSize) - 1);
     const line = (row) =>
-      h("tr", { key: rowKey(row) }, columns.map((each) => h("td", { key: each.title, class: each.class }, each.cell(row))));
+      h(
+        "tr",
+        { key: rowKey(row) },
+        columns.map((each) => h("td", { key: each.title, class: each.class }, each.cell(row))),
+      );
     return h(
       "div",
       { class: "table" },
@@ -68,7 +78,13 @@ export function Table() {
         "table",
         { "aria-label": label },
         h("thead", null, h("tr", null, columns.map(heading))),
-        h("tbody", null, ordered(props).slice(page * pageSize, (page + 1) * pageSize).map(line)),
+        h(
+          "tbody",
+          null,
+          ordered(props)
+            .slice(page * pageSize, (page + 1) * pageSize)
+            .map(line),
+        ),
       ),
       rows.length > pageSize && pager(label, rows.length, pageSize),
     );

@@ -3,7 +3,13 @@
 // What is invisible, changes the writing direction, or ends a line for some reader.
 const HIDDEN = /(?![\n\t])[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}\ufffe\uffff]/u;
 const ESCAPED = new RegExp(`["\\\\\\n\\t]|${HIDDEN.source}`, "gu");
-const ESCAPES = new Map([['"', '\\"'], ["\\", "\\\\"], ["\n", "\\n"], ["\t", "\\t"], ["\r", "\\r"]]);
+const ESCAPES = new Map([
+  ['"', '\\"'],
+  ["\\", "\\\\"],
+  ["\n", "\\n"],
+  ["\t", "\\t"],
+  ["\r", "\\r"],
+]);
 const PLAIN = /^(?:[\w/]|--?[A-Za-z])[\w ./@+=,:-]*$/;
 const WORD = /^(?:y|n|yes|no|on|off|true|false|null)$/i;
 // More than any one version of YAML takes for a number or a time.
@@ -28,7 +34,9 @@ function written(value, indent) {
   const inner = `${indent}  `;
   const lines = Array.isArray(value)
     ? value.map((item) => `- ${written(item, inner)}`)
-    : entriesOf(value).map(([name, item]) => `${key(name, indent)}:${isBlock(item) ? `\n${inner}` : " "}${written(item, inner)}`);
+    : entriesOf(value).map(
+        ([name, item]) => `${key(name, indent)}:${isBlock(item) ? `\n${inner}` : " "}${written(item, inner)}`,
+      );
   return lines.join(`\n${indent}`);
 }
 

@@ -61,9 +61,14 @@ export async function findPoint(text, signal) {
 
 /** Make objects as they were at a revision, all or none. Returns the Undo's status. */
 export async function undo(changes, toRevision, { dryRun, signal } = {}) {
-  const objects = changes.map(({ apiVersion, kind, namespace, name }) => ({ kind: kindName(apiVersion, kind), namespace, name }));
+  const objects = changes.map(({ apiVersion, kind, namespace, name }) => ({
+    kind: kindName(apiVersion, kind),
+    namespace,
+    name,
+  }));
   const body = { apiVersion: "h9s.io/v1", kind: "Undo", spec: { toRevision, objects } };
-  return (await request(`${API}/undos`, { method: "POST", query: { dryRun: dryRun ? "All" : null }, body, signal })).status;
+  return (await request(`${API}/undos`, { method: "POST", query: { dryRun: dryRun ? "All" : null }, body, signal }))
+    .status;
 }
 
 /** "Deployment.apps". */

@@ -46,7 +46,15 @@ export function fieldList({ fields = [], moreFields = 0 }, first = FIRST_FIELDS)
   const omitted = moreFields > 0 && h("p", { class: "muted small" }, `${count(moreFields, "more field")} not shown`);
   return [
     list(fields.slice(0, first)),
-    rest.length > 0 ? h("details", { class: "history-more" }, h("summary", null, count(rest.length, "more field")), list(rest), omitted) : omitted,
+    rest.length > 0
+      ? h(
+          "details",
+          { class: "history-more" },
+          h("summary", null, count(rest.length, "more field")),
+          list(rest),
+          omitted,
+        )
+      : omitted,
   ];
 }
 
@@ -57,7 +65,12 @@ function field({ path, before, after, truncated }) {
     "div",
     { class: isLong ? "long" : null },
     h("dt", null, text(path)),
-    h("dd", null, isLong ? lines(old, now) : inline(old, now), truncated && h("span", { class: "muted" }, "Only the beginning is compared.")),
+    h(
+      "dd",
+      null,
+      isLong ? lines(old, now) : inline(old, now),
+      truncated && h("span", { class: "muted" }, "Only the beginning is compared."),
+    ),
   );
 }
 
@@ -65,7 +78,12 @@ const spoken = (word) => h("span", { class: "visually-hidden" }, `${word} `);
 
 function inline(old, now) {
   const side = (tag, value) => (value === undefined ? h("i", { class: "muted" }, "unset") : h(tag, null, text(value)));
-  return [side("del", old), h("span", { class: "muted", "aria-hidden": true }, "→"), spoken("becomes"), side("ins", now)];
+  return [
+    side("del", old),
+    h("span", { class: "muted", "aria-hidden": true }, "→"),
+    spoken("becomes"),
+    side("ins", now),
+  ];
 }
 
 function valueText(value) {

@@ -48,7 +48,13 @@ export function Compare(_, signal) {
 
   function moment(name, label, point) {
     const oninput = (event) => drafts.set(name, event.target.value);
-    const props = { id: `history-${name}`, value: drafts.get(name) ?? chosen(name), oninput, autocomplete: "off", spellcheck: "false" };
+    const props = {
+      id: `history-${name}`,
+      value: drafts.get(name) ?? chosen(name),
+      oninput,
+      autocomplete: "off",
+      spellcheck: "false",
+    };
     const when = point?.time ? `${dateTime(point.time)} · ` : "";
     return h(
       "div",
@@ -69,13 +75,22 @@ export function Compare(_, signal) {
       icon("arrow"),
       moment("to", "To", value?.end),
       button("Compare", { type: "submit" }),
-      h("p", { id: "history-hint", class: "muted small" }, "A revision, a time ago such as 10m or 2h, a time such as 2026-11-20T10:00Z, or now."),
+      h(
+        "p",
+        { id: "history-hint", class: "muted small" },
+        "A revision, a time ago such as 10m or 2h, a time such as 2026-11-20T10:00Z, or now.",
+      ),
     );
     return h(
       "div",
       { class: "stack" },
       card({}, form),
-      h("div", { class: "row between" }, filterInput("Filter differences"), routineToggle("Show status, Events and Leases")),
+      h(
+        "div",
+        { class: "row between" },
+        filterInput("Filter differences"),
+        routineToggle("Show status, Events and Leases"),
+      ),
       differences(state, !namespace, () => (run += 1)),
     );
   };
@@ -87,28 +102,47 @@ function differences(state, hasNamespace, reload) {
   const items = value.items.filter((item) => matches(item.change, item.author, route.params.q));
   if (!items.length) {
     const title = value.items.length ? "No difference matches the filter" : "Nothing differs";
-    return card({ flush: true }, emptyState({ icon: "history", title, detail: "What was changed and changed back does not count." }));
+    return card(
+      { flush: true },
+      emptyState({ icon: "history", title, detail: "What was changed and changed back does not count." }),
+    );
   }
   const changes = items.filter((item) => state.selected.has(item)).map((item) => item.change);
   const isReady = changes.length > 0 && changes.length <= MAX_OBJECTS;
   const onclick = () => isReady && confirmUndo(changes, value.start.revision, reload);
   const label = changes.length ? `Undo ${count(changes.length, "object")}…` : "Undo selected…";
   const undoButton = button(label, { kind: isReady && "primary", icon: "undo", "aria-disabled": !isReady, onclick });
-  const counts = [...Map.groupBy(items, (item) => item.change.verb)].map(([verb, all]) => `${integer(all.length)} ${verb}`);
+  const counts = [...Map.groupBy(items, (item) => item.change.verb)].map(
+    ([verb, all]) => `${integer(all.length)} ${verb}`,
+  );
   const visible = items.slice(0, state.shown);
   return card(
     { title: counts.join(" · "), aside: visible.some((item) => canUndo(item.change)) && undoButton, flush: true },
     changes.length > MAX_OBJECTS && notice("warning", `One undo takes at most ${MAX_OBJECTS} objects.`),
-    !value.isComplete && notice("info", `Only the first ${integer(value.items.length)} objects are shown. Choose a namespace or a shorter time.`),
-    h("ul", { class: "history-timeline", "aria-label": "Differences" }, visible.map((item) => difference(item, state.selected, hasNamespace))),
-    items.length > visible.length && h("div", { class: "history-end" }, button("Show more", { onclick: () => (state.shown += STEP) })),
+    !value.isComplete &&
+      notice(
+        "info",
+        `Only the first ${integer(value.items.length)} objects are shown. Choose a namespace or a shorter time.`,
+      ),
+    h(
+      "ul",
+      { class: "history-timeline", "aria-label": "Differences" },
+      visible.map((item) => difference(item, state.selected, hasNamespace)),
+    ),
+    items.length > visible.length &&
+      h("div", { class: "history-end" }, button("Show more", { onclick: () => (state.shown += STEP) })),
   );
 }
 
 function difference(item, selected, hasNamespace) {
   const { change } = item;
   const onchange = (event) => (event.target.checked ? selected.add(item) : selected.delete(item));
-  const box = { type: "checkbox", "aria-label": `Select ${change.kind} ${change.name}`, checked: selected.has(item), onchange };
+  const box = {
+    type: "checkbox",
+    "aria-label": `Select ${change.kind} ${change.name}`,
+    checked: selected.has(item),
+    onchange,
+  };
   return h(
     "li",
     { key: `${change.namespace}/${item.metadata.name}`, class: "history-difference" },
@@ -119,6 +153,12 @@ function difference(item, selected, hasNamespace) {
       verbMark(change.verb),
       h("div", null, changeTitle(change, { link: changeHref(change, "history"), hasNamespace }), fieldList(change, 8)),
     ),
-    h("p", { class: "history-author muted", title: item.author }, "last written by ", text(authorName(item.author)), h("time", { datetime: item.time }, ` at ${clockTime(item.time)}`)),
+    h(
+      "p",
+      { class: "history-author muted", title: item.author },
+      "last written by ",
+      text(authorName(item.author)),
+      h("time", { datetime: item.time }, ` at ${clockTime(item.time)}`),
+    ),
   );
 }

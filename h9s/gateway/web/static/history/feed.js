@@ -24,7 +24,8 @@ export class Feed {
 
   /** Follows the revisions that `fields` select, until `signal` aborts. */
   constructor(namespace, fields, signal, limit = 100) {
-    const read = (from, token) => listPage("revisions", namespace, { ...fields, from }, { limit, continue: token, signal });
+    const read = (from, token) =>
+      listPage("revisions", namespace, { ...fields, from }, { limit, continue: token, signal });
     this.#run(read, signal);
   }
 

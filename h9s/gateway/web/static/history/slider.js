@@ -27,8 +27,13 @@ const MARK_POSITIONS = 200;
 export default function Slider(_, signal) {
   // `wanted`: where the thumb is, until the page has followed. `heldMax`: the scale stays while it is dragged.
   let [span, wanted, heldMax] = ["1h", null, null];
-  const startOf = perArguments(signal, (lifetime, name) => query(() => findPoint(name, lifetime), lifetime, { every: START_MS }));
-  const feedOf = perArguments(signal, (lifetime, namespace) => new Feed(namespace, routineFields(false), lifetime, 200));
+  const startOf = perArguments(signal, (lifetime, name) =>
+    query(() => findPoint(name, lifetime), lifetime, { every: START_MS }),
+  );
+  const feedOf = perArguments(
+    signal,
+    (lifetime, namespace) => new Feed(namespace, routineFields(false), lifetime, 200),
+  );
   for (const name of ["pointerup", "pointercancel"]) addEventListener(name, () => (heldMax = null), { signal });
 
   // One revision loads at a time, so that the page follows a thumb that keeps moving.
@@ -61,8 +66,16 @@ export default function Slider(_, signal) {
     return h(
       "div",
       { class: "time-bar-track" },
-      step("left", "Previous change", revisions.find((each) => each.revision < at)),
-      step("right", "Next change", revisions.findLast((each) => each.revision > at)),
+      step(
+        "left",
+        "Previous change",
+        revisions.find((each) => each.revision < at),
+      ),
+      step(
+        "right",
+        "Next change",
+        revisions.findLast((each) => each.revision > at),
+      ),
       h("span", { class: "time-bar-end small number" }, start?.time && start.revision === min && clockTime(start.time)),
       h("div", { class: "time-bar-slider" }, marks(revisions, min, max), slider),
       h("span", { class: "time-bar-end small" }, "now"),
@@ -82,7 +95,9 @@ export default function Slider(_, signal) {
       "section",
       { class: "time-bar", "aria-label": "Time travel" },
       h("div", { class: "time-bar-head" }, caption(at, revisions), actions(at, Boolean(feed))),
-      namespace === null ? h("p", { class: "muted small" }, "You may not read the history.") : track(at, revisions, start),
+      namespace === null
+        ? h("p", { class: "muted small" }, "You may not read the history.")
+        : track(at, revisions, start),
     );
   };
 }
@@ -98,11 +113,25 @@ function caption(at, revisions) {
     h(
       "span",
       { class: "number" },
-      !cluster.pastError && h("span", { class: isShown ? "strong" : "muted", title: dateTime(cluster.now()) }, clockTime(cluster.now()), " · "),
+      !cluster.pastError &&
+        h(
+          "span",
+          { class: isShown ? "strong" : "muted", title: dateTime(cluster.now()) },
+          clockTime(cluster.now()),
+          " · ",
+        ),
       `revision ${integer(at)}`,
       isShown && h("span", { class: "muted time-bar-age" }, " · ", ageFromNow()),
     ),
-    change && h("span", { class: "muted truncate time-bar-last" }, "after ", text(authorName(last.author)), ` ${change.verb} ${change.kind} `, text(change.name)),
+    change &&
+      h(
+        "span",
+        { class: "muted truncate time-bar-last" },
+        "after ",
+        text(authorName(last.author)),
+        ` ${change.verb} ${change.kind} `,
+        text(change.name),
+      ),
   );
 }
 
@@ -117,7 +146,12 @@ function actions(at, hasHistory) {
   return h(
     "div",
     { class: "row" },
-    object && button("Restore…", { icon: "undo", "aria-label": "Restore this object…", onclick: () => confirmUndo([object], at) }),
+    object &&
+      button("Restore…", {
+        icon: "undo",
+        "aria-label": "Restore this object…",
+        onclick: () => confirmUndo([object], at),
+      }),
     hasHistory && h("a", { class: "button", href: href("/history/compare") }, "Changes since"),
     button("Back to now", { kind: "primary", onclick: back }),
   );

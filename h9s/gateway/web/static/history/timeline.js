@@ -24,7 +24,8 @@ export function Timeline() {
   function entry(item, { title, actions }) {
     const changes = expanded.has(item.revision) ? item.changes : item.changes.slice(0, FIRST_CHANGES);
     const hidden = item.changes.length - changes.length;
-    const change = (each) => h("div", { class: "history-change" }, verbMark(each.verb), h("div", null, title(each, item), fieldList(each)));
+    const change = (each) =>
+      h("div", { class: "history-change" }, verbMark(each.verb), h("div", null, title(each, item), fieldList(each)));
     return h(
       "li",
       { key: item.revision, class: "history-entry" },
@@ -38,7 +39,8 @@ export function Timeline() {
         "div",
         { class: "history-changes" },
         changes.map(change),
-        hidden > 0 && button(`Show ${count(hidden, "more object")}`, { kind: "quiet", onclick: () => expanded.add(item.revision) }),
+        hidden > 0 &&
+          button(`Show ${count(hidden, "more object")}`, { kind: "quiet", onclick: () => expanded.add(item.revision) }),
       ),
       h("p", { class: "history-author muted", title: item.author }, "by ", text(authorName(item.author))),
       h("div", { class: "history-actions" }, actions(item)),
@@ -53,7 +55,9 @@ export function Timeline() {
     if (!items.length && !feed.hasOlder) return empty;
     if (!items.length && feed.isLoadingOlder && !feed.error) return loadingState();
     const older = () => ([shown, pages] = [Math.min(shown, items.length) + STEP, feed.pages + AUTOMATIC_PAGES]);
-    const rows = items.slice(0, shown).flatMap((item, index) => [...dividers(item, items[index - 1]), entry(item, props)]);
+    const rows = items
+      .slice(0, shown)
+      .flatMap((item, index) => [...dividers(item, items[index - 1]), entry(item, props)]);
     return h(
       "div",
       { class: "history-timeline" },
@@ -83,7 +87,8 @@ function dividers(item, newer) {
   const isShownMoment = item.revision <= at && !(newer?.revision <= at);
   const isNewDay = dayOf(item) !== (newer ? dayOf(newer) : DAY.format(new Date()));
   return [
-    isShownMoment && h("li", { key: "at", class: "history-divider shown" }, `You are looking at revision ${integer(at)}`),
+    isShownMoment &&
+      h("li", { key: "at", class: "history-divider shown" }, `You are looking at revision ${integer(at)}`),
     isNewDay && h("li", { key: `day ${item.revision}`, class: "history-divider" }, dayOf(item)),
   ].filter(Boolean);
 }
@@ -93,5 +98,10 @@ export const showsRoutine = () => route.params.routine === "true";
 /** The checkbox for what changes all the time. It is the URL's parameter `routine`. */
 export function routineToggle(label) {
   const onchange = (event) => setParams({ routine: event.target.checked ? "true" : null });
-  return h("label", { class: "history-toggle" }, h("input", { type: "checkbox", checked: showsRoutine(), onchange }), label);
+  return h(
+    "label",
+    { class: "history-toggle" },
+    h("input", { type: "checkbox", checked: showsRoutine(), onchange }),
+    label,
+  );
 }

@@ -20,7 +20,9 @@ export function mayRestore(change) {
   const resource = resourceOf(change);
   const { namespace, name } = change;
   if (!resource) return true;
-  return change.verb === "deleted" ? may("create", resource, { namespace }) : may("update", resource, { namespace, name });
+  return change.verb === "deleted"
+    ? may("create", resource, { namespace })
+    : may("update", resource, { namespace, name });
 }
 
 /** Whether a change has an earlier state that undo can restore. The status is never restored. */
@@ -51,11 +53,16 @@ export function confirmUndo(changes, revision, onDone) {
 function preview({ value, error }, hasEffect) {
   if (error) return notice("error", text(capitalized(error.message)));
   if (!value) return loadingState("Asking what would change");
-  if (!hasEffect) return notice("info", "Nothing would change: labels, annotations and spec are already as they were then.");
+  if (!hasEffect)
+    return notice("info", "Nothing would change: labels, annotations and spec are already as they were then.");
   const together = value.objects.length > 1 ? " All objects are restored, or none." : "";
   return [
     h("ul", { class: "history-plan", "aria-label": "What will change" }, value.objects.map(planned)),
-    h("p", { class: "muted small" }, `This takes back all changes since then, as a new change. Data in volumes is not restored.${together}`),
+    h(
+      "p",
+      { class: "muted small" },
+      `This takes back all changes since then, as a new change. Data in volumes is not restored.${together}`,
+    ),
   ];
 }
 
@@ -71,7 +78,9 @@ function planned(change) {
       null,
       changeTitle(change, { verb: PLANS[change.verb], hasNamespace: true }),
       fieldList(change, 8),
-      [...(change.remarks ?? []), ...managed].map((remark) => h("p", { class: "muted small" }, text(`${capitalized(remark)}.`))),
+      [...(change.remarks ?? []), ...managed].map((remark) =>
+        h("p", { class: "muted small" }, text(`${capitalized(remark)}.`)),
+      ),
     ),
   );
 }

@@ -20,12 +20,18 @@ export const linkTo = (kind, name, namespace) => name && objectLink(referenceTo(
 
 /** A column of a user's text. */
 export function textColumn(title, value, name = "optional") {
-  const cell = (object) => (value(object) ? h("span", { class: "list-text", title: value(object) }, text(value(object))) : NONE);
+  const cell = (object) =>
+    value(object) ? h("span", { class: "list-text", title: value(object) }, text(value(object))) : NONE;
   return { title, class: name, sort: (object) => value(object) ?? "", cell };
 }
 
 export function numberColumn(title, value, name = "optional") {
-  return { title, class: `number ${name}`, sort: value, cell: (object) => (value(object) ? integer(value(object)) : muted(0)) };
+  return {
+    title,
+    class: `number ${name}`,
+    sort: value,
+    cell: (object) => (value(object) ? integer(value(object)) : muted(0)),
+  };
 }
 
 function nameCell(object) {
@@ -54,7 +60,14 @@ export const AGE = {
   cell: (object) => age(object.metadata.creationTimestamp),
 };
 
-export const IMAGE = textColumn("Image", (object) => podSpecOf(object)?.containers?.map((each) => each.image).join(", "), "extra muted");
+export const IMAGE = textColumn(
+  "Image",
+  (object) =>
+    podSpecOf(object)
+      ?.containers?.map((each) => each.image)
+      .join(", "),
+  "extra muted",
+);
 
 /** Links to the first few objects, and how many more there are. */
 export function someLinks(objects, limit = 3) {
@@ -83,10 +96,19 @@ export const RESTARTS = numberColumn("Restarts", restartsOf);
 /** The reason of an event, with its type as a shape. */
 function eventReason(event) {
   const isWarning = event.type === "Warning";
-  return [isWarning && h("span", { class: "visually-hidden" }, "Warning: "), h("span", { class: ["status", isWarning ? "warning" : "idle"] }, icon(isWarning ? "warning" : "info"), text(event.reason))];
+  return [
+    isWarning && h("span", { class: "visually-hidden" }, "Warning: "),
+    h(
+      "span",
+      { class: ["status", isWarning ? "warning" : "idle"] },
+      icon(isWarning ? "warning" : "info"),
+      text(event.reason),
+    ),
+  ];
 }
 
-export const eventText = ({ reason, message, involvedObject }) => `${reason} ${message} ${involvedObject?.kind} ${involvedObject?.name}`;
+export const eventText = ({ reason, message, involvedObject }) =>
+  `${reason} ${message} ${involvedObject?.kind} ${involvedObject?.name}`;
 const eventCount = (event) => event.series?.count ?? event.count ?? 1;
 const eventSubject = ({ involvedObject = {} }) => referenceTo(involvedObject, involvedObject.namespace);
 
@@ -94,7 +116,12 @@ const eventSubject = ({ involvedObject = {} }) => referenceTo(involvedObject, in
 export function eventColumns(namesObject) {
   const about = (event) => {
     const subject = eventSubject(event);
-    return h("p", { class: "list-about" }, muted(text(subject.kind), " "), subject.metadata.name && objectLink(subject));
+    return h(
+      "p",
+      { class: "list-about" },
+      muted(text(subject.kind), " "),
+      subject.metadata.name && objectLink(subject),
+    );
   };
   const message = (event) => [
     namesObject && about(event),
@@ -103,8 +130,15 @@ export function eventColumns(namesObject) {
   return [
     { title: "Reason", class: "list-reason", sort: (event) => event.reason ?? "", cell: eventReason },
     { title: "Message", class: "wide list-message", cell: message },
-    namesObject && namespaceColumn() && textColumn("Namespace", (event) => event.involvedObject?.namespace, "extra muted"),
+    namesObject &&
+      namespaceColumn() &&
+      textColumn("Namespace", (event) => event.involvedObject?.namespace, "extra muted"),
     numberColumn("Times", eventCount, "optional muted"),
-    { title: "Last", class: "number muted list-age", sort: (event) => -Date.parse(eventTime(event)), cell: (event) => age(eventTime(event)) },
+    {
+      title: "Last",
+      class: "number muted list-age",
+      sort: (event) => -Date.parse(eventTime(event)),
+      cell: (event) => age(eventTime(event)),
+    },
   ];
 }

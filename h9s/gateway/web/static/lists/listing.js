@@ -12,7 +12,12 @@ import { route, setParams } from "../core/router.js";
 
 await useStyles(new URL("../styles/lists.css", import.meta.url));
 
-const STATES = [["unwell", "Not well"], ["busy", "Busy"], ["ok", "Well"], ["idle", "Idle"]];
+const STATES = [
+  ["unwell", "Not well"],
+  ["busy", "Busy"],
+  ["ok", "Well"],
+  ["idle", "Idle"],
+];
 
 function stateOf(object) {
   const health = healthOf(object);
@@ -37,19 +42,36 @@ function select({ objects, searchText = healthText }, options, query, state) {
 function toolbar({ what, states = STATES }, results, state) {
   const sizeOf = (name) => results.reduce((sum, { groups }) => sum + (groups.get(name)?.length ?? 0), 0);
   const option = (value, label, size) => [value, [label, " ", h("span", { class: "list-count" }, integer(size))]];
-  const all = option("", "All", states.reduce((sum, [name]) => sum + sizeOf(name), 0));
+  const all = option(
+    "",
+    "All",
+    states.reduce((sum, [name]) => sum + sizeOf(name), 0),
+  );
   const options = [all, ...states.map(([name, label]) => option(name, label, sizeOf(name)))];
-  return h("div", { class: "row between list-toolbar" }, filterInput(`Filter ${what}`), segmented("State", options, state, (value) => setParams({ state: value })));
+  return h(
+    "div",
+    { class: "row between list-toolbar" },
+    filterInput(`Filter ${what}`),
+    segmented("State", options, state, (value) => setParams({ state: value })),
+  );
 }
 
 function nothing({ what, empty }, sections, results) {
   if (sections.every(({ kinds }) => kinds.every(cluster.isForbidden))) return forbiddenState(what);
   if (results.some(({ total }) => total)) {
     const action = button("Clear the filter", { onclick: () => setParams({ q: null, state: null }) });
-    return emptyState({ title: "Nothing matches", detail: "Words match names, labels, images, nodes and causes.", action });
+    return emptyState({
+      title: "Nothing matches",
+      detail: "Words match names, labels, images, nodes and causes.",
+      action,
+    });
   }
   const { namespace } = route.params;
-  return emptyState({ ...empty, title: [`No ${what}`, namespace && [" in ", text(namespace)]], action: !cluster.isPast && empty.action?.() });
+  return emptyState({
+    ...empty,
+    title: [`No ${what}`, namespace && [" in ", text(namespace)]],
+    action: !cluster.isPast && empty.action?.(),
+  });
 }
 
 /**
@@ -65,23 +87,36 @@ export function listing(options) {
 
   function table({ title, columns }, { rows }) {
     const heading = sections.length > 1 && [title, " ", h("span", { class: "list-count" }, integer(rows.length))];
-    return h("div", { key: title }, card({ title: heading, flush: true }, h(Table, { label: title, rows, columns: columns() })));
+    return h(
+      "div",
+      { key: title },
+      card({ title: heading, flush: true }, h(Table, { label: title, rows, columns: columns() })),
+    );
   }
 
   return () => {
     const { q, state = "", of } = route.params;
     const results = compute(q, state, of, cluster.revision, Math.floor(cluster.now() / 1000));
-    const tables = sections.flatMap((section, index) => (results[index].rows.length ? [table(section, results[index])] : []));
+    const tables = sections.flatMap((section, index) =>
+      results[index].rows.length ? [table(section, results[index])] : [],
+    );
     const hidden = sections.filter(({ kinds }) => kinds.every(cluster.isForbidden)).map(({ title }) => title);
     return h(
       "div",
       { class: "stack" },
       results.some(({ total }) => total) && toolbar(options, results, state),
       tables.length ? tables : card({}, nothing(options, sections, results)),
-      hidden.length > 0 && hidden.length < sections.length && h("p", { key: "hidden", class: "muted" }, `You may not see: ${hidden.join(", ")}.`),
+      hidden.length > 0 &&
+        hidden.length < sections.length &&
+        h("p", { key: "hidden", class: "muted" }, `You may not see: ${hidden.join(", ")}.`),
     );
   };
 }
 
 /** A section with all objects of one kind. */
-export const sectionOf = (kind, title, columns) => ({ title, kinds: [kind], objects: () => cluster.list(kind), columns });
+export const sectionOf = (kind, title, columns) => ({
+  title,
+  kinds: [kind],
+  objects: () => cluster.list(kind),
+  columns,
+});

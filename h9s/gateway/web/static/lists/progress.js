@@ -20,10 +20,19 @@ export const revisionOf = ({ metadata }) => Number(metadata.annotations?.["deplo
 /** Pods of the current template that are ready, those that are not, and pods of earlier templates. */
 export function rolloutBar(workload) {
   const { wanted, ready, updated, old } = rolloutOf(workload);
-  const current = workload.kind === "Deployment" && cluster.ownedBy(workload).find((each) => revisionOf(each) === revisionOf(workload));
+  const current =
+    workload.kind === "Deployment" &&
+    cluster.ownedBy(workload).find((each) => revisionOf(each) === revisionOf(workload));
   // Other controllers do not say which pods are ready. They replace a pod only while the others are.
   const readyNew = Math.min(current ? (current.status?.readyReplicas ?? 0) : Math.max(ready - old, 0), updated);
-  return bar([["done", readyNew], [isUnwell(healthOf(workload)) ? "missing" : "begun", updated - readyNew], ["old", old]], wanted);
+  return bar(
+    [
+      ["done", readyNew],
+      [isUnwell(healthOf(workload)) ? "missing" : "begun", updated - readyNew],
+      ["old", old],
+    ],
+    wanted,
+  );
 }
 
 export function rolloutCell(workload) {
@@ -36,5 +45,16 @@ export function rolloutCell(workload) {
 
 export function completionsCell({ spec, status: { succeeded = 0, active = 0 } = {} }) {
   const wanted = spec.completions ?? 1;
-  return h("span", { class: "progress-line" }, bar([["done", succeeded], ["begun", active]], wanted), `${integer(succeeded)}/${integer(wanted)}`);
+  return h(
+    "span",
+    { class: "progress-line" },
+    bar(
+      [
+        ["done", succeeded],
+        ["begun", active],
+      ],
+      wanted,
+    ),
+    `${integer(succeeded)}/${integer(wanted)}`,
+  );
 }

@@ -29,5 +29,6 @@ export function runTime(job) {
 
 export const keysOf = ({ data, binaryData }) => Object.keys({ ...data, ...binaryData });
 export const sizeOf = ({ spec, status }) => (status?.capacity ?? spec.capacity ?? spec.resources?.requests)?.storage;
-export const isDefaultClass = ({ metadata }) => metadata.annotations?.["storageclass.kubernetes.io/is-default-class"] === "true";
+export const isDefaultClass = ({ metadata }) =>
+  metadata.annotations?.["storageclass.kubernetes.io/is-default-class"] === "true";
 export const pairsOf = (map) => Object.entries(map ?? {}).map(([key, value]) => `${key}=${value}`);

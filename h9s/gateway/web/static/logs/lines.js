@@ -102,9 +102,11 @@ const byTime = (one, other) => (one.time < other.time ? -1 : one.time > other.ti
 export function merged(lines, added) {
   const all = lines.concat(added).sort(byTime);
   let [first, characters] = [all.length, 0];
-  while (first > 0 && all.length - first < MAX_LINES && characters < MAX_CHARACTERS) characters += all[--first].raw.length;
+  while (first > 0 && all.length - first < MAX_LINES && characters < MAX_CHARACTERS)
+    characters += all[--first].raw.length;
   return all.slice(first);
 }
 
 /** Finds `query` in any case; null for an empty one. In `split`, the matches get the odd indexes. */
-export const patternOf = (query) => (query ? new RegExp(`(${query.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")})`, "i") : null);
+export const patternOf = (query) =>
+  query ? new RegExp(`(${query.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")})`, "i") : null;

@@ -84,7 +84,13 @@ export class LogReader {
     const isFirst = !position.time;
     // Servers compare rounded times.
     const sinceTime = isFirst ? null : new Date(Date.parse(position.time) - 1).toISOString();
-    const query = { ...this.#query(source), follow: true, timestamps: true, sinceTime, tailLines: isFirst ? tailLines : MAX_LINES };
+    const query = {
+      ...this.#query(source),
+      follow: true,
+      timestamps: true,
+      sinceTime,
+      tailLines: isFirst ? tailLines : MAX_LINES,
+    };
     const socket = openSocket(objectPath(source.pod, "log"), query, ["binary.k8s.io"]);
     const splitter = new LineSplitter({ pod: source.pod.metadata.name, container: source.container });
     const add = (lines) => this.#add(lines.filter((line) => position.accepts(line)));
@@ -141,7 +147,8 @@ export class LogReader {
   async download(sources, signal) {
     const parts = [];
     for (const source of sources) {
-      if (sources.length > 1) parts.push(`${parts.length ? "\n" : ""}==> ${source.pod.metadata.name}/${source.container} <==\n`);
+      if (sources.length > 1)
+        parts.push(`${parts.length ? "\n" : ""}==> ${source.pod.metadata.name}/${source.container} <==\n`);
       const query = { ...this.#query(source), timestamps: true };
       parts.push(await (await send(objectPath(source.pod, "log"), { query, signal })).blob());
     }

@@ -114,7 +114,9 @@ function rowOf({ source, time, text, omitted }, { pattern, nameOf }) {
   return element(
     "div",
     { className: "log-line" },
-    moment ? element("time", { dateTime: new Date(moment).toISOString(), title: dateTime(moment) }, TIME.format(moment)) : element("span"),
+    moment
+      ? element("time", { dateTime: new Date(moment).toISOString(), title: dateTime(moment) }, TIME.format(moment))
+      : element("span"),
     name && element("span", { className: "log-source", title: `${source.pod}/${source.container}` }, name),
     element(
       "span",

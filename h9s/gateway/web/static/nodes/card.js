@@ -35,7 +35,11 @@ export function nodeCard(group, view) {
     h(
       "header",
       null,
-      h("h2", { class: "truncate" }, h("a", { href: groupHref(group), ...view.linkProps(-1) }, name ? text(name) : "Not on a node")),
+      h(
+        "h2",
+        { class: "truncate" },
+        h("a", { href: groupHref(group), ...view.linkProps(-1) }, name ? text(name) : "Not on a node"),
+      ),
       h("span", { class: "muted small number" }, count(pods.length + hidden, "pod")),
       node && status(healthOf(node)),
     ),
@@ -73,7 +77,13 @@ function podLink(pod, { load, measure, isNamed }, props) {
   const mark = measure ? loadMark(amount ? shadeOf(amount, measure) : 0) : stateMark(level, isNamed);
   const all = { href: hrefOf(pod), class: ["nodes-pod", !measure && level], ...props };
   if (!isNamed) return h("a", { ...all, "aria-label": `${name}, ${figure || label}` }, mark);
-  const detail = h("span", { class: "truncate muted" }, h("span", { class: "nodes-state" }, text(figure || label)), " · ", namespace);
+  const detail = h(
+    "span",
+    { class: "truncate muted" },
+    h("span", { class: "nodes-state" }, text(figure || label)),
+    " · ",
+    namespace,
+  );
   return h("a", all, mark, h("span", { class: "truncate strong" }, text(name)), detail);
 }
 
@@ -90,7 +100,10 @@ export function details(object, load) {
     h("p", { class: "strong" }, text(object.metadata.name)),
     status(health),
     health.cause && h("p", { class: "muted" }, text(health.cause)),
-    facts([...(object.kind === "Pod" ? podFacts : nodeFacts)(object, load), ["Age", age(object.metadata.creationTimestamp)]]),
+    facts([
+      ...(object.kind === "Pod" ? podFacts : nodeFacts)(object, load),
+      ["Age", age(object.metadata.creationTimestamp)],
+    ]),
   ];
 }
 
@@ -116,6 +129,9 @@ function nodeFacts(node, load) {
 function amountFacts(amountsByWord) {
   return [...MEASURES].map(([measure, { title, format }]) => {
     const given = Object.entries(amountsByWord).filter(([, amounts]) => amounts?.[measure]);
-    return [title, given.length > 0 && given.map(([word, amounts]) => h("div", null, `${format(amounts[measure])} ${word}`))];
+    return [
+      title,
+      given.length > 0 && given.map(([word, amounts]) => h("div", null, `${format(amounts[measure])} ${word}`)),
+    ];
   });
 }

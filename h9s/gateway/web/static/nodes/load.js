@@ -70,7 +70,8 @@ export class Load {
 export const requestedOn = (node) => total(cluster.podsOn(node.metadata.name).map(requestsOf));
 
 /** How full a node is, from what `ofNode` returns. */
-export const fractionOf = (load, measure) => (load.capacity[measure] ? load.amounts[measure] / load.capacity[measure] : 0);
+export const fractionOf = (load, measure) =>
+  load.capacity[measure] ? load.amounts[measure] / load.capacity[measure] : 0;
 
 /** From 1 to 5. */
 export const shadeOf = (amount, measure) => 1 + MEASURES.get(measure).steps.filter((step) => amount >= step).length;

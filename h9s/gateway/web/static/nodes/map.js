@@ -9,7 +9,11 @@ const MARGIN = 10;
 const TIP = { width: 300, height: 280, gap: 8 };
 
 /** A place that stays the same while others come and go: a group's name, and a pod's uid, "more" or "". */
-const idOf = (group, cell) => ({ name: group.name, cell, uid: cell < 0 ? "" : (group.pods[cell]?.metadata.uid ?? "more") });
+const idOf = (group, cell) => ({
+  name: group.name,
+  cell,
+  uid: cell < 0 ? "" : (group.pods[cell]?.metadata.uid ?? "more"),
+});
 
 /** `[group, cell]` of an id. If that has gone, its neighbour. */
 function locate(id, groups) {
@@ -100,7 +104,11 @@ export function NodeMap(_, signal) {
       "div",
       null,
       h("div", { class: ["nodes-map", view.isNamed && "nodes-named"], style, ...names, ...handlers }, drawn.map(row)),
-      h("p", { id: "nodes-keys", class: "nodes-keys muted small" }, "Arrow keys move between nodes and pods. Enter opens one."),
+      h(
+        "p",
+        { id: "nodes-keys", class: "nodes-keys muted small" },
+        "Arrow keys move between nodes and pods. Enter opens one.",
+      ),
       tip,
     );
   };

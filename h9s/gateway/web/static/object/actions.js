@@ -73,7 +73,9 @@ export default function Actions() {
     return h(
       "div",
       { class: "row", role: "group", "aria-label": "Actions" },
-      buttons.map((action) => button(action.label, { key: action.key, icon: action.icon, onclick: () => perform(action) })),
+      buttons.map((action) =>
+        button(action.label, { key: action.key, icon: action.icon, onclick: () => perform(action) }),
+      ),
       actions.length > buttons.length && menu(actions.slice(buttons.length)),
     );
   };

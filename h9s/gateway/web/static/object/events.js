@@ -20,7 +20,9 @@ export const eventsBelow = memoized(["Event", "ReplicaSet", "Job"], (object) => 
   const uids = new Set([...below].map((each) => each.metadata.uid));
   // An earlier object of the same name had its own. One that is gone is known only by its name.
   const byName = cluster.eventsOf(object).filter(({ involvedObject }) => !involvedObject.uid || !object.metadata.uid);
-  const byUid = cluster.all("Event").filter(({ involvedObject }) => involvedObject?.uid && uids.has(involvedObject.uid));
+  const byUid = cluster
+    .all("Event")
+    .filter(({ involvedObject }) => involvedObject?.uid && uids.has(involvedObject.uid));
   return latestFirst(byName.concat(byUid));
 });
 
@@ -36,12 +38,23 @@ export default function Events() {
   return ({ object }) => {
     if (cluster.isForbidden("Event")) return card({}, forbiddenState("events"));
     const events = eventsBelow(object);
-    if (!events.length) return card({}, emptyState({ icon: "events", title: "No events", detail: "Nothing has happened lately. Old events are deleted." }));
+    if (!events.length)
+      return card(
+        {},
+        emptyState({
+          icon: "events",
+          title: "No events",
+          detail: "Nothing has happened lately. Old events are deleted.",
+        }),
+      );
     return h(
       "div",
       { class: "stack" },
       h("div", { class: "row list-toolbar" }, filterInput("Filter events")),
-      card({ flush: true }, eventsTable(object, found(events, route.params.q), emptyState({ title: "Nothing matches" }))),
+      card(
+        { flush: true },
+        eventsTable(object, found(events, route.params.q), emptyState({ title: "Nothing matches" })),
+      ),
     );
   };
 }

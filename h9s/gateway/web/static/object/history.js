@@ -9,7 +9,11 @@ import { Feed, perArguments } from "../history/feed.js";
 import { routineToggle, showsRoutine, Timeline } from "../history/timeline.js";
 import { confirmUndo, mayRestore } from "../history/undo.js";
 
-const EMPTY = { icon: "history", title: "No changes", detail: "It has not been changed for as long as the history reaches back." };
+const EMPTY = {
+  icon: "history",
+  title: "No changes",
+  detail: "It has not been changed for as long as the history reaches back.",
+};
 const title = (change) => h("span", { class: "history-title strong" }, capitalized(change.verb));
 
 export default function ObjectHistory(_, signal) {
@@ -41,6 +45,10 @@ function actionsOf(object, item, newest) {
   return [
     isRestorable && canUndo && restore("Undo…", `Undo revision ${item.revision}`, item.revision - 1),
     isRestorable && item !== newest && change.verb !== "deleted" && restore("Restore…", `Restore revision ${at}`, at),
-    h("a", { class: "button quiet", href: objectHref(object, null, { at }), "aria-label": `View revision ${at}` }, "View"),
+    h(
+      "a",
+      { class: "button quiet", href: objectHref(object, null, { at }), "aria-label": `View revision ${at}` },
+      "View",
+    ),
   ];
 }

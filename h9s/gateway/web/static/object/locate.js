@@ -73,13 +73,17 @@ function fetched(kind, group, metadata, signal) {
   const isWanted = (each) => each.kind === kind && each.group === group && each.verbs.includes("list");
   let resource = null;
   // A kind may be defined later, and a gateway that does not answer may come back.
-  const discovery = query(async (stop) => (resource ??= (await discover(stop)).find(isWanted)), signal, { every: POLL_MS });
+  const discovery = query(async (stop) => (resource ??= (await discover(stop)).find(isWanted)), signal, {
+    every: POLL_MS,
+  });
   const listed = queryAtRevision((at, stop) => fetchObject(resource, metadata, at, stop), signal, POLL_MS);
   return () => {
     if (!resource) return discovery;
-    if (cluster.isPast && !hasPast(resource)) return { resource, error: new ApiError(0, "Objects of this kind have no past.") };
+    if (cluster.isPast && !hasPast(resource))
+      return { resource, error: new ApiError(0, "Objects of this kind have no past.") };
     const isAllowed = may("list", resource, metadata);
-    if (!isAllowed) return { resource, isLoading: isAllowed === undefined, error: isAllowed === false && forbidden(resource) };
+    if (!isAllowed)
+      return { resource, isLoading: isAllowed === undefined, error: isAllowed === false && forbidden(resource) };
     const { value, error, isLoading } = listed();
     return { resource, error, isLoading, object: value };
   };
@@ -94,7 +98,8 @@ export function locate(qualifiedKind, namespace, name, signal) {
   const [, kind, group] = /^([^.]*)\.?(.*)$/s.exec(qualifiedKind);
   const known = RESOURCES.get(kind);
   const metadata = { namespace, name };
-  const look = known && (!group || group === known.group) ? followed(known, metadata) : fetched(kind, group, metadata, signal);
+  const look =
+    known && (!group || group === known.group) ? followed(known, metadata) : fetched(kind, group, metadata, signal);
   let last;
   return () => {
     const found = look();

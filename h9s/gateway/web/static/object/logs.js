@@ -24,10 +24,16 @@ export default function Logs() {
   return ({ object }) => {
     const inCard = (state) => h("div", { class: "card" }, state);
     if (cluster.isPast) {
-      return inCard(emptyState({ icon: "history", title: "Logs have no history", detail: "Return to the present to read them." }));
+      return inCard(
+        emptyState({ icon: "history", title: "Logs have no history", detail: "Return to the present to read them." }),
+      );
     }
     const { namespace, name, uid } = object.metadata;
-    const isAllowed = may("get", RESOURCES.get("Pod"), { namespace, name: object.kind === "Pod" ? name : "", subresource: "log" });
+    const isAllowed = may("get", RESOURCES.get("Pod"), {
+      namespace,
+      name: object.kind === "Pod" ? name : "",
+      subresource: "log",
+    });
     if (!isAllowed) return inCard(isAllowed === undefined ? loadingState() : forbiddenState("logs"));
     const choice = choose(object, route.params.pod ?? "", route.params.container ?? "", Boolean(route.params.previous));
     return h(LogPanel, { object, choice, subject: [uid, choice.pod, choice.container, choice.previous].join(" ") });
@@ -55,7 +61,13 @@ function choiceOf(object, pod, container, previous) {
 function sourceOf({ pod, name, status: { state, lastState, restartCount } }, previous) {
   const hasLog = previous ? restartCount > 0 : state?.running || state?.terminated || lastState?.terminated;
   const run = hasLog ? `run ${restartCount ?? 0}` : null;
-  return { key: `${pod.metadata.uid} ${name}`, pod, container: name, run, isRunning: !previous && Boolean(state?.running) };
+  return {
+    key: `${pod.metadata.uid} ${name}`,
+    pod,
+    container: name,
+    run,
+    isRunning: !previous && Boolean(state?.running),
+  };
 }
 
 function LogPanel(_, signal) {
@@ -92,7 +104,10 @@ function LogPanel(_, signal) {
     const lines = filter(all, pattern);
     const hasPods = object.kind !== "Pod" && !choice.pod;
     const nameOf = names(hasPods, !choice.container && choice.containers.length > 1);
-    const sourceWidth = Math.max(...sources.map(({ pod, container }) => nameOf({ pod: pod.metadata.name, container }).length), 5);
+    const sourceWidth = Math.max(
+      ...sources.map(({ pod, container }) => nameOf({ pod: pod.metadata.name, container }).length),
+      5,
+    );
     const follow = { icon: "follow", "aria-pressed": !paused, onclick: () => onfollow(Boolean(paused)) };
     const saving = { icon: "download", disabled: !sources.length, "aria-disabled": isDownloading };
     return h(
@@ -118,16 +133,27 @@ function LogPanel(_, signal) {
         "div",
         { class: "row between small log-bar" },
         status(stateOf(reader, sources, paused)),
-        h("span", { class: "muted number" }, `${pattern ? `${integer(lines.length)} of ` : ""}${count(all.length, "line")}`),
+        h(
+          "span",
+          { class: "muted number" },
+          `${pattern ? `${integer(lines.length)} of ` : ""}${count(all.length, "line")}`,
+        ),
       ),
     );
   };
 }
 
 function choosers(object, { pod, pods, container, containers, previous, hasRestarts }) {
-  const options = (all, names, chosen) => [["", all], ...[...new Set([...names, chosen])].filter(Boolean).map((name) => [name, name])];
+  const options = (all, names, chosen) => [
+    ["", all],
+    ...[...new Set([...names, chosen])].filter(Boolean).map((name) => [name, name]),
+  ];
   const choose = (name) => (value) => setParams({ [name]: value });
-  const toggle = { icon: "undo", "aria-pressed": previous, onclick: () => setParams({ previous: previous ? null : "1" }) };
+  const toggle = {
+    icon: "undo",
+    "aria-pressed": previous,
+    onclick: () => setParams({ previous: previous ? null : "1" }),
+  };
   return [
     object.kind !== "Pod" && select("Pod", options("All pods", pods.slice(0, MAX_OPTIONS), pod), pod, choose("pod")),
     (containers.length > 1 || container) &&
@@ -144,25 +170,41 @@ function notices(failures, { sources, total }) {
   const [first] = failures;
   const others = failures.length > 1 ? ` and ${integer(failures.length - 1)} more` : "";
   return [
-    first && notice("warning", "No log from ", text(first.source.pod.metadata.name), `${others}, trying again. `, text(capitalized(first.error))),
-    total > sources.length && notice("info", `This shows ${sources.length} of ${count(total, "container")}. Choose a pod to see another.`),
+    first &&
+      notice(
+        "warning",
+        "No log from ",
+        text(first.source.pod.metadata.name),
+        `${others}, trying again. `,
+        text(capitalized(first.error)),
+      ),
+    total > sources.length &&
+      notice("info", `This shows ${sources.length} of ${count(total, "container")}. Choose a pod to see another.`),
   ];
 }
 
 function nothing({ pods, pod, sources, previous, waiting }, all) {
-  if (all.length) return emptyState({ title: "No line matches", detail: `The search covers the last ${count(all.length, "line")}.` });
+  if (all.length)
+    return emptyState({ title: "No line matches", detail: `The search covers the last ${count(all.length, "line")}.` });
   const state = (title, detail) => emptyState({ icon: "events", title, detail });
-  if (sources.length) return state("No output", sources.some((each) => each.isRunning) && "New lines appear here as they are written.");
-  if (pod ? !pods.includes(pod) : !pods.length) return state(pod ? "This pod is gone" : "No pods", "A log goes with its pod.");
+  if (sources.length)
+    return state("No output", sources.some((each) => each.isRunning) && "New lines appear here as they are written.");
+  if (pod ? !pods.includes(pod) : !pods.length)
+    return state(pod ? "This pod is gone" : "No pods", "A log goes with its pod.");
   if (previous) return state("No previous run", "It appears here once a container has restarted.");
-  return state("No container has started yet", waiting ? ["It is waiting: ", text(waiting), "."] : "Its log appears here once it does.");
+  return state(
+    "No container has started yet",
+    waiting ? ["It is waiting: ", text(waiting), "."] : "Its log appears here once it does.",
+  );
 }
 
 function stateOf(reader, sources, paused) {
   if (paused) return { level: "idle", label: reader.lines === paused ? "Paused" : "Paused; there are newer lines" };
   if (reader.failures.length) return { level: "warning", label: "Reconnecting" };
   const running = sources.filter((each) => each.isRunning).length;
-  return running ? { level: "ok", label: `Following ${count(running, "container")}` } : { level: "idle", label: "Not running" };
+  return running
+    ? { level: "ok", label: `Following ${count(running, "container")}` }
+    : { level: "idle", label: "Not running" };
 }
 
 function save(blob, name) {

@@ -34,13 +34,19 @@ const LEADING = new Map([
   ["Secret", (props) => [h(Values, props), cards.users(props.object)]],
   ["ServiceAccount", ({ object }) => [cards.users(object)]],
   ["PersistentVolumeClaim", ({ object }) => [cards.users(object)]],
-  ...["Pod", "CronJob", "PersistentVolume", "StorageClass", "HorizontalPodAutoscaler", "PodDisruptionBudget"].map((kind) => [kind, () => []]),
+  ...["Pod", "CronJob", "PersistentVolume", "StorageClass", "HorizontalPodAutoscaler", "PodDisruptionBudget"].map(
+    (kind) => [kind, () => []],
+  ),
 ]);
 
 function latestEvents(object) {
   const events = eventsBelow(object);
-  const aside = events.length > LATEST_EVENTS && h("a", { class: "link small", href: objectHref(object, "events") }, "All events");
-  return events.length > 0 && card({ title: "Latest events", aside, flush: true }, eventsTable(object, events.slice(0, LATEST_EVENTS)));
+  const aside =
+    events.length > LATEST_EVENTS && h("a", { class: "link small", href: objectHref(object, "events") }, "All events");
+  return (
+    events.length > 0 &&
+    card({ title: "Latest events", aside, flush: true }, eventsTable(object, events.slice(0, LATEST_EVENTS)))
+  );
 }
 
 function details(object) {
@@ -57,7 +63,13 @@ function conditions(object) {
     h(
       "li",
       null,
-      h("p", { class: "summary-condition" }, text(type), h("span", { class: "strong" }, text(String(status))), h("span", { class: "muted" }, Date.parse(since) ? age(since) : "")),
+      h(
+        "p",
+        { class: "summary-condition" },
+        text(type),
+        h("span", { class: "strong" }, text(String(status))),
+        h("span", { class: "muted" }, Date.parse(since) ? age(since) : ""),
+      ),
       (message || reason) && h("p", { class: "muted small" }, text(String(message || reason))),
     );
   const found = conditionsOf(object).slice(0, 30);
@@ -72,7 +84,8 @@ function labels({ metadata }) {
 function annotations({ metadata }) {
   const entries = Object.entries(metadata.annotations ?? {}).filter(([key]) => !BOOKKEEPING.test(key));
   const cut = (value) => (value.length > MAX_ANNOTATION ? `${value.slice(0, MAX_ANNOTATION)}…` : value);
-  const item = ([key, value]) => h("li", null, h("p", { class: "muted small" }, text(key)), h("p", null, text(cut(value))));
+  const item = ([key, value]) =>
+    h("li", null, h("p", { class: "muted small" }, text(key)), h("p", null, text(cut(value))));
   return entries.length > 0 && card({ title: "Annotations" }, h("ul", { class: "summary-list" }, entries.map(item)));
 }
 
@@ -86,6 +99,11 @@ export default function Summary() {
       latestEvents(object),
     ];
     const side = [details(object), conditions(object), labels(object), annotations(object)];
-    return h("div", { class: "summary" }, h("div", { class: "stack summary-main" }, main), h("div", { class: "stack summary-side" }, side));
+    return h(
+      "div",
+      { class: "summary" },
+      h("div", { class: "stack summary-main" }, main),
+      h("div", { class: "stack summary-side" }, side),
+    );
   };
 }

@@ -18,7 +18,10 @@ const SCREEN_READER_KEY = "h9s.terminal.screenReader";
 const DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container";
 const MAX_OPTIONS = 200;
 
-const runningIn = (pod) => allContainersOf(pod).filter((each) => each.status.state?.running).map((each) => each.name);
+const runningIn = (pod) =>
+  allContainersOf(pod)
+    .filter((each) => each.status.state?.running)
+    .map((each) => each.name);
 
 export default function Terminal() {
   // It stays when its container ends, so that the last output can still be read.
@@ -32,7 +35,8 @@ export default function Terminal() {
     if (!target) return empty("idle", "No container is running", "A terminal opens here once one does.");
     const isAllowed = mayOn("create", RESOURCES.get("Pod"), target.pod, "exec");
     if (isAllowed === undefined) return h("div", { class: "card" }, loadingState());
-    if (!isAllowed) return empty("lock", "You may not open a terminal here", "It needs the permission to create pods/exec.");
+    if (!isAllowed)
+      return empty("lock", "You may not open a terminal here", "It needs the permission to create pods/exec.");
     // After a restart, the same container again; if it does not run, another.
     const renew = () => (target = targetAmong(pods, wish, target) ?? target);
     const next = targetAmong(pods, wish, target);
@@ -53,7 +57,10 @@ function targetAmong(pods, wish, last) {
 function choosers(object, pods, { pod, container }) {
   const { name } = pod.metadata;
   const options = (names, chosen) => [...new Set([...names, chosen])].sort().map((each) => [each, each]);
-  const podNames = pods.slice(0, MAX_OPTIONS).filter((each) => runningIn(each).length).map((each) => each.metadata.name);
+  const podNames = pods
+    .slice(0, MAX_OPTIONS)
+    .filter((each) => runningIn(each).length)
+    .map((each) => each.metadata.name);
   const containers = options(runningIn(pods.find((each) => each.metadata.name === name) ?? pod), container);
   const isPod = object.kind === "Pod";
   return [
@@ -113,12 +120,22 @@ function Session(_, signal) {
         button("New shell", again),
       ),
       h("div", { class: "terminal-notice" }, explanation(shell, target, hasFailed)),
-      h("iframe", { src: FRAME.href, title: "Terminal", sandbox: "allow-scripts", ref: (element) => (frame = element) }),
+      h("iframe", {
+        src: FRAME.href,
+        title: "Terminal",
+        sandbox: "allow-scripts",
+        ref: (element) => (frame = element),
+      }),
       h(
         "div",
         { class: "row between small muted terminal-bar" },
         h("span", null, h("kbd", { class: "chip" }, "Shift+Tab"), " leaves the terminal."),
-        h("label", { class: "row" }, h("input", { type: "checkbox", checked: isForScreenReader, onchange: toggleScreenReader }), "Screen reader mode"),
+        h(
+          "label",
+          { class: "row" },
+          h("input", { type: "checkbox", checked: isForScreenReader, onchange: toggleScreenReader }),
+          "Screen reader mode",
+        ),
       ),
     );
   };
@@ -136,10 +153,19 @@ function stateOf(shell, hasFailed) {
 }
 
 function explanation(shell, target, hasFailed) {
-  if (hasFailed) return notice("error", "The terminal emulator could not be loaded. The gateway needs the Python package trame-xterm.");
-  if (shell?.state === "broken") return notice("error", text(capitalized(shell.reason) || "The connection to the container is lost."));
+  if (hasFailed)
+    return notice(
+      "error",
+      "The terminal emulator could not be loaded. The gateway needs the Python package trame-xterm.",
+    );
+  if (shell?.state === "broken")
+    return notice("error", text(capitalized(shell.reason) || "The connection to the container is lost."));
   if (shell?.state !== "missing") return null;
   const { pod, container } = target;
   const command = `kubectl debug -n ${pod.metadata.namespace} ${pod.metadata.name} -it --image=busybox --target=${container}`;
-  return notice("warning", "This container's image has no shell. To add a container that has one: ", h("code", null, text(command)));
+  return notice(
+    "warning",
+    "This container's image has no shell. To add a container that has one: ",
+    h("code", null, text(command)),
+  );
 }

@@ -11,16 +11,23 @@ await useStyles(new URL("../styles/traffic.css", import.meta.url));
 
 const LIMIT = 12;
 
-const box = (title, detail, props) => h("li", { class: "traffic-box", ...props }, h("div", null, title), h("div", { class: "muted small" }, detail));
+const box = (title, detail, props) =>
+  h("li", { class: "traffic-box", ...props }, h("div", null, title), h("div", { class: "muted small" }, detail));
 const link = (object, label = object.metadata.name) => h("a", { href: objectHref(object) }, text(label));
 const routeBox = (route) => box(link(route.ingress, route.url), text(`Ingress ${route.ingress.metadata.name}`));
 const problem = (label, detail) => box(status({ level: "warning", label }), detail, { class: "traffic-box unused" });
 
 function waysIn(service, port) {
   const { name, namespace } = service.metadata;
-  const outside = [...(service.status?.loadBalancer?.ingress ?? []).map((each) => each.ip ?? each.hostname), ...(service.spec.externalIPs ?? [])];
+  const outside = [
+    ...(service.status?.loadBalancer?.ingress ?? []).map((each) => each.ip ?? each.hostname),
+    ...(service.spec.externalIPs ?? []),
+  ];
   return [
-    routesTo(service).filter((route) => port && leadsTo(route, port)).slice(0, LIMIT).map(routeBox),
+    routesTo(service)
+      .filter((route) => port && leadsTo(route, port))
+      .slice(0, LIMIT)
+      .map(routeBox),
     port && outside.map((address) => box(text(`${address}:${port.port}`), "From outside")),
     port?.nodePort && box(`Port ${port.nodePort}`, "On every node"),
     box(text(`${name}.${namespace}${port ? `:${port.port}` : ""}`), "From pods"),
@@ -58,14 +65,19 @@ function destinations(service, port) {
   if (cluster.isForbidden("EndpointSlice")) return box("Endpoints", "You may not see them");
   const endpoints = endpointsOf(service, port);
   const selector = Object.entries(spec.selector ?? {}).map((pair) => pair.join("="));
-  if (!endpoints.length) return problem("No endpoints", selector.length ? text(`No running pod has ${selector.join(", ")}`) : "There is no selector");
+  if (!endpoints.length)
+    return problem(
+      "No endpoints",
+      selector.length ? text(`No running pod has ${selector.join(", ")}`) : "There is no selector",
+    );
   const isEven = spec.clusterIP !== "None" && spec.internalTrafficPolicy !== "Local";
   const nameOf = (each) => each.pod?.name ?? `${each.address} ${each.port}`;
   endpoints.sort((one, other) => (nameOf(one) < nameOf(other) ? -1 : 1));
   const rest = endpoints.slice(LIMIT);
   return [
     endpoints.slice(0, LIMIT).map((each) => endpointBox(each, isEven)),
-    rest.length > 0 && box(count(rest.length, "more endpoint"), `${rest.filter((each) => each.share).length} of them serve`),
+    rest.length > 0 &&
+      box(count(rest.length, "more endpoint"), `${rest.filter((each) => each.share).length} of them serve`),
   ];
 }
 
@@ -81,7 +93,9 @@ function flow(sources, middle, targets) {
 
 function serviceFlows(service) {
   const ports = service.spec.ports?.length ? service.spec.ports : [undefined];
-  return ports.slice(0, LIMIT).map((port) => flow(waysIn(service, port), serviceBox(service, port), destinations(service, port)));
+  return ports
+    .slice(0, LIMIT)
+    .map((port) => flow(waysIn(service, port), serviceBox(service, port), destinations(service, port)));
 }
 
 function ingressFlows(ingress) {
@@ -90,15 +104,20 @@ function ingressFlows(ingress) {
     const service = cluster.get("Service", ingress.metadata.namespace, route.serviceName);
     const port = service?.spec.ports?.find((each) => leadsTo(route, each));
     if (port) return flow(routeBox(route), serviceBox(service, port), destinations(service, port));
-    if (cluster.isForbidden("Service")) return flow(routeBox(route), box(text(route.serviceName), "You may not see Services"));
+    if (cluster.isForbidden("Service"))
+      return flow(routeBox(route), box(text(route.serviceName), "You may not see Services"));
     const fault = service ? `has no port ${route.port.name ?? route.port.number}` : "does not exist";
     return flow(routeBox(route), problem("Answered with 503", text(`Service ${route.serviceName} ${fault}`)));
   });
   if (!routes.length) return h("p", { class: "muted" }, "No rule leads to a Service.");
-  return [flows, routes.length > LIMIT && h("p", { class: "muted" }, `The YAML has ${count(routes.length - LIMIT, "more rule")}.`)];
+  return [
+    flows,
+    routes.length > LIMIT && h("p", { class: "muted" }, `The YAML has ${count(routes.length - LIMIT, "more rule")}.`),
+  ];
 }
 
-export const trafficOf = (object) => h("div", { class: "traffic" }, object.kind === "Ingress" ? ingressFlows(object) : serviceFlows(object));
+export const trafficOf = (object) =>
+  h("div", { class: "traffic" }, object.kind === "Ingress" ? ingressFlows(object) : serviceFlows(object));
 
 export default function Traffic() {
   return ({ object }) => card({ title: "Where requests go" }, trafficOf(object));

@@ -29,7 +29,10 @@ function rank(object, path) {
 function isBefore(one, other) {
   if (one.rank !== other.rank) return one.rank < other.rank;
   const [a, b] = [one.object, other.object];
-  const newer = a.kind !== "Pod" && (revisionOf(a) - revisionOf(b) || Date.parse(a.metadata.creationTimestamp) - Date.parse(b.metadata.creationTimestamp));
+  const newer =
+    a.kind !== "Pod" &&
+    (revisionOf(a) - revisionOf(b) ||
+      Date.parse(a.metadata.creationTimestamp) - Date.parse(b.metadata.creationTimestamp));
   return newer ? newer > 0 : a.metadata.name < b.metadata.name;
 }
 
@@ -46,10 +49,17 @@ function firstOf(entries, limit) {
 
 function details(object) {
   if (!object.spec || !resourceOf(object)) return [];
-  if (object.kind === "Pod") return [restartsOf(object) > 0 && count(restartsOf(object), "restart"), object.spec.nodeName && `on ${object.spec.nodeName}`];
+  if (object.kind === "Pod")
+    return [
+      restartsOf(object) > 0 && count(restartsOf(object), "restart"),
+      object.spec.nodeName && `on ${object.spec.nodeName}`,
+    ];
   if (!WORKLOAD_KINDS.includes(object.kind)) return [];
   const { ready, wanted } = rolloutOf(object);
-  return [object.kind === "ReplicaSet" && revisionOf(object) && `version ${revisionOf(object)}`, wanted && `${integer(ready)}/${integer(wanted)} ready`];
+  return [
+    object.kind === "ReplicaSet" && revisionOf(object) && `version ${revisionOf(object)}`,
+    wanted && `${integer(ready)}/${integer(wanted)} ready`,
+  ];
 }
 
 function row(object, current) {
@@ -58,7 +68,12 @@ function row(object, current) {
   return h(
     "div",
     { class: "tree-row", "aria-current": isCurrent ? "true" : null },
-    h("span", { class: "tree-name" }, h("span", { class: "muted" }, text(object.kind), " "), isCurrent ? text(object.metadata.name) : objectLink(object)),
+    h(
+      "span",
+      { class: "tree-name" },
+      h("span", { class: "muted" }, text(object.kind), " "),
+      isCurrent ? text(object.metadata.name) : objectLink(object),
+    ),
     h("span", { class: "tree-detail muted" }, text(details(object).filter(Boolean).join(" · "))),
     h("span", { class: "tree-status", title: health?.cause || null }, health && health !== STATELESS && status(health)),
     h("span", { class: "tree-age muted" }, object.metadata.creationTimestamp && age(object.metadata.creationTimestamp)),
@@ -72,8 +87,14 @@ export function Tree() {
   const limits = new Map();
 
   function more(uid, hidden, limit) {
-    const label = hidden.every(isRetired) ? `Show ${count(hidden.length, "earlier version")}` : `Show more (${integer(hidden.length)} left)`;
-    return h("li", { key: "more" }, h("button", { type: "button", class: "tree-more", onclick: () => limits.set(uid, limit + STEP) }, label));
+    const label = hidden.every(isRetired)
+      ? `Show ${count(hidden.length, "earlier version")}`
+      : `Show more (${integer(hidden.length)} left)`;
+    return h(
+      "li",
+      { key: "more" },
+      h("button", { type: "button", class: "tree-more", onclick: () => limits.set(uid, limit + STEP) }, label),
+    );
   }
 
   function branch(object, context) {
@@ -82,12 +103,19 @@ export function Tree() {
     seen.add(uid);
     // The cache does not have an object of a kind that the page does not follow.
     const next = path.has(uid) && line[line.findIndex((each) => each.metadata.uid === uid) + 1];
-    const owned = [...cluster.ownedBy(object), ...(next && !resolve(next) ? [next] : [])].filter((each) => !seen.has(each.metadata.uid));
+    const owned = [...cluster.ownedBy(object), ...(next && !resolve(next) ? [next] : [])].filter(
+      (each) => !seen.has(each.metadata.uid),
+    );
     const limit = limits.get(uid) ?? SHOWN;
-    const entries = owned.map((each) => ({ object: each, rank: rank(each, path) })).filter((each) => each.rank < 3 || limits.has(uid));
+    const entries = owned
+      .map((each) => ({ object: each, rank: rank(each, path) }))
+      .filter((each) => each.rank < 3 || limits.has(uid));
     const shown = new Set(seen.size < MAX_ROWS ? firstOf(entries, limit).map((each) => each.object) : []);
     const hidden = owned.filter((each) => !shown.has(each));
-    const items = [[...shown].map((each) => branch(each, context)), hidden.length > 0 && seen.size < MAX_ROWS && more(uid, hidden, limit)];
+    const items = [
+      [...shown].map((each) => branch(each, context)),
+      hidden.length > 0 && seen.size < MAX_ROWS && more(uid, hidden, limit),
+    ];
     return h("li", { key: uid }, row(object, current), owned.length > 0 && h("ul", null, items));
   }
 
@@ -96,7 +124,13 @@ export function Tree() {
     const context = { current: object, line, path: new Set(line.map((each) => each.metadata.uid)), seen: new Set() };
     const { namespace, name } = object.metadata;
     const hasPods = [...WORKLOAD_KINDS, "Job", "CronJob"].includes(resourceOf(object)?.kind);
-    const aside = hasPods && h("a", { class: "link small", href: href("/pods", { namespace, of: `${object.kind}/${name}` }) }, "List its pods");
+    const aside =
+      hasPods &&
+      h(
+        "a",
+        { class: "link small", href: href("/pods", { namespace, of: `${object.kind}/${name}` }) },
+        "List its pods",
+      );
     return card({ title: "Tree", aside }, h("ul", { class: "tree", "aria-label": "Tree" }, branch(line[0], context)));
   };
 }

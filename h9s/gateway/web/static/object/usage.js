@@ -19,16 +19,34 @@ import { average, combined, highest, pointsOf, sum } from "../usage/series.js";
 const POD_USAGE = describeResource("h9s.io/v1", "PodUsage", "podusages");
 const NODE_USAGE = describeResource("h9s.io/v1", "NodeUsage", "nodeusages", false);
 const PLOTS = [
-  { resource: "cpu", title: "CPU", format: (value) => cores(Number(value.toFixed(4))), least: 0.004, unit: "1000m is one core" },
+  {
+    resource: "cpu",
+    title: "CPU",
+    format: (value) => cores(Number(value.toFixed(4))),
+    least: 0.004,
+    unit: "1000m is one core",
+  },
   { resource: "memory", title: "Memory", format: bytes, least: 2 ** 20, isBinary: true },
 ];
-const RANGES = [["5", "5 min"], ["15", "15 min"], ["30", "30 min"], ["60", "1 hour"]];
+const RANGES = [
+  ["5", "5 min"],
+  ["15", "15 min"],
+  ["30", "30 min"],
+  ["60", "1 hour"],
+];
 const [MINUTE_MS, TIMEOUT_MS, FEW_PODS] = [60_000, 30_000, 50];
 
 export default function Usage() {
   return ({ object }) => {
     if (cluster.isPast) {
-      return card({}, emptyState({ icon: "history", title: "Usage has no revisions", detail: "Return to the present to see the last hour." }));
+      return card(
+        {},
+        emptyState({
+          icon: "history",
+          title: "Usage has no revisions",
+          detail: "Return to the present to see the last hour.",
+        }),
+      );
     }
     const isNode = object.kind === "Node";
     const measured = { group: "metrics.k8s.io", plural: isNode ? "nodes" : "pods", namespaced: !isNode };
@@ -54,9 +72,12 @@ function Plots({ object }, signal) {
     const chosen = RANGES.find(([minutes]) => minutes === route.params.minutes);
     const [range] = chosen ?? RANGES.find(([minutes]) => now - first <= minutes * MINUTE_MS) ?? RANGES.at(-1);
     const times = { from: now - range * MINUTE_MS, to: now, gap: 2.5 * shown.step };
-    const plot = (each, index) => h(Chart, { ...each, ...shown.plots[index], ...times, label: `${each.title} usage`, height: 220 });
+    const plot = (each, index) =>
+      h(Chart, { ...each, ...shown.plots[index], ...times, label: `${each.title} usage`, height: 220 });
     const problem = answer.error ? `These figures are out of date. ${answer.error.message}` : warning;
-    const detail = warning ? "It appears here once the node answers." : "It appears here soon after a container starts.";
+    const detail = warning
+      ? "It appears here once the node answers."
+      : "It appears here soon after a container starts.";
     return h(
       "div",
       { class: "stack" },
@@ -70,8 +91,18 @@ function Plots({ object }, signal) {
               h("div", { class: "row" }, shown.controls, h("p", { class: "muted small" }, shown.remark)),
               segmented("Time range", RANGES, range, (minutes) => setParams({ minutes })),
             ),
-            h("div", { class: "columns" }, PLOTS.map((each, index) => card({ title: each.title, aside: h("span", { class: "muted small" }, each.unit) }, plot(each, index)))),
-            shown.rows && card({ title: "Pods", flush: true }, h(Table, { label: "Usage by pod", rows: shown.rows, columns: COLUMNS })),
+            h(
+              "div",
+              { class: "columns" },
+              PLOTS.map((each, index) =>
+                card({ title: each.title, aside: h("span", { class: "muted small" }, each.unit) }, plot(each, index)),
+              ),
+            ),
+            shown.rows &&
+              card(
+                { title: "Pods", flush: true },
+                h(Table, { label: "Usage by pod", rows: shown.rows, columns: COLUMNS }),
+              ),
           ],
     );
   };
@@ -90,13 +121,18 @@ async function load(object, signal) {
   const { items } = await response.json();
   const newest = items.flatMap((item) => item.containers ?? [item]).map((each) => (each.times.at(-1) ?? 0) * 1000);
   const warnings = [...(response.headers.get("Warning") ?? "").matchAll(/299 - "((?:[^"\\]|\\.)*)"/g)];
-  const warning = warnings.length ? `${warnings[0][1].replace(/\\(.)/g, "$1")}${warnings[1] ? " (and other nodes)" : ""}.` : "";
+  const warning = warnings.length
+    ? `${warnings[0][1].replace(/\\(.)/g, "$1")}${warnings[1] ? " (and other nodes)" : ""}.`
+    : "";
   return { items, pods, warning, now: highest([Date.parse(response.headers.get("Date")) || Date.now(), ...newest]) };
 }
 
 function sharedLabels([first, ...others]) {
   const isShared = ([key, value]) => others.every((pod) => pod.metadata.labels?.[key] === value);
-  return Object.entries(first.metadata.labels ?? {}).filter(isShared).map((pair) => pair.join("=")).join(",");
+  return Object.entries(first.metadata.labels ?? {})
+    .filter(isShared)
+    .map((pair) => pair.join("="))
+    .join(",");
 }
 
 const stepOf = (items) => (highest(items.map((item) => item.intervalSeconds)) || 15) * 1000;
@@ -126,28 +162,66 @@ function ofPods(object, { items, pods }, wanted, view) {
   const names = [...new Set(pods.flatMap((pod) => byName.get(pod.metadata.name) ?? []).map((each) => each.name))];
   const container = names.includes(wanted) ? wanted : "";
   const isChosen = ({ name }) => !container || name === container;
-  const rows = pods.toSorted((one, other) => (one.metadata.name < other.metadata.name ? -1 : 1)).map((pod) => {
-    const measured = (byName.get(pod.metadata.name) ?? []).filter(isChosen);
-    const used = (resource) => combined(measured.map((each) => pointsOf(each, resource)), step, sum);
-    return { pod, metadata: pod.metadata, containers: activeContainers(pod).filter(isChosen), cpu: used("cpu"), memory: used("memory") };
-  });
+  const rows = pods
+    .toSorted((one, other) => (one.metadata.name < other.metadata.name ? -1 : 1))
+    .map((pod) => {
+      const measured = (byName.get(pod.metadata.name) ?? []).filter(isChosen);
+      const used = (resource) =>
+        combined(
+          measured.map((each) => pointsOf(each, resource)),
+          step,
+          sum,
+        );
+      return {
+        pod,
+        metadata: pod.metadata,
+        containers: activeContainers(pod).filter(isChosen),
+        cpu: used("cpu"),
+        memory: used("memory"),
+      };
+    });
   const isTotal = object.kind === "Pod" || view === "total";
   const choose = (name) => (value) => setParams({ [name]: value });
   return {
     step,
-    plots: PLOTS.map(({ resource }) => ({ series: seriesOf(rows, resource, step, isTotal), limits: limitsOf(rows, resource, isTotal) })),
+    plots: PLOTS.map(({ resource }) => ({
+      series: seriesOf(rows, resource, step, isTotal),
+      limits: limitsOf(rows, resource, isTotal),
+    })),
     rows: object.kind === "Pod" ? null : rows,
     remark: object.kind === "Pod" ? "" : `${count(pods.length, "pod")}. Deleted pods are not counted.`,
     controls: [
-      names.length > 1 && select("Container", [["", "All containers"], ...names.map((name) => [name, name])], container, choose("container")),
-      object.kind !== "Pod" && segmented("Lines", [["", "Per pod"], ["total", "Total"]], isTotal ? "total" : "", choose("view")),
+      names.length > 1 &&
+        select(
+          "Container",
+          [["", "All containers"], ...names.map((name) => [name, name])],
+          container,
+          choose("container"),
+        ),
+      object.kind !== "Pod" &&
+        segmented(
+          "Lines",
+          [
+            ["", "Per pod"],
+            ["total", "Total"],
+          ],
+          isTotal ? "total" : "",
+          choose("view"),
+        ),
     ],
   };
 }
 
 function seriesOf(rows, resource, step, isTotal) {
   const measured = rows.filter((row) => row[resource].length);
-  const summary = (label, combine) => ({ label, points: combined(measured.map((row) => row[resource]), step, combine) });
+  const summary = (label, combine) => ({
+    label,
+    points: combined(
+      measured.map((row) => row[resource]),
+      step,
+      combine,
+    ),
+  });
   if (isTotal) return [summary("Used", sum)];
   if (measured.length > MAX_SERIES) return [summary("Average pod", average), summary("Highest pod", highest)];
   return measured.map((row) => ({ label: shortName(row.metadata.name), points: row[resource] }));
@@ -160,7 +234,10 @@ function limitsOf(rows, resource, isTotal) {
     const amounts = active.map((row) => add(row.containers.map((each) => amountOf(each, kind, resource))));
     return { label, value: isTotal ? add(amounts) : new Set(amounts).size === 1 && amounts[0] };
   };
-  return given([line("Request", "requests", sum), line("Limit", "limits", (values) => (values.includes(0) ? 0 : sum(values)))]);
+  return given([
+    line("Request", "requests", sum),
+    line("Limit", "limits", (values) => (values.includes(0) ? 0 : sum(values))),
+  ]);
 }
 
 function column(title, { resource, format }, pick, extra = "") {

@@ -58,7 +58,8 @@ export default function Yaml(_, signal) {
       { class: "row" },
       iconButton("copy", "Copy", { onclick: () => copy(shown.yaml, isHidden) }),
       iconButton("download", "Download", { onclick: () => download(shown.yaml, object, isHidden) }),
-      isSecret(object) && button(isHidden ? "Show values" : "Hide values", { onclick: () => (revealed = isHidden ? uid : null) }),
+      isSecret(object) &&
+        button(isHidden ? "Show values" : "Hide values", { onclick: () => (revealed = isHidden ? uid : null) }),
       mayEdit && !isHidden && button("Edit", { icon: "edit", onclick: edit, ref: (made) => wasEdited && made.focus() }),
     );
     const title = cluster.isPast ? `YAML at revision ${integer(cluster.revision)}` : "YAML";
@@ -102,10 +103,15 @@ function Edit({ uid }, signal) {
     return h(
       "div",
       { class: "run-split" },
-      card({ title: "YAML", flush: true }, h(Editor, { text: edit.text, problems: result?.problems, hasFocus: true, onchange, onsubmit })),
+      card(
+        { title: "YAML", flush: true },
+        h(Editor, { text: edit.text, problems: result?.problems, hasFocus: true, onchange, onsubmit }),
+      ),
       card(
         { title: "Check", flush: true, aside: verdict(submission) },
-        result ? report(result, { isStale: isChecking }) : emptyState({ icon: "edit", title: "No changes yet", detail }),
+        result
+          ? report(result, { isStale: isChecking })
+          : emptyState({ icon: "edit", title: "No changes yet", detail }),
         h(
           "div",
           { class: "run-footer" },
@@ -133,12 +139,17 @@ async function load({ metadata: { namespace, name } }, resource, byList, signal)
 
 /** A reviver that keeps all digits of large integers, in browsers that tell them. */
 const exactly = (_, value, { source } = {}) => (/^-?\d{16,}$/.test(source) ? BigInt(source) : value);
-const without = (object, ...names) => Object.fromEntries(Object.entries(object).filter(([name]) => !names.includes(name)));
+const without = (object, ...names) =>
+  Object.fromEntries(Object.entries(object).filter(([name]) => !names.includes(name)));
 
 function withoutValues(secret) {
   const hidden = (map) => map && Object.fromEntries(Object.keys(map).map((name) => [name, HIDDEN]));
   // Tools that apply keep a copy of the whole Secret in an annotation.
-  return { ...secret, metadata: { ...secret.metadata, annotations: hidden(secret.metadata.annotations) }, data: hidden(secret.data) };
+  return {
+    ...secret,
+    metadata: { ...secret.metadata, annotations: hidden(secret.metadata.annotations) },
+    data: hidden(secret.data),
+  };
 }
 
 /** The editor has only what a person can change. The uid keeps the edit from a later object of the same name. */
@@ -147,7 +158,11 @@ function beginEdit(object) {
   const metadata = without(object.metadata, "uid", "resourceVersion", "generation", "creationTimestamp");
   const editable = { ...without(object, "status"), metadata };
   const before = toYaml(editable);
-  return { before, text: before, base: { namespace, original: toYaml({ ...editable, metadata: { ...metadata, uid } }) } };
+  return {
+    before,
+    text: before,
+    base: { namespace, original: toYaml({ ...editable, metadata: { ...metadata, uid } }) },
+  };
 }
 
 async function copy(yaml, isHidden) {

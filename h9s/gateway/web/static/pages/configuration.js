@@ -14,7 +14,11 @@ const LIMITS = textColumn("Limits", ({ spec }) => Object.keys(spec?.hard ?? {}).
 const searchText = (object) => [...keysOf(object), ...usersOf(object).map((each) => each.metadata.name)].join(" ");
 
 // What the cluster makes by itself, most of it in every namespace.
-const BUILT_IN = new Set(["ConfigMap kube-root-ca.crt", "ConfigMap extension-apiserver-authentication", "ServiceAccount default"]);
+const BUILT_IN = new Set([
+  "ConfigMap kube-root-ca.crt",
+  "ConfigMap extension-apiserver-authentication",
+  "ServiceAccount default",
+]);
 const isBuiltIn = ({ kind, metadata }) => BUILT_IN.has(`${kind} ${metadata.name}`);
 
 function stateOf(object) {
@@ -23,7 +27,9 @@ function stateOf(object) {
 }
 
 function section(kind, title, last) {
-  const objects = memoized([kind], () => cluster.list(kind).toSorted((one, other) => isBuiltIn(one) - isBuiltIn(other)));
+  const objects = memoized([kind], () =>
+    cluster.list(kind).toSorted((one, other) => isBuiltIn(one) - isBuiltIn(other)),
+  );
   return { title, kinds: [kind], objects, searchText, columns: () => [NAME, namespaceColumn(), USED_BY, last, AGE] };
 }
 
@@ -31,7 +37,11 @@ export default function Configuration() {
   const list = listing({
     what: "configuration",
     empty: { icon: "configuration", detail: "ConfigMaps and Secrets give pods their variables and files." },
-    states: [["used", "In use"], ["unused", "Not used"], ["built-in", "Built in"]],
+    states: [
+      ["used", "In use"],
+      ["unused", "Not used"],
+      ["built-in", "Built in"],
+    ],
     stateOf,
     sections: [
       section("ConfigMap", "ConfigMaps", KEYS),
@@ -40,5 +50,11 @@ export default function Configuration() {
       section("ServiceAccount", "Service accounts"),
     ],
   });
-  return () => h("div", { class: "stack" }, pageHeader("Configuration", "Settings, secrets and limits, and the workloads that use them."), list());
+  return () =>
+    h(
+      "div",
+      { class: "stack" },
+      pageHeader("Configuration", "Settings, secrets and limits, and the workloads that use them."),
+      list(),
+    );
 }

@@ -11,7 +11,10 @@ export default function Events() {
   const list = listing({
     what: "events",
     empty: { icon: "events", detail: "Nothing has happened lately. Old events are deleted." },
-    states: [["warning", "Warnings"], ["normal", "Normal"]],
+    states: [
+      ["warning", "Warnings"],
+      ["normal", "Normal"],
+    ],
     stateOf: (event) => (event.type === "Warning" ? "warning" : "normal"),
     sections: [
       {
@@ -23,5 +26,11 @@ export default function Events() {
       },
     ],
   });
-  return () => h("div", { class: "stack" }, pageHeader("Events", "What the scheduler, the controllers and the nodes report."), list());
+  return () =>
+    h(
+      "div",
+      { class: "stack" },
+      pageHeader("Events", "What the scheduler, the controllers and the nodes report."),
+      list(),
+    );
 }

@@ -1,6 +1,17 @@
 // What was changed in the cluster and by whom, and what differs between two moments.
 
-import { button, card, emptyState, filterInput, forbiddenState, loadingState, pageHeader, segmented, tabs, text } from "../components/basics.js";
+import {
+  button,
+  card,
+  emptyState,
+  filterInput,
+  forbiddenState,
+  loadingState,
+  pageHeader,
+  segmented,
+  tabs,
+  text,
+} from "../components/basics.js";
 import { h } from "../core/dom.js";
 import { href, route, setParams } from "../core/router.js";
 import { historyNamespace, routineFields } from "../history/api.js";
@@ -37,7 +48,10 @@ export default function History() {
 }
 
 function Changes(_, signal) {
-  const feedOf = perArguments(signal, (lifetime, namespace, isShown) => new Feed(namespace, routineFields(isShown), lifetime));
+  const feedOf = perArguments(
+    signal,
+    (lifetime, namespace, isShown) => new Feed(namespace, routineFields(isShown), lifetime),
+  );
   let filtered = { inputs: [], items: [] };
 
   function itemsOf(...inputs) {
@@ -45,7 +59,9 @@ function Changes(_, signal) {
     if (inputs.some((value, index) => value !== filtered.inputs[index])) {
       const items = (all ?? [])
         .filter((item) => by !== "people" || isPerson(item.author))
-        .map((item) => (query ? { ...item, changes: item.changes.filter((each) => matches(each, item.author, query)) } : item));
+        .map((item) =>
+          query ? { ...item, changes: item.changes.filter((each) => matches(each, item.author, query)) } : item,
+        );
       filtered = { inputs, items: items.filter((item) => item.changes.length) };
     }
     return filtered.items;
@@ -55,14 +71,22 @@ function Changes(_, signal) {
     const { by = "", q } = route.params;
     const feed = feedOf(namespace, showsRoutine());
     const title = (change) => changeTitle(change, { link: changeHref(change, "history"), hasNamespace: !namespace });
-    const empty = emptyState({ icon: "history", title: q || by ? "No change matches the filter" : "Nothing has changed yet" });
+    const empty = emptyState({
+      icon: "history",
+      title: q || by ? "No change matches the filter" : "Nothing has changed yet",
+    });
     return h(
       "div",
       { class: "stack" },
       h(
         "div",
         { class: "row between" },
-        h("div", { class: "row history-filters" }, filterInput("Filter changes"), segmented("Authors", AUTHORS, by, (value) => setParams({ by: value }))),
+        h(
+          "div",
+          { class: "row history-filters" },
+          filterInput("Filter changes"),
+          segmented("Authors", AUTHORS, by, (value) => setParams({ by: value })),
+        ),
         routineToggle("Show status, Events and Leases"),
       ),
       card({ flush: true }, h(Timeline, { feed, items: itemsOf(feed.items, by, q), title, actions, empty })),
@@ -80,6 +104,10 @@ function actions({ revision, author, changes }) {
   const onclick = () => confirmUndo(undoable, revision - 1);
   return [
     undoable.length > 0 && button("Undo…", { kind: "quiet", "aria-label": `Undo revision ${revision}`, onclick }),
-    h("a", { class: "button quiet", href: changeHref(first, null, { at }), "aria-label": `View revision ${at}` }, "View"),
+    h(
+      "a",
+      { class: "button quiet", href: changeHref(first, null, { at }), "aria-label": `View revision ${at}` },
+      "View",
+    ),
   ];
 }

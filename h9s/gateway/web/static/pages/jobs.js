@@ -14,7 +14,11 @@ const cronJobColumns = () => [
   NAME,
   namespaceColumn(),
   STATUS,
-  { title: "Schedule", class: "optional wide", cell: ({ spec }) => h("span", { title: spec.schedule }, text(scheduleText(spec))) },
+  {
+    title: "Schedule",
+    class: "optional wide",
+    cell: ({ spec }) => h("span", { title: spec.schedule }, text(scheduleText(spec))),
+  },
   {
     title: "Last run",
     class: "number optional",
@@ -29,7 +33,12 @@ const jobColumns = () => [
   namespaceColumn(),
   STATUS,
   { title: "Done", class: "optional", sort: ({ status }) => status?.succeeded ?? 0, cell: completionsCell },
-  { title: "Duration", class: "number optional", sort: (job) => runTime(job) ?? 0, cell: (job) => (job.status?.startTime ? duration(runTime(job)) : NONE) },
+  {
+    title: "Duration",
+    class: "number optional",
+    sort: (job) => runTime(job) ?? 0,
+    cell: (job) => (job.status?.startTime ? duration(runTime(job)) : NONE),
+  },
   AGE,
 ];
 

@@ -2,7 +2,17 @@
 
 import { healthOf } from "../cluster/health.js";
 import { cluster } from "../cluster/state.js";
-import { button, card, emptyState, filterInput, forbiddenState, notice, pageHeader, segmented, select } from "../components/basics.js";
+import {
+  button,
+  card,
+  emptyState,
+  filterInput,
+  forbiddenState,
+  notice,
+  pageHeader,
+  segmented,
+  select,
+} from "../components/basics.js";
 import { h, useStyles } from "../core/dom.js";
 import { count, integer } from "../core/format.js";
 import { route, setParams } from "../core/router.js";
@@ -14,7 +24,10 @@ import { NodeMap } from "../nodes/map.js";
 await useStyles(new URL("../styles/nodes.css", import.meta.url));
 
 const COLOURS = [["", "State"], ...[...MEASURES].map(([measure, { title }]) => [measure, title])];
-const ORDERS = [["", "By name"], ["load", "Fullest first"]];
+const ORDERS = [
+  ["", "By name"],
+  ["load", "Fullest first"],
+];
 const STATES = { ok: "Running", busy: "In progress", warning: "Warning", error: "Failing", idle: "Finished" };
 // Up to so many, pods show their names.
 const MAX_NAMED = { groups: 12, pods: 80 };
@@ -43,10 +56,15 @@ export default function Nodes(_, signal) {
         { class: "row" },
         filterInput("Filter nodes and pods"),
         segmented("Colour by", COLOURS, measure ?? "", (chosen) => setParams({ colour: chosen })),
-        cluster.all("Node").length > 2 && select("Order", ORDERS, order === "load" ? order : "", (chosen) => setParams({ order: chosen })),
+        cluster.all("Node").length > 2 &&
+          select("Order", ORDERS, order === "load" ? order : "", (chosen) => setParams({ order: chosen })),
       ),
       cluster.isForbidden("Node") && notice("info", "You may not see nodes. The map shows where your pods run."),
-      cluster.isForbidden("Pod") ? notice("info", "You may not see pods.") : measure ? loadLegend(measure, load) : stateLegend(counts, level, isNamed),
+      cluster.isForbidden("Pod")
+        ? notice("info", "You may not see pods.")
+        : measure
+          ? loadLegend(measure, load)
+          : stateLegend(counts, level, isNamed),
       groups.length
         ? h(NodeMap, { groups: order === "load" ? byLoad(groups, measure) : groups, load, measure, isNamed })
         : card({}, empty(Boolean(q || level))),
@@ -70,7 +88,8 @@ function orderByLoad(load) {
   let known = { at: -Infinity };
   return (groups, measure) => {
     if (performance.now() - known.at > REORDER_MS || known.measure !== measure) {
-      const fullest = (each) => Math.max(...(measure ? [measure] : [...MEASURES.keys()]).map((one) => fractionOf(each, one)));
+      const fullest = (each) =>
+        Math.max(...(measure ? [measure] : [...MEASURES.keys()]).map((one) => fractionOf(each, one)));
       const fractions = new Map(cluster.all("Node").map((node) => [node.metadata.name, fullest(load.ofNode(node))]));
       known = { at: performance.now(), measure, fractions };
     }
@@ -83,32 +102,48 @@ function stateLegend(counts, chosen, isNamed) {
   const entry = ([level, label]) =>
     h(
       "button",
-      { type: "button", "aria-pressed": level === chosen, onclick: () => setParams({ state: level === chosen ? null : level }) },
+      {
+        type: "button",
+        "aria-pressed": level === chosen,
+        onclick: () => setParams({ state: level === chosen ? null : level }),
+      },
       stateMark(level, isNamed),
       label,
       " ",
       h("span", { class: "number strong" }, integer(counts[level])),
     );
-  return h("div", { class: "nodes-legend", role: "group", "aria-label": "Show only one state" }, Object.entries(STATES).map(entry));
+  return h(
+    "div",
+    { class: "nodes-legend", role: "group", "aria-label": "Show only one state" },
+    Object.entries(STATES).map(entry),
+  );
 }
 
 function loadLegend(measure, load) {
   const { format, steps } = MEASURES.get(measure);
   const labels = [`Below ${format(steps[0])}`, ...steps.map((step) => `From ${format(step)}`)];
   const entries = labels.map((label, index) => h("span", null, loadMark(index + 1), label));
-  return h("div", { class: "nodes-legend", role: "group", "aria-label": "Legend" }, entries, h("p", null, source(load)));
+  return h(
+    "div",
+    { class: "nodes-legend", role: "group", "aria-label": "Legend" },
+    entries,
+    h("p", null, source(load)),
+  );
 }
 
 function source(load) {
   if (load.arePodsMeasured) return "What pods use now.";
   if (cluster.isPast) return "What pods requested. Their usage has no past.";
-  if (load.hasTooManyPods) return `What pods request. Usage is measured for a namespace of up to ${integer(MAX_MEASURED_PODS)} pods.`;
+  if (load.hasTooManyPods)
+    return `What pods request. Usage is measured for a namespace of up to ${integer(MAX_MEASURED_PODS)} pods.`;
   return "What pods request. No usage is measured.";
 }
 
 function empty(isFiltered) {
   if (!isFiltered) {
-    const detail = cluster.isForbidden("Node") ? "You have no pods yet." : "Machines show here when they join the cluster.";
+    const detail = cluster.isForbidden("Node")
+      ? "You have no pods yet."
+      : "Machines show here when they join the cluster.";
     return emptyState({ icon: "nodes", title: "No nodes", detail });
   }
   const action = button("Clear the filter", { onclick: () => setParams({ q: null, state: null }) });

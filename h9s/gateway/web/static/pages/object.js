@@ -26,7 +26,12 @@ const TABS = [
   { path: "", label: "Summary", component: Summary },
   { path: "events", label: "Events", component: Events },
   { path: "logs", label: "Logs", component: lazy(() => import("../object/logs.js")), kinds: WITH_PODS },
-  { path: "terminal", label: "Terminal", component: lazy(() => import("../object/terminal.js")), kinds: WITH_PODS.slice(0, -1) },
+  {
+    path: "terminal",
+    label: "Terminal",
+    component: lazy(() => import("../object/terminal.js")),
+    kinds: WITH_PODS.slice(0, -1),
+  },
   { path: "usage", label: "Usage", component: lazy(() => import("../object/usage.js")), kinds: [...WITH_PODS, "Node"] },
   { path: "yaml", label: "YAML", component: lazy(() => import("../object/yaml.js")) },
   { path: "history", label: "History", component: History },
@@ -37,13 +42,20 @@ function breadcrumbs(object, resource) {
   const steps = [
     h("a", { href: resource ? listHref(resource) : href("/resources") }, text(object.kind)),
     namespace && h("span", null, "in ", objectLink({ kind: "Namespace", metadata: { name: namespace } })),
-    ownersOf(object).slice(0, 1).map((owner) => h("span", null, "of ", text(owner.kind), " ", objectLink(owner))),
+    ownersOf(object)
+      .slice(0, 1)
+      .map((owner) => h("span", null, "of ", text(owner.kind), " ", objectLink(owner))),
   ];
   return h("p", { class: "object-place" }, steps);
 }
 
 function header(object, resource, health, actions) {
-  const title = h("div", { class: "object-title" }, h("h1", null, text(object.metadata.name)), health && status(health));
+  const title = h(
+    "div",
+    { class: "object-title" },
+    h("h1", null, text(object.metadata.name)),
+    health && status(health),
+  );
   return h("header", { class: "page-header" }, h("div", null, breadcrumbs(object, resource), title), actions);
 }
 
@@ -55,7 +67,12 @@ function tabLinks(object, offered, current) {
 function cause(object, health, tab) {
   const hasLogs = ENDINGS.includes(health.label) && WITH_PODS.includes(resourceOf(object)?.kind) && !cluster.isPast;
   const link = hasLogs && tab.path !== "logs" && [" ", h("a", { href: objectHref(object, "logs") }, "Read the logs")];
-  return h("div", { class: ["notice object-cause", health.level], role: "status" }, icon(health.level), h("p", null, text(health.cause), link));
+  return h(
+    "div",
+    { class: ["notice object-cause", health.level], role: "status" },
+    icon(health.level),
+    h("p", null, text(health.cause), link),
+  );
 }
 
 function present(object, resource) {
@@ -65,7 +82,8 @@ function present(object, resource) {
   const fits = ({ path, kinds }) => (isStored ? !kinds || kinds.includes(resourceOf(object)?.kind) : !path);
   const offered = TABS.filter(fits);
   const tab = offered.find(({ path }) => path === route.segments[4]) ?? offered[0];
-  const actions = isStored && !cluster.isPast && h("div", { class: "object-actions" }, h(Actions, { object, resource }));
+  const actions =
+    isStored && !cluster.isPast && h("div", { class: "object-actions" }, h(Actions, { object, resource }));
   return [
     header(object, resource, health !== STATELESS && health, actions),
     health.cause && cause(object, health, tab),
@@ -82,9 +100,13 @@ function absent({ reference, resource, last }) {
   const [owner] = last ? ownersOf(last) : [];
   const state = emptyState({
     icon: isDeleted ? "trash" : "search",
-    title: text(`This ${reference.kind} ${cluster.isPast ? "did not exist at this revision" : isDeleted ? "has been deleted" : "does not exist"}`),
+    title: text(
+      `This ${reference.kind} ${cluster.isPast ? "did not exist at this revision" : isDeleted ? "has been deleted" : "does not exist"}`,
+    ),
     detail: [
-      isDeleted ? "Its history shows what it was, and who deleted it. " : "If it ever existed, its history shows when. ",
+      isDeleted
+        ? "Its history shows what it was, and who deleted it. "
+        : "If it ever existed, its history shows when. ",
       owner && ["It belonged to the ", text(owner.kind), " ", objectLink(owner), "."],
     ],
     action: h("a", { class: "button", href: objectHref(reference, "history") }, icon("history"), "Show its history"),
@@ -103,13 +125,17 @@ export default function ObjectPage(_, signal) {
 
   function content(found) {
     const { object, reference, resource, error, isLoading } = found;
-    if (object) return [present(object, resource), error && notice("warning", "This may be out of date: ", text(error.message))];
+    if (object)
+      return [present(object, resource), error && notice("warning", "This may be out of date: ", text(error.message))];
     if (resource && !error && !isLoading) return absent(found);
     const unknown = emptyState({
       title: "The cluster has no such kind",
       action: h("a", { class: "button", href: href("/resources") }, "Show all resources"),
     });
-    return [header(reference, resource), isLoading ? loadingState() : h("div", { class: "card" }, error ? errorState(error) : unknown)];
+    return [
+      header(reference, resource),
+      isLoading ? loadingState() : h("div", { class: "card" }, error ? errorState(error) : unknown),
+    ];
   }
 
   return () => h("div", { class: "stack" }, content(look()));

@@ -7,7 +7,17 @@ import { may } from "../cluster/permissions.js";
 import { WORKLOAD_KINDS, isManaged } from "../cluster/relations.js";
 import { RESOURCES, objectHref } from "../cluster/resources.js";
 import { cluster, memoized } from "../cluster/state.js";
-import { age, card, emptyState, forbiddenState, meter, objectLink, pageHeader, status, text } from "../components/basics.js";
+import {
+  age,
+  card,
+  emptyState,
+  forbiddenState,
+  meter,
+  objectLink,
+  pageHeader,
+  status,
+  text,
+} from "../components/basics.js";
 import { icon } from "../components/icons.js";
 import { request } from "../core/api.js";
 import { query } from "../core/async.js";
@@ -53,7 +63,9 @@ const machines = memoized(["Node", "Pod"], (usage) =>
 );
 
 function tile(title, path, figure, levels, summary) {
-  const parts = LEVELS.filter((level) => levels[level]).map((level) => h("span", { key: level, class: level, style: { flex: levels[level] } }));
+  const parts = LEVELS.filter((level) => levels[level]).map((level) =>
+    h("span", { key: level, class: level, style: { flex: levels[level] } }),
+  );
   return h(
     "a",
     { class: "card overview-tile", href: href(path) },
@@ -90,7 +102,13 @@ function controlPlaneTile(replicas) {
   const [up, leader] = [items.filter((each) => each.status.answers).length, leaderOf(items)];
   const isLed = leader && health.level !== "error";
   const summary = isLed ? { ...health, label: `${leader.metadata.name} leads, term ${leader.status.term}` } : health;
-  return tile("Control plane", "/raft", outOf(up, items.length, "replicas"), { ok: up, error: items.length - up }, summary);
+  return tile(
+    "Control plane",
+    "/raft",
+    outOf(up, items.length, "replicas"),
+    { ok: up, error: items.length - up },
+    summary,
+  );
 }
 
 function problemsCard(problems, limit, showMore) {
@@ -102,11 +120,20 @@ function problemsCard(problems, limit, showMore) {
       h(
         "div",
         null,
-        h("div", null, h("span", { class: "strong" }, objectLink(object)), h("span", { class: "muted small" }, [object.kind, object.metadata.namespace].filter(Boolean).join(" in "))),
+        h(
+          "div",
+          null,
+          h("span", { class: "strong" }, objectLink(object)),
+          h("span", { class: "muted small" }, [object.kind, object.metadata.namespace].filter(Boolean).join(" in ")),
+        ),
         h("div", { class: "muted" }, text(health.cause)),
       ),
     );
-  const more = h("button", { type: "button", class: "button quiet", onclick: showMore }, `Show more of ${integer(problems.length)}`);
+  const more = h(
+    "button",
+    { type: "button", class: "button quiet", onclick: showMore },
+    `Show more of ${integer(problems.length)}`,
+  );
   return card(
     { title: "Needs attention", flush: true, aside: problems.length > limit && more },
     h("ul", { class: "overview-problems", "aria-label": "Problems" }, problems.slice(0, limit).map(line)),
@@ -116,7 +143,13 @@ function problemsCard(problems, limit, showMore) {
 function gauge(label, part, whole, format) {
   const fraction = whole ? part / whole : 0;
   const level = fraction >= NEARLY_FULL ? "warning" : null;
-  return h("div", { class: "overview-gauge" }, h("span", { class: "muted" }, label), meter(fraction, label, level), h("span", { class: "number" }, format(part)));
+  return h(
+    "div",
+    { class: "overview-gauge" },
+    h("span", { class: "muted" }, label),
+    meter(fraction, label, level),
+    h("span", { class: "number" }, format(part)),
+  );
 }
 
 function capacityCard(usage) {
@@ -124,7 +157,8 @@ function capacityCard(usage) {
   const frame = (...content) => card({ title: "How full the machines are", aside }, content);
   if (cluster.isForbidden("Node")) return frame(forbiddenState("nodes"));
   const all = machines(cluster.isPast ? null : usage);
-  if (!all.length) return frame(emptyState({ icon: "nodes", title: "No nodes", detail: "A machine joins with h9s agent." }));
+  if (!all.length)
+    return frame(emptyState({ icon: "nodes", title: "No nodes", detail: "A machine joins with h9s agent." }));
   const sum = (field) => total(all.map((each) => each[field]).filter(Boolean));
   const [allocatable, requested, used] = [sum("allocatable"), sum("requested"), sum("used")];
   const isMeasured = all.some((each) => each.used);
@@ -132,24 +166,57 @@ function capacityCard(usage) {
     h(
       "div",
       { class: "overview-resource" },
-      h("div", { class: "row between" }, h("h3", null, title), h("span", { class: "muted" }, format(allocatable[name]))),
+      h(
+        "div",
+        { class: "row between" },
+        h("h3", null, title),
+        h("span", { class: "muted" }, format(allocatable[name])),
+      ),
       isMeasured && gauge("Used", used[name], allocatable[name], format),
       gauge("Requested", requested[name], allocatable[name], format),
     );
-  return frame(h("div", { class: "overview-capacity" }, section("CPU", "cpu", cores), section("Memory", "memory", bytes), fullest(all)));
+  return frame(
+    h(
+      "div",
+      { class: "overview-capacity" },
+      section("CPU", "cpu", cores),
+      section("Memory", "memory", bytes),
+      fullest(all),
+    ),
+  );
 }
 
 function fullest(all) {
-  const share = (each, name) => Math.max(each.requested[name], each.used?.[name] ?? 0) / (each.allocatable[name] || Infinity);
+  const share = (each, name) =>
+    Math.max(each.requested[name], each.used?.[name] ?? 0) / (each.allocatable[name] || Infinity);
   const ranked = all.map((each) => ({ node: each.node, cpu: share(each, "cpu"), memory: share(each, "memory") }));
   ranked.sort((one, other) => Math.max(other.cpu, other.memory) - Math.max(one.cpu, one.memory));
-  const cell = (label, fraction) => h("td", null, h("div", null, meter(fraction, label, fraction >= NEARLY_FULL ? "warning" : null), h("span", { class: "number" }, percent(fraction))));
-  const row = ({ node, cpu, memory }) => h("tr", { key: node.metadata.uid }, h("td", null, objectLink(node)), cell("CPU", cpu), cell("Memory", memory));
+  const cell = (label, fraction) =>
+    h(
+      "td",
+      null,
+      h(
+        "div",
+        null,
+        meter(fraction, label, fraction >= NEARLY_FULL ? "warning" : null),
+        h("span", { class: "number" }, percent(fraction)),
+      ),
+    );
+  const row = ({ node, cpu, memory }) =>
+    h("tr", { key: node.metadata.uid }, h("td", null, objectLink(node)), cell("CPU", cpu), cell("Memory", memory));
   return h(
     "table",
     { class: "overview-machines" },
     h("caption", { class: "muted small" }, "Of used and requested, the larger counts."),
-    h("thead", null, h("tr", null, ["Fullest nodes", "CPU", "Memory"].map((title) => h("th", { scope: "col" }, title)))),
+    h(
+      "thead",
+      null,
+      h(
+        "tr",
+        null,
+        ["Fullest nodes", "CPU", "Memory"].map((title) => h("th", { scope: "col" }, title)),
+      ),
+    ),
     h("tbody", null, ranked.slice(0, MACHINES).map(row)),
   );
 }
@@ -166,15 +233,28 @@ function eventsCard() {
       h(
         "div",
         null,
-        h("div", { class: "truncate" }, h("span", { class: "strong" }, text(event.reason)), " ", kind && metadata.name && h("a", { class: "muted", href: objectHref({ kind, apiVersion, metadata }) }, text(metadata.name))),
+        h(
+          "div",
+          { class: "truncate" },
+          h("span", { class: "strong" }, text(event.reason)),
+          " ",
+          kind &&
+            metadata.name &&
+            h("a", { class: "muted", href: objectHref({ kind, apiVersion, metadata }) }, text(metadata.name)),
+        ),
         h("div", { class: "muted small truncate", title: event.message }, text(event.message)),
       ),
       h("span", { class: "muted small" }, age(eventTime(event))),
     );
   };
   const events = latestEvents();
-  const empty = cluster.isForbidden("Event") ? forbiddenState("events") : emptyState({ icon: "events", title: "Nothing has happened lately" });
-  return card({ title: "What happened last", aside }, events.length ? h("ul", { class: "overview-events" }, events.map(line)) : empty);
+  const empty = cluster.isForbidden("Event")
+    ? forbiddenState("events")
+    : emptyState({ icon: "events", title: "Nothing has happened lately" });
+  return card(
+    { title: "What happened last", aside },
+    events.length ? h("ul", { class: "overview-events" }, events.map(line)) : empty,
+  );
 }
 
 function verdict(problems) {
@@ -186,16 +266,28 @@ function verdict(problems) {
 
 function welcome() {
   const action = h("a", { class: "button primary", href: href("/run") }, "Run an image");
-  return card({}, emptyState({ icon: "workloads", title: "Nothing runs here yet", detail: "Start with an image, or with a manifest.", action }));
+  return card(
+    {},
+    emptyState({
+      icon: "workloads",
+      title: "Nothing runs here yet",
+      detail: "Start with an image, or with a manifest.",
+      action,
+    }),
+  );
 }
 
 export default function Overview(_, signal) {
   const usage = queryNodeUsage(signal);
   let [replicas, limit] = [null, PROBLEMS];
   return () => {
-    if (may("get", CLUSTER_STATUS)) replicas ??= query(() => request("/apis/h9s.io/v1/replicas", { signal }), signal, { every: POLL_MS });
+    if (may("get", CLUSTER_STATUS))
+      replicas ??= query(() => request("/apis/h9s.io/v1/replicas", { signal }), signal, { every: POLL_MS });
     const { nodes, workloads, pods, problems } = survey(Math.floor(cluster.now() / 1000));
-    const isEmpty = !cluster.isPast && !cluster.isForbidden("Pod") && !["Pod", ...WORKLOAD_KINDS].some((kind) => cluster.list(kind).length);
+    const isEmpty =
+      !cluster.isPast &&
+      !cluster.isForbidden("Pod") &&
+      !["Pod", ...WORKLOAD_KINDS].some((kind) => cluster.list(kind).length);
     return h(
       "div",
       { class: "stack" },

@@ -39,7 +39,14 @@ export default function Pods() {
       detail: "Workloads and Jobs make pods.",
       action: () => h("a", { class: "button primary", href: href("/run") }, "Run an image"),
     },
-    sections: [{ title: "Pods", kinds: ["Pod"], objects: pods, columns: () => [NAME, namespaceColumn(), STATUS, NODE, READY, RESTARTS, AGE] }],
+    sections: [
+      {
+        title: "Pods",
+        kinds: ["Pod"],
+        objects: pods,
+        columns: () => [NAME, namespaceColumn(), STATUS, NODE, READY, RESTARTS, AGE],
+      },
+    ],
   });
   return () => h("div", { class: "stack" }, header(), list());
 }

@@ -14,8 +14,16 @@ import { Writes } from "../raft/writes.js";
 
 await useStyles(new URL("../styles/raft.css", import.meta.url));
 
-const DISK = { title: "Disk latency", field: "diskLatency", about: "How long each replica waits for its disk to sync the log." };
-const COMMIT = { title: "Commit latency", field: "commitLatency", about: "From the leader's proposal until a majority has it on disk." };
+const DISK = {
+  title: "Disk latency",
+  field: "diskLatency",
+  about: "How long each replica waits for its disk to sync the log.",
+};
+const COMMIT = {
+  title: "Commit latency",
+  field: "commitLatency",
+  about: "From the leader's proposal until a majority has it on disk.",
+};
 
 export default function Raft() {
   return () => (cluster.isPast ? past() : h(Present));
@@ -24,7 +32,12 @@ export default function Raft() {
 function past() {
   const action = button("Back to now", { onclick: () => setParams({ at: null }) });
   const detail = "The store keeps the history of its objects, but not of its replicas.";
-  return h("div", { class: "stack" }, pageHeader("Raft"), card({}, emptyState({ icon: "history", title: "Raft's state has no past", detail, action })));
+  return h(
+    "div",
+    { class: "stack" },
+    pageHeader("Raft"),
+    card({}, emptyState({ icon: "history", title: "Raft's state has no past", detail, action })),
+  );
 }
 
 function Present(_, signal) {
@@ -34,13 +47,25 @@ function Present(_, signal) {
     if (error?.code === 403) return h("div", { class: "stack" }, pageHeader("Raft"), card({}, errorState(error)));
     if (!state && !error) return h("div", { class: "stack" }, pageHeader("Raft"), loadingState());
     const health = raftHealth(state?.replicas, error);
-    const summary = h("span", { class: "raft-summary", role: "status" }, status(health), h("span", null, text(health.cause)));
+    const summary = h(
+      "span",
+      { class: "raft-summary", role: "status" },
+      status(health),
+      h("span", null, text(health.cause)),
+    );
     return h("div", { class: "stack" }, pageHeader("Raft", summary), state ? cards(state, Boolean(error)) : waiting());
   };
 }
 
 function waiting() {
-  return card({}, emptyState({ icon: "raft", title: "The replicas cannot be shown", detail: "This page goes on by itself when they answer." }));
+  return card(
+    {},
+    emptyState({
+      icon: "raft",
+      title: "The replicas cannot be shown",
+      detail: "This page goes on by itself when they answer.",
+    }),
+  );
 }
 
 function cards(state, isStale) {
@@ -48,6 +73,11 @@ function cards(state, isStale) {
     replicasCard(state, isStale),
     h(Experiment, { state, isStale }),
     h("div", { class: "columns" }, h(Latency, { ...DISK, state }), h(Latency, { ...COMMIT, state })),
-    h("div", { class: "raft-lists" }, h(Writes, { state: isStale ? { replicas: [] } : state }), failoversCard(state.failovers)),
+    h(
+      "div",
+      { class: "raft-lists" },
+      h(Writes, { state: isStale ? { replicas: [] } : state }),
+      failoversCard(state.failovers),
+    ),
   ];
 }

@@ -7,7 +7,17 @@ import { STATELESS } from "../cluster/health/other.js";
 import { may } from "../cluster/permissions.js";
 import { resourceOf } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
-import { card, emptyState, errorState, filterInput, forbiddenState, loadingState, notice, pageHeader, text } from "../components/basics.js";
+import {
+  card,
+  emptyState,
+  errorState,
+  filterInput,
+  forbiddenState,
+  loadingState,
+  notice,
+  pageHeader,
+  text,
+} from "../components/basics.js";
 import { Table } from "../components/table.js";
 import { query } from "../core/async.js";
 import { h } from "../core/dom.js";
@@ -32,28 +42,38 @@ const COLUMNS = [
 // These groups serve the objects of others under a second name.
 const ALIASES = ["extensions", "events.k8s.io"];
 // What h9s.io computes, such as diffs, has pages of its own.
-const isListed = (each) => each.verbs.includes("list") && !ALIASES.includes(each.group) && (each.group !== "h9s.io" || hasPast(each));
+const isListed = (each) =>
+  each.verbs.includes("list") && !ALIASES.includes(each.group) && (each.group !== "h9s.io" || hasPast(each));
 
 function kindsTable(resources) {
   const words = (route.params.q ?? "").toLowerCase().split(/\s+/);
-  const rows = resources.filter((each) => words.every((word) => `${each.kind} ${each.name}`.toLowerCase().includes(word)));
+  const rows = resources.filter((each) =>
+    words.every((word) => `${each.kind} ${each.name}`.toLowerCase().includes(word)),
+  );
   const empty = emptyState({ title: "Nothing matches" });
   return h(Table, { label: "Resources", rows, columns: COLUMNS, rowKey: (each) => each.name, pageSize: 100, empty });
 }
 
 function Objects({ resource, namespace }, signal) {
-  const fetched = queryAtRevision((at, stop) => listObjects(resource, namespace, { at, limit: LIMIT, signal: stop }), signal, POLL_MS);
+  const fetched = queryAtRevision(
+    (at, stop) => listObjects(resource, namespace, { at, limit: LIMIT, signal: stop }),
+    signal,
+    POLL_MS,
+  );
 
   function load() {
-    if (resourceOf(resource)) return { isForbidden: cluster.isForbidden(resource.kind), value: { items: cluster.list(resource.kind) } };
+    if (resourceOf(resource))
+      return { isForbidden: cluster.isForbidden(resource.kind), value: { items: cluster.list(resource.kind) } };
     const isAllowed = may("list", resource, { namespace });
     return isAllowed ? fetched() : { isForbidden: isAllowed === false };
   }
 
   return () => {
-    if (cluster.isPast && !hasPast(resource)) return emptyState({ icon: "history", title: "These objects have no past" });
+    if (cluster.isPast && !hasPast(resource))
+      return emptyState({ icon: "history", title: "These objects have no past" });
     const { value, error, isForbidden } = load();
-    if (isForbidden) return forbiddenState(`${resource.plural}${resource.namespaced && !namespace ? " in all namespaces" : ""}`);
+    if (isForbidden)
+      return forbiddenState(`${resource.plural}${resource.namespaced && !namespace ? " in all namespaces" : ""}`);
     if (!value) return error ? errorState(error) : loadingState();
     const hasStates = value.items.slice(0, LIMIT).some((each) => healthOf(each) !== STATELESS);
     return h(
@@ -90,7 +110,9 @@ export default function Resources(_, signal) {
     return h(
       "div",
       { class: "stack" },
-      resource ? pageHeader(text(resource.kind), text(resource.apiVersion), back) : pageHeader("All resources", "Every kind of object in the cluster, custom ones too.", back),
+      resource
+        ? pageHeader(text(resource.kind), text(resource.apiVersion), back)
+        : pageHeader("All resources", "Every kind of object in the cluster, custom ones too.", back),
       h("div", { class: "row list-toolbar" }, filterInput(resource ? "Filter objects" : "Filter kinds")),
       card({ flush: true }, content(resource)),
     );

@@ -7,13 +7,18 @@ import { route, setParams } from "../core/router.js";
 import { Apply } from "../run/apply.js";
 import { Form } from "../run/form.js";
 
-const MODES = [["form", "Form"], ["yaml", "YAML"]];
+const MODES = [
+  ["form", "Form"],
+  ["yaml", "YAML"],
+];
 
 export default function Run() {
   return () => {
     const isYaml = route.params.mode === "yaml";
     const choose = (mode) => setParams({ mode: mode === "yaml" ? mode : null });
-    const subtitle = isYaml ? "Create or change any objects, as howbectl apply does." : "Start an image, and keep it running.";
+    const subtitle = isYaml
+      ? "Create or change any objects, as howbectl apply does."
+      : "Start an image, and keep it running.";
     const header = pageHeader("Run", subtitle, segmented("Input", MODES, isYaml ? "yaml" : "form", choose));
     return h("div", { class: "stack" }, header, cluster.isPast ? past() : h(isYaml ? Apply : Form));
   };

@@ -4,7 +4,18 @@ import { matching } from "../cluster/filter.js";
 import { healthOf } from "../cluster/health.js";
 import { cluster, memoized } from "../cluster/state.js";
 import { endpointsOf, isBuiltIn, isClusterDns, routesOf, routesTo } from "../cluster/traffic.js";
-import { age, card, emptyState, filterInput, forbiddenState, objectLink, pageHeader, segmented, status, text } from "../components/basics.js";
+import {
+  age,
+  card,
+  emptyState,
+  filterInput,
+  forbiddenState,
+  objectLink,
+  pageHeader,
+  segmented,
+  status,
+  text,
+} from "../components/basics.js";
 import { Table } from "../components/table.js";
 import { h } from "../core/dom.js";
 import { count, integer } from "../core/format.js";
@@ -13,15 +24,21 @@ import { trafficOf } from "../object/traffic.js";
 
 const FLOWS = 8;
 
-const portsOf = (service) => (service.spec.ports ?? []).map((each) => `${each.port}${each.nodePort ? `:${each.nodePort}` : ""}`);
+const portsOf = (service) =>
+  (service.spec.ports ?? []).map((each) => `${each.port}${each.nodePort ? `:${each.nodePort}` : ""}`);
 const addressOf = ({ spec, status }) =>
-  status?.loadBalancer?.ingress?.[0]?.ip ?? spec.externalName ?? (spec.clusterIP === "None" ? "Headless" : spec.clusterIP);
+  status?.loadBalancer?.ingress?.[0]?.ip ??
+  spec.externalName ??
+  (spec.clusterIP === "None" ? "Headless" : spec.clusterIP);
 const urlsOf = (ingress) => routesOf(ingress).map((each) => each.url);
-const serviceText = (service) => [service.spec.type, addressOf(service), ...portsOf(service), ...routesTo(service).map((each) => each.url)].join(" ");
+const serviceText = (service) =>
+  [service.spec.type, addressOf(service), ...portsOf(service), ...routesTo(service).map((each) => each.url)].join(" ");
 const services = memoized(["Service", "Ingress"], (query) =>
   matching(cluster.list("Service"), query, serviceText).toSorted((one, other) => isBuiltIn(one) - isBuiltIn(other)),
 );
-const ingresses = memoized(["Ingress"], (query) => matching(cluster.list("Ingress"), query, (each) => urlsOf(each).join(" ")));
+const ingresses = memoized(["Ingress"], (query) =>
+  matching(cluster.list("Ingress"), query, (each) => urlsOf(each).join(" ")),
+);
 const few = (values) => text(values.slice(0, 3).join(", ") + (values.length > 3 ? ", …" : ""));
 
 function endpointsCell(service) {
@@ -32,7 +49,12 @@ function endpointsCell(service) {
 
 const columns = (...own) => [
   { title: "Name", class: "wide", cell: (each) => objectLink(each), sort: (each) => each.metadata.name },
-  !route.params.namespace && { title: "Namespace", class: "optional muted", cell: (each) => each.metadata.namespace, sort: (each) => each.metadata.namespace },
+  !route.params.namespace && {
+    title: "Namespace",
+    class: "optional muted",
+    cell: (each) => each.metadata.namespace,
+    sort: (each) => each.metadata.namespace,
+  },
   { title: "Status", cell: (each) => status(healthOf(each)) },
   ...own,
   { title: "Age", class: "number extra muted", cell: (each) => age(each.metadata.creationTimestamp) },
@@ -48,14 +70,30 @@ const INGRESS_COLUMNS = [{ title: "Rules", class: "wide", cell: (each) => few(ur
 function empty() {
   if (cluster.isForbidden("Service")) return forbiddenState("Services");
   if (route.params.q) return emptyState({ title: "No Service matches the filter" });
-  return emptyState({ icon: "services", title: "No Services", detail: "A Service gives a group of pods one name and address." });
+  return emptyState({
+    icon: "services",
+    title: "No Services",
+    detail: "A Service gives a group of pods one name and address.",
+  });
 }
 
 function list() {
   const rows = ingresses(route.params.q);
   return [
-    card({ flush: true }, h(Table, { label: "Services", rows: services(route.params.q), columns: columns(...SERVICE_COLUMNS), empty: empty() })),
-    rows.length > 0 && card({ title: "Ingresses", flush: true }, h(Table, { label: "Ingresses", rows, columns: columns(...INGRESS_COLUMNS) })),
+    card(
+      { flush: true },
+      h(Table, {
+        label: "Services",
+        rows: services(route.params.q),
+        columns: columns(...SERVICE_COLUMNS),
+        empty: empty(),
+      }),
+    ),
+    rows.length > 0 &&
+      card(
+        { title: "Ingresses", flush: true },
+        h(Table, { label: "Ingresses", rows, columns: columns(...INGRESS_COLUMNS) }),
+      ),
   ];
 }
 
@@ -68,7 +106,8 @@ function flows() {
   };
   return [
     all.slice(0, FLOWS).map(flow),
-    all.length > FLOWS && h("p", { class: "muted" }, `Filter to see ${count(all.length - FLOWS, "more Service")}, or use the list.`),
+    all.length > FLOWS &&
+      h("p", { class: "muted" }, `Filter to see ${count(all.length - FLOWS, "more Service")}, or use the list.`),
   ];
 }
 
@@ -83,7 +122,15 @@ export default function Services() {
         "div",
         { class: "row between" },
         filterInput("Filter Services"),
-        segmented("View", [["requests", "Requests"], ["list", "List"]], view, (chosen) => setParams({ view: chosen })),
+        segmented(
+          "View",
+          [
+            ["requests", "Requests"],
+            ["list", "List"],
+          ],
+          view,
+          (chosen) => setParams({ view: chosen }),
+        ),
       ),
       h("div", { class: "stack", key: view }, view === "list" ? list() : flows()),
     );

@@ -19,7 +19,10 @@ const CLAIM = {
 };
 
 const classColumns = () => [
-  { ...NAME, cell: (each) => [NAME.cell(each), isDefaultClass(each) && [" ", h("span", { class: "chip" }, "Default")]] },
+  {
+    ...NAME,
+    cell: (each) => [NAME.cell(each), isDefaultClass(each) && [" ", h("span", { class: "chip" }, "Default")]],
+  },
   textColumn("Provisioner", (each) => each.provisioner, "optional muted"),
   { title: "Reclaim policy", cell: (each) => each.reclaimPolicy },
   AGE,
@@ -28,7 +31,9 @@ const classColumns = () => [
 // A volume has no namespace. Its claim has.
 const volumes = memoized(["PersistentVolume"], () => {
   const { namespace } = route.params;
-  return cluster.all("PersistentVolume").filter(({ spec }) => !namespace || !spec.claimRef || spec.claimRef.namespace === namespace);
+  return cluster
+    .all("PersistentVolume")
+    .filter(({ spec }) => !namespace || !spec.claimRef || spec.claimRef.namespace === namespace);
 });
 
 export default function Storage() {
@@ -36,10 +41,24 @@ export default function Storage() {
     what: "storage",
     empty: { icon: "storage", detail: "A claim asks for a volume, whose data outlives the pods that use it." },
     sections: [
-      sectionOf("PersistentVolumeClaim", "Claims", () => [NAME, namespaceColumn(), STATUS, { ...USED_BY, class: `optional ${USED_BY.class}` }, CLASS, SIZE, AGE]),
+      sectionOf("PersistentVolumeClaim", "Claims", () => [
+        NAME,
+        namespaceColumn(),
+        STATUS,
+        { ...USED_BY, class: `optional ${USED_BY.class}` },
+        CLASS,
+        SIZE,
+        AGE,
+      ]),
       { ...sectionOf("PersistentVolume", "Volumes", () => [NAME, STATUS, CLAIM, CLASS, SIZE, AGE]), objects: volumes },
       sectionOf("StorageClass", "Classes", classColumns),
     ],
   });
-  return () => h("div", { class: "stack" }, pageHeader("Storage", "Pods use claims, claims get volumes, and classes make volumes."), list());
+  return () =>
+    h(
+      "div",
+      { class: "stack" },
+      pageHeader("Storage", "Pods use claims, claims get volumes, and classes make volumes."),
+      list(),
+    );
 }

@@ -24,7 +24,11 @@ const autoscalerColumns = () => [
   NAME,
   namespaceColumn(),
   STATUS,
-  { title: "Scales", class: "optional wide list-links", cell: ({ metadata, spec: { scaleTargetRef: target } }) => linkTo(target.kind, target.name, metadata.namespace) },
+  {
+    title: "Scales",
+    class: "optional wide list-links",
+    cell: ({ metadata, spec: { scaleTargetRef: target } }) => linkTo(target.kind, target.name, metadata.namespace),
+  },
   textColumn("Range", ({ spec }) => `${spec.minReplicas ?? 1}–${spec.maxReplicas}`),
   numberColumn("Pods", ({ status }) => status?.currentReplicas ?? 0),
   AGE,
@@ -39,9 +43,20 @@ export default function Workloads() {
       action: () => h("a", { class: "button primary", href: href("/run") }, "Run an image"),
     },
     sections: [
-      { title: "Workloads", kinds: WORKLOAD_KINDS, objects: workloads, columns: () => [NAME, namespaceColumn(), STATUS, READY, KIND, IMAGE, AGE] },
+      {
+        title: "Workloads",
+        kinds: WORKLOAD_KINDS,
+        objects: workloads,
+        columns: () => [NAME, namespaceColumn(), STATUS, READY, KIND, IMAGE, AGE],
+      },
       sectionOf("HorizontalPodAutoscaler", "Autoscalers", autoscalerColumns),
     ],
   });
-  return () => h("div", { class: "stack" }, pageHeader("Workloads", "What keeps your pods running, and how far each rollout has come."), list());
+  return () =>
+    h(
+      "div",
+      { class: "stack" },
+      pageHeader("Workloads", "What keeps your pods running, and how far each rollout has come."),
+      list(),
+    );
 }

@@ -169,9 +169,16 @@ export class Counter {
       metadata.namespace === this.namespace &&
       metadata.labels?.[LABEL] &&
       Date.parse(this.#stored.metadata.creationTimestamp) - Date.parse(metadata.creationTimestamp) > 3 * LONGEST_RUN_MS;
-    for (const name of [this.name, ...cluster.all("ConfigMap").filter(isLeftOver).map((each) => each.metadata.name)]) {
+    for (const name of [
+      this.name,
+      ...cluster
+        .all("ConfigMap")
+        .filter(isLeftOver)
+        .map((each) => each.metadata.name),
+    ]) {
       await request(apiPath(CONFIG_MAPS, this.namespace, name), { method: "DELETE" }).catch((error) => {
-        if (error.code !== 404) this.error ??= new Error(`the ConfigMap ${name} could not be deleted: ${error.message}`);
+        if (error.code !== 404)
+          this.error ??= new Error(`the ConfigMap ${name} could not be deleted: ${error.message}`);
       });
     }
   }

@@ -37,7 +37,10 @@ export function Experiment(_, signal) {
     const writing = counter?.isRunning ? counter : null;
     writing?.goOnFor(AFTER_KILL_MS);
     while (writing?.isRunning && writing.acknowledged < WRITES_BEFORE && !signal.aborted) await sleep(20, signal);
-    const killed = killLeader(replicas, signal).then((failover) => ({ failover }), (error) => ({ error }));
+    const killed = killLeader(replicas, signal).then(
+      (failover) => ({ failover }),
+      (error) => ({ error }),
+    );
     outcome = await (writing ? writing.hurryUntil(killed) : killed);
     writing?.goOnFor(AFTER_KILL_MS);
     isKilling = false;
@@ -53,7 +56,11 @@ export function Experiment(_, signal) {
   }
 
   function killButton(isBlocked) {
-    const props = { "aria-disabled": isBlocked, "aria-describedby": "raft-progress", onclick: () => isBlocked || kill() };
+    const props = {
+      "aria-disabled": isBlocked,
+      "aria-describedby": "raft-progress",
+      onclick: () => isBlocked || kill(),
+    };
     return button("Kill the leader", { kind: "danger", icon: "bolt", ...props });
   }
 
@@ -95,7 +102,12 @@ async function killLeader(replicas, signal) {
 function story(failover) {
   if (!failover) return null;
   const { from, to, term, leaderlessMs } = failover.status;
-  return [text(from), " was killed. ", text(to), ` was elected for term ${term} and took writes after ${milliseconds(leaderlessMs)}. `];
+  return [
+    text(from),
+    " was killed. ",
+    text(to),
+    ` was elected for term ${term} and took writes after ${milliseconds(leaderlessMs)}. `,
+  ];
 }
 
 function invitation(mayKill, isKillable) {
@@ -106,7 +118,12 @@ function invitation(mayKill, isKillable) {
   return h(
     "div",
     { class: "raft-invitation" },
-    h("p", null, "This page counts upwards in a ConfigMap, reads the count back, and deletes it at the end. ", mayKill ? killing : why),
+    h(
+      "p",
+      null,
+      "This page counts upwards in a ConfigMap, reads the count back, and deletes it at the end. ",
+      mayKill ? killing : why,
+    ),
   );
 }
 
@@ -115,14 +132,25 @@ function figures(counter) {
   const isPaused = waited > NOTICEABLE_MS;
   const longest = Math.max(counter?.longestPause ?? 0, isPaused ? waited : 0);
   const figure = (label, value, note, level) =>
-    h("div", { class: level }, h("dt", null, label), h("dd", { class: "raft-figure" }, value), h("dd", { class: "small muted" }, note));
+    h(
+      "div",
+      { class: level },
+      h("dt", null, label),
+      h("dd", { class: "raft-figure" }, value),
+      h("dd", { class: "small muted" }, note),
+    );
   const isRead = Number.isFinite(counter?.readBack);
   const stage = counter?.isRunning ? (isPaused ? "a write is waiting" : "writing") : "finished";
   return h(
     "dl",
     { class: ["raft-figures", !counter && "raft-unused"] },
     figure("Acknowledged", counter ? integer(counter.acknowledged) : "–", counter ? stage : "writes"),
-    figure("Lost", isRead ? integer(counter.lost) : "–", isRead ? `${integer(counter.readBack)} read back` : "by reading back", counter?.lost ? "error" : null),
+    figure(
+      "Lost",
+      isRead ? integer(counter.lost) : "–",
+      isRead ? `${integer(counter.readBack)} read back` : "by reading back",
+      counter?.lost ? "error" : null,
+    ),
     figure("Longest pause", longest ? milliseconds(longest) : "–", "as this page saw it"),
   );
 }
@@ -134,11 +162,16 @@ function timeline(counter, { failovers, skew }) {
   const waiting = counter.waitingSince ? [{ at: counter.waitingSince, duration: now - counter.waitingSince }] : [];
   const writes = [...counter.writes, ...waiting].filter(({ at, duration }) => at + duration >= from);
   const top = writes.reduce((most, { duration }) => Math.max(most, duration), 50);
-  const bar = ({ at, duration }) => `M${at - from} 100v-${Math.max((duration / top) * 100, 2).toFixed(1)}h${Math.max(duration, 18).toFixed(0)}V100z`;
+  const bar = ({ at, duration }) =>
+    `M${at - from} 100v-${Math.max((duration / top) * 100, 2).toFixed(1)}h${Math.max(duration, 18).toFixed(0)}V100z`;
   const mark = ({ metadata, status }) => {
     const share = (Date.parse(status.time) - skew - from) / WINDOW_MS;
     if (share < 0 || from + share * WINDOW_MS > now) return null;
-    const props = { key: metadata.name, class: ["raft-mark", share > 0.6 && "raft-flipped"], style: { left: `${share * 100}%` } };
+    const props = {
+      key: metadata.name,
+      class: ["raft-mark", share > 0.6 && "raft-flipped"],
+      style: { left: `${share * 100}%` },
+    };
     return h("div", props, h("span", null, text(status.from), " → ", text(status.to)));
   };
   return h(
@@ -146,8 +179,16 @@ function timeline(counter, { failovers, skew }) {
     { class: "raft-timeline" },
     h(
       "div",
-      { class: "raft-bars", role: "img", "aria-label": `How long each write of the last ${WINDOW_MS / 1000} seconds took` },
-      h("svg", { viewBox: `0 0 ${WINDOW_MS} 100`, preserveAspectRatio: "none" }, h("path", { d: writes.map(bar).join("") })),
+      {
+        class: "raft-bars",
+        role: "img",
+        "aria-label": `How long each write of the last ${WINDOW_MS / 1000} seconds took`,
+      },
+      h(
+        "svg",
+        { viewBox: `0 0 ${WINDOW_MS} 100`, preserveAspectRatio: "none" },
+        h("path", { d: writes.map(bar).join("") }),
+      ),
       failovers.map(mark),
     ),
     h(

@@ -14,8 +14,19 @@ const CAUSES = new Map([
 
 function change({ status }) {
   return [
-    h("div", { class: "strong" }, text(status.from), h("span", { role: "img", "aria-label": "to" }, " → "), text(status.to)),
-    h("div", { class: "small muted" }, age(status.time, " ago"), CAUSES.has(status.cause) && `: ${CAUSES.get(status.cause)}`),
+    h(
+      "div",
+      { class: "strong" },
+      text(status.from),
+      h("span", { role: "img", "aria-label": "to" }, " → "),
+      text(status.to),
+    ),
+    h(
+      "div",
+      { class: "small muted" },
+      age(status.time, " ago"),
+      CAUSES.has(status.cause) && `: ${CAUSES.get(status.cause)}`,
+    ),
   ];
 }
 
@@ -32,6 +43,13 @@ export function failoversCard(failovers) {
     title: "No failovers",
     detail: "No replica has seen the leader change since it started.",
   });
-  const table = { label: "Failovers", rows: failovers, columns: COLUMNS, rowKey: (row) => row.metadata.name, pageSize: 6, empty };
+  const table = {
+    label: "Failovers",
+    rows: failovers,
+    columns: COLUMNS,
+    rowKey: (row) => row.metadata.name,
+    pageSize: 6,
+    empty,
+  };
   return card({ title: "Failovers", flush: true }, h("div", { class: "raft-failovers" }, h(Table, table)));
 }

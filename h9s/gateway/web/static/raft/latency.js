@@ -6,14 +6,20 @@ import { h } from "../core/dom.js";
 import { SPAN_SECONDS } from "./monitor.js";
 import { milliseconds, nameOf } from "./summary.js";
 
-const STATISTICS = [["meanMs", "Mean"], ["maxMs", "Slowest"]];
+const STATISTICS = [
+  ["meanMs", "Mean"],
+  ["maxMs", "Slowest"],
+];
 /** Even an idle cluster writes more often: its controllers renew their leases. */
 const GAP_MS = 5000;
 const SHORTEST_SPAN_MS = 30_000;
 /** Pairs of a label and its samples. Commits are one line, whoever led. */
 const SERIES = {
   diskLatency: ({ replicas, samples }) =>
-    replicas.slice(0, MAX_SERIES).map(nameOf).map((name) => [name, [...(samples.diskLatency.get(name) ?? [])]]),
+    replicas
+      .slice(0, MAX_SERIES)
+      .map(nameOf)
+      .map((name) => [name, [...(samples.diskLatency.get(name) ?? [])]]),
   commitLatency({ samples }) {
     const all = [...samples.commitLatency.values()].flatMap((byTime) => [...byTime]);
     return [["Leader", all.sort((one, other) => one[0] - other[0])]];
@@ -38,7 +44,11 @@ export function Latency() {
       h("p", { class: "small muted raft-about" }, about),
       isMeasured
         ? h(Chart, plot)
-        : emptyState({ icon: "events", title: "Not measured", detail: "The apiservers are too old for this: upgrade them." }),
+        : emptyState({
+            icon: "events",
+            title: "Not measured",
+            detail: "The apiservers are too old for this: upgrade them.",
+          }),
     );
   };
 }

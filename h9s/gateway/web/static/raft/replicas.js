@@ -21,7 +21,11 @@ export function replicasCard(state, isStale) {
       "div",
       { class: "raft-replicas" },
       diagram(replicas, leader),
-      h("ul", { "aria-label": "Replicas" }, replicas.map((each, index) => lane(each, leader, ends[index], newest))),
+      h(
+        "ul",
+        { "aria-label": "Replicas" },
+        replicas.map((each, index) => lane(each, leader, ends[index], newest)),
+      ),
     ),
   );
 }
@@ -76,11 +80,19 @@ function lane(replica, leader, end, newest) {
 function log(end, committed, newest, isKnown) {
   const indexes = Array.from({ length: Math.min(ENTRIES, newest) }, (_, back) => newest - back);
   const stateOf = (index) => (index > end ? "missing" : index > committed ? "stored" : "committed");
-  const label = isKnown ? `Its log lacks ${count(Math.max(newest - end, 0), "entry", "entries")}` : "Its log is unknown";
+  const label = isKnown
+    ? `Its log lacks ${count(Math.max(newest - end, 0), "entry", "entries")}`
+    : "Its log is unknown";
   return h(
     "div",
     { class: "raft-log", role: "img", "aria-label": label },
-    indexes.map((index) => h("span", { key: index, class: `raft-entry raft-${isKnown ? stateOf(index) : "unknown"}` }, index <= end && lastDigits(index))),
+    indexes.map((index) =>
+      h(
+        "span",
+        { key: index, class: `raft-entry raft-${isKnown ? stateOf(index) : "unknown"}` },
+        index <= end && lastDigits(index),
+      ),
+    ),
   );
 }
 
@@ -105,8 +117,16 @@ function diagram(replicas, leader) {
   return h(
     "svg",
     { class: "raft-diagram", viewBox: `0 ${top} ${WIDTH} ${height}`, "aria-hidden": true },
-    h("g", null, pairs.map((pair) => link(pair[1].replica === leader ? pair.toReversed() : pair, leader))),
-    h("g", null, places.map((place) => node(place, leader))),
+    h(
+      "g",
+      null,
+      pairs.map((pair) => link(pair[1].replica === leader ? pair.toReversed() : pair, leader)),
+    ),
+    h(
+      "g",
+      null,
+      places.map((place) => node(place, leader)),
+    ),
     places.length > 2 &&
       h(
         "g",

@@ -34,7 +34,8 @@ export function raftHealth(replicas, error) {
     const cause = `${missing}. Nothing can be written until ${majority} of ${voters} replicas are back. Pods keep running.`;
     return { level: "error", label: "No quorum", cause };
   }
-  if (!leader) return { level: "busy", label: "No leader", cause: "Writes wait until the replicas have elected a leader." };
+  if (!leader)
+    return { level: "busy", label: "No leader", cause: "Writes wait until the replicas have elected a leader." };
   const leads = `${nameOf(leader)} leads in term ${leader.status.term}`;
   if (silent.length) {
     const spare = answering > majority ? "" : ", but one more loss would stop them";
@@ -57,7 +58,11 @@ function unreadable(error) {
     return { level: "error", label: "No quorum", cause };
   }
   if (reason === "NoReplica") {
-    return { level: "error", label: "No replica", cause: "The gateway runs, but no apiserver answers it. Pods keep running." };
+    return {
+      level: "error",
+      label: "No replica",
+      cause: "The gateway runs, but no apiserver answers it. Pods keep running.",
+    };
   }
   return { level: "warning", label: "Unknown", cause: capitalized(error.message) };
 }

@@ -93,7 +93,11 @@ export function Apply(_, signal) {
           h(Editor, { text: typed, problems: submission.result?.problems, placeholder, onchange, onsubmit }),
         ),
         card(
-          { title: "Check", flush: true, aside: applied ? status({ level: "ok", label: "Applied" }) : verdict(submission) },
+          {
+            title: "Check",
+            flush: true,
+            aside: applied ? status({ level: "ok", label: "Applied" }) : verdict(submission),
+          },
           outcome(),
           h(
             "div",

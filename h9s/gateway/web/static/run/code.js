@@ -6,7 +6,8 @@ await useStyles(new URL("../styles/code.css", import.meta.url));
 
 const LONGEST_HIGHLIGHTED_LINE = 1000;
 const MOST_HIGHLIGHTED_LINES = 1500;
-const PARTS = /^(\s*(?:- +)*)(?:("(?:[^"\\]|\\.)*"|[^\s#"'{[].*?)(:)(?=\s|$))?(\s*(?:"(?:[^"\\]|\\.)*"|'[^']*')?.*?)((?<!\S)#.*)?$/s;
+const PARTS =
+  /^(\s*(?:- +)*)(?:("(?:[^"\\]|\\.)*"|[^\s#"'{[].*?)(:)(?=\s|$))?(\s*(?:"(?:[^"\\]|\\.)*"|'[^']*')?.*?)((?<!\S)#.*)?$/s;
 const BLOCK_START = /^( *(?:- +)*)(\S.*: +)?[|>][-+\d]{0,2}$/;
 
 /** The lines of a text: `{text, isLiteral}`, where a literal one belongs to a string of several lines. */

@@ -4,7 +4,11 @@ import { h, redraw } from "../core/dom.js";
 import { highlighted, linesOf } from "./code.js";
 
 const ID = "yaml-editor";
-const MARKS = new Map([["Error", "✕"], ["Conflict", "≠"], ["Warning", "!"]]);
+const MARKS = new Map([
+  ["Error", "✕"],
+  ["Conflict", "≠"],
+  ["Warning", "!"],
+]);
 
 export const levelOf = ({ severity }) => (severity === "Error" ? "error" : "warning");
 const lineHeightOf = (area) => parseFloat(getComputedStyle(area).lineHeight);
@@ -25,7 +29,12 @@ export function Editor({ hasFocus }, signal) {
   let view = { top: 0, left: 0, height: 800, lineHeight: 20 };
 
   function measure(area) {
-    view = { top: area.scrollTop, left: area.scrollLeft, height: area.clientHeight, lineHeight: lineHeightOf(area) || 20 };
+    view = {
+      top: area.scrollTop,
+      left: area.scrollLeft,
+      height: area.clientHeight,
+      lineHeight: lineHeightOf(area) || 20,
+    };
     redraw();
   }
 

@@ -20,7 +20,16 @@ import { Submission } from "./submission.js";
 import { fieldOf, givenVariables, nameOf, objectsOf } from "./workload.js";
 
 const PLAIN_INPUT = { type: "text", autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
-const blank = () => ({ image: "", name: "", namespace: "", replicas: "", port: "", memory: "", isExposed: false, variables: [] });
+const blank = () => ({
+  image: "",
+  name: "",
+  namespace: "",
+  replicas: "",
+  port: "",
+  memory: "",
+  isExposed: false,
+  variables: [],
+});
 const focus = (id) => document.getElementById(id)?.focus();
 
 function defaultNamespace() {
@@ -114,24 +123,41 @@ export function Form(_, signal) {
     const one = (name, label, props) => field(name, label, props, problems);
     const port = form.port.trim();
     const address = port ? ["Other pods reach it at ", text(`${values.name}.${values.namespace}:${port}`), "."] : "";
-    const toggle = { type: "checkbox", checked: form.isExposed, onchange: (event) => (form.isExposed = event.target.checked) };
+    const toggle = {
+      type: "checkbox",
+      checked: form.isExposed,
+      onchange: (event) => (form.isExposed = event.target.checked),
+    };
     return [
       one("image", "Image", { placeholder: "Such as nginx:1.27", "aria-required": true }),
       h(
         "div",
         { class: "run-pair" },
         one("name", "Name", { placeholder: defaults.name || "From the image" }),
-        one("namespace", "Namespace", { placeholder: defaults.namespace, list: "run-namespaces", hint: isNew && "It is new, and will be created." }),
+        one("namespace", "Namespace", {
+          placeholder: defaults.namespace,
+          list: "run-namespaces",
+          hint: isNew && "It is new, and will be created.",
+        }),
       ),
-      h("datalist", { id: "run-namespaces" }, cluster.all("Namespace").map(({ metadata }) => h("option", { value: metadata.name }))),
+      h(
+        "datalist",
+        { id: "run-namespaces" },
+        cluster.all("Namespace").map(({ metadata }) => h("option", { value: metadata.name })),
+      ),
       h(
         "div",
         { class: "run-pair" },
         one("replicas", "Replicas", { placeholder: "1", inputmode: "numeric", hint: "How many pods run." }),
         one("memory", "Memory", { placeholder: "No limit", hint: "For each pod: 256Mi, 2Gi." }),
       ),
-      one("port", "Port", { placeholder: "None", inputmode: "numeric", hint: address || "Where the image listens. It gets a Service." }),
-      port && h("label", { class: "run-option" }, h("input", toggle), "Reachable from outside, on a port of every node"),
+      one("port", "Port", {
+        placeholder: "None",
+        inputmode: "numeric",
+        hint: address || "Where the image listens. It gets a Service.",
+      }),
+      port &&
+        h("label", { class: "run-option" }, h("input", toggle), "Reachable from outside, on a port of every node"),
       variables(problems),
     ];
   }
@@ -140,7 +166,8 @@ export function Form(_, signal) {
     const state = created ?? evaluate();
     const { namespace } = state.values;
     const others = state.problems.get(undefined) ?? [];
-    const isRefused = !state.isNew && !submission.result && may("create", RESOURCES.get("Deployment"), { namespace }) === false;
+    const isRefused =
+      !state.isNew && !submission.result && may("create", RESOURCES.get("Deployment"), { namespace }) === false;
     const edit = () => {
       replaceText(state.yaml);
       setParams({ mode: "yaml" });
@@ -161,7 +188,12 @@ export function Form(_, signal) {
             others.slice(0, 3).map((each) => notice(levelOf(each), text(capitalized(each.message)))),
             failure(submission),
             h("p", { class: "muted small" }, "Nothing that exists is changed."),
-            button("Run", { type: "submit", kind: "primary", icon: "play", "aria-disabled": submission.isWriting || Boolean(created) }),
+            button("Run", {
+              type: "submit",
+              kind: "primary",
+              icon: "play",
+              "aria-disabled": submission.isWriting || Boolean(created),
+            }),
           ),
         ),
       ),
@@ -173,9 +205,19 @@ export function Form(_, signal) {
   };
 }
 
-const described = (id, problem) => ({ id, "aria-describedby": `${id}-note`, "aria-invalid": problem?.severity === "Error" });
+const described = (id, problem) => ({
+  id,
+  "aria-describedby": `${id}-note`,
+  "aria-invalid": problem?.severity === "Error",
+});
 
 function note(id, problem, hint) {
-  const content = problem ? [icon(levelOf(problem)), text(capitalized(problem.message))] : hint && h("span", null, hint);
-  return h("p", { id: `${id}-note`, class: ["run-note", problem && levelOf(problem)], "aria-live": problem ? "polite" : null }, content);
+  const content = problem
+    ? [icon(levelOf(problem)), text(capitalized(problem.message))]
+    : hint && h("span", null, hint);
+  return h(
+    "p",
+    { id: `${id}-note`, class: ["run-note", problem && levelOf(problem)], "aria-live": problem ? "polite" : null },
+    content,
+  );
 }

@@ -68,7 +68,13 @@ function problemRow(problem) {
       "div",
       null,
       h("p", null, text(capitalized(message))),
-      h("p", { class: "muted small" }, severity, line && [" on ", place], path && [" · ", h("code", null, fieldPath(path))]),
+      h(
+        "p",
+        { class: "muted small" },
+        severity,
+        line && [" on ", place],
+        path && [" · ", h("code", null, fieldPath(path))],
+      ),
     ),
   );
 }

@@ -4,7 +4,10 @@
 export function nameOf(image) {
   const repository = image.trim().split("@")[0].split("/").at(-1).split(":")[0];
   const words = repository.toLowerCase().replace(/[^a-z0-9]+/g, "-");
-  return words.replace(/^[^a-z]+/, "").slice(0, 63).replace(/-$/, "");
+  return words
+    .replace(/^[^a-z]+/, "")
+    .slice(0, 63)
+    .replace(/-$/, "");
 }
 
 const numberOf = (text) => (/^-?\d{1,15}$/.test(text) ? Number(text) : text);
@@ -20,9 +23,14 @@ export const givenVariables = (variables) => variables.filter(({ name, value }) 
 
 /** A Deployment; a Service if there is a port; and first the Namespace, if `isNamespaceNew`. */
 export function objectsOf(form, isNamespaceNew) {
-  const [image, name, namespace, replicas, port, memory] = ["image", "name", "namespace", "replicas", "port", "memory"].map(
-    (field) => form[field].trim(),
-  );
+  const [image, name, namespace, replicas, port, memory] = [
+    "image",
+    "name",
+    "namespace",
+    "replicas",
+    "port",
+    "memory",
+  ].map((field) => form[field].trim());
   const labels = { app: name };
   const metadata = { name, namespace, labels };
   const env = givenVariables(form.variables).map((each) => ({ name: each.name.trim(), value: each.value }));
@@ -35,7 +43,11 @@ export function objectsOf(form, isNamespaceNew) {
   };
   const template = { metadata: { labels }, spec: { containers: [container] } };
   const spec = { replicas: numberOf(replicas), selector: { matchLabels: labels }, template };
-  const service = { type: form.isExposed ? "NodePort" : undefined, selector: labels, ports: [{ port: numberOf(port) }] };
+  const service = {
+    type: form.isExposed ? "NodePort" : undefined,
+    selector: labels,
+    ports: [{ port: numberOf(port) }],
+  };
   return [
     isNamespaceNew && { apiVersion: "v1", kind: "Namespace", metadata: { name: namespace } },
     { apiVersion: "apps/v1", kind: "Deployment", metadata, spec },

@@ -76,7 +76,11 @@ function Search({ close }) {
           onkeydown,
         }),
       ),
-      h("ul", { id: "results", role: "listbox", "aria-label": "Results", hidden: !results.length }, results.map(option)),
+      h(
+        "ul",
+        { id: "results", role: "listbox", "aria-label": "Results", hidden: !results.length },
+        results.map(option),
+      ),
       !results.length && h("p", { class: "muted", role: "status" }, "Nothing matches."),
     );
 }

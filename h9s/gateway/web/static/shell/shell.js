@@ -2,7 +2,17 @@
 
 import { RESOURCES } from "../cluster/resources.js";
 import { cluster, connect, followRoute, memoized } from "../cluster/state.js";
-import { button, emptyState, errorState, iconButton, loadingState, notice, select, status, text } from "../components/basics.js";
+import {
+  button,
+  emptyState,
+  errorState,
+  iconButton,
+  loadingState,
+  notice,
+  select,
+  status,
+  text,
+} from "../components/basics.js";
 import { icon } from "../components/icons.js";
 import { overlays, toast } from "../components/overlays.js";
 import { request } from "../core/api.js";
@@ -16,7 +26,10 @@ import { signOut } from "./sign-in.js";
 import { currentTheme, toggleTheme } from "./theme.js";
 import { TimeBar } from "./time-bar.js";
 
-const SECTIONS = Map.groupBy([...PAGES].filter(([, page]) => page.section), ([, page]) => page.section);
+const SECTIONS = Map.groupBy(
+  [...PAGES].filter(([, page]) => page.section),
+  ([, page]) => page.section,
+);
 const PRELOAD_MS = 1500;
 
 // A user who may not list namespaces still sees objects in some.
@@ -85,7 +98,13 @@ export function Shell(_, signal) {
       h(
         "div",
         { class: "content" },
-        h("header", { class: "top" }, topBar(isMenuOpen, () => (isMenuOpen = !isMenuOpen)), h(TimeBar), offlineNotice()),
+        h(
+          "header",
+          { class: "top" },
+          topBar(isMenuOpen, () => (isMenuOpen = !isMenuOpen)),
+          h(TimeBar),
+          offlineNotice(),
+        ),
         h("main", { tabindex: -1, "aria-busy": !cluster.isLoaded || cluster.isLoadingPast }, content(page, key)),
       ),
       overlays(),
@@ -96,7 +115,9 @@ export function Shell(_, signal) {
 function content(page, key) {
   const problem = (state) => h("div", null, h("h1", { class: "visually-hidden" }, page?.title ?? "Not found"), state);
   if (!page) {
-    return problem(emptyState({ title: "There is no such page", action: h("a", { href: href("/") }, "Go to the overview") }));
+    return problem(
+      emptyState({ title: "There is no such page", action: h("a", { href: href("/") }, "Go to the overview") }),
+    );
   }
   if (cluster.pastError) {
     return problem(errorState(cluster.pastError, button("Back to now", { onclick: () => setParams({ at: null }) })));
@@ -112,10 +133,16 @@ function sidebar(name, closeMenu) {
     const props = { href: href(`/${path}`), "aria-current": isCurrent ? "page" : null, onclick: closeMenu };
     return h("li", null, h("a", props, icon(page.icon), page.title));
   };
-  const leave = () => signOut().catch((error) => toast(`You are still signed in. ${capitalized(error.message)}`, "error"));
+  const leave = () =>
+    signOut().catch((error) => toast(`You are still signed in. ${capitalized(error.message)}`, "error"));
   return h(
     "nav",
-    { class: "sidebar", id: "navigation", "aria-label": "Pages", onkeydown: (event) => event.key === "Escape" && closeMenu() },
+    {
+      class: "sidebar",
+      id: "navigation",
+      "aria-label": "Pages",
+      onkeydown: (event) => event.key === "Escape" && closeMenu(),
+    },
     h(
       "div",
       { class: "brand" },
@@ -123,7 +150,10 @@ function sidebar(name, closeMenu) {
       h("span", null, "h9s"),
       iconButton("close", "Close the menu", { onclick: closeMenu }),
     ),
-    [...SECTIONS].map(([title, pages]) => [h("p", { class: "section" }, title), h("ul", { "aria-label": title }, pages.map(link))]),
+    [...SECTIONS].map(([title, pages]) => [
+      h("p", { class: "section" }, title),
+      h("ul", { "aria-label": title }, pages.map(link)),
+    ]),
     h(
       "div",
       { class: "account" },
@@ -165,7 +195,8 @@ function topBar(isMenuOpen, toggleMenu) {
 }
 
 function connection() {
-  if (cluster.error) return { level: "error", label: cluster.error.status.reason === "NoLeader" ? "No leader" : "Offline" };
+  if (cluster.error)
+    return { level: "error", label: cluster.error.status.reason === "NoLeader" ? "No leader" : "Offline" };
   if (cluster.isPast) return { level: "idle", label: "Past" };
   return cluster.isLoaded ? { level: "ok", label: "Live" } : { level: "busy", label: "Connecting" };
 }
@@ -173,5 +204,9 @@ function connection() {
 function offlineNotice() {
   if (!cluster.error || !cluster.isLoaded) return null;
   const reason = capitalized(cluster.error.message).replace(/\.?$/, ". ");
-  return notice("warning", text(reason), `You see revision ${integer(cluster.revision)}. The page catches up by itself.`);
+  return notice(
+    "warning",
+    text(reason),
+    `You see revision ${integer(cluster.revision)}. The page catches up by itself.`,
+  );
 }

@@ -57,7 +57,12 @@ export function SignIn({ code }) {
               problem && notice("warning", text(capitalized(problem))),
               h("p", { class: "muted" }, "This command prints a link that signs you in once, with your own rights:"),
               h("pre", { class: "code" }, "howbectl web"),
-              h("label", { class: "field" }, "Or paste a token", h("input", { ...input, oninput: (event) => (token = event.target.value) })),
+              h(
+                "label",
+                { class: "field" },
+                "Or paste a token",
+                h("input", { ...input, oninput: (event) => (token = event.target.value) }),
+              ),
               button("Sign in", { type: "submit", kind: "primary" }),
             ),
       ),

@@ -20,10 +20,13 @@ function obstacle(object) {
   const { finalizers = [] } = object.metadata;
   const owned = finalizers.includes("foregroundDeletion") ? cluster.ownedBy(object) : [];
   if (owned.length) return `it waits for ${named(owned)} to go`;
-  if (finalizers.length) return `it waits for the ${finalizers.length > 1 ? "finalizers" : "finalizer"} ${listed(finalizers)}`;
+  if (finalizers.length)
+    return `it waits for the ${finalizers.length > 1 ? "finalizers" : "finalizer"} ${listed(finalizers)}`;
   if (kind !== "Pod") return "";
   const node = cluster.get("Node", "", object.spec.nodeName);
-  return node && !conditionIs(node, "Ready") ? `its node ${node.metadata.name} does not answer` : "its containers have not stopped yet";
+  return node && !conditionIs(node, "Ready")
+    ? `its node ${node.metadata.name} does not answer`
+    : "its containers have not stopped yet";
 }
 
 export function deletionHealth(object) {
@@ -31,5 +34,9 @@ export function deletionHealth(object) {
   const seconds = secondsSince(object.metadata.deletionTimestamp);
   if (seconds < PATIENCE_SECONDS) return verdict("busy", "Terminating", object.kind === "Pod" ? "" : obstacle(object));
   const why = obstacle(object);
-  return verdict("warning", "Terminating", `its deletion has been due for ${duration(seconds)}${why ? `, but ${why}` : ""}`);
+  return verdict(
+    "warning",
+    "Terminating",
+    `its deletion has been due for ${duration(seconds)}${why ? `, but ${why}` : ""}`,
+  );
 }

@@ -10,12 +10,15 @@ export const newestFirst = (objects) =>
   objects.toSorted((a, b) => Date.parse(b.metadata.creationTimestamp) - Date.parse(a.metadata.creationTimestamp));
 
 function lastFailure(job) {
-  const [pod] = newestFirst(podsOf(job).filter((each) => each.status?.phase === "Failed" && !each.metadata.deletionTimestamp));
+  const [pod] = newestFirst(
+    podsOf(job).filter((each) => each.status?.phase === "Failed" && !each.metadata.deletionTimestamp),
+  );
   return pod ? `: ${podHealth(pod).clause}` : "";
 }
 
 function failureClause(job, { reason, message }) {
-  if (reason === "DeadlineExceeded") return `it did not finish within its deadline of ${duration(job.spec.activeDeadlineSeconds)}`;
+  if (reason === "DeadlineExceeded")
+    return `it did not finish within its deadline of ${duration(job.spec.activeDeadlineSeconds)}`;
   if (reason !== "BackoffLimitExceeded") return message ?? reason;
   const isInPlace = job.spec.template.spec.restartPolicy === "OnFailure";
   return `it gave up after ${isInPlace ? "too many restarts" : count(job.status.failed ?? 1, "failed attempt")}${lastFailure(job)}`;
@@ -33,7 +36,8 @@ export function jobHealth(job) {
   const refusal = !active.length && refusalOf(job, pods);
   if (refusal) return verdict("error", "Blocked", `its pods cannot be created: ${refusal}`);
   const failed = job.status?.failed;
-  if (failed) return verdict("warning", "Retrying", `${count(failed, "attempt has", "attempts have")} failed${lastFailure(job)}`);
+  if (failed)
+    return verdict("warning", "Retrying", `${count(failed, "attempt has", "attempts have")} failed${lastFailure(job)}`);
   return verdict("busy", job.status?.active ? "Running" : "Starting");
 }
 

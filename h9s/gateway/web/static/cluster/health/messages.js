@@ -3,7 +3,9 @@
 import { count } from "../../core/format.js";
 import { listed } from "./verdict.js";
 
-const KINDS = new Map(["ConfigMap", "Secret", "PersistentVolumeClaim", "PersistentVolume"].map((kind) => [kind.toLowerCase(), kind]));
+const KINDS = new Map(
+  ["ConfigMap", "Secret", "PersistentVolumeClaim", "PersistentVolume"].map((kind) => [kind.toLowerCase(), kind]),
+);
 
 // What the scheduler says about nodes, and the same for one node and for several.
 const REJECTIONS = [
@@ -33,7 +35,10 @@ export function schedulingClause(message = "") {
 
 /** "volume 'a': configmap 'b' not found" becomes "the ConfigMap b does not exist". Other messages stay. */
 export function missingClause(message = "") {
-  const match = /\b(configmap|secret|persistentvolume(?:claim)?) ['"]([^'"]+)['"] (not found|has no key .*|is not bound.*)/i.exec(message);
+  const match =
+    /\b(configmap|secret|persistentvolume(?:claim)?) ['"]([^'"]+)['"] (not found|has no key .*|is not bound.*)/i.exec(
+      message,
+    );
   if (!match) return message;
   return `the ${KINDS.get(match[1].toLowerCase())} “${match[2]}” ${match[3].replace("not found", "does not exist")}`;
 }
@@ -42,12 +47,14 @@ export function missingClause(message = "") {
 export function pullClause(image, { reason, message = "" }) {
   if (reason === "InvalidImageName") return `“${image}” is not a valid image name`;
   if (reason === "ErrImageNeverPull") return `the image ${image} is not on the node, and its pull policy is Never`;
-  if (message.includes("process runtime has no images")) return `the process runtime has no program for the image ${image}`;
+  if (message.includes("process runtime has no images"))
+    return `the process runtime has no program for the image ${image}`;
   if (/no such host|dial tcp|did not answer|sent nothing|connection refused|timeout/i.test(message)) {
     return `the registry of the image ${image} cannot be reached`;
   }
   if (/manifest unknown|not found/i.test(message)) return `the image ${image} does not exist in its registry`;
-  if (/denied|unauthorized|forbidden/i.test(message)) return `the image ${image} does not exist, or its registry wants a login`;
+  if (/denied|unauthorized|forbidden/i.test(message))
+    return `the image ${image} does not exist, or its registry wants a login`;
   return message.replace(/^back-off after \d+ attempts: /, "") || `the image ${image} cannot be pulled`;
 }
 

@@ -7,12 +7,15 @@ import { hasEnded, podHealth, troubleOf } from "./pods.js";
 import { isUnwell, verdict } from "./verdict.js";
 
 function withoutPods({ metadata, spec: { selector } }) {
-  const wouldMatch = (each) => each.metadata.namespace === metadata.namespace && hasLabels(each.spec?.template, selector);
+  const wouldMatch = (each) =>
+    each.metadata.namespace === metadata.namespace && hasLabels(each.spec?.template, selector);
   const workload = WORKLOAD_KINDS.map((kind) => cluster.all(kind).find(wouldMatch)).find(Boolean);
   const name = workload && `${workload.kind} “${workload.metadata.name}”`;
   if (workload?.spec.replicas === 0) return verdict("idle", "No endpoints", `the ${name} is scaled to zero`);
   const labels = Object.entries(selector).map(([key, value]) => `${key}=${value}`);
-  const clause = name ? `the ${name} has no pods` : `no pod has the ${labels.length > 1 ? "labels" : "label"} ${labels.join(", ")}`;
+  const clause = name
+    ? `the ${name} has no pods`
+    : `no pod has the ${labels.length > 1 ? "labels" : "label"} ${labels.join(", ")}`;
   return verdict("warning", "No endpoints", `nothing answers, because ${clause}`);
 }
 
@@ -21,18 +24,30 @@ export function serviceHealth(service) {
   if (type === "ExternalName") return verdict("ok", "External");
   if (isClusterDns(service)) return verdict("ok", "Built in");
   if (cluster.isForbidden("EndpointSlice")) return verdict("idle", "Unknown", "you may not see its endpoints");
-  const slices = cluster.slicesOf(service).filter((slice) => slice.endpoints?.some((each) => each.conditions?.ready !== false));
+  const slices = cluster
+    .slicesOf(service)
+    .filter((slice) => slice.endpoints?.some((each) => each.conditions?.ready !== false));
   if (slices.length) {
-    const isServed = (port) => slices.some((slice) => slice.ports?.some((each) => (each.name ?? "") === (port.name ?? "")));
+    const isServed = (port) =>
+      slices.some((slice) => slice.ports?.some((each) => (each.name ?? "") === (port.name ?? "")));
     const lost = ports.find((port) => typeof port.targetPort === "string" && !isServed(port));
-    return lost ? verdict("warning", "Port missing", `its pods have no port named “${lost.targetPort}”`) : verdict("ok", "Ready");
+    return lost
+      ? verdict("warning", "Port missing", `its pods have no port named “${lost.targetPort}”`)
+      : verdict("ok", "Ready");
   }
-  if (!Object.keys(selector).length) return verdict("idle", "No endpoints", "it has no selector, and no ready endpoint was added");
-  const pods = podsSelectedBy(service.metadata.namespace, selector).filter((pod) => !hasEnded(pod) && !pod.metadata.deletionTimestamp);
+  if (!Object.keys(selector).length)
+    return verdict("idle", "No endpoints", "it has no selector, and no ready endpoint was added");
+  const pods = podsSelectedBy(service.metadata.namespace, selector).filter(
+    (pod) => !hasEnded(pod) && !pod.metadata.deletionTimestamp,
+  );
   if (!pods.length) return withoutPods(service);
   const trouble = troubleOf(pods);
   if (trouble) return verdict(trouble.level, "No endpoints", `nothing answers, because ${trouble.clause}`);
-  return verdict("busy", "Starting", pods.some((pod) => podHealth(pod).level === "ok") ? "" : "none of its pods is ready yet");
+  return verdict(
+    "busy",
+    "Starting",
+    pods.some((pod) => podHealth(pod).level === "ok") ? "" : "none of its pods is ready yet",
+  );
 }
 
 function backendHealth(namespace, { service: wanted }) {

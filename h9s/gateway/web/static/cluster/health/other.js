@@ -30,13 +30,17 @@ export function nodeHealth(node) {
 export function claimHealth(claim) {
   const { phase } = claim.status ?? {};
   if (phase === "Bound") return verdict("ok", "Bound");
-  if (phase === "Lost") return verdict("error", "Lost", `its volume “${claim.spec.volumeName}” is gone or belongs to another claim`);
+  if (phase === "Lost")
+    return verdict("error", "Lost", `its volume “${claim.spec.volumeName}” is gone or belongs to another claim`);
   const name = claim.spec.storageClassName;
   const storageClass = name && cluster.get("StorageClass", "", name);
   const event = latestEvent(claim);
-  const isClassMissing = name && !storageClass && (!cluster.isForbidden("StorageClass") || /^storageclass.*not found/.test(event?.message));
+  const isClassMissing =
+    name && !storageClass && (!cluster.isForbidden("StorageClass") || /^storageclass.*not found/.test(event?.message));
   if (isClassMissing) return verdict("error", "Pending", `the StorageClass “${name}” does not exist`);
-  const waitsForPod = event ? event.reason === "WaitForFirstConsumer" : storageClass?.volumeBindingMode === "WaitForFirstConsumer";
+  const waitsForPod = event
+    ? event.reason === "WaitForFirstConsumer"
+    : storageClass?.volumeBindingMode === "WaitForFirstConsumer";
   if (waitsForPod) return verdict("idle", "Waiting", "it gets its volume when a pod that uses it is scheduled");
   if (!event) return verdict("busy", "Pending");
   const isLate = secondsSince(claim.metadata.creationTimestamp) > 30;
@@ -52,13 +56,16 @@ export function volumeHealth({ status: { phase = "Pending", message } = {} }) {
 export function autoscalerHealth(autoscaler) {
   const { scaleTargetRef: target, maxReplicas } = autoscaler.spec;
   const unable = conditionIs(autoscaler, "AbleToScale", "False");
-  if (unable?.message?.endsWith("not found")) return verdict("error", "No target", `the ${target.kind} “${target.name}” does not exist`);
+  if (unable?.message?.endsWith("not found"))
+    return verdict("error", "No target", `the ${target.kind} “${target.name}” does not exist`);
   if (unable) return verdict("error", "Cannot scale", unable.message);
   const active = condition(autoscaler, "ScalingActive");
   if (!active) return verdict("busy", "Starting");
-  if (active.reason === "ScalingDisabled") return verdict("idle", "Off", `the ${target.kind} “${target.name}” is scaled to zero`);
+  if (active.reason === "ScalingDisabled")
+    return verdict("idle", "Off", `the ${target.kind} “${target.name}” is scaled to zero`);
   if (active.status === "False") {
-    const isEarly = secondsSince(active.lastTransitionTime) < METRICS_SECONDS && !/missing request/.test(active.message);
+    const isEarly =
+      secondsSince(active.lastTransitionTime) < METRICS_SECONDS && !/missing request/.test(active.message);
     return verdict(isEarly ? "busy" : "warning", "No metrics", `it cannot measure the load: ${active.message}`);
   }
   if (conditionIs(autoscaler, "ScalingLimited")?.reason === "TooManyReplicas") {
@@ -76,11 +83,16 @@ export function budgetHealth({ status: { currentHealthy = 0, desiredHealthy = 0,
 
 export function quotaHealth({ status: { hard = {}, used = {} } = {} }) {
   const isFull = ([name, limit]) => parseQuantity(limit) > 0 && parseQuantity(used[name]) >= parseQuantity(limit);
-  const full = Object.entries(hard).filter(isFull).map(([name, limit]) => `${name} (${limit})`);
-  return full.length ? verdict("warning", "Used up", `its limit is reached for ${listed(full)}`) : verdict("ok", "Within limits");
+  const full = Object.entries(hard)
+    .filter(isFull)
+    .map(([name, limit]) => `${name} (${limit})`);
+  return full.length
+    ? verdict("warning", "Used up", `its limit is reached for ${listed(full)}`)
+    : verdict("ok", "Within limits");
 }
 
-export const eventHealth = (event) => (event.type === "Warning" ? verdict("warning", "Warning") : verdict("idle", "Normal"));
+export const eventHealth = (event) =>
+  event.type === "Warning" ? verdict("warning", "Warning") : verdict("idle", "Normal");
 
 /** By the conventions that most custom resources follow. */
 export function conditionHealth(object) {
@@ -88,5 +100,7 @@ export function conditionHealth(object) {
   if (!found) return STATELESS;
   if (found.status === "True") return verdict("ok", found.type);
   const clause = [found.message, found.reason].find((each) => each && typeof each === "string");
-  return found.status === "False" ? verdict("warning", `Not ${found.type.toLowerCase()}`, clause) : verdict("busy", "Unknown", clause);
+  return found.status === "False"
+    ? verdict("warning", `Not ${found.type.toLowerCase()}`, clause)
+    : verdict("busy", "Unknown", clause);
 }

@@ -3,7 +3,17 @@
 import { count, integer } from "../../core/format.js";
 import { deletionHealth } from "./deletion.js";
 import { missingClause, probeClause, pullClause, schedulingClause } from "./messages.js";
-import { RANKS, condition, conditionIs, eventTime, isUnwell, latestEvent, listed, secondsSince, verdict } from "./verdict.js";
+import {
+  RANKS,
+  condition,
+  conditionIs,
+  eventTime,
+  isUnwell,
+  latestEvent,
+  listed,
+  secondsSince,
+  verdict,
+} from "./verdict.js";
 
 const RUNNING = verdict("ok", "Running");
 const STARTING = verdict("busy", "Starting");
@@ -58,7 +68,10 @@ export function containersOf(pod) {
       return { spec, status, isInit, isSidecar, title: `${isInit ? "init " : ""}container ${spec.name}` };
     });
   const { spec = {}, status = {} } = pod;
-  return [...join(spec.initContainers, status.initContainerStatuses, true), ...join(spec.containers, status.containerStatuses)];
+  return [
+    ...join(spec.initContainers, status.initContainerStatuses, true),
+    ...join(spec.containers, status.containerStatuses),
+  ];
 }
 
 function judge(pod) {
@@ -67,12 +80,16 @@ function judge(pod) {
   if (pod.status?.phase === "Failed") return failure(pod);
   if (!pod.spec?.nodeName && pod.status?.phase !== "Running") return unscheduled(pod);
   const ready = condition(pod, "Ready");
-  if (ready?.reason === "NodeNotReady") return verdict("error", "Node lost", `the node ${pod.spec.nodeName} is not ready`);
-  if (ready?.reason === "NodeShutdown") return verdict("warning", "Node lost", `the node ${pod.spec.nodeName} shuts down`);
+  if (ready?.reason === "NodeNotReady")
+    return verdict("error", "Node lost", `the node ${pod.spec.nodeName} is not ready`);
+  if (ready?.reason === "NodeShutdown")
+    return verdict("warning", "Node lost", `the node ${pod.spec.nodeName} shuts down`);
   const containers = containersOf(pod);
   const obstacle = containers.map((each) => containerObstacle(pod, each)).find(Boolean);
   if (obstacle) return obstacle;
-  const restarted = containers.find(({ status }) => status.restartCount > 1 && status.state?.running && status.lastState?.terminated);
+  const restarted = containers.find(
+    ({ status }) => status.restartCount > 1 && status.state?.running && status.lastState?.terminated,
+  );
   const current = () => (ready?.status === "True" ? RUNNING : unready(pod, containers));
   if (restarted) return () => (runsFor(restarted) < STABLE_SECONDS ? crash(pod, restarted, "warning") : current());
   return ready?.status !== "True" && containers.some(({ status }) => status.state?.running) ? current : current();
@@ -82,10 +99,12 @@ const runsFor = ({ status }) => secondsSince(status.state.running.startedAt);
 
 function unscheduled(pod) {
   const gates = pod.spec?.schedulingGates?.map((each) => each.name) ?? [];
-  if (gates.length) return verdict("idle", "Gated", `it is not scheduled until ${listed(gates)} is taken from its gates`);
+  if (gates.length)
+    return verdict("idle", "Gated", `it is not scheduled until ${listed(gates)} is taken from its gates`);
   const refusal = conditionIs(pod, "PodScheduled", "False");
   if (!refusal?.message) return verdict("busy", "Pending");
-  if (pod.status.nominatedNodeName) return verdict("busy", "Pending", `other pods make room on ${pod.status.nominatedNodeName}`);
+  if (pod.status.nominatedNodeName)
+    return verdict("busy", "Pending", `other pods make room on ${pod.status.nominatedNodeName}`);
   const detail = schedulingClause(refusal.message);
   return { ...verdict("error", "Unschedulable", `no node can take it: ${detail}`), detail };
 }
@@ -93,7 +112,8 @@ function unscheduled(pod) {
 function failure(pod) {
   const { reason, message } = pod.status;
   const container = containersOf(pod).find(({ status }) => status.state?.terminated?.exitCode);
-  if (message || !container) return verdict("error", "Failed", message ?? reason ?? "it ended before its work was done");
+  if (message || !container)
+    return verdict("error", "Failed", message ?? reason ?? "it ended before its work was done");
   return verdict("error", "Failed", `${container.title} ${ending(container, container.status.state.terminated, true)}`);
 }
 
@@ -105,7 +125,9 @@ function ending({ spec }, { reason, exitCode = 0, message }, isPast) {
   }
   if (reason === "ContainerCannotRun" || reason === "StartError") return `cannot be run (${commandClause(message)})`;
   if (!exitCode) return "ends with code 0, but is expected to keep running";
-  const hint = { 126: " (its command cannot be run)", 127: " (a command was not found)", 137: " (it was killed)" }[exitCode];
+  const hint = { 126: " (its command cannot be run)", 127: " (a command was not found)", 137: " (it was killed)" }[
+    exitCode
+  ];
   return `${isPast ? "exited" : "exits"} with code ${exitCode}${hint ?? ""}`;
 }
 
@@ -123,7 +145,8 @@ function containerObstacle(pod, container) {
   if (PULL_REASONS.has(waiting?.reason)) return verdict("error", "No image", pullClause(spec.image, waiting));
   if (!waiting?.message) return null;
   const missing = missingClause(waiting.message);
-  if (missing !== waiting.message) return verdict(/not bound/.test(missing) ? "warning" : "error", "Cannot start", missing);
+  if (missing !== waiting.message)
+    return verdict(/not bound/.test(missing) ? "warning" : "error", "Cannot start", missing);
   const detail = commandClause(waiting.message);
   return { ...verdict("error", "Cannot start", `${title} cannot start: ${detail}`), detail };
 }
@@ -131,16 +154,22 @@ function containerObstacle(pod, container) {
 function crash(pod, container, level) {
   const end = container.status.state.terminated ?? container.status.lastState?.terminated ?? {};
   const hasChecks = container.spec.livenessProbe || container.spec.startupProbe || container.spec.lifecycle?.postStart;
-  const isOwnStop = (event) => event.reason === "Killing" && event.message?.startsWith(`Stopping container ${container.spec.name}:`);
+  const isOwnStop = (event) =>
+    event.reason === "Killing" && event.message?.startsWith(`Stopping container ${container.spec.name}:`);
   const stop = hasChecks && latestEvent(pod, (event) => isOwnStop(event) && eventTime(event) >= end.startedAt);
   const [, check] = /: its (.*) failed$/.exec(stop?.message ?? "") ?? [];
-  const how = check ? `is restarted because its ${check} fails${probeDetail(pod, check.split(" ")[0])}` : ending(container, end);
+  const how = check
+    ? `is restarted because its ${check} fails${probeDetail(pod, check.split(" ")[0])}`
+    : ending(container, end);
   const label = end.reason === "OOMKilled" ? "Out of memory" : "Crashing";
   return verdict(level, level === "error" ? label : "Restarting", `${container.title} ${how}`);
 }
 
 function probeDetail(pod, kind) {
-  const event = latestEvent(pod, ({ reason, message }) => reason === "Unhealthy" && message?.toLowerCase().startsWith(kind));
+  const event = latestEvent(
+    pod,
+    ({ reason, message }) => reason === "Unhealthy" && message?.toLowerCase().startsWith(kind),
+  );
   const detail = event && probeClause(event.message);
   return detail ? ` (${detail})` : "";
 }
@@ -158,6 +187,7 @@ function unready(pod, containers) {
   const { spec, status, title } = container;
   if (container.isInit) return verdict("busy", "Initializing", `${title} has to finish first`);
   if (!spec.readinessProbe || status.started === false) return STARTING;
-  if (runsFor(container) < patience(spec.readinessProbe)) return verdict("busy", "Starting", `${title} is not ready yet`);
+  if (runsFor(container) < patience(spec.readinessProbe))
+    return verdict("busy", "Starting", `${title} is not ready yet`);
   return verdict("warning", "Not ready", `the readiness probe of ${title} fails${probeDetail(pod, "readiness")}`);
 }

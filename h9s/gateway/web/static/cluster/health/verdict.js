@@ -56,7 +56,10 @@ function orderOf(event) {
 /** Events, the latest first. */
 export function latestFirst(events) {
   const byTime = (one, other) => other.time - one.time || (one.suffix < other.suffix ? 1 : -1);
-  return events.map(orderOf).sort(byTime).map((each) => each.event);
+  return events
+    .map(orderOf)
+    .sort(byTime)
+    .map((each) => each.event);
 }
 
 /** The latest event of this very object that passes `test`. */

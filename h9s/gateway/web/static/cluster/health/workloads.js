@@ -28,7 +28,8 @@ function missingPods(workload, pods, wanted) {
   const failure = conditionIs(workload, "ReplicaFailure");
   const refusal = failure ? refusalClause(failure.message) : pods.length < wanted && refusalOf(workload, pods);
   if (!refusal) return null;
-  const subject = pods.length && pods.length < wanted ? `${integer(wanted - pods.length)} of ${count(wanted, "pod")}` : "its pods";
+  const subject =
+    pods.length && pods.length < wanted ? `${integer(wanted - pods.length)} of ${count(wanted, "pod")}` : "its pods";
   return verdict("error", "Blocked", `${subject} cannot be created: ${refusal}`);
 }
 
@@ -43,7 +44,8 @@ export function workloadHealth(workload) {
   const { wanted, ready, updated, old } = rollout;
   const pods = podsOf(workload).filter((pod) => !pod.metadata.deletionTimestamp && !hasEnded(pod));
   const trouble = troubleOf(pods) ?? missingPods(workload, pods, wanted);
-  if (trouble) return verdict(ready ? "warning" : trouble.level, ready && old ? "Rollout stuck" : trouble.label, trouble.clause);
+  if (trouble)
+    return verdict(ready ? "warning" : trouble.level, ready && old ? "Rollout stuck" : trouble.label, trouble.clause);
   const progress = `${integer(updated)} of ${count(wanted, "pod")} ${updated === 1 ? "has" : "have"} the new version`;
   if (conditionIs(workload, "Progressing", "False")) {
     return verdict("warning", "Rollout stuck", `the rollout has made no progress within its deadline: ${progress}`);
@@ -53,8 +55,15 @@ export function workloadHealth(workload) {
     return verdict("busy", workload.metadata.generation > 1 ? "Updating" : "Starting");
   }
   if (old && !isHeld(workload, rollout)) return verdict("busy", "Rolling out", progress);
-  if (ready < wanted) return verdict("busy", "Starting", `${integer(ready)} of ${count(wanted, "pod")} ${ready === 1 ? "is" : "are"} ready`);
+  if (ready < wanted)
+    return verdict(
+      "busy",
+      "Starting",
+      `${integer(ready)} of ${count(wanted, "pod")} ${ready === 1 ? "is" : "are"} ready`,
+    );
   if (ready > wanted) return verdict("busy", "Scaling down");
   if (wanted) return verdict("ok", "Ready");
-  return workload.kind === "DaemonSet" ? verdict("idle", "No nodes", "no node matches it") : verdict("idle", "Scaled to zero");
+  return workload.kind === "DaemonSet"
+    ? verdict("idle", "No nodes", "no node matches it")
+    : verdict("idle", "Scaled to zero");
 }

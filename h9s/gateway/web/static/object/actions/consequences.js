@@ -18,7 +18,9 @@ const OWNED = new Map([
   ["StatefulSet", ["Pod", CLAIM]],
   ...["ReplicaSet", "ReplicationController", "DaemonSet", "Job", "Node"].map((kind) => [kind, ["Pod"]]),
 ]);
-const CONTENT = [...RESOURCES.values()].filter((each) => each.namespaced && each.kind !== "Event").map((each) => each.kind);
+const CONTENT = [...RESOURCES.values()]
+  .filter((each) => each.namespaced && each.kind !== "Event")
+  .map((each) => each.kind);
 
 const inNamespace = (kind, namespace) => cluster.all(kind).filter((each) => each.metadata.namespace === namespace);
 const claimNames = (pod) => (pod.spec.volumes ?? []).map((each) => each.persistentVolumeClaim?.claimName);
@@ -49,10 +51,13 @@ export function consequencesOf(object) {
 
 function deletedWith(object, kind) {
   if (kind === "Namespace") return contentOf(object.metadata.name).flatMap(([, objects]) => objects);
-  const found = new Map([object, ...(kind === "Node" ? cluster.podsOn(object.metadata.name) : [])].map((each) => [each.metadata.uid, each]));
+  const found = new Map(
+    [object, ...(kind === "Node" ? cluster.podsOn(object.metadata.name) : [])].map((each) => [each.metadata.uid, each]),
+  );
   // An object goes with its last owner. A Map visits what is added while it is read.
   const goes = (owner, { metadata }) =>
-    found.has(owner.uid) || (resourceOf(owner) && !cluster.isForbidden(owner.kind) && !resolve(referenceTo(owner, metadata.namespace)));
+    found.has(owner.uid) ||
+    (resourceOf(owner) && !cluster.isForbidden(owner.kind) && !resolve(referenceTo(owner, metadata.namespace)));
   for (const owner of found.values()) {
     for (const each of cluster.ownedBy(owner)) {
       if (each.metadata.ownerReferences.every((other) => goes(other, each))) found.set(each.metadata.uid, each);
@@ -76,7 +81,8 @@ function related(object, kind, all) {
   if (!namespace || !kind) return [];
   const mounted = new Set(all.filter((each) => each.kind === "Pod").flatMap(claimNames));
   const prefixes = (object.spec?.volumeClaimTemplates ?? []).map((each) => `${each.metadata.name}-${name}-`);
-  const isOwn = (claim) => mounted.has(claim) || prefixes.some((each) => claim.startsWith(each) && /^\d+$/.test(claim.slice(each.length)));
+  const isOwn = (claim) =>
+    mounted.has(claim) || prefixes.some((each) => claim.startsWith(each) && /^\d+$/.test(claim.slice(each.length)));
   const template = controllerOf(object) ? undefined : object.spec?.template;
   const selects = ({ spec: { selector = {} } }) => Object.keys(selector).length > 0 && hasLabels(template, selector);
   return [

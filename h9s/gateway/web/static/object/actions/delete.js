@@ -24,7 +24,9 @@ const DATA = [
 const isDefinition = ({ resource }) => resource.name === "customresourcedefinitions.apiextensions.k8s.io";
 
 export function deletion(target) {
-  const isPermanent = (target.is("Namespace") && SYSTEM_NAMESPACES.includes(target.name)) || target.resource.name === "clusternetworks.h9s.io";
+  const isPermanent =
+    (target.is("Namespace") && SYSTEM_NAMESPACES.includes(target.name)) ||
+    target.resource.name === "clusternetworks.h9s.io";
   if (isPermanent || !target.may("delete")) return null;
   return { label: "Delete", icon: "trash", isDangerous: true, run: () => ask(target) };
 }
@@ -33,10 +35,22 @@ function ask(target) {
   const consequences = memoized([...RESOURCES.keys()], consequencesOf);
   const needsName = target.is("Namespace", "Node") || isDefinition(target);
   let typed = "";
-  const input = () => ({ type: "text", autocapitalize: "off", spellcheck: "false", value: typed, oninput: (event) => (typed = event.target.value) });
+  const input = () => ({
+    type: "text",
+    autocapitalize: "off",
+    spellcheck: "false",
+    value: typed,
+    oninput: (event) => (typed = event.target.value),
+  });
   const body = () => [
     explanation(target, consequences(target.object)),
-    needsName && h("label", { key: "name", class: "field" }, h("span", null, "Type ", h("code", null, text(target.name)), " to confirm"), h("input", input())),
+    needsName &&
+      h(
+        "label",
+        { key: "name", class: "field" },
+        h("span", null, "Type ", h("code", null, text(target.name)), " to confirm"),
+        h("input", input()),
+      ),
   ];
   async function action() {
     const answer = await target.delete();
@@ -49,7 +63,9 @@ function ask(target) {
 function explanation(target, { deleted, unseen, data, staying, users, creator }) {
   const dataNotice = ([fate, level, before, after]) => {
     const claims = data.filter((each) => each.fate === fate).map((each) => each.claim);
-    return claims.length > 0 && notice(level, before, claims.length > 1 ? "the claims " : "the claim ", names(claims), after);
+    return (
+      claims.length > 0 && notice(level, before, claims.length > 1 ? "the claims " : "the claim ", names(claims), after)
+    );
   };
   const parts = [
     DATA.map(dataNotice),
@@ -71,16 +87,30 @@ function remarks(target, users) {
   const isUsed = users.length > 0;
   return [
     target.is("Namespace") && "All else in the namespace goes too, such as roles, events and custom objects.",
-    target.is("Node") && "Pods that have a controller start again elsewhere. Data on its disk stays there. If its howbelet still runs, the node registers again.",
+    target.is("Node") &&
+      "Pods that have a controller start again elsewhere. Data on its disk stays there. If its howbelet still runs, the node registers again.",
     target.is("Pod") && !controllerOf(object) && "It has no controller, so nothing will replace it.",
-    target.is("Pod") && object.spec.volumes?.some((each) => each.emptyDir) && "The files in its emptyDir volumes are lost.",
-    target.is("ReplicaSet") && controllerOf(object) && object.spec.replicas === 0 && "Its revision can no longer be rolled back to.",
-    target.is("PersistentVolumeClaim") && isUsed && "It goes as soon as no pod uses it. New pods that need it cannot start.",
+    target.is("Pod") &&
+      object.spec.volumes?.some((each) => each.emptyDir) &&
+      "The files in its emptyDir volumes are lost.",
+    target.is("ReplicaSet") &&
+      controllerOf(object) &&
+      object.spec.replicas === 0 &&
+      "Its revision can no longer be rolled back to.",
+    target.is("PersistentVolumeClaim") &&
+      isUsed &&
+      "It goes as soon as no pod uses it. New pods that need it cannot start.",
     target.is("PersistentVolume") && isUsed && "It stays until its claim is deleted.",
-    target.is("PersistentVolume") && (losesData(object) ? "Its data is deleted for good." : "Its data stays on the node's disk, without a volume that leads to it."),
-    target.is("ConfigMap", "Secret") && isUsed && "Pods keep running, but a container that needs it cannot start again.",
+    target.is("PersistentVolume") &&
+      (losesData(object)
+        ? "Its data is deleted for good."
+        : "Its data stays on the node's disk, without a volume that leads to it."),
+    target.is("ConfigMap", "Secret") &&
+      isUsed &&
+      "Pods keep running, but a container that needs it cannot start again.",
     target.is("Service") && "Its name and its address stop leading to pods. The pods keep running.",
-    ((target.is("ServiceAccount") && name === "default") || (target.is("ConfigMap") && name === "kube-root-ca.crt")) && "The cluster will create a new one.",
+    ((target.is("ServiceAccount") && name === "default") || (target.is("ConfigMap") && name === "kube-root-ca.crt")) &&
+      "The cluster will create a new one.",
     finalizers.length > 0 && `It stays until these finalizers are removed: ${finalizers.join(", ")}.`,
   ].filter(Boolean);
 }
@@ -89,8 +119,14 @@ const plural = (kind) => (kind.endsWith("s") ? `${kind}es` : `${kind.replace(/y$
 
 /** The first names, with commas. */
 function names(objects, total = objects.length) {
-  const first = objects.map((each) => each.metadata.name).sort().slice(0, MOST_NAMES);
-  return [first.map((name, index) => [index > 0 && ", ", text(name)]), total > first.length && ` and ${integer(total - first.length)} more`];
+  const first = objects
+    .map((each) => each.metadata.name)
+    .sort()
+    .slice(0, MOST_NAMES);
+  return [
+    first.map((name, index) => [index > 0 && ", ", text(name)]),
+    total > first.length && ` and ${integer(total - first.length)} more`,
+  ];
 }
 
 function section(title, rows) {
@@ -105,18 +141,32 @@ function group(title, objects) {
   // What people have made comes before what controllers have.
   const isDerived = ([, own]) => own.every(controllerOf);
   const kinds = [...Map.groupBy(objects, (each) => each.kind)].sort((a, b) => isDerived(a) - isDerived(b));
-  return kinds.length > 0 && section(title, kinds.map(([kind, own]) => row(count(own.length, kind, plural(kind)), names(own))));
+  return (
+    kinds.length > 0 &&
+    section(
+      title,
+      kinds.map(([kind, own]) => row(count(own.length, kind, plural(kind)), names(own))),
+    )
+  );
 }
 
 /** The objects of a CustomResourceDefinition's kind, which the page does not follow. */
 function DefinedObjects({ definition: { spec } }, signal) {
   const version = spec.versions.find((each) => each.served);
-  const resource = describeResource(`${spec.group}/${version?.name}`, spec.names.kind, spec.names.plural, spec.scope === "Namespaced");
+  const resource = describeResource(
+    `${spec.group}/${version?.name}`,
+    spec.names.kind,
+    spec.names.plural,
+    spec.scope === "Namespaced",
+  );
   let listing = null;
   return () => {
-    if (version && may("list", resource)) listing ??= query(() => request(apiPath(resource), { query: { limit: 100 }, signal }), signal);
+    if (version && may("list", resource))
+      listing ??= query(() => request(apiPath(resource), { query: { limit: 100 }, signal }), signal);
     const { items, metadata } = listing?.value ?? {};
-    const known = items?.length ? [names(items, items.length + (metadata.remainingItemCount ?? 0))] : "There are none now.";
+    const known = items?.length
+      ? [names(items, items.length + (metadata.remainingItemCount ?? 0))]
+      : "There are none now.";
     return section("Deleted with it", [row(`Every ${resource.kind}`, items ? known : "In all namespaces.")]);
   };
 }

@@ -13,7 +13,10 @@ import { RESTARTED_AT, ROLLED_OUT, pausedNotice, rolloutEffect } from "./workloa
 const CONTROLLER_REVISIONS = describeResource("apps/v1", "ControllerRevision", "controllerrevisions");
 const CHANGE_CAUSE = "kubernetes.io/change-cause";
 const POLL_MS = 1000;
-const FIELD_NAMES = new Map([["env", "variables"], [RESTARTED_AT, "the last restart"]]);
+const FIELD_NAMES = new Map([
+  ["env", "variables"],
+  [RESTARTED_AT, "the last restart"],
+]);
 // The next apply takes over what this manager has written, so a manifest stays the whole truth.
 const FIELD_MANAGER = "howbectl-rollout-undo";
 
@@ -26,7 +29,9 @@ export function rollBack(target) {
 
 /** The newest first. */
 async function loadRevisions({ metadata, spec }, keepers, signal) {
-  const labelSelector = Object.entries(spec.selector.matchLabels ?? {}).map((pair) => pair.join("=")).join(",");
+  const labelSelector = Object.entries(spec.selector.matchLabels ?? {})
+    .map((pair) => pair.join("="))
+    .join(",");
   const { items } = await request(apiPath(keepers, metadata.namespace), { query: { labelSelector }, signal });
   const own = items.filter((each) => controllerOf(each)?.uid === metadata.uid).map(revisionOf);
   return own.filter((each) => each.number > 0).sort((a, b) => b.number - a.number);
@@ -63,7 +68,12 @@ function askRevision(target, keepers) {
       h(
         "span",
         null,
-        h("span", { class: "row" }, h("span", { class: "strong" }, `Revision ${number}`), index === 0 && h("span", { class: "chip" }, "Current")),
+        h(
+          "span",
+          { class: "row" },
+          h("span", { class: "strong" }, `Revision ${number}`),
+          index === 0 && h("span", { class: "chip" }, "Current"),
+        ),
         template.spec.containers.map((each) => h("code", null, text(each.image))),
         cause && h("span", { class: "small" }, text(cause)),
         differing.length > 0 && h("span", { class: "muted small" }, "Differs in ", text(differing.join(", "))),
@@ -83,14 +93,21 @@ function askRevision(target, keepers) {
     if (!revisions.value) return revisions.error ? errorState(revisions.error) : loadingState();
     if (revisions.value.length < 2) return notice("info", "There is no earlier revision to go back to.");
     return [
-      h("div", { class: "actions-revisions", role: "radiogroup", "aria-label": "Revision" }, revisions.value.map(option)),
+      h(
+        "div",
+        { class: "actions-revisions", role: "radiogroup", "aria-label": "Revision" },
+        revisions.value.map(option),
+      ),
       h("p", { class: "muted" }, "The whole pod template returns, not only the image. ", rolloutEffect(target.object)),
     ];
   }
 
   async function action() {
     const { number, template, cause } = chosen();
-    const changes = { metadata: { annotations: { [CHANGE_CAUSE]: cause ?? null } }, spec: { template: { ...template, $patch: "replace" } } };
+    const changes = {
+      metadata: { annotations: { [CHANGE_CAUSE]: cause ?? null } },
+      spec: { template: { ...template, $patch: "replace" } },
+    };
     await target.patch(changes, { fieldManager: FIELD_MANAGER });
     return `Rolling ${target.name} back to revision ${number}`;
   }

@@ -21,23 +21,37 @@ export function pause(target) {
   const { name } = target;
   return target.object.spec.paused
     ? { label: "Resume rollouts", icon: "play", run: setting(target, { paused: false }, `Resumed ${name}`) }
-    : { label: "Pause rollouts", icon: "pause", run: setting(target, { paused: true }, `Paused ${name}. Its pods keep running.`) };
+    : {
+        label: "Pause rollouts",
+        icon: "pause",
+        run: setting(target, { paused: true }, `Paused ${name}. Its pods keep running.`),
+      };
 }
 
 export function cordon(target) {
   if (!target.is("Node") || !target.may("patch")) return null;
   const { name } = target;
   return target.object.spec?.unschedulable
-    ? { label: "Uncordon", icon: "play", run: setting(target, { unschedulable: false }, `${name} takes new pods again`) }
-    : { label: "Cordon", icon: "pause", run: setting(target, { unschedulable: true }, `${name} takes no new pods. Those it has stay.`) };
+    ? {
+        label: "Uncordon",
+        icon: "play",
+        run: setting(target, { unschedulable: false }, `${name} takes new pods again`),
+      }
+    : {
+        label: "Cordon",
+        icon: "pause",
+        run: setting(target, { unschedulable: true }, `${name} takes no new pods. Those it has stay.`),
+      };
 }
 
 export function suspend(target) {
   if (!target.is("Job", "CronJob") || isFinished(target.object) || !target.may("patch")) return null;
   const { name, title } = target;
-  if (target.object.spec.suspend) return { label: "Resume", icon: "play", run: setting(target, { suspend: false }, `Resumed ${name}`) };
+  if (target.object.spec.suspend)
+    return { label: "Resume", icon: "play", run: setting(target, { suspend: false }, `Resumed ${name}`) };
   const action = setting(target, { suspend: true }, `Suspended ${name}`);
-  const body = () => h("p", null, "Its running pods are stopped, and their work is lost. New ones start when you resume it.");
+  const body = () =>
+    h("p", null, "Its running pods are stopped, and their work is lost. New ones start when you resume it.");
   const ask = () => confirmAction({ title: `Suspend ${title}`, label: "Suspend", body, action });
   return { label: "Suspend", icon: "pause", run: target.is("Job") ? ask : action };
 }
@@ -59,7 +73,11 @@ export function runNow(target) {
     navigate(objectHref(job));
     return `Started Job ${job.metadata.name}`;
   }
-  return { label: "Run now", icon: "bolt", run: () => confirmAction({ title: `Run ${target.title} now`, label: "Run now", body, action }) };
+  return {
+    label: "Run now",
+    icon: "bolt",
+    run: () => confirmAction({ title: `Run ${target.title} now`, label: "Run now", body, action }),
+  };
 }
 
 /** As `howbectl create job --from` makes it. */

@@ -15,7 +15,9 @@ export const isFinished = (job) =>
 /** The autoscalers that set an object's replicas. */
 export function autoscalersOf({ kind, metadata }) {
   const aimsAtIt = ({ spec }) => spec.scaleTargetRef.kind === kind && spec.scaleTargetRef.name === metadata.name;
-  return cluster.all("HorizontalPodAutoscaler").filter((each) => each.metadata.namespace === metadata.namespace && aimsAtIt(each));
+  return cluster
+    .all("HorizontalPodAutoscaler")
+    .filter((each) => each.metadata.namespace === metadata.namespace && aimsAtIt(each));
 }
 
 export class Target {
@@ -61,7 +63,9 @@ export class Target {
       return await request(apiPath(this.resource, this.object.metadata.namespace, this.name, subresource), options);
     } catch (error) {
       if (![409, 422].includes(error.code) || !/\buid\b/i.test(error.message)) throw error;
-      throw new Error(`${this.title} has been replaced by another of that name, so nothing was done.`, { cause: error });
+      throw new Error(`${this.title} has been replaced by another of that name, so nothing was done.`, {
+        cause: error,
+      });
     }
   }
 }

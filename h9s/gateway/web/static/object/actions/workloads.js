@@ -66,14 +66,24 @@ function scalingEffect({ spec }, wanted) {
   if (wanted === null) return "Enter a whole number from 0 to 2,147,483,647.";
   if (wanted === now) return `It has ${count(now, "replica")} now.`;
   if (wanted > now) return `It has ${now} now: ${count(wanted - now, "pod")} will start.`;
-  const losesData = spec.volumeClaimTemplates?.length && spec.persistentVolumeClaimRetentionPolicy?.whenScaled === "Delete";
+  const losesData =
+    spec.volumeClaimTemplates?.length && spec.persistentVolumeClaimRetentionPolicy?.whenScaled === "Delete";
   return `It has ${now} now: ${count(now - wanted, "pod")} will stop.${losesData ? " Their volume claims are deleted too." : ""}`;
 }
 
 function autoscalerNotice(autoscaler, wanted) {
   const { minReplicas = 1, maxReplicas } = autoscaler.spec;
   const effect = wanted === 0 ? "At 0 it rests until you scale up." : "It will change your number again.";
-  return notice("warning", h("p", null, "The autoscaler ", objectLink(autoscaler), ` keeps ${minReplicas} to ${maxReplicas} replicas. ${effect}`));
+  return notice(
+    "warning",
+    h(
+      "p",
+      null,
+      "The autoscaler ",
+      objectLink(autoscaler),
+      ` keeps ${minReplicas} to ${maxReplicas} replicas. ${effect}`,
+    ),
+  );
 }
 
 /** How a new template reaches the pods. */
@@ -93,7 +103,9 @@ export function restart(target) {
   if (!target.is(...ROLLED_OUT) || !target.may("patch")) return null;
   const isPaused = () => Boolean(target.object.spec.paused);
   const body = () =>
-    isPaused() ? pausedNotice() : h("p", null, `It has ${count(podsOf(target.object).length, "pod")}. `, rolloutEffect(target.object));
+    isPaused()
+      ? pausedNotice()
+      : h("p", null, `It has ${count(podsOf(target.object).length, "pod")}. `, rolloutEffect(target.object));
   async function action() {
     // With milliseconds, so that a second restart always differs from the first.
     const annotations = { [RESTARTED_AT]: new Date().toISOString() };
@@ -113,7 +125,13 @@ function containersOf({ spec }) {
   const path = `/spec${spec.jobTemplate ? "/jobTemplate/spec" : ""}/template/spec`;
   const pod = (spec.jobTemplate?.spec ?? spec).template.spec;
   return ["containers", "initContainers"].flatMap((list) =>
-    (pod[list] ?? []).map(({ name, image }, index) => ({ name, image, typed: image, list, path: `${path}/${list}/${index}` })),
+    (pod[list] ?? []).map(({ name, image }, index) => ({
+      name,
+      image,
+      typed: image,
+      list,
+      path: `${path}/${list}/${index}`,
+    })),
   );
 }
 
@@ -124,7 +142,12 @@ function askImages(target) {
     h(
       "label",
       { class: "field" },
-      h("span", null, container.list === "containers" ? "Image of " : "Image of the init container ", text(container.name)),
+      h(
+        "span",
+        null,
+        container.list === "containers" ? "Image of " : "Image of the init container ",
+        text(container.name),
+      ),
       h("input", {
         type: "text",
         spellcheck: "false",

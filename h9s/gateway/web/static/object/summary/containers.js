@@ -6,15 +6,24 @@ import { age, card, chips, facts, status, text } from "../../components/basics.j
 import { h } from "../../core/dom.js";
 import { integer } from "../../core/format.js";
 
-const PROBES = [["startupProbe", "Startup probe"], ["readinessProbe", "Readiness probe"], ["livenessProbe", "Liveness probe"]];
+const PROBES = [
+  ["startupProbe", "Startup probe"],
+  ["readinessProbe", "Readiness probe"],
+  ["livenessProbe", "Liveness probe"],
+];
 
 const code = (value) => value && h("code", null, text(value));
 const someChips = (values) => values?.length > 0 && chips(values);
-const commandLine = (words) => words.map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)).join(" ");
+const commandLine = (words) =>
+  words.map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)).join(" ");
 
 function stateOf({ status: { state = {}, ready }, isInit }) {
-  if (state.running) return ready || isInit ? { level: isInit ? "busy" : "ok", label: "Running" } : { level: "busy", label: "Running, not ready" };
-  if (state.terminated) return { level: state.terminated.exitCode ? "error" : "idle", label: state.terminated.reason ?? "Ended" };
+  if (state.running)
+    return ready || isInit
+      ? { level: isInit ? "busy" : "ok", label: "Running" }
+      : { level: "busy", label: "Running, not ready" };
+  if (state.terminated)
+    return { level: state.terminated.exitCode ? "error" : "idle", label: state.terminated.reason ?? "Ended" };
   return { level: state.waiting?.message ? "error" : "busy", label: state.waiting?.reason ?? "Waiting" };
 }
 
@@ -25,20 +34,31 @@ function amount({ resources = {} }, name) {
 
 function variable({ name, value = "", valueFrom: from }) {
   if (!from) return `${name}=${value.length > 120 ? `${value.slice(0, 120)}…` : value}`;
-  const source = from.secretKeyRef ? `Secret ${from.secretKeyRef.name}` : from.configMapKeyRef && `ConfigMap ${from.configMapKeyRef.name}`;
+  const source = from.secretKeyRef
+    ? `Secret ${from.secretKeyRef.name}`
+    : from.configMapKeyRef && `ConfigMap ${from.configMapKeyRef.name}`;
   return `${name} from ${source ?? from.fieldRef?.fieldPath ?? from.resourceFieldRef?.resource}`;
 }
 
-const allVariables = ({ secretRef, configMapRef }) => `all of ${secretRef ? `Secret ${secretRef.name}` : `ConfigMap ${configMapRef?.name}`}`;
+const allVariables = ({ secretRef, configMapRef }) =>
+  `all of ${secretRef ? `Secret ${secretRef.name}` : `ConfigMap ${configMapRef?.name}`}`;
 
 function probe({ httpGet, tcpSocket, grpc, exec, periodSeconds = 10 }) {
-  const what = httpGet ? `GET ${httpGet.path ?? "/"} on port ${httpGet.port}` : exec ? commandLine(exec.command ?? []) : `Port ${(tcpSocket ?? grpc)?.port}`;
+  const what = httpGet
+    ? `GET ${httpGet.path ?? "/"} on port ${httpGet.port}`
+    : exec
+      ? commandLine(exec.command ?? [])
+      : `Port ${(tcpSocket ?? grpc)?.port}`;
   return text(`${what}, every ${periodSeconds} s`);
 }
 
 function ending({ exitCode = 0, reason, finishedAt, message }) {
   const how = `Code ${exitCode}${reason && reason !== "Error" ? ` (${reason})` : ""}`;
-  return [text(how), finishedAt && [", ", age(finishedAt, " ago")], message && h("p", { class: "muted small summary-lines" }, text(message))];
+  return [
+    text(how),
+    finishedAt && [", ", age(finishedAt, " ago")],
+    message && h("p", { class: "muted small summary-lines" }, text(message)),
+  ];
 }
 
 function containerFacts({ spec, status: { state = {}, lastState = {}, restartCount } }) {
@@ -50,7 +70,14 @@ function containerFacts({ spec, status: { state = {}, lastState = {}, restartCou
     ["Started", state.running && age(state.running.startedAt, " ago")],
     ["Restarts", restartCount > 0 && integer(restartCount)],
     ["Last exit", ended && ending(ended)],
-    ["Ports", someChips(spec.ports?.map(({ name, containerPort, protocol = "TCP" }) => `${containerPort}/${protocol}${name ? ` ${name}` : ""}`))],
+    [
+      "Ports",
+      someChips(
+        spec.ports?.map(
+          ({ name, containerPort, protocol = "TCP" }) => `${containerPort}/${protocol}${name ? ` ${name}` : ""}`,
+        ),
+      ),
+    ],
     ["Cpu", amount(spec, "cpu")],
     ["Memory", amount(spec, "memory")],
     ["Variables", someChips([...(spec.envFrom ?? []).map(allVariables), ...(spec.env ?? []).map(variable)])],
@@ -64,8 +91,16 @@ export function containersCard(object) {
   const item = (container) => {
     const role = container.isInit ? "Init" : container.isSidecar && "Sidecar";
     const title = h("h3", null, text(container.spec.name), role && [" ", h("span", { class: "chip" }, role)]);
-    return h("li", { key: container.spec.name }, h("div", { class: "row between" }, title, isPod && status(stateOf(container))), containerFacts(container));
+    return h(
+      "li",
+      { key: container.spec.name },
+      h("div", { class: "row between" }, title, isPod && status(stateOf(container))),
+      containerFacts(container),
+    );
   };
   const containers = containersOf(isPod ? object : { spec: podSpecOf(object) });
-  return card({ title: isPod ? "Containers" : "Containers of each pod", flush: true }, h("ul", { class: "summary-sections" }, containers.map(item)));
+  return card(
+    { title: isPod ? "Containers" : "Containers of each pod", flush: true },
+    h("ul", { class: "summary-sections" }, containers.map(item)),
+  );
 }

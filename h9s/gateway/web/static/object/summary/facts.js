@@ -10,13 +10,19 @@ import { linkTo, someLinks } from "../../lists/columns.js";
 import { revisionOf } from "../../lists/progress.js";
 import { isDefaultClass, pairsOf, runTime, scheduleText, sizeOf } from "../../lists/wording.js";
 
-const NEEDS = [["ConfigMap", "ConfigMaps"], ["Secret", "Secrets"], ["PersistentVolumeClaim", "Claims"], ["ServiceAccount", "Account"]];
+const NEEDS = [
+  ["ConfigMap", "ConfigMaps"],
+  ["Secret", "Secrets"],
+  ["PersistentVolumeClaim", "Claims"],
+  ["ServiceAccount", "Account"],
+];
 
 const plain = (value) => value != null && value !== "" && text(value);
 const some = (values) => values?.length > 0 && chips(values);
 const links = (objects) => objects.length > 0 && someLinks(objects, 5);
 const ago = (time) => time && age(time, " ago");
-const beside = (kind, { metadata }) => cluster.all(kind).filter((each) => each.metadata.namespace === metadata.namespace);
+const beside = (kind, { metadata }) =>
+  cluster.all(kind).filter((each) => each.metadata.namespace === metadata.namespace);
 
 function selector({ matchLabels, matchExpressions = [] } = {}) {
   const expression = ({ key, operator, values = [] }) => `${key} ${operator} ${values.join(", ")}`;
@@ -27,7 +33,11 @@ function needs(object) {
   const { namespace } = object.metadata;
   const item = ([kind, name]) => {
     const isMissing = !cluster.isForbidden(kind) && !cluster.get(kind, namespace, name);
-    return h("p", null, isMissing ? [text(name), h("span", { class: "muted" }, " (missing)")] : linkTo(kind, name, namespace));
+    return h(
+      "p",
+      null,
+      isMissing ? [text(name), h("span", { class: "muted" }, " (missing)")] : linkTo(kind, name, namespace),
+    );
   };
   const byKind = Map.groupBy(needsOf(object), ([kind]) => kind);
   return NEEDS.map(([kind, term]) => [term, byKind.get(kind)?.map(item)]);
@@ -41,7 +51,9 @@ function services(object, pod) {
 function strategy({ type, rollingUpdate: { maxSurge, maxUnavailable, partition } = {} } = {}) {
   const limits = [maxSurge && `${maxSurge} extra`, maxUnavailable && `${maxUnavailable} unavailable`].filter(Boolean);
   const detail = limits.length ? `At most ${limits.join(" and ")}` : partition > 0 && `From pod ${partition} on`;
-  return type && [type === "RollingUpdate" ? "Rolling update" : type, detail && h("p", { class: "muted small" }, detail)];
+  return (
+    type && [type === "RollingUpdate" ? "Rolling update" : type, detail && h("p", { class: "muted small" }, detail)]
+  );
 }
 
 function workload(object) {
@@ -58,7 +70,8 @@ function workload(object) {
 
 function metric({ type, resource }, { currentMetrics = [] } = {}) {
   if (!resource) return type;
-  const value = (of) => (of?.averageUtilization === undefined ? (of?.averageValue ?? "unknown") : `${of.averageUtilization}%`);
+  const value = (of) =>
+    of?.averageUtilization === undefined ? (of?.averageValue ?? "unknown") : `${of.averageUtilization}%`;
   const current = currentMetrics.find((each) => each.resource?.name === resource.name)?.resource.current;
   return `${resource.name}: ${value(current)}, target ${value(resource.target)}`;
 }
@@ -92,7 +105,13 @@ const FACTS = {
     ["Deadline", job.spec.activeDeadlineSeconds && duration(job.spec.activeDeadlineSeconds)],
   ],
   CronJob: ({ spec, status }) => [
-    ["Schedule", [text(scheduleText(spec)), !scheduleText(spec).startsWith(spec.schedule) && h("p", { class: "muted mono" }, spec.schedule)]],
+    [
+      "Schedule",
+      [
+        text(scheduleText(spec)),
+        !scheduleText(spec).startsWith(spec.schedule) && h("p", { class: "muted mono" }, spec.schedule),
+      ],
+    ],
     ["Last run", ago(status?.lastScheduleTime) ?? "Never"],
     ["Last success", ago(status?.lastSuccessfulTime)],
     ["Concurrency", spec.concurrencyPolicy],
@@ -103,7 +122,10 @@ const FACTS = {
     ["From outside", addresses(service)],
     ["Selector", some(pairsOf(service.spec.selector))],
   ],
-  Ingress: (ingress) => [["Class", plain(ingress.spec.ingressClassName)], ["Addresses", addresses(ingress)]],
+  Ingress: (ingress) => [
+    ["Class", plain(ingress.spec.ingressClassName)],
+    ["Addresses", addresses(ingress)],
+  ],
   Node: ({ spec, status: { addresses: found, nodeInfo = {} } = {} }) => [
     ["Addresses", some(found?.map((each) => each.address))],
     ["Pod addresses", plain(spec?.podCIDR)],
@@ -113,13 +135,23 @@ const FACTS = {
     ["Taints", some(spec?.taints?.map(({ key, value, effect }) => `${key}${value ? `=${value}` : ""}:${effect}`))],
   ],
   ConfigMap: ({ immutable }) => [["Immutable", immutable && "Yes"]],
-  Secret: ({ type, immutable }) => [["Type", plain(type)], ["Immutable", immutable && "Yes"]],
+  Secret: ({ type, immutable }) => [
+    ["Type", plain(type)],
+    ["Immutable", immutable && "Yes"],
+  ],
   PersistentVolumeClaim: (claim) => [...volume(claim), ["Volume", linkTo("PersistentVolume", claim.spec.volumeName)]],
   PersistentVolume: (object) => [
     ...volume(object),
     ["Claim", linkTo("PersistentVolumeClaim", object.spec.claimRef?.name, object.spec.claimRef?.namespace)],
     ["Path", plain((object.spec.local ?? object.spec.hostPath)?.path)],
-    ["Nodes", some(object.spec.nodeAffinity?.required?.nodeSelectorTerms?.flatMap((term) => term.matchExpressions?.flatMap((each) => each.values ?? []) ?? []))],
+    [
+      "Nodes",
+      some(
+        object.spec.nodeAffinity?.required?.nodeSelectorTerms?.flatMap(
+          (term) => term.matchExpressions?.flatMap((each) => each.values ?? []) ?? [],
+        ),
+      ),
+    ],
     ["Reclaim policy", object.spec.persistentVolumeReclaimPolicy],
   ],
   StorageClass: (object) => [
@@ -127,7 +159,10 @@ const FACTS = {
     ["Default", isDefaultClass(object) ? "Yes" : "No"],
     ["Binding", object.volumeBindingMode],
     ["Reclaim policy", object.reclaimPolicy],
-    ["Claims", links(cluster.all("PersistentVolumeClaim").filter(({ spec }) => spec.storageClassName === object.metadata.name))],
+    [
+      "Claims",
+      links(cluster.all("PersistentVolumeClaim").filter(({ spec }) => spec.storageClassName === object.metadata.name)),
+    ],
   ],
   HorizontalPodAutoscaler: ({ metadata, spec, status }) => [
     ["Scales", linkTo(spec.scaleTargetRef.kind, spec.scaleTargetRef.name, metadata.namespace)],

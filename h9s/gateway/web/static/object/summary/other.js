@@ -14,12 +14,24 @@ const MAX_VALUE = 500;
 
 function table(title, items, columns, empty) {
   const rows = items.map((item, index) => ({ ...item, index }));
-  return card({ title, flush: true }, h(Table, { label: title, rows, columns, rowKey: (row) => row.index, empty: emptyState({ icon: "lock", title: empty }) }));
+  return card(
+    { title, flush: true },
+    h(Table, {
+      label: title,
+      rows,
+      columns,
+      rowKey: (row) => row.index,
+      empty: emptyState({ icon: "lock", title: empty }),
+    }),
+  );
 }
 
 function rules(role) {
   const targets = ({ apiGroups = [""], resources = [], nonResourceURLs = [], resourceNames }) => [
-    chips([...apiGroups.flatMap((group) => resources.map((name) => (group ? `${name}.${group}` : name))), ...nonResourceURLs]),
+    chips([
+      ...apiGroups.flatMap((group) => resources.map((name) => (group ? `${name}.${group}` : name))),
+      ...nonResourceURLs,
+    ]),
     resourceNames?.length > 0 && h("p", { class: "list-cause" }, "Only ", text(resourceNames.join(", "))),
   ];
   const columns = [
@@ -30,8 +42,14 @@ function rules(role) {
 }
 
 function subjects({ metadata, roleRef, subjects: all = [] }) {
-  const role = referenceTo({ ...roleRef, apiVersion: `${RBAC}/v1` }, roleRef.kind === "Role" ? metadata.namespace : undefined);
-  const name = (each) => (each.kind === "ServiceAccount" ? linkTo(each.kind, each.name, each.namespace ?? metadata.namespace) : text(each.name));
+  const role = referenceTo(
+    { ...roleRef, apiVersion: `${RBAC}/v1` },
+    roleRef.kind === "Role" ? metadata.namespace : undefined,
+  );
+  const name = (each) =>
+    each.kind === "ServiceAccount"
+      ? linkTo(each.kind, each.name, each.namespace ?? metadata.namespace)
+      : text(each.name);
   const columns = [
     { title: "Name", class: "wide", cell: name },
     { title: "Kind", class: "optional muted", cell: (each) => each.kind },
@@ -44,21 +62,38 @@ function subjects({ metadata, roleRef, subjects: all = [] }) {
 function* leaves(value, path) {
   const isPlain = (each) => each === null || typeof each !== "object";
   if (isPlain(value)) yield [path, String(value)];
-  else if (!Array.isArray(value)) for (const [key, each] of Object.entries(value)) yield* leaves(each, path ? `${path}.${key}` : key);
+  else if (!Array.isArray(value))
+    for (const [key, each] of Object.entries(value)) yield* leaves(each, path ? `${path}.${key}` : key);
   else if (value.every(isPlain)) yield [path, value.join(", ")];
   else for (const [index, each] of value.entries()) yield* leaves(each, `${path}[${index}]`);
 }
 
 function fields(object, title, value) {
-  const found = leaves(value, "").take(MAX_FIELDS + 1).toArray();
+  const found = leaves(value, "")
+    .take(MAX_FIELDS + 1)
+    .toArray();
   const item = ([path, each]) =>
-    h("div", null, h("dt", null, text(path || "value")), h("dd", null, text(each.length > MAX_VALUE ? `${each.slice(0, MAX_VALUE)}…` : each)));
-  const aside = found.length > MAX_FIELDS && h("a", { class: "link small", href: objectHref(object, "yaml") }, "All fields");
-  return found.length > 0 && card({ title: capitalized(title), aside }, h("dl", { class: "facts summary-fields" }, found.slice(0, MAX_FIELDS).map(item)));
+    h(
+      "div",
+      null,
+      h("dt", null, text(path || "value")),
+      h("dd", null, text(each.length > MAX_VALUE ? `${each.slice(0, MAX_VALUE)}…` : each)),
+    );
+  const aside =
+    found.length > MAX_FIELDS && h("a", { class: "link small", href: objectHref(object, "yaml") }, "All fields");
+  return (
+    found.length > 0 &&
+    card(
+      { title: capitalized(title), aside },
+      h("dl", { class: "facts summary-fields" }, found.slice(0, MAX_FIELDS).map(item)),
+    )
+  );
 }
 
 const without = (value, ...keys) =>
-  value?.constructor === Object ? Object.fromEntries(Object.entries(value).filter(([key]) => !keys.includes(key))) : (value ?? {});
+  value?.constructor === Object
+    ? Object.fromEntries(Object.entries(value).filter(([key]) => !keys.includes(key)))
+    : (value ?? {});
 
 export function otherCards(object) {
   if (groupOf(object.apiVersion) === RBAC) return [object.roleRef ? subjects(object) : rules(object)];

@@ -21,7 +21,8 @@ function decoded(base64) {
 /** By key: `{value}`, or `{note}` about what is not text. */
 async function loadValues(resource, metadata, at, signal) {
   const { kind, data = {}, binaryData = {} } = (await fetchObject(resource, metadata, at, signal)) ?? {};
-  const entries = (map, isEncoded) => Object.entries(map).map(([key, value]) => [key, isEncoded ? decoded(value) : { value }]);
+  const entries = (map, isEncoded) =>
+    Object.entries(map).map(([key, value]) => [key, isEncoded ? decoded(value) : { value }]);
   return new Map([...entries(data, kind === "Secret"), ...entries(binaryData, true)]);
 }
 
@@ -29,7 +30,11 @@ function valueView(key, { value, note }) {
   if (!value) return h("p", { class: "muted" }, note ?? "Empty");
   const rest = value.length - MAX_CHARACTERS;
   return [
-    h("pre", { class: "code summary-value", tabindex: 0, role: "group", "aria-label": `Value of ${key}` }, text(value.slice(0, MAX_CHARACTERS))),
+    h(
+      "pre",
+      { class: "code summary-value", tabindex: 0, role: "group", "aria-label": `Value of ${key}` },
+      text(value.slice(0, MAX_CHARACTERS)),
+    ),
     rest > 0 && h("p", { class: "muted small" }, `${count(rest, "more character")} in the YAML.`),
   ];
 }
@@ -41,7 +46,8 @@ function List() {
       "ul",
       { class: "summary-sections" },
       keys.slice(0, limit).map((key) => h("li", { key }, h("h3", { class: "mono" }, text(key)), show(key))),
-      keys.length > limit && h("li", null, button(`Show more (${integer(keys.length - limit)} left)`, { onclick: () => (limit += STEP) })),
+      keys.length > limit &&
+        h("li", null, button(`Show more (${integer(keys.length - limit)} left)`, { onclick: () => (limit += STEP) })),
     );
 }
 
@@ -61,8 +67,13 @@ export function Values({ object: { kind } }) {
   return ({ object, resource }) => {
     const keys = keysOf(object);
     if (!keys.length) return card({ title: "Values" }, emptyState({ icon: "configuration", title: "It has no keys" }));
-    const aside = kind === "Secret" && button(isShown ? "Hide values" : "Show values", { icon: "lock", onclick: () => (isShown = !isShown) });
+    const aside =
+      kind === "Secret" &&
+      button(isShown ? "Hide values" : "Show values", { icon: "lock", onclick: () => (isShown = !isShown) });
     const hidden = () => h("p", { class: "muted", role: "img", "aria-label": "Hidden" }, "••••••••");
-    return card({ title: "Values", aside, flush: true }, isShown ? h(Loaded, { object, resource }) : h(List, { keys, show: hidden }));
+    return card(
+      { title: "Values", aside, flush: true },
+      isShown ? h(Loaded, { object, resource }) : h(List, { keys, show: hidden }),
+    );
   };
 }
