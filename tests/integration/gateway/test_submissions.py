@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import io
 import json
+from unittest.mock import Mock
 
 import yaml
 
 from h9s.client import Client
+from h9s.gateway.own_api.submissions import reading
+from h9s.gateway.own_api.submissions.problems import line_of
 from tests.integration.gateway.custom.widgets import WIDGETS, define, definition, widget
 from tests.integration.gateway.objects import DEPLOYMENTS, MAPS, config_map, created, patch
 from tests.integration.gateway.test_history import rule, user_with
@@ -202,6 +205,17 @@ async def test_it_needs_the_permissions_of_apply_and_shows_no_value_of_a_secret(
 async def test_one_of_many_documents_may_use_most_of_the_limit_for_aliases(https):
     repeating = f"kind: ConfigMap\nmetadata: {{name: a}}\ndata: {{x: &x {'x' * 10_000}, z: *x}}\n"
     assert await verbs(https, repeating + "---\n" * 500) == ["created a"]
+
+
+async def test_only_the_conflicts_that_are_shown_are_searched_in_the_text(https, monkeypatch):
+    old, mine, theirs = ({f"k{index:03}": value for index in range(300)} for value in "abc")
+    await created(https, MAPS, config_map("a", **theirs))
+    for spec in ({}, {"mode": "Edit", "original": map_text(**old)}):
+        with monkeypatch.context() as patched:
+            patched.setattr(reading, "line_of", searches := Mock(wraps=line_of))
+            status = (await submit(https, map_text(**mine), dry_run=True, **spec)).json["status"]
+        assert (searches.call_count, len(status["problems"]), status["moreProblems"]) == (100, 100, 200)
+        assert all(each["line"] == 3 + int(each["path"][-3:]) for each in status["problems"])
 
 
 async def test_limits_and_wrong_requests_are_refused(https):

@@ -19,7 +19,7 @@ from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
 from h9s.gateway.objects.changes import require_type
 from h9s.gateway.objects.options import WriteOptions, field_of
 from h9s.gateway.own_api.submissions import plans
-from h9s.gateway.own_api.submissions.problems import ERROR, WARNING, Problem
+from h9s.gateway.own_api.submissions.problems import ERROR, MAX_PROBLEMS, WARNING, Problem
 from h9s.gateway.own_api.submissions.reading import Manifest, Reading, read
 from h9s.gateway.own_api.submissions.transaction import Transaction
 from h9s.gateway.request import ApiRequest
@@ -27,7 +27,6 @@ from h9s.gateway.responses import respond
 from h9s.gateway.status import StatusError, invalid
 
 MAX_TEXT_BYTES = 1024 * 1024
-_MAX_PROBLEMS = 100
 _MODES = ("Apply", "Create", "Edit")
 _SPEC_FIELDS = ("force", "mode", "namespace", "original", "text")
 
@@ -71,8 +70,8 @@ async def serve(request: ApiRequest, *, definitions: Definitions, clock: Clock) 
         request.warnings += (each.fault().message for each in problems)
     status = {
         "objects": transaction.results,
-        "problems": [each.document() for each in problems[:_MAX_PROBLEMS]],
-        "moreProblems": len(problems[_MAX_PROBLEMS:]),
+        "problems": [each.document() for each in problems[:MAX_PROBLEMS]],
+        "moreProblems": len(problems[MAX_PROBLEMS:]),
     }
     kind = {"kind": request.resource.kind, "apiVersion": request.resource.api_version}
     return respond(request, {**kind, "metadata": {}, "status": status}, 201)

@@ -14,6 +14,8 @@ ERROR = "Error"
 CONFLICT = "Conflict"
 WARNING = "Warning"
 
+#: How many an answer shows, by line.
+MAX_PROBLEMS = 100
 _MAX_LENGTH = 1000
 _LINE = re.compile(r"line ([0-9]+): (.*)", re.DOTALL)
 _ITEM = re.compile(r"\[([^]]*)]")

@@ -14,9 +14,9 @@ from h9s.api.custom_resources.schema_validation import schema_faults
 from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_of
 from h9s.api.manifests import codec, yaml_text
 from h9s.api.validation.definitions import spec_faults
-from h9s.errors import InvalidError
+from h9s.errors import FieldFault, InvalidError
 from h9s.gateway.bodies import MAX_BODY_BYTES
-from h9s.gateway.own_api.submissions.problems import ERROR, WARNING, Problem, line_of
+from h9s.gateway.own_api.submissions.problems import ERROR, MAX_PROBLEMS, WARNING, Problem, line_of
 
 #: As many as a transaction has operations.
 MAX_OBJECTS = 1000
@@ -44,6 +44,13 @@ class Manifest:
     def problem(self, severity: str, path: str, message: str, *, at: str = "") -> Problem:
         """On the line of `at`, or else of `path`."""
         return Problem(severity, line_of(self.written, at or path), path.removeprefix("."), message)
+
+    def problems(self, severity: str, faults: Sequence[FieldFault]) -> list[Problem]:
+        """One for each fault. Finding a line may take as long as the text is, so those that are only
+        counted get the last line of the others."""
+        shown = [self.problem(severity, each.path, each.message) for each in faults[:MAX_PROBLEMS]]
+        last = max((each.line for each in shown), default=0)
+        return shown + [Problem(severity, last, each.path, each.message) for each in faults[MAX_PROBLEMS:]]
 
 
 @dataclass
