@@ -108,7 +108,11 @@ class UsageHistory:
     async def run(self) -> NoReturn:
         """Record until cancelled. While the runtime does not answer, the containers get no points."""
         while True:
-            await self._record()
+            try:
+                await self._record()
+            except Exception:
+                # Whatever the kernel or an engine answers, a plot is not worth the howbelet.
+                logger.exception("cannot record the usage")
             await asyncio.sleep(INTERVAL)
 
     async def read(self, request: api_pb2.UsageHistoryRequest) -> api_pb2.UsageHistoryResponse:

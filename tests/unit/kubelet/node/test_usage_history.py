@@ -130,6 +130,17 @@ def test_a_runtime_that_does_not_answer_leaves_a_gap(tmp_path: Path, fault: str)
     on_node(tmp_path, work)
 
 
+def test_counters_that_cannot_be_understood_do_not_end_the_howbelet(tmp_path: Path) -> None:
+    async def work(node: Node) -> None:
+        node.proc.joinpath("meminfo").write_text("MemTotal: 1000 kB\n")
+        await asyncio.sleep(2 * INTERVAL)
+        node.proc.joinpath("meminfo").write_text("MemTotal: 1000 kB\nMemAvailable: 900 kB\n")
+        await asyncio.sleep(INTERVAL)
+        assert (await node.history.read(api_pb2.UsageHistoryRequest())).node.memory_kibibytes == [100]
+
+    on_node(tmp_path, work)
+
+
 def test_points_outlast_the_container_but_not_the_pod(tmp_path: Path) -> None:
     async def work(node: Node) -> None:
         node.start()
