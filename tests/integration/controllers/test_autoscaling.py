@@ -53,6 +53,9 @@ class Meter(api_pb2_grpc.MetricsServicer):
             used.containers.add(name="main", memory_bytes=self.load // len(running))
         return response
 
+    async def UsageHistory(self, request: Any, context: Any) -> Any:
+        raise AssertionError("autoscalers need no history")
+
 
 @contextlib.asynccontextmanager
 async def measured() -> AsyncIterator[tuple[ControlPlane, Meter]]:

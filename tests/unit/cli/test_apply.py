@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from h9s._pb import api_pb2, apps_pb2, config_pb2, core_pb2, services_pb2
+from h9s.api.manifests.codec import with_explicit_zeros
 from h9s.api.names import LAST_APPLIED
-from h9s.cli.resources.manifests import with_explicit_zeros
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
 
