@@ -16,6 +16,7 @@ from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.controller_revisions import new_revision
 from h9s.controllers.daemon_set.decide import DaemonSetSnapshot, decide
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
+from h9s.controllers.refusals import watch_service_accounts
 from h9s.controllers.resource_quota import watch_quotas
 
 
@@ -36,6 +37,7 @@ class DaemonSetController(Controller[Key]):
             Watch(cluster.controller_revisions, keys_of_old_and_new(self._keys_of_part)),
             Watch(cluster.nodes, self._keys_of_node),
             watch_quotas(cluster.resource_quotas, cluster.daemon_sets_by_namespace, _is_short),
+            watch_service_accounts(cluster.service_accounts, cluster.daemon_sets_by_namespace, _is_short),
         )
 
     async def decide(self, key: Key) -> Decision:

@@ -32,6 +32,7 @@ from h9s.controllers.decision import (
     earliest,
     first_batch,
 )
+from h9s.controllers.refusals import stable_message
 from h9s.controllers.replica_set.decide import seconds_until_next_available
 from h9s.errors import H9sError
 
@@ -178,7 +179,7 @@ def _commit(
         fewer = _commit(view, history, steps, held, most=len(creating) // 2)
         if len(creating) > 1:
             return fewer
-        note = EventNote(daemon_set, "Warning", "FailedCreate", f"Error creating: {error.message}")
+        note = EventNote(daemon_set, "Warning", "FailedCreate", f"Error creating: {stable_message(error)}")
         return replace(fewer, event_notes=(note,), failure=error)
 
     return replace(decision, if_refused=if_refused) if creating else decision

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
-from h9s._pb import core_pb2
+from h9s._pb import batch_pb2, core_pb2
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import controller_of
 from h9s.client.informer import Index, Key, key_of
@@ -16,6 +16,7 @@ from h9s.controllers.decision import Decision
 from h9s.controllers.job.decide import JobSnapshot, decide, release_pods
 from h9s.controllers.job.job_spec import is_finished, is_tracked, job_key_of, parallelism, selector_of
 from h9s.controllers.job.scaling import DEFAULT_BACKOFF_SECONDS
+from h9s.controllers.refusals import watch_service_accounts
 from h9s.controllers.resource_quota import watch_quotas
 
 
@@ -36,10 +37,9 @@ class JobController(Controller[Key]):
         return (
             Watch(self._cluster.jobs, keys_of_old_and_new(lambda job: (key_of(job),))),
             Watch(self._cluster.pods, keys_of_old_and_new(self._keys_of_pod)),
-            watch_quotas(
-                self._cluster.resource_quotas,
-                self._cluster.jobs_by_namespace,
-                lambda job: not is_finished(job) and job.status.active < parallelism(job),
+            watch_quotas(self._cluster.resource_quotas, self._cluster.jobs_by_namespace, _is_short),
+            watch_service_accounts(
+                self._cluster.service_accounts, self._cluster.jobs_by_namespace, _is_short
             ),
         )
 
@@ -84,3 +84,7 @@ def _key_if_tracked(pod: core_pb2.Pod) -> Iterable[Key]:
 def _controller_uid(pod: core_pb2.Pod) -> str:
     controller = controller_of(pod)
     return controller.uid if controller is not None else "none"
+
+
+def _is_short(job: batch_pb2.Job) -> bool:
+    return not is_finished(job) and job.status.active < parallelism(job)

@@ -32,6 +32,7 @@ from h9s.controllers.job.job_spec import (
     is_tracked,
     selector_of,
 )
+from h9s.controllers.refusals import stable_message
 from h9s.errors import H9sError
 
 #: Differences between clocks of up to this many seconds are ignored.
@@ -98,7 +99,7 @@ def _or_fewer(decision: Decision, snapshot: JobSnapshot, count: int) -> Decision
         fewer = decide(replace(snapshot, most=count // 2))
         if count > 1:
             return fewer
-        note = EventNote(snapshot.job, "Warning", "FailedCreate", f"Error creating: {error.message}")
+        note = EventNote(snapshot.job, "Warning", "FailedCreate", f"Error creating: {stable_message(error)}")
         return replace(fewer, event_notes=(*fewer.event_notes, note), failure=error)
 
     return replace(decision, if_refused=if_refused)

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar, Generic
 
 from h9s._pb import apps_pb2, core_pb2
+from h9s.api import conditions
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import controller_of
 from h9s.client.informer import Collection, Index, Key, key_of
@@ -13,7 +14,8 @@ from h9s.clock import Clock
 from h9s.controllers.cluster import Cluster, orphans_key
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
-from h9s.controllers.replica_set.decide import R, ReplicaSetSnapshot, decide, selector_of
+from h9s.controllers.refusals import watch_service_accounts
+from h9s.controllers.replica_set.decide import FAILURE, R, ReplicaSetSnapshot, decide, selector_of
 from h9s.controllers.resource_quota import watch_quotas
 
 #: How long to wait between two updates of a ReplicaSet's status: seconds per pod, and the maximum. A decision
@@ -39,13 +41,10 @@ class PodReplicasController(Controller[Key], Generic[R]):
 
     def watches(self) -> Sequence[Watch[Key]]:
         return (
-            Watch(self._collection, keys_of_old_and_new(lambda replica_set: (key_of(replica_set),))),
+            Watch(self._collection, _keys_of_replica_set),
             Watch(self._cluster.pods, keys_of_old_and_new(self._keys_of_pod)),
-            watch_quotas(
-                self._cluster.resource_quotas,
-                self._by_namespace,
-                lambda replica_set: replica_set.status.replicas < replica_set.spec.replicas,
-            ),
+            watch_quotas(self._cluster.resource_quotas, self._by_namespace, _is_short),
+            watch_service_accounts(self._cluster.service_accounts, self._by_namespace, _is_short),
         )
 
     async def decide(self, key: Key) -> Decision:
@@ -120,3 +119,17 @@ class ReplicationControllerController(PodReplicasController[apps_pb2.Replication
             cluster.replication_controllers_by_namespace,
             clock=clock,
         )
+
+
+def _is_short(replica_set: apps_pb2.ReplicaSet | apps_pb2.ReplicationController) -> bool:
+    return replica_set.status.replicas < replica_set.spec.replicas
+
+
+def _keys_of_replica_set(old: R | None, new: R | None) -> Iterable[Key]:
+    """Its key, unless a refusal was only reworded. A webhook may word each one differently, and the next
+    attempt must wait for its backoff all the same."""
+    if old is not None and new is not None and old.spec == new.spec and old.metadata.uid == new.metadata.uid:
+        before, after = (conditions.get(each.status.conditions, FAILURE) for each in (old, new))
+        if before is not None and after is not None and before.message != after.message:
+            return ()
+    return [key_of(each) for each in (old, new) if each is not None]

@@ -22,6 +22,7 @@ from h9s.api.objects import new_controller_ref
 from h9s.client import operations
 from h9s.controllers.adoption import adopt_and_release, claim_objects
 from h9s.controllers.decision import BATCH_SIZE, NOTHING_TO_DO, Decision, EventNote, first_batch
+from h9s.controllers.refusals import stable_message
 from h9s.controllers.replica_set.scale_down import pods_to_delete
 from h9s.errors import H9sError
 
@@ -131,9 +132,9 @@ def _create(snapshot: ReplicaSetSnapshot[R], held: list[core_pb2.Pod], count: in
 
 
 def _give_up(snapshot: ReplicaSetSnapshot[R], held: list[core_pb2.Pod], error: H9sError) -> Decision:
-    message = f"Error creating: {error.message}"
-    note = EventNote(snapshot.replica_set, "Warning", "FailedCreate", message)
-    decision = _commit(snapshot, held, held, (), event_notes=(note,), failing=error.message)
+    message = stable_message(error)
+    note = EventNote(snapshot.replica_set, "Warning", "FailedCreate", f"Error creating: {message}")
+    decision = _commit(snapshot, held, held, (), event_notes=(note,), failing=message)
     return replace(decision, event_notes=(note,), failure=error)
 
 

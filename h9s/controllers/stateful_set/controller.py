@@ -15,6 +15,7 @@ from h9s.controllers.cluster import Cluster, orphans_key
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.controller_revisions import new_revision
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
+from h9s.controllers.refusals import watch_service_accounts
 from h9s.controllers.resource_quota import watch_quotas
 from h9s.controllers.stateful_set import identity
 from h9s.controllers.stateful_set.decide import StatefulSetSnapshot, decide
@@ -37,11 +38,8 @@ class StatefulSetController(Controller[Key]):
             Watch(cluster.pods, keys_of_old_and_new(self._keys_of_part)),
             Watch(cluster.controller_revisions, keys_of_old_and_new(self._keys_of_part)),
             Watch(cluster.claims, keys_of_old_and_new(self._keys_of_claim)),
-            watch_quotas(
-                cluster.resource_quotas,
-                cluster.stateful_sets_by_namespace,
-                lambda stateful_set: stateful_set.status.replicas < stateful_set.spec.replicas,
-            ),
+            watch_quotas(cluster.resource_quotas, cluster.stateful_sets_by_namespace, _is_short),
+            watch_service_accounts(cluster.service_accounts, cluster.stateful_sets_by_namespace, _is_short),
         )
 
     async def decide(self, key: Key) -> Decision:
@@ -109,3 +107,7 @@ class StatefulSetController(Controller[Key]):
 def _stem(claim: volumes_pb2.PersistentVolumeClaim) -> Iterable[tuple[str, str]]:
     found = identity.numbered(claim.metadata.name)
     return ((claim.metadata.namespace, found[0]),) if found is not None else ()
+
+
+def _is_short(stateful_set: apps_pb2.StatefulSet) -> bool:
+    return stateful_set.status.replicas < stateful_set.spec.replicas

@@ -1,4 +1,4 @@
-"""Controllers under a ResourceQuota, over a real apiserver."""
+"""Controllers whose pods are refused, over a real apiserver."""
 
 from __future__ import annotations
 
@@ -57,3 +57,41 @@ async def test_a_deployment_gets_as_many_pods_as_the_quota_allows_and_the_rest_w
             config_pb2.ResourceQuota, "few", lambda quota: quota.spec.hard.update({"pods": "20"})
         )
         await plane.until(lambda: plane.available() == 16 and not failing())
+
+
+WITHOUT_ACCOUNT = """
+apiVersion: apps/v1
+kind: %s
+metadata: {name: %s, namespace: default}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec: {serviceAccountName: ghost, containers: [{name: main, image: "app:v1"}]}
+"""
+JOB_WITHOUT_ACCOUNT = """
+apiVersion: batch/v1
+kind: Job
+metadata: {name: once, namespace: default}
+spec:
+  template:
+    spec: {serviceAccountName: ghost, restartPolicy: Never, containers: [{name: main, image: "app:v1"}]}
+"""
+
+
+async def test_workloads_without_their_service_account_count_up_one_event_and_go_on_when_it_is_there():
+    async with control_plane(nodes=1) as plane:
+        await plane.apply(WITHOUT_ACCOUNT % ("Deployment", "web"))
+        await plane.apply(WITHOUT_ACCOUNT % ("DaemonSet", "agent"))
+        await plane.apply(JOB_WITHOUT_ACCOUNT)
+        refusals: list[core_pb2.Event] = []
+        async with asyncio.timeout(60):
+            while sum(event.count >= 3 for event in refusals) < 3:
+                await asyncio.sleep(0.05)
+                events = (await plane.client.list(core_pb2.Event)).items
+                refusals = [event for event in events if event.reason == "FailedCreate"]
+                assert len(refusals) <= 3
+        await plane.apply(
+            "{apiVersion: v1, kind: ServiceAccount, metadata: {name: ghost, namespace: default}}"
+        )
+        await plane.until(lambda: len(plane.running()) == 3)

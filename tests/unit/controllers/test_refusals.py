@@ -6,14 +6,20 @@ import copy
 import random
 from collections.abc import Callable, Sequence
 
+import pytest
+
 from h9s._pb import api_pb2, apps_pb2, config_pb2, core_pb2, meta_pb2
 from h9s.api import conditions
 from h9s.clock import SystemClock
+from h9s.controllers.daemon_set.controller import DaemonSetController
 from h9s.controllers.decision import Decision
 from h9s.controllers.deployment.status import observed_status
 from h9s.controllers.job.controller import JobController
+from h9s.controllers.refusals import stable_message
+from h9s.controllers.replica_set.controller import ReplicaSetController
 from h9s.controllers.replica_set.decide import ReplicaSetSnapshot, decide
 from h9s.controllers.resource_quota import may_admit_more
+from h9s.controllers.stateful_set.controller import StatefulSetController
 from h9s.errors import ForbiddenError
 from tests.unit.controllers.daemon_set_world import DaemonSetWorld
 from tests.unit.controllers.deployment_world import DeploymentWorld
@@ -152,3 +158,42 @@ def test_a_quota_may_admit_more_when_it_is_deleted_changed_or_used_less():
     assert not may_admit_more(quota("6", "5"), quota("6", "6"))
     assert not may_admit_more(quota("6", "6"), quota("6", "6"))
     assert may_admit_more(quota("6", "14Ei"), quota("6", "14Ei"))
+
+
+@pytest.mark.parametrize(
+    ("message", "expected"),
+    [
+        ('Pod "web-x7k2p" is forbidden: no "web-https"', 'Pod "web-" is forbidden: no "web-https"'),
+        ("Pod 'web-1-x7k2p' is invalid: spec", "Pod 'web-1-' is invalid: spec"),
+        ('pods "web-x7k2p" is forbidden: not web-x7k2p', 'pods "web-" is forbidden: not web-'),
+        ('resource quota "web-https" would be exceeded', 'resource quota "web-https" would be exceeded'),
+    ],
+)
+def test_a_refusal_loses_the_random_part_of_the_pods_name_and_nothing_else(message: str, expected: str):
+    assert stable_message(ForbiddenError(message)) == expected
+
+
+def test_a_reworded_refusal_does_not_end_the_backoff_but_other_changes_do():
+    def refused(message: str, replicas: int = 1) -> apps_pb2.ReplicaSet:
+        made = copy.deepcopy(healthy)
+        made.spec.replicas = replicas
+        made.status.conditions.add(type="ReplicaFailure", status="True", message=message)
+        return made
+
+    healthy = replica_set(replicas=1)
+    cluster = seen_cluster(healthy)
+    controller = ReplicaSetController(cluster, clock=SystemClock())
+    assert not woken(cluster, controller, refused("request 1"), refused("request 2"))
+    for changed in (refused("request 2", replicas=2), healthy, None):
+        assert woken(cluster, controller, refused("request 1"), changed) == {("default", "web")}
+
+
+def test_a_new_service_account_enqueues_the_workloads_that_lack_pods():
+    agent = DaemonSetWorld(1).agent
+    agent.status.desired_number_scheduled = 1
+    cluster = seen_cluster(replica_set(replicas=1), job("waits"), agent, StatefulSetWorld(1).db)
+    account = config_pb2.ServiceAccount(metadata=meta_pb2.ObjectMeta(name="ghost", namespace="default"))
+    for controller_class in (ReplicaSetController, JobController, DaemonSetController, StatefulSetController):
+        controller = controller_class(cluster, clock=SystemClock())
+        assert len(woken(cluster, controller, None, account)) == 1
+        assert not woken(cluster, controller, account, account)
