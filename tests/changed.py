@@ -32,6 +32,7 @@ SUITES: Mapping[str, Collection[str]] = {
     "docs/tour.md": ("e2e",),
     "benchmarks/": ("unit", "e2e"),
     "tests/kubernetes/": ("kubernetes",),
+    "tests/web/": ("web",),
     "tests/robustness/": ("robustness",),
 }
 #: They read the whole tree.

@@ -171,16 +171,17 @@ def test_a_custom_resource_has_a_page_also_in_the_past(page, api, namespace):
         names(page).click()
         expect(page.get_by_text("No jobs")).to_be_visible()
         path = f"/apis/{group}/v1/namespaces/{namespace}/jobs"
-        status = {"conditions": [None, {"type": "Ready", "status": "False", "message": "the oven is cold"}]}
-        api.request(
-            "POST",
-            path,
-            manifest(f"{group}/v1", "Job", "bake", spec={"steps": [{"say": HOSTILE}]}, status=status),
-        )
+        odd = {"toString": 1, "type": "script"}
+        ready = {"type": "Ready", "status": "False", "message": "the oven is cold"}
+        status = {"conditions": [None, ready, {"type": "Odd", "status": odd, "lastTransitionTime": odd}]}
+        recipe = {"steps": [{"say": HOSTILE}], "containers": [None], "nodeName": odd}
+        api.request("POST", path, manifest(f"{group}/v1", "Job", "bake", spec=recipe, status=status))
         page.reload()
+        page.get_by_role("searchbox").fill("bak")
         row(page, "bake").get_by_role("link").click()
         expect(page.get_by_text("The oven is cold.")).to_be_visible()
         expect(page.get_by_text(HOSTILE)).to_be_visible()
+        expect(page.get_by_text('"type":"script"')).to_be_visible()
         expect(page.get_by_role("link", name="Logs")).to_have_count(0)
         check_no_markup(page)
 
@@ -192,6 +193,16 @@ def test_a_custom_resource_has_a_page_also_in_the_past(page, api, namespace):
     finally:
         page.goto("about:blank")
         api.delete(definition)
+
+
+def test_a_name_may_have_the_signs_of_a_selector(page, api, namespace):
+    name, group = "cn=ops,o=shop", "rbac.authorization.k8s.io"
+    api.create(manifest(f"{group}/v1", "Role", name), namespace)
+    page.goto(f"#/resources?resource=roles.{group}&namespace={namespace}")
+    page.get_by_role("link", name=name).click()
+    expect(page.get_by_text("It allows nothing")).to_be_visible()
+    page.get_by_role("link", name="YAML").click()
+    expect(page.locator(".yaml-view")).to_contain_text(f"name: {name}")
 
 
 def test_a_viewer_is_told_what_is_empty_and_what_is_forbidden(open_page, api, namespace):

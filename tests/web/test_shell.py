@@ -46,6 +46,34 @@ def test_the_chosen_theme_stays(page):
     expect(page.locator("body")).not_to_have_css("background-color", light)
 
 
+def test_a_module_that_failed_once_comes_with_a_reload_that_the_page_makes_itself(page, console):
+    console.allow("net::ERR_CONNECTION_RESET")
+    page.route("**/pages/storage.js", lambda route: route.abort("connectionreset"), times=1)
+    page.goto("#/storage")
+    expect(page.get_by_role("heading", level=1)).to_have_text("Storage")
+
+
+def test_a_module_that_keeps_failing_is_reported_after_one_reload(page, console):
+    console.allow("net::ERR_CONNECTION_RESET")
+    page.route("**/pages/storage.js", lambda route: route.abort("connectionreset"))
+    page.goto("#/storage")
+    expect(page.get_by_role("main")).to_contain_text("pages/storage.js")
+    assert page.evaluate("performance.getEntriesByType('navigation')[0].type") == "reload"
+
+
+def test_the_next_user_finds_no_dialog_and_no_draft_of_the_last(page, token):
+    page.goto("#/run?mode=yaml")
+    editor = page.get_by_role("textbox", name="YAML")
+    editor.fill("# mine")
+    page.keyboard.press("Control+k")
+    expect(page.get_by_role("dialog")).to_be_visible()
+    page.evaluate("import('./core/session.js').then(({ session }) => session.end())")
+    page.get_by_label("Or paste a token").fill(token)
+    page.get_by_role("button", name="Sign in").click()
+    expect(editor).to_have_value("")
+    expect(page.get_by_role("dialog")).to_have_count(0)
+
+
 def test_keyed_elements_keep_their_identity_and_the_focus_in_any_order(open_page):
     page = open_page(None)
     page.goto("")

@@ -24,7 +24,9 @@ export class Cache {
   time = 0;
   /** The kinds of which the user may see nothing. */
   forbidden = new Set();
+  /** @type {Map<string, {keys: string[], objects: ApiObject[], version: number}>} */
   #collections = new Map();
+  /** @type {Map<string, Set<ApiObject>>} */
   #index = new Map();
 
   #collection(kind) {

@@ -1,4 +1,4 @@
-// What nodes offer, what their pods request, and what they use. Amounts are `{cpu, memory}`, in cores and bytes.
+// What nodes offer, what their pods request, and what they use.
 
 import { request } from "../core/api.js";
 import { query } from "../core/async.js";
@@ -6,6 +6,8 @@ import { parseQuantity } from "../core/format.js";
 import { hasEnded } from "./health/pods.js";
 import { cluster } from "./state.js";
 
+/** From this fraction on, a meter warns. */
+export const NEARLY_FULL = 0.9;
 const POLL_MS = 10_000;
 const NOTHING = { cpu: 0, memory: 0 };
 const known = new WeakMap();
@@ -15,9 +17,11 @@ const add = (one, other) => ({ cpu: one.cpu + other.cpu, memory: one.memory + ot
 const larger = (one, other) => ({ cpu: Math.max(one.cpu, other.cpu), memory: Math.max(one.memory, other.memory) });
 export const total = (all) => all.reduce(add, NOTHING);
 
-export { hasEnded };
-
-/** What a pod takes of its node, as the scheduler counts it. */
+/**
+ * What a pod takes of its node, as the scheduler counts it.
+ * @param {ApiObject} pod
+ * @returns {Amounts}
+ */
 export function requestsOf(pod) {
   if (!known.has(pod)) known.set(pod, hasEnded(pod) ? NOTHING : computeRequests(pod.spec));
   return known.get(pod);
@@ -34,6 +38,7 @@ function computeRequests({ containers = [], initContainers = [], overhead }) {
   return add(larger(add(main, sidecars), peak), amounts(overhead));
 }
 
+/** @returns {Amounts} */
 export function allocatableOf(node) {
   if (!known.has(node)) known.set(node, amounts(node.status?.allocatable));
   return known.get(node);

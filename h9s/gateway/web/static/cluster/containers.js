@@ -1,11 +1,11 @@
-// The containers and pods that a user can look into. Pure.
+// The containers of a pod, and its short name. Pure.
 
 import { containersOf } from "./health/pods.js";
 
 /** `{name, spec, status}`: the ordinary containers, then init containers, then those of `kubectl debug`. */
 export function allContainersOf(pod) {
   const isOrdinary = (each) => !each.isInit && !each.isSidecar;
-  const own = containersOf(pod).sort((one, other) => isOrdinary(other) - isOrdinary(one));
+  const own = containersOf(pod).sort((one, other) => Number(isOrdinary(other)) - Number(isOrdinary(one)));
   const statusOf = ({ name }) => pod.status?.ephemeralContainerStatuses?.find((each) => each.name === name) ?? {};
   const added = (pod.spec.ephemeralContainers ?? []).map((spec) => ({ spec, status: statusOf(spec) }));
   return [...own, ...added].map(({ spec, status }) => ({ name: spec.name, spec, status }));
@@ -13,3 +13,6 @@ export function allContainersOf(pod) {
 
 /** What tells a pod from the others of its workload: the random end of its name, or "db-0" in a StatefulSet. */
 export const shortName = (name) => /-([a-z0-9]{5})$/.exec(name)?.[1] ?? name;
+
+export const restartsOf = ({ status: { containerStatuses = [], initContainerStatuses = [] } = {} }) =>
+  [...containerStatuses, ...initContainerStatuses].reduce((sum, each) => sum + (each.restartCount ?? 0), 0);

@@ -30,8 +30,9 @@ const RULES = new Map([
 const known = new WeakMap();
 
 /**
- * `{level, label, cause}` of an object of any kind. `level` is ok, busy, warning, error or idle. `cause` is a
- * sentence or "". It may depend on other objects and on the time.
+ * Of an object of any kind. It may depend on other objects and on the time.
+ * @param {ApiObject} object
+ * @returns {Health}
  */
 export function healthOf(object) {
   if (object.kind === "Pod" && resourceOf(object)) return podHealth(object);

@@ -4,9 +4,9 @@ import { ApiError, linesOf, send } from "../core/api.js";
 import { sleep } from "../core/async.js";
 import { redraw } from "../core/dom.js";
 import { Cache } from "./cache.js";
-import { RESOURCES } from "./resources.js";
+import { OWN_API, RESOURCES } from "./resources.js";
 
-const PATH = "/apis/h9s.io/v1/changes";
+const PATH = `${OWN_API}/changes`;
 const KINDS = new Map([...RESOURCES.values()].map((resource) => [resource.name, resource.kind]));
 const resources = [...KINDS.keys()].join(",");
 // The gateway sends a line at least every 2 s.
@@ -82,9 +82,15 @@ export async function loadRevision(revision, signal) {
 
 /** Follows the cluster until `signal` aborts. */
 export class Informer {
-  /** Null until the first lists are complete. While the stream is broken, it keeps the last state. */
+  /**
+   * Null until the first lists are complete. While the stream is broken, it keeps the last state.
+   * @type {Cache | null}
+   */
   cache = null;
-  /** Why no changes can come; null while they do. */
+  /**
+   * Why no changes can come; null while they do.
+   * @type {ApiError | null}
+   */
   error = null;
   #failures = 0;
   #canResume = false;
@@ -96,6 +102,7 @@ export class Informer {
       try {
         await this.#follow(signal);
       } catch (error) {
+        if (!(error instanceof ApiError)) console.error(error);
         if (error.code === 410) this.#canResume = false;
         // One failure is only the change to another gateway.
         if (this.#failures > 0) this.error = error;

@@ -2,18 +2,22 @@
 
 import { request } from "../core/api.js";
 import { redraw } from "../core/dom.js";
-import { session } from "../core/session.js";
+import { perSession } from "../core/session.js";
 
 const API = "/apis/authorization.k8s.io/v1";
 const FRESH_MS = 30_000;
 const RETRY_MS = 3000;
-let known = { token: null, answers: new Map() };
+const answers = perSession(() => new Map());
 
 /**
- * Whether the user may do `verb` to a resource, which needs `group`, `plural` and `namespaced`. It is undefined
- * until the answer is there; then the page redraws. Cheap enough for each redraw.
+ * Whether the user may do `verb` to a resource. It is undefined until the answer is there; then the page redraws.
+ * Cheap enough for each redraw.
  *
  * `may("create", RESOURCES.get("Pod"), {namespace, name, subresource: "exec"})`
+ * @param {string} verb
+ * @param {{group: string, plural: string, namespaced?: boolean}} resource
+ * @param {{namespace?: string, name?: string, subresource?: string}} place
+ * @returns {boolean | undefined}
  */
 export function may(verb, { group, plural, namespaced }, { namespace, name, subresource } = {}) {
   if (namespaced && namespace) {
@@ -53,9 +57,8 @@ async function review(kind, spec) {
 
 /** The last answer. An old one is asked for again. After a failure, which the page reports elsewhere, it stays. */
 function remembered(key, ask) {
-  if (known.token !== session.token) known = { token: session.token, answers: new Map() };
-  if (!known.answers.has(key)) known.answers.set(key, { value: undefined, askAt: 0 });
-  const answer = known.answers.get(key);
+  if (!answers().has(key)) answers().set(key, { value: undefined, askAt: 0 });
+  const answer = answers().get(key);
   if (performance.now() >= answer.askAt) {
     answer.askAt = Infinity;
     ask()

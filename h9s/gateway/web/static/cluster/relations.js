@@ -1,12 +1,18 @@
 // How objects refer to each other: owners, selectors, and what pods use.
 
+import { pairsOf } from "../core/objects.js";
 import { RESOURCES, resourceOf } from "./resources.js";
 import { cluster, memoized } from "./state.js";
 
 export const WORKLOAD_KINDS = ["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController"];
 const USER_KINDS = [...WORKLOAD_KINDS, "CronJob", "Job", "Ingress", "Pod"];
 
-/** Enough of an object for a link to its page. */
+/**
+ * Enough of an object for a link to its page.
+ * @param {Partial<OwnerReference>} reference
+ * @param {string} [namespace]
+ * @returns {ApiObject}
+ */
 export function referenceTo({ apiVersion, kind, name, uid }, namespace) {
   const isGlobal = resourceOf({ apiVersion, kind })?.namespaced === false;
   return { apiVersion, kind, metadata: { name, uid, namespace: isGlobal ? undefined : namespace } };
@@ -19,17 +25,23 @@ export function resolve(reference) {
   return found && (!uid || uid === found.metadata.uid) ? found : undefined;
 }
 
-/** An object's owners, the top one first. One that the page does not have is only a reference. */
+/**
+ * An object's owners, the top one first. One that the page does not have is only a reference.
+ * @param {ApiObject} object
+ * @returns {ApiObject[]}
+ */
 export function ownersOf(object) {
   const owners = [];
   for (let current = object; current.metadata.ownerReferences?.length; current = owners[0]) {
     const { ownerReferences, namespace } = current.metadata;
-    const reference = referenceTo(ownerReferences.find((each) => each.controller) ?? ownerReferences[0], namespace);
+    const reference = referenceTo(controllerOf(current) ?? ownerReferences[0], namespace);
     if ([object, ...owners].some((each) => each.metadata.uid === reference.metadata.uid)) break;
     owners.unshift(resolve(reference) ?? reference);
   }
   return owners;
 }
+
+export const controllerOf = ({ metadata }) => metadata.ownerReferences?.find((owner) => owner.controller);
 
 /** Whether a controller that the page follows manages it. */
 export const isManaged = ({ metadata }) =>
@@ -53,6 +65,18 @@ export function podsSelectedBy(namespace, labels) {
     (pod) => pod.metadata.namespace === namespace && hasLabels(pod, labels),
   );
 }
+
+/** The Services that select a pod, or the pods of a template. */
+export const servicesSelecting = (namespace, pod) =>
+  cluster
+    .allIn("Service", namespace)
+    .filter(({ spec }) => pairsOf(spec.selector).length > 0 && hasLabels(pod, spec.selector));
+
+/** The autoscalers that set an object's replicas. */
+export const autoscalersOf = ({ kind, metadata }) =>
+  cluster
+    .allIn("HorizontalPodAutoscaler", metadata.namespace)
+    .filter(({ spec: { scaleTargetRef: target } }) => target.kind === kind && target.name === metadata.name);
 
 /** The spec of a pod, or of the pods that a controller makes. */
 export function podSpecOf({ kind, spec }) {
@@ -87,7 +111,7 @@ const uses = new WeakMap();
 function usesOf(object) {
   // The template of its owner speaks for a pod. But a StatefulSet gives each pod its own claims.
   const managed = isManaged(object);
-  if (managed && object.metadata.ownerReferences[0].kind !== "StatefulSet") return [];
+  if (managed && controllerOf(object).kind !== "StatefulSet") return [];
   const own = needsOf(object).filter(([kind]) => !managed || kind === "PersistentVolumeClaim");
   return own.map(([kind, name]) => `${kind} ${object.metadata.namespace} ${name}`);
 }
@@ -108,13 +132,18 @@ const usersByName = memoized(USER_KINDS, () => {
 export const usersOf = ({ kind, metadata }) =>
   usersByName().get(`${kind} ${metadata.namespace} ${metadata.name}`) ?? [];
 
-const CONTENT_KINDS = [...RESOURCES.values()]
+/** The followed kinds that a namespace can hold, but for events. */
+export const CONTENT_KINDS = [...RESOURCES.values()]
   .filter((each) => each.namespaced && each.kind !== "Event")
   .map((each) => each.kind);
 
-/** What a namespace holds, as `[kind, objects]` for each kind that it has. */
-export const contentOf = memoized(CONTENT_KINDS, (namespace) =>
-  CONTENT_KINDS.map((kind) => [kind, cluster.all(kind).filter((each) => each.metadata.namespace === namespace)]).filter(
-    ([, objects]) => objects.length,
+/**
+ * What a namespace holds, for each kind that it has.
+ * @type {(namespace: string) => [kind: string, objects: ApiObject[]][]}
+ */
+export const contentOf = memoized(CONTENT_KINDS, (namespace) => [
+  ...Map.groupBy(
+    CONTENT_KINDS.flatMap((kind) => cluster.allIn(kind, namespace)),
+    (each) => each.kind,
   ),
-);
+]);

@@ -2,6 +2,7 @@
 
 import { href } from "../core/router.js";
 
+/** @type {[apiVersion: string, kind: string, plural: string, namespaced?: boolean][]} */
 const KINDS = [
   ["v1", "Pod", "pods"],
   ["v1", "Node", "nodes", false],
@@ -29,7 +30,7 @@ const KINDS = [
   ["storage.k8s.io/v1", "StorageClass", "storageclasses", false],
 ];
 
-/** A resource of the API. Its `name` is as kubectl spells it: "pods", "deployments.apps". */
+/** @returns {Resource} */
 export function describeResource(apiVersion, kind, plural, namespaced = true) {
   const group = groupOf(apiVersion);
   return { name: group ? `${plural}.${group}` : plural, apiVersion, group, kind, plural, namespaced };
@@ -40,14 +41,23 @@ export const groupOf = (apiVersion = "") => (apiVersion.includes("/") ? apiVersi
 /** By kind. */
 export const RESOURCES = new Map(KINDS.map((each) => [each[1], describeResource(...each)]));
 
-/** The followed resource of an object or a reference; undefined for other kinds. */
+/**
+ * The followed resource of an object or a reference; undefined for other kinds.
+ * @param {{apiVersion?: string, kind?: string}} object
+ */
 export function resourceOf({ apiVersion, kind }) {
   const resource = RESOURCES.get(kind);
   // A custom kind may be called Service or Job too.
   return apiVersion === undefined || resource?.group === groupOf(apiVersion) ? resource : undefined;
 }
 
-/** The API path of a collection, an object or its subresource. */
+/**
+ * The API path of a collection, an object or its subresource.
+ * @param {Resource} resource
+ * @param {string} [namespace]
+ * @param {string} [name]
+ * @param {string} [subresource]
+ */
 export function apiPath(resource, namespace, name, subresource) {
   const base = `${resource.group ? "/apis" : "/api"}/${resource.apiVersion}`;
   const scope = resource.namespaced && namespace ? ["namespaces", namespace] : [];
@@ -62,6 +72,9 @@ export const objectPath = (object, subresource) =>
 /**
  * The address of an object's page: `#/object/Pod/default/web-0/logs`. A kind that the page does not follow has
  * its group after a dot. `object` needs only `kind`, `metadata` and, for those kinds, `apiVersion`.
+ * @param {ApiObject} object
+ * @param {string} [tab]
+ * @param {Fields} [params]
  */
 export function objectHref(object, tab, params) {
   const group = resourceOf(object) ? "" : groupOf(object.apiVersion);
@@ -69,3 +82,6 @@ export function objectHref(object, tab, params) {
   const parts = [group ? `${object.kind}.${group}` : object.kind, namespace || "-", name, tab].filter(Boolean);
   return href(`/object/${parts.map(encodeURIComponent).join("/")}`, params);
 }
+
+/** The path of h9s' own API group. */
+export const OWN_API = "/apis/h9s.io/v1";

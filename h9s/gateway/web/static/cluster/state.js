@@ -10,11 +10,18 @@ const EMPTY = new Cache();
 let informer = new Informer();
 let past = { at: undefined, cache: null, error: null, loading: null };
 
-/** Follow the cluster until `signal` aborts. */
-export function connect(signal) {
+function reset() {
+  past.loading?.abort();
   informer = new Informer();
   past = { at: undefined, cache: null, error: null, loading: null };
+}
+
+/** Follow the cluster until `signal` aborts. */
+export function connect(signal) {
+  reset();
   informer.run(signal);
+  const own = informer;
+  signal.addEventListener("abort", () => own === informer && reset());
 }
 
 /** Load the revision that the URL names, if it has changed. Until it is there, the last one shows. */
@@ -37,6 +44,7 @@ export function followRoute() {
     });
 }
 
+/** @returns {Cache} */
 const shown = () => (past.at ? past.cache : informer.cache) ?? EMPTY;
 
 export const cluster = {
@@ -72,6 +80,11 @@ export const cluster = {
   all: (kind) => shown().list(kind),
   /** Like `all`, in the present, whatever the page shows. */
   allNow: (kind) => (informer.cache ?? EMPTY).list(kind),
+  /** Like `all`, in one namespace. */
+  allIn: (kind, namespace) =>
+    shown()
+      .list(kind)
+      .filter((each) => each.metadata.namespace === namespace),
   /** Like `all`, in the namespace that the user has chosen. */
   list: (kind) => inNamespace.get(kind)(),
   /** The objects of followed kinds that name this one as an owner, in no order. */
@@ -82,20 +95,32 @@ export const cluster = {
   eventsOf: ({ kind, metadata }) => shown().related(`event ${kind} ${metadata.namespace ?? ""} ${metadata.name}`),
 };
 
-/** The pods below an object, through any owners; a pod's is the pod itself, a node's those that run on it. */
+/** An object and all that it owns, through any owners, down to the pods. */
+export function withDependents(object) {
+  // A Set visits what is added while it is read, and each object once, even if owners form a circle.
+  const below = new Set([object]);
+  for (const owner of below) if (owner.kind !== "Pod") for (const each of cluster.ownedBy(owner)) below.add(each);
+  return [...below];
+}
+
+/**
+ * The pods below an object, through any owners; a pod's is the pod itself, a node's those that run on it.
+ * @param {ApiObject} object
+ */
 export function podsOf(object) {
   const kind = resourceOf(object)?.kind;
   if (kind === "Pod") return [object];
   if (kind === "Node") return cluster.podsOn(object.metadata.name);
-  // A Set visits what is added while it is read, and each object once, even if owners form a circle.
-  const below = new Set([object]);
-  for (const owner of below) if (owner.kind !== "Pod") for (const each of cluster.ownedBy(owner)) below.add(each);
-  return [...below].filter((each) => each.kind === "Pod");
+  return withDependents(object).filter((each) => each.kind === "Pod");
 }
 
 /**
  * Wrap `compute` so that it runs again only if an object of one of `kinds`, the chosen namespace or an
  * argument has changed.
+ * @template Result
+ * @param {string[]} kinds
+ * @param {(...args: any[]) => Result} compute
+ * @returns {(...args: any[]) => Result}
  */
 export function memoized(kinds, compute) {
   let [inputs, result] = [[], undefined];

@@ -21,6 +21,7 @@ function endpointsIn(slice) {
   return known.get(slice);
 }
 
+/** @param {Fields} endpoint */
 function describeEndpoint({ addresses, conditions = {}, nodeName, targetRef }, ports) {
   const isReady = conditions.ready !== false;
   const isDraining = Boolean(conditions.terminating) && (conditions.serving ?? isReady);

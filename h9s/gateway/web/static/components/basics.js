@@ -7,9 +7,13 @@ import { capitalized, dateTime, duration, percent } from "../core/format.js";
 import { route, setParams } from "../core/router.js";
 import { icon } from "./icons.js";
 
-/** A user's text. Its writing direction cannot reorder what stands around it. */
+/**
+ * A user's text. Its writing direction cannot reorder what stands around it.
+ * @param {Child} value
+ */
 export const text = (value) => h("bdi", null, value);
 
+/** @type {(object: ApiObject, tab?: string) => VNode} */
 export const objectLink = (object, tab) => h("a", { href: objectHref(object, tab) }, text(object.metadata.name));
 
 /** `level` is ok, busy, warning, error or idle. Each has its own shape and colour. */
@@ -18,7 +22,7 @@ export const status = ({ level, label }) => h("span", { class: ["status", level]
 /** How long ago a timestamp of the API was, seen from the time that the page shows. */
 export function age(time, suffix = "") {
   if (!time) return "–";
-  const seconds = (cluster.now() - new Date(time)) / 1000;
+  const seconds = (cluster.now() - new Date(time).getTime()) / 1000;
   return h("time", { datetime: new Date(time).toISOString(), title: dateTime(time) }, duration(seconds) + suffix);
 }
 
@@ -32,7 +36,11 @@ export function meter(fraction, label, level) {
   );
 }
 
-/** `kind`: primary, danger or quiet. Other props go to the element. */
+/**
+ * Other props go to the element.
+ * @param {Child} label
+ * @param {{kind?: "primary" | "danger" | "quiet", icon?: string} & Props} props
+ */
 export function button(label, { kind, icon: name, ...props } = {}) {
   return h("button", { type: "button", class: ["button", kind], ...props }, name && icon(name), label);
 }
@@ -41,6 +49,8 @@ export function iconButton(name, label, props) {
   const attributes = { type: "button", class: "button quiet square", "aria-label": label, title: label };
   return h("button", { ...attributes, ...props }, icon(name));
 }
+
+export const backToNow = () => button("Back to now", { onclick: () => setParams({ at: null }) });
 
 export function pageHeader(title, subtitle, ...actions) {
   return h(
@@ -51,7 +61,11 @@ export function pageHeader(title, subtitle, ...actions) {
   );
 }
 
-/** `aside` stands right of the title. `flush`: the content, such as a table, reaches the edges. */
+/**
+ * `aside` stands right of the title. `flush`: the content, such as a table, reaches the edges.
+ * @param {{title?: Child, aside?: Child, flush?: boolean}} options
+ * @param {...Child} children
+ */
 export function card({ title, aside, flush }, ...children) {
   return h(
     "section",
@@ -71,19 +85,25 @@ export function facts(pairs) {
   );
 }
 
+/** Nothing if there are no values. */
 export const chips = (values) =>
+  values?.length > 0 &&
   h(
     "ul",
     { class: "chips" },
     values.map((value) => h("li", null, text(value))),
   );
 
-/** `level` is info, ok, busy, warning or error. */
+/**
+ * @param {Level | "info"} level
+ * @param {...Child} children
+ */
 export function notice(level, ...children) {
   const role = level === "error" ? "alert" : "status";
   return h("div", { class: ["notice", level], role }, icon(level), h("div", null, children));
 }
 
+/** @param {{icon?: string, title: Child, detail?: Child, action?: Child}} options */
 export function emptyState({ icon: name = "search", title, detail, action }) {
   return h(
     "div",
@@ -147,7 +167,11 @@ export function select(label, options, chosen, onchoose) {
   );
 }
 
-/** Links to the parts of a page: `{label, href, isCurrent}`. */
+/**
+ * Links to the parts of a page.
+ * @param {string} label
+ * @param {{label: string, href: string, isCurrent: boolean}[]} links
+ */
 export function tabs(label, links) {
   const link = (each) =>
     h("a", { key: each.label, href: each.href, "aria-current": each.isCurrent ? "page" : null }, each.label);

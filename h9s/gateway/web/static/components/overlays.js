@@ -2,21 +2,27 @@
 
 import { h, redraw } from "../core/dom.js";
 import { capitalized } from "../core/format.js";
+import { perSession } from "../core/session.js";
 import { button, notice, text } from "./basics.js";
 import { icon } from "./icons.js";
 
 const TOAST_MS = 5000;
-let dialog = null;
-let toasts = [];
+const MOST_TOASTS = 3;
+// A dialog that is open when a session ends must not wait for the next user.
+const layers = perSession(() => ({ dialog: null, toasts: new Set() }));
 let serial = 0;
 
-/** Show a component in a modal dialog. It gets `props` and `close`. Escape closes it, and the focus returns. */
+/**
+ * Show a component in a modal dialog. It gets `props` and `close`. Escape closes it, and the focus returns.
+ * @param {string} label
+ * @param {Component} component
+ */
 export function openDialog(label, component, props = {}) {
-  dialog = { key: ++serial, label, component, props };
+  layers().dialog = { key: ++serial, label, component, props };
   redraw();
 }
 
-export function closeDialog() {
+function closeDialog() {
   document.querySelector("dialog")?.close();
 }
 
@@ -24,6 +30,7 @@ export function closeDialog() {
  * Ask before an action. `body()` returns the dialog's content at each redraw; its inputs are part of a form.
  * `action()` may be async. If it throws, the dialog stays and shows why. A string that it returns is a toast.
  * `isReady()` may hold the button back.
+ * @param {{title: string, label: string, danger?: boolean, body(): Child, action(): unknown, isReady?(): boolean}} options
  */
 export function confirmAction(options) {
   openDialog(options.title, Confirmation, options);
@@ -63,14 +70,19 @@ function Confirmation({ title, body, label, danger, action, isReady = () => true
     );
 }
 
-/** Report the outcome of an action. `level` is ok, warning or error. */
+/**
+ * Report the outcome of an action.
+ * @param {string} message
+ * @param {"ok" | "warning" | "error"} level
+ */
 export function toast(message, level = "ok") {
   const entry = { key: ++serial, message, level };
-  toasts = [...toasts.slice(-2), entry];
+  const { toasts } = layers();
+  toasts.add(entry);
   redraw();
   setTimeout(
     () => {
-      toasts = toasts.filter((each) => each !== entry);
+      toasts.delete(entry);
       redraw();
     },
     level === "ok" ? TOAST_MS : 2 * TOAST_MS,
@@ -78,9 +90,9 @@ export function toast(message, level = "ok") {
 }
 
 export function overlays() {
-  const shown = dialog;
+  const { dialog: shown, toasts } = layers();
   const onclose = () => {
-    if (dialog === shown) dialog = null;
+    if (layers().dialog === shown) layers().dialog = null;
   };
   return [
     shown &&
@@ -92,7 +104,9 @@ export function overlays() {
     h(
       "div",
       { class: "toasts", role: "status" },
-      toasts.map(({ key, message, level }) => h("p", { key, class: ["toast", level] }, icon(level), text(message))),
+      [...toasts]
+        .slice(-MOST_TOASTS)
+        .map(({ key, message, level }) => h("p", { key, class: ["toast", level] }, icon(level), text(message))),
     ),
   ];
 }

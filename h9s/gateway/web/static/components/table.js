@@ -12,13 +12,7 @@ function sorted(rows, column, direction) {
   return keyed.sort((one, other) => direction * compare(one.key, other.key)).map((each) => each.row);
 }
 
-/**
- * Props: `label`, `rows`, `columns`, `empty` (a node), `pageSize` (50), and `rowKey` (the uid of an object).
- *
- * A column is `{title, cell(row), sort(row), class}`. `sort` returns a number or a string. Classes: `number`,
- * `wide` (takes the spare room and wraps), `optional` (hidden on small screens), `extra` (on medium ones too).
- * Sorting is repeated only if `rows` is another array.
- */
+/** Sorting is repeated only if `rows` is another array. */
 export function Table() {
   let [page, order] = [0, null];
   let last = {};
@@ -31,6 +25,7 @@ export function Table() {
     return last.result;
   }
 
+  /** @param {Column} column */
   function heading({ title, sort, class: name }) {
     const direction = order?.title === title ? order.direction : 0;
     const onclick = () => {
@@ -60,10 +55,10 @@ export function Table() {
     );
   }
 
-  return (props) => {
+  return (/** @type {TableProps} */ props) => {
     const { label, rows, empty, pageSize = 50, rowKey = (row) => row.metadata.uid } = props;
     if (!rows.length) return empty;
-    const columns = props.columns.filter(Boolean);
+    const columns = /** @type {Column[]} */ (props.columns.filter(Boolean));
     page = Math.min(page, Math.ceil(rows.length / pageSize) - 1);
     const line = (row) =>
       h(

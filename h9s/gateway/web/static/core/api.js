@@ -6,10 +6,29 @@ const TIMEOUT_MS = 30_000;
 
 /** A request failed. `code` is the HTTP status, or 0 if no gateway answered; `status` is the API's Status. */
 export class ApiError extends Error {
+  /**
+   * @param {number} code
+   * @param {string} message
+   * @param {Fields} status
+   */
   constructor(code, message, status = {}) {
     super(message);
-    Object.assign(this, { code, status });
+    this.code = code;
+    this.status = status;
   }
+
+  /** Whether asking again would only get the same answer. */
+  get isRefusal() {
+    return this.code >= 400 && this.code < 500 && this.code !== 429;
+  }
+}
+
+/** The field selector that asks for these values. Fields that are undefined are left out. */
+export function fieldSelector(fields) {
+  return Object.entries(fields)
+    .filter(([, value]) => value !== undefined)
+    .map(([name, value]) => `${name}=${String(value).replace(/[\\,=]/g, "\\$&")}`)
+    .join(",");
 }
 
 /** `path` with the parameters that have a value. */
@@ -22,6 +41,8 @@ export function withQuery(path, query = {}) {
 /**
  * Make a request and return its Response. A `body` that is no string is sent as JSON. Throws ApiError, or
  * the reason of `signal`. A token that is refused ends the session.
+ * @param {string} path
+ * @param {RequestOptions} options
  */
 export async function send(path, { method = "GET", query, body, type = "application/json", accept, signal } = {}) {
   const { token } = session;
@@ -42,11 +63,16 @@ export async function send(path, { method = "GET", query, body, type = "applicat
   throw error;
 }
 
-/** Like `send`, but returns the JSON of the answer, and gives up after 30 s. */
+/**
+ * Like `send`, but returns the JSON of the answer, or what `read` makes of it, and gives up after 30 s.
+ * @param {string} path
+ * @param {RequestOptions & {read?(response: Response): Promise<any>}} options
+ */
 export async function request(path, options = {}) {
   const signal = AbortSignal.any([AbortSignal.timeout(TIMEOUT_MS), options.signal].filter(Boolean));
   try {
-    return await (await send(path, { ...options, signal })).json();
+    const response = await send(path, { ...options, signal });
+    return options.read ? await options.read(response) : await response.json();
   } catch (error) {
     throw error instanceof ApiError || options.signal?.aborted ? error : unanswered(options.method, options.query);
   }
@@ -57,7 +83,10 @@ function unanswered(method = "GET", query = {}) {
   return new ApiError(0, `The gateway did not answer.${isWrite ? " The change may or may not have been made." : ""}`);
 }
 
-/** The lines of a response's body, as they arrive. */
+/**
+ * The lines of a response's body, as they arrive.
+ * @param {Response} response
+ */
 export async function* linesOf(response) {
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";

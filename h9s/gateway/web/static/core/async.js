@@ -2,7 +2,12 @@
 
 import { redraw } from "./dom.js";
 
-/** Resolve after `ms`, or as soon as `signal` aborts. */
+/**
+ * Resolve after `ms`, or as soon as `signal` aborts.
+ * @param {number} ms
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<void>}
+ */
 export function sleep(ms, signal) {
   return new Promise((resolve) => {
     const finish = () => {
@@ -20,6 +25,11 @@ export function sleep(ms, signal) {
  *
  * Returns `{value, error, isLoading}`, which follows the calls. The last value stays when a call fails.
  * A hidden tab does not poll.
+ * @template Value
+ * @param {(signal: AbortSignal) => Promise<Value>} load
+ * @param {AbortSignal} signal
+ * @param {{every?: number}} options
+ * @returns {Query<Value>}
  */
 export function query(load, signal, { every } = {}) {
   const state = { value: undefined, error: null, isLoading: true };
@@ -39,4 +49,23 @@ export function query(load, signal, { every } = {}) {
     } while (every && !signal.aborted);
   })();
   return state;
+}
+
+/**
+ * Returns a function that gives `make(signal, ...args)`, made anew, and the last one aborted, when `args` change.
+ * @template Value
+ * @param {AbortSignal} signal
+ * @param {(signal: AbortSignal, ...args: any[]) => Value} make
+ * @returns {(...args: any[]) => Value}
+ */
+export function perArguments(signal, make) {
+  let key, value, lifetime;
+  return (...args) => {
+    if (key !== JSON.stringify(args)) {
+      lifetime?.abort();
+      [key, lifetime] = [JSON.stringify(args), new AbortController()];
+      value = make(AbortSignal.any([signal, lifetime.signal]), ...args);
+    }
+    return value;
+  };
 }

@@ -3,6 +3,23 @@
 
 const SVG = "http://www.w3.org/2000/svg";
 const PROPERTIES = new Set(["value", "checked", "selected"]);
+const [NO_PROPS, NO_CHILDREN] = [{}, []];
+
+/** Only instances count as nodes, so that no JSON of a user can pass for one. */
+export class VNode {
+  /**
+   * @param {string | Component} type
+   * @param {Props} props
+   * @param {VNode[]} children
+   * @param {string} [text] of the type "#text"
+   */
+  constructor(type, props, children, text) {
+    this.type = type;
+    this.props = props;
+    this.children = children;
+    this.text = text;
+  }
+}
 
 /**
  * Describe an element or a component.
@@ -13,9 +30,12 @@ const PROPERTIES = new Set(["value", "checked", "selected"]);
  * Props are attributes, except: `key` (identity among siblings), `ref` (called once with the element, when it
  * is in the document), `style` (an object), `class` (a string or an array), and `on…` (handlers, after which
  * the page redraws). Children may be nested arrays; null, undefined and booleans show nothing.
+ * @param {string | Component} type
+ * @param {Props | null} [props]
+ * @param {...Child} children
  */
 export function h(type, props, ...children) {
-  return { type, props: props ?? {}, children: flattened(children, []) };
+  return new VNode(type, props ?? NO_PROPS, flattened(children, []));
 }
 
 // Several times as fast as Array.flat.
@@ -28,15 +48,19 @@ function flattened(children, nodes) {
 }
 
 function toNode(child) {
-  if (child?.type) return child;
-  return { type: "#text", props: {}, text: child == null || typeof child === "boolean" ? "" : String(child) };
+  if (child instanceof VNode) return child;
+  return new VNode("#text", NO_PROPS, NO_CHILDREN, child == null || typeof child === "boolean" ? "" : String(child));
 }
 
 let root = null;
 let isScheduled = false;
 const pendingRefs = [];
 
-/** Show `view()` in `element` from now on. */
+/**
+ * Show `view()` in `element` from now on.
+ * @param {Element} element
+ * @param {() => Child} view
+ */
 export function mount(element, view) {
   root = { element, view, children: [] };
   draw();

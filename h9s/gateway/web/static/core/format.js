@@ -46,3 +46,9 @@ export const dateTime = (time) => DATE_TIME.format(new Date(time));
 export const clockTime = (time) => TIME.format(new Date(time));
 
 export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
+/** At most `length` characters, and an ellipsis if there were more. */
+export const truncated = (text, length) => (text.length > length ? `${text.slice(0, length)}…` : text);
+
+/** A string as it is, any other value as JSON. */
+export const asText = (value) => (typeof value === "string" ? value : JSON.stringify(value));

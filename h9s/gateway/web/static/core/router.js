@@ -6,7 +6,10 @@ import { redraw } from "./dom.js";
 // These parameters stay when a link leads to another page.
 const KEPT = ["namespace", "at"];
 
-/** `segments`: the decoded parts of the path. `params`: the parameters, by name. */
+/**
+ * `segments`: the decoded parts of the path. `params`: the parameters, by name.
+ * @type {{path: string, segments: string[], params: Record<string, string>}}
+ */
 export const route = { path: "/", segments: [], params: {} };
 
 function decode(segment) {

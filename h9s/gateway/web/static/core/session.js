@@ -20,7 +20,23 @@ export const session = {
   },
 };
 
+const values = new Map();
+
+/**
+ * Returns a function that gives what `create` has made for the current session. The next user gets a new one.
+ * @template Value
+ * @param {() => Value} create
+ * @returns {() => Value}
+ */
+export function perSession(create) {
+  return () => {
+    if (!values.has(create)) values.set(create, create());
+    return values.get(create);
+  };
+}
+
 function change(token, reason) {
+  if (token !== session.token) values.clear();
   Object.assign(session, { token, reason });
   redraw();
 }

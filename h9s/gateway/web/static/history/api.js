@@ -1,12 +1,11 @@
 // The history in the API, and where the user may read it.
 
 import { may } from "../cluster/permissions.js";
-import { describeResource, RESOURCES } from "../cluster/resources.js";
+import { OWN_API, RESOURCES, describeResource, groupOf } from "../cluster/resources.js";
 import { cluster, memoized } from "../cluster/state.js";
-import { request } from "../core/api.js";
+import { fieldSelector, request } from "../core/api.js";
 import { route } from "../core/router.js";
 
-const API = "/apis/h9s.io/v1";
 const HISTORY = describeResource("h9s.io/v1", "HistoryPoint", "history");
 const SECONDS = { s: 1, m: 60, h: 3600, d: 86400 };
 
@@ -36,11 +35,8 @@ export function historyNamespace() {
 
 /** One page of `revisions` or `diffs`. `fields` are those of the field selector. */
 export function listPage(plural, namespace, fields, { signal, ...query }) {
-  const fieldSelector = Object.entries(fields)
-    .map(([name, value]) => `${name}=${String(value).replace(/[\\,=]/g, "\\$&")}`)
-    .join(",");
   const scope = namespace ? `/namespaces/${encodeURIComponent(namespace)}` : "";
-  return request(`${API}${scope}/${plural}`, { query: { fieldSelector, ...query }, signal });
+  return request(`${OWN_API}${scope}/${plural}`, { query: { fieldSelector: fieldSelector(fields), ...query }, signal });
 }
 
 /** The fields that include or leave out what changes all the time. */
@@ -51,15 +47,20 @@ export const routineFields = (isShown) => ({ all: isShown, status: isShown });
  * reaches beyond the history means its beginning.
  */
 export async function findPoint(text, signal) {
-  const get = (name) => request(`${API}/history/${encodeURIComponent(name)}`, { signal });
+  const get = (name) => request(`${OWN_API}/history/${encodeURIComponent(name)}`, { signal });
   const [, number, unit] = /^(\d+)([smhd])$/.exec(text) ?? [];
   if (!unit) return get(text === "now" ? "latest" : text);
-  const [oldest, latest] = (await request(`${API}/history`, { signal })).items;
-  const time = Date.parse(latest.time) - number * SECONDS[unit] * 1000;
+  const [oldest, latest] = (await request(`${OWN_API}/history`, { signal })).items;
+  const time = Date.parse(latest.time) - Number(number) * SECONDS[unit] * 1000;
   return time > Date.parse(oldest.time) ? get(new Date(time).toISOString()) : oldest;
 }
 
-/** Make objects as they were at a revision, all or none. Returns the Undo's status. */
+/**
+ * Make objects as they were at a revision, all or none. Returns the Undo's status.
+ * @param {Fields[]} changes
+ * @param {number} toRevision
+ * @param {{dryRun?: boolean, signal?: AbortSignal}} options
+ */
 export async function undo(changes, toRevision, { dryRun, signal } = {}) {
   const objects = changes.map(({ apiVersion, kind, namespace, name }) => ({
     kind: kindName(apiVersion, kind),
@@ -67,9 +68,9 @@ export async function undo(changes, toRevision, { dryRun, signal } = {}) {
     name,
   }));
   const body = { apiVersion: "h9s.io/v1", kind: "Undo", spec: { toRevision, objects } };
-  return (await request(`${API}/undos`, { method: "POST", query: { dryRun: dryRun ? "All" : null }, body, signal }))
+  return (await request(`${OWN_API}/undos`, { method: "POST", query: { dryRun: dryRun ? "All" : null }, body, signal }))
     .status;
 }
 
 /** "Deployment.apps". */
-export const kindName = (apiVersion, kind) => (apiVersion.includes("/") ? `${kind}.${apiVersion.split("/")[0]}` : kind);
+export const kindName = (apiVersion, kind) => [kind, groupOf(apiVersion)].filter(Boolean).join(".");

@@ -1,5 +1,6 @@
 // How one change of an object looks: what was done, by whom, and its fields before and after.
 
+import { hasWords } from "../cluster/filter.js";
 import { objectHref } from "../cluster/resources.js";
 import { text } from "../components/basics.js";
 import { icon } from "../components/icons.js";
@@ -27,7 +28,11 @@ export function changeHref({ apiVersion, kind, namespace, name }, tab, params) {
 
 export const verbMark = (verb) => h("span", { class: ["history-verb", verb] }, icon(ICONS[verb]));
 
-/** "Changed Deployment web in shop". `link`: the name's address, if it is one. */
+/**
+ * "Changed Deployment web in shop". `link`: the name's address, if it is one.
+ * @param {Fields} change
+ * @param {{verb?: string, link?: string, hasNamespace?: boolean}} options
+ */
 export function changeTitle(change, { verb = capitalized(change.verb), link, hasNamespace } = {}) {
   return h(
     "span",
@@ -109,10 +114,8 @@ function lines(before, after) {
 }
 
 /** Whether each word of `query` occurs in the change or its author. */
-export function matches(change, author, query = "") {
-  const words = query.toLowerCase().split(/\s+/).filter(Boolean);
-  if (!words.length) return true;
+export function matches(change, author, query) {
+  if (!query) return true;
   const paths = change.fields?.map((each) => each.path) ?? [];
-  const whole = [change.verb, change.kind, change.namespace, change.name, author, ...paths].join("\n").toLowerCase();
-  return words.every((word) => whole.includes(word));
+  return hasWords([change.verb, change.kind, change.namespace, change.name, author, ...paths], query);
 }

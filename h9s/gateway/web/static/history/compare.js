@@ -2,15 +2,14 @@
 
 import { button, card, emptyState, errorState, filterInput, loadingState, notice, text } from "../components/basics.js";
 import { icon } from "../components/icons.js";
-import { query } from "../core/async.js";
+import { perArguments, query } from "../core/async.js";
 import { h } from "../core/dom.js";
 import { clockTime, count, dateTime, integer } from "../core/format.js";
 import { route, setParams } from "../core/router.js";
 import { findPoint, listPage, routineFields } from "./api.js";
 import { authorName, changeHref, changeTitle, fieldList, matches, verbMark } from "./changes.js";
-import { perArguments } from "./feed.js";
 import { routineToggle, showsRoutine } from "./timeline.js";
-import { canUndo, confirmUndo, MAX_OBJECTS } from "./undo.js";
+import { MAX_OBJECTS, canUndo, confirmUndo } from "./undo.js";
 
 const STEP = 50;
 const MAX_ITEMS = 5000;
@@ -24,8 +23,9 @@ async function compare(namespace, from, to, withRoutine, signal) {
     const page = await listPage("diffs", namespace, fields, { continue: token, signal });
     [items, token] = [items.concat(page.items), page.metadata.continue];
   } while (token && items.length < MAX_ITEMS);
+  const isDerived = ({ change }) => (change.controller ? 1 : 0);
   // What people have written comes before what controllers have made of it.
-  items.sort((a, b) => Boolean(a.change.controller) - Boolean(b.change.controller) || b.revision - a.revision);
+  items.sort((a, b) => isDerived(a) - isDerived(b) || b.revision - a.revision);
   return { start, end, items, isComplete: !token };
 }
 
@@ -111,7 +111,12 @@ function differences(state, hasNamespace, reload) {
   const isReady = changes.length > 0 && changes.length <= MAX_OBJECTS;
   const onclick = () => isReady && confirmUndo(changes, value.start.revision, reload);
   const label = changes.length ? `Undo ${count(changes.length, "object")}…` : "Undo selected…";
-  const undoButton = button(label, { kind: isReady && "primary", icon: "undo", "aria-disabled": !isReady, onclick });
+  const undoButton = button(label, {
+    kind: isReady ? "primary" : undefined,
+    icon: "undo",
+    "aria-disabled": !isReady,
+    onclick,
+  });
   const counts = [...Map.groupBy(items, (item) => item.change.verb)].map(
     ([verb, all]) => `${integer(all.length)} ${verb}`,
   );

@@ -54,8 +54,8 @@ export class Feed {
       } catch (error) {
         this.error = error;
         redraw();
-        // Asking again would only get the same refusal.
-        if (error.code >= 400 && error.code < 500 && ![410, 429].includes(error.code)) return;
+
+        if (error.isRefusal && error.code !== 410) return;
         if (error.code === 410) this.items = null;
         pause = RETRY_MS;
       }
@@ -91,17 +91,4 @@ export class Feed {
     this.#seen = Math.max(seen, items[0]?.revision ?? 1);
     redraw();
   }
-}
-
-/** Returns a function that gives `make(signal, ...args)`, made anew, and the last one aborted, when `args` change. */
-export function perArguments(signal, make) {
-  let [key, value, lifetime] = [];
-  return (...args) => {
-    if (key !== JSON.stringify(args)) {
-      lifetime?.abort();
-      [key, lifetime] = [JSON.stringify(args), new AbortController()];
-      value = make(AbortSignal.any([signal, lifetime.signal]), ...args);
-    }
-    return value;
-  };
 }

@@ -4,13 +4,13 @@ import { RESOURCES } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import { button, iconButton, select, text } from "../components/basics.js";
 import { icon } from "../components/icons.js";
-import { query, sleep } from "../core/async.js";
+import { perArguments, query, sleep } from "../core/async.js";
 import { h } from "../core/dom.js";
 import { clockTime, dateTime, duration, integer } from "../core/format.js";
 import { href, route, setParams } from "../core/router.js";
 import { findPoint, historyNamespace, routineFields } from "./api.js";
 import { authorName, isPerson } from "./changes.js";
-import { Feed, perArguments } from "./feed.js";
+import { Feed } from "./feed.js";
 import { confirmUndo, mayRestore } from "./undo.js";
 
 const SPANS = [

@@ -1,5 +1,6 @@
 // The columns and cells that tables of objects share.
 
+import { restartsOf } from "../cluster/containers.js";
 import { healthOf } from "../cluster/health.js";
 import { containersOf } from "../cluster/health/pods.js";
 import { RANKS, eventTime, isUnwell } from "../cluster/health/verdict.js";
@@ -39,6 +40,7 @@ function nameCell(object) {
   return [objectLink(object), isUnwell(health) && h("p", { class: "list-cause" }, text(health.cause))];
 }
 
+/** @type {Column<ApiObject>} */
 export const NAME = { title: "Name", class: "wide list-name", sort: (object) => object.metadata.name, cell: nameCell };
 export const KIND = textColumn("Kind", (object) => object.kind, "extra muted");
 export const NAMESPACE = textColumn("Namespace", (object) => object.metadata.namespace, "muted list-namespace");
@@ -46,6 +48,7 @@ export const NAMESPACE = textColumn("Namespace", (object) => object.metadata.nam
 /** Left out while the page shows one namespace. */
 export const namespaceColumn = () => !route.params.namespace && NAMESPACE;
 
+/** @type {Column<ApiObject>} */
 export const STATUS = {
   title: "Status",
   class: "list-status",
@@ -53,6 +56,7 @@ export const STATUS = {
   cell: (object) => h("span", { title: healthOf(object).cause || null }, status(healthOf(object))),
 };
 
+/** @type {Column<ApiObject>} */
 export const AGE = {
   title: "Age",
   class: "number optional muted list-age",
@@ -75,15 +79,13 @@ export function someLinks(objects, limit = 3) {
   return [links, objects.length > limit && muted(` and ${integer(objects.length - limit)} more`)];
 }
 
+/** @type {Column<ApiObject>} */
 export const USED_BY = {
   title: "Used by",
   class: "wide list-links",
   sort: (object) => -usersOf(object).length,
   cell: (object) => (usersOf(object).length ? someLinks(usersOf(object)) : NONE),
 };
-
-export const restartsOf = ({ status: { containerStatuses = [], initContainerStatuses = [] } = {} }) =>
-  [...containerStatuses, ...initContainerStatuses].reduce((sum, each) => sum + (each.restartCount ?? 0), 0);
 
 function readyContainers(pod) {
   const lasting = containersOf(pod).filter((each) => !each.isInit);
@@ -107,9 +109,11 @@ function eventReason(event) {
   ];
 }
 
+/** @param {ApiObject} event */
 export const eventText = ({ reason, message, involvedObject }) =>
   `${reason} ${message} ${involvedObject?.kind} ${involvedObject?.name}`;
 const eventCount = (event) => event.series?.count ?? event.count ?? 1;
+/** @param {ApiObject} event */
 const eventSubject = ({ involvedObject = {} }) => referenceTo(involvedObject, involvedObject.namespace);
 
 /** The columns of events. `namesObject`: they are about several objects. */

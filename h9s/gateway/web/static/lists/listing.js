@@ -30,7 +30,7 @@ function healthText(object) {
 }
 
 /** The rows of a section, those that are not well first, and how many there are in each state. */
-function select({ objects, searchText = healthText }, options, query, state) {
+function rowsOf({ objects, searchText = healthText }, options, query, state) {
   const all = objects();
   const found = matching(all, query, searchText);
   const groups = Map.groupBy(found, options.stateOf ?? stateOf);
@@ -83,7 +83,7 @@ function nothing({ what, empty }, sections, results) {
 export function listing(options) {
   const { sections } = options;
   // Health depends on objects of any kind, and on the time.
-  const compute = memoized([], (query, state) => sections.map((section) => select(section, options, query, state)));
+  const compute = memoized([], (query, state) => sections.map((section) => rowsOf(section, options, query, state)));
 
   function table({ title, columns }, { rows }) {
     const heading = sections.length > 1 && [title, " ", h("span", { class: "list-count" }, integer(rows.length))];

@@ -2,7 +2,7 @@
 
 import { healthOf } from "../cluster/health.js";
 import { isUnwell } from "../cluster/health/verdict.js";
-import { rolloutOf } from "../cluster/health/workloads.js";
+import { revisionOf, rolloutOf } from "../cluster/health/workloads.js";
 import { cluster } from "../cluster/state.js";
 import { h } from "../core/dom.js";
 import { integer } from "../core/format.js";
@@ -13,9 +13,6 @@ export function bar(parts, total) {
   const part = ([name, amount]) => amount > 0 && h("span", { class: name, style: { "flex-grow": amount } });
   return h("span", { class: "progress", "aria-hidden": true }, [...parts, ["missing", total ? rest : 1]].map(part));
 }
-
-/** A Deployment's or ReplicaSet's number in the order of rollouts; 0 for others. */
-export const revisionOf = ({ metadata }) => Number(metadata.annotations?.["deployment.kubernetes.io/revision"]) || 0;
 
 /** Pods of the current template that are ready, those that are not, and pods of earlier templates. */
 export function rolloutBar(workload) {

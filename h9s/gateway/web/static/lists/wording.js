@@ -5,6 +5,7 @@ import { cluster } from "../cluster/state.js";
 
 const DAYS = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 const clock = (hour, minute) => `${hour.padStart(2, "0")}:${minute.padStart(2, "0")}`;
+/** @type {[RegExp, (...groups: string[]) => string][]} */
 const SCHEDULES = [
   [/^\*(\/1)? \* \* \* \*$/, () => "Every minute"],
   [/^\*\/(2|3|4|5|6|10|12|15|20|30) \* \* \* \*$/, (step) => `Every ${step} minutes`],
@@ -31,4 +32,3 @@ export const keysOf = ({ data, binaryData }) => Object.keys({ ...data, ...binary
 export const sizeOf = ({ spec, status }) => (status?.capacity ?? spec.capacity ?? spec.resources?.requests)?.storage;
 export const isDefaultClass = ({ metadata }) =>
   metadata.annotations?.["storageclass.kubernetes.io/is-default-class"] === "true";
-export const pairsOf = (map) => Object.entries(map ?? {}).map(([key, value]) => `${key}=${value}`);

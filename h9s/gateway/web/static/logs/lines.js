@@ -20,7 +20,10 @@ class Line {
 
   /** `time`: with nine digits after the second, so that times compare as texts. `omitted`: bytes that are cut off. */
   constructor(source, time, raw, omitted) {
-    Object.assign(this, { source, time, raw, omitted });
+    this.source = source;
+    this.time = time;
+    this.raw = raw;
+    this.omitted = omitted;
   }
 
   // Most lines of a chatty pod are dropped before anybody looks at them.

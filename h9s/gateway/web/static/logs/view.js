@@ -16,7 +16,9 @@ const TIME = new Intl.DateTimeFormat(undefined, {
  * and `onfollow(isFollowing)`, for when the user scrolls away from the end or back to it.
  */
 export function LogView(first) {
-  let [props, drawn, box] = [first, {}, null];
+  let [props, box] = [first, null];
+  /** @type {Props} */
+  let drawn = {};
   let [start, end, lastTop] = [0, 0, 0];
   let rows = new Map();
 

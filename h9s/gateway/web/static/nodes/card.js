@@ -1,16 +1,16 @@
 // One node of the map with its pods, and the details of either.
 
+import { NEARLY_FULL, requestsOf } from "../cluster/capacity.js";
+import { restartsOf } from "../cluster/containers.js";
 import { healthOf } from "../cluster/health.js";
 import { objectHref } from "../cluster/resources.js";
-import { requestsOf } from "../cluster/capacity.js";
 import { age, facts, meter, status, text } from "../components/basics.js";
 import { icon } from "../components/icons.js";
 import { h } from "../core/dom.js";
 import { count, integer, percent } from "../core/format.js";
 import { href, route } from "../core/router.js";
-import { fractionOf, MEASURES, requestedOn, shadeOf } from "./load.js";
+import { MEASURES, fractionOf, requestedOn, shadeOf } from "./load.js";
 
-const NEARLY_FULL = 0.9;
 const hrefs = new WeakMap();
 
 /** Each level has its icon. Among many pods, one that is well is a plain square, so that the others stand out. */
@@ -108,7 +108,7 @@ export function details(object, load) {
 }
 
 function podFacts(pod, load) {
-  const restarts = (pod.status?.containerStatuses ?? []).reduce((sum, each) => sum + (each.restartCount ?? 0), 0);
+  const restarts = restartsOf(pod);
   return [
     ["Namespace", pod.metadata.namespace],
     ["Image", text(pod.spec.containers.map((each) => each.image).join(", "))],

@@ -35,7 +35,7 @@ export const groupPods = memoized(["Node", "Pod"], (text, level, _second) => {
     if (!level || health.level === level) group.pods.push(pod);
   }
   const isShown = ({ node, pods }) => pods.length || (nodes.has(node) && (!level || healthOf(node).level === level));
-  const groups = [...byName.values()].filter(isShown).sort((one, other) => !one.name - !other.name);
+  const groups = [...byName.values()].filter(isShown).sort((one, other) => Number(!one.name) - Number(!other.name));
   const podCount = groups.reduce((sum, group) => sum + group.pods.length, 0);
   return { groups: groups.map(shortened), counts, podCount };
 });

@@ -15,7 +15,10 @@ const idOf = (group, cell) => ({
   uid: cell < 0 ? "" : (group.pods[cell]?.metadata.uid ?? "more"),
 });
 
-/** `[group, cell]` of an id. If that has gone, its neighbour. */
+/**
+ * `[group, cell]` of an id. If that has gone, its neighbour.
+ * @returns {[number, number]}
+ */
 function locate(id, groups) {
   const group = groups.findIndex((each) => each.name === id?.name);
   if (group < 0) return [0, -1];
@@ -34,7 +37,12 @@ export function NodeMap(_, signal) {
   const observer = new ResizeObserver(redraw);
   signal.addEventListener("abort", () => observer.disconnect());
   for (const type of ["scroll", "resize"]) addEventListener(type, redraw, { signal, passive: true });
-  addEventListener("keydown", (event) => event.key === "Escape" && redraw((pointed = null)), { signal });
+  function hideDetails({ key }) {
+    if (key !== "Escape") return;
+    pointed = null;
+    redraw();
+  }
+  addEventListener("keydown", hideDetails, { signal });
 
   function idAt({ target }) {
     const link = target.closest("[data-cell]");

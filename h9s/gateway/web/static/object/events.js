@@ -1,9 +1,9 @@
 // The events of an object and of what it owns.
 
+import { matching } from "../cluster/filter.js";
 import { latestFirst } from "../cluster/health/verdict.js";
 import { resourceOf } from "../cluster/resources.js";
-import { cluster, memoized } from "../cluster/state.js";
-import { matching } from "../cluster/filter.js";
+import { cluster, memoized, withDependents } from "../cluster/state.js";
 import { card, emptyState, filterInput, forbiddenState } from "../components/basics.js";
 import { Table } from "../components/table.js";
 import { h } from "../core/dom.js";
@@ -15,15 +15,13 @@ export const eventsBelow = memoized(["Event", "ReplicaSet", "Job"], (object) => 
   if (resourceOf(object)?.kind === "Namespace") {
     return latestFirst(cluster.all("Event").filter((event) => event.metadata.namespace === object.metadata.name));
   }
-  const below = new Set([object]);
-  for (const owner of below) if (owner.kind !== "Pod") for (const each of cluster.ownedBy(owner)) below.add(each);
-  const uids = new Set([...below].map((each) => each.metadata.uid));
+  const uids = new Set(withDependents(object).map((each) => each.metadata.uid));
   // An earlier object of the same name had its own. One that is gone is known only by its name.
-  const byName = cluster.eventsOf(object).filter(({ involvedObject }) => !involvedObject.uid || !object.metadata.uid);
+  const named = cluster.eventsOf(object).filter(({ involvedObject }) => !involvedObject.uid || !object.metadata.uid);
   const byUid = cluster
     .all("Event")
     .filter(({ involvedObject }) => involvedObject?.uid && uids.has(involvedObject.uid));
-  return latestFirst(byName.concat(byUid));
+  return latestFirst(named.concat(byUid));
 });
 
 /** A table of `events`, which says what each is about unless all are about `object`. */

@@ -2,11 +2,12 @@
 
 import { objectHref } from "../cluster/resources.js";
 import { button, card, emptyState, forbiddenState, loadingState } from "../components/basics.js";
+import { perArguments } from "../core/async.js";
 import { h } from "../core/dom.js";
 import { capitalized } from "../core/format.js";
 import { kindName, mayReadHistory } from "../history/api.js";
-import { Feed, perArguments } from "../history/feed.js";
-import { routineToggle, showsRoutine, Timeline } from "../history/timeline.js";
+import { Feed } from "../history/feed.js";
+import { Timeline, routineToggle, showsRoutine } from "../history/timeline.js";
 import { confirmUndo, mayRestore } from "../history/undo.js";
 
 const EMPTY = {

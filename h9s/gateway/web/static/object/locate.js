@@ -4,7 +4,7 @@ import { discover } from "../cluster/discovery.js";
 import { may } from "../cluster/permissions.js";
 import { RESOURCES, apiPath, resourceOf } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
-import { ApiError, request } from "../core/api.js";
+import { ApiError, fieldSelector, request } from "../core/api.js";
 import { query } from "../core/async.js";
 import { href, route } from "../core/router.js";
 
@@ -40,7 +40,11 @@ export const hasPast = (resource) => resource.verbs.includes("watch");
 /** The object with all its fields, or null. A stored one is listed, because a browser logs each 404 as an error. */
 export async function fetchObject(resource, { namespace, name }, at, signal) {
   if (resource.verbs && !hasPast(resource)) return request(apiPath(resource, namespace, name), { signal });
-  const { items } = await listObjects(resource, namespace, { fieldSelector: `metadata.name=${name}`, at, signal });
+  const { items } = await listObjects(resource, namespace, {
+    fieldSelector: fieldSelector({ "metadata.name": name }),
+    at,
+    signal,
+  });
   return items.find((each) => each.metadata.name === name) ?? null;
 }
 
@@ -102,6 +106,7 @@ export function locate(qualifiedKind, namespace, name, signal) {
     known && (!group || group === known.group) ? followed(known, metadata) : fetched(kind, group, metadata, signal);
   let last;
   return () => {
+    /** @type {{object?: ApiObject, resource?: Resource, error?: ApiError, isLoading?: boolean}} */
     const found = look();
     last = found.object ?? last;
     return { ...found, last, reference: { apiVersion: found.resource?.apiVersion, kind, metadata } };

@@ -4,11 +4,22 @@ import { allContainersOf, shortName } from "../cluster/containers.js";
 import { may } from "../cluster/permissions.js";
 import { RESOURCES } from "../cluster/resources.js";
 import { cluster, memoized, podsOf } from "../cluster/state.js";
-import { button, emptyState, filterInput, forbiddenState, loadingState } from "../components/basics.js";
-import { notice, select, status, text } from "../components/basics.js";
+import {
+  button,
+  emptyState,
+  filterInput,
+  forbiddenState,
+  loadingState,
+  notice,
+  select,
+  status,
+  text,
+} from "../components/basics.js";
 import { toast } from "../components/overlays.js";
 import { h, useStyles } from "../core/dom.js";
+import { saveFile } from "../core/download.js";
 import { capitalized, count, integer } from "../core/format.js";
+import { byName } from "../core/objects.js";
 import { route, setParams } from "../core/router.js";
 import { patternOf } from "../logs/lines.js";
 import { LogReader } from "../logs/reader.js";
@@ -42,12 +53,14 @@ export default function Logs() {
 
 // What the user can choose from, and the sources that the choice leaves.
 function choiceOf(object, pod, container, previous) {
-  const pods = podsOf(object).toSorted((one, other) => (one.metadata.name < other.metadata.name ? -1 : 1));
+  const pods = podsOf(object).toSorted(byName);
   const chosen = pods.filter((each) => !pod || each.metadata.name === pod);
   const all = chosen.flatMap((each) => allContainersOf(each).map((one) => ({ pod: each, ...one })));
   const sources = all.filter((each) => !container || each.name === container).map((each) => sourceOf(each, previous));
   // Those that run come first, so that a new pod joins however many have ended.
-  const readable = sources.filter((each) => each.run).sort((one, other) => other.isRunning - one.isRunning);
+  const readable = sources
+    .filter((each) => each.run)
+    .sort((one, other) => Number(other.isRunning) - Number(one.isRunning));
   return {
     ...{ pod, container, previous, sources: readable.slice(0, MAX_SOURCES), total: readable.length },
     pods: pods.map((each) => each.metadata.name),
@@ -85,7 +98,7 @@ function LogPanel(_, signal) {
     if (isDownloading) return;
     isDownloading = true;
     try {
-      save(await reader.download(sources, signal), `${name}.log`);
+      saveFile(await reader.download(sources, signal), `${name}.log`);
     } catch (error) {
       if (!signal.aborted) toast(`The log could not be downloaded: ${error.message}`, "error");
     }
@@ -205,10 +218,4 @@ function stateOf(reader, sources, paused) {
   return running
     ? { level: "ok", label: `Following ${count(running, "container")}` }
     : { level: "idle", label: "Not running" };
-}
-
-function save(blob, name) {
-  const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(blob), download: name });
-  link.click();
-  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }

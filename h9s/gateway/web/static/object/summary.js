@@ -6,8 +6,8 @@ import { objectHref, resourceOf } from "../cluster/resources.js";
 import { age, card, chips, facts, text } from "../components/basics.js";
 import { lazy } from "../components/lazy.js";
 import { h } from "../core/dom.js";
-import { dateTime } from "../core/format.js";
-import { pairsOf } from "../lists/wording.js";
+import { asText, dateTime, truncated } from "../core/format.js";
+import { pairsOf } from "../core/objects.js";
 import { eventsBelow, eventsTable } from "./events.js";
 import * as cards from "./summary/cards.js";
 import { containersCard } from "./summary/containers.js";
@@ -21,23 +21,42 @@ const LATEST_EVENTS = 5;
 const MAX_ANNOTATION = 300;
 const BOOKKEEPING = /^deployment\.kubernetes\.io\/|\/last-applied-configuration$/;
 
-// By kind: the cards above the tree.
-const LEADING = new Map([
-  ...WORKLOAD_KINDS.map((kind) => [kind, ({ object }) => [cards.rollout(object)]]),
-  ["Job", ({ object }) => [cards.completions(object)]],
-  ["Service", (props) => [h(Traffic, props)]],
-  ["Ingress", (props) => [h(Traffic, props)]],
-  ["Node", ({ object }) => [cards.requests(object), cards.podsOnNode(object)]],
-  ["Namespace", ({ object }) => cards.content(object)],
-  ["ResourceQuota", ({ object }) => [cards.quota(object)]],
-  ["ConfigMap", (props) => [h(Values, props), cards.users(props.object)]],
-  ["Secret", (props) => [h(Values, props), cards.users(props.object)]],
-  ["ServiceAccount", ({ object }) => [cards.users(object)]],
-  ["PersistentVolumeClaim", ({ object }) => [cards.users(object)]],
-  ...["Pod", "CronJob", "PersistentVolume", "StorageClass", "HorizontalPodAutoscaler", "PodDisruptionBudget"].map(
-    (kind) => [kind, () => []],
-  ),
-]);
+// The rest of the summary says all about these.
+const WITHOUT_CARDS = [
+  "Pod",
+  "CronJob",
+  "PersistentVolume",
+  "StorageClass",
+  "HorizontalPodAutoscaler",
+  "PodDisruptionBudget",
+];
+
+/** The cards above the tree. */
+function leading(object, resource) {
+  const kind = resourceOf(object)?.kind;
+  if (WORKLOAD_KINDS.includes(kind)) return cards.rollout(object);
+  switch (kind) {
+    case "Job":
+      return cards.completions(object);
+    case "Service":
+    case "Ingress":
+      return h(Traffic, { object });
+    case "Node":
+      return [cards.requests(object), cards.podsOnNode(object)];
+    case "Namespace":
+      return cards.content(object);
+    case "ResourceQuota":
+      return cards.quota(object);
+    case "ConfigMap":
+    case "Secret":
+      return [h(Values, { object, resource }), cards.users(object)];
+    case "ServiceAccount":
+    case "PersistentVolumeClaim":
+      return cards.users(object);
+    default:
+      return WITHOUT_CARDS.includes(kind) ? [] : otherCards(object);
+  }
+}
 
 function latestEvents(object) {
   const events = eventsBelow(object);
@@ -67,10 +86,10 @@ function conditions(object) {
         "p",
         { class: "summary-condition" },
         text(type),
-        h("span", { class: "strong" }, text(String(status))),
-        h("span", { class: "muted" }, Date.parse(since) ? age(since) : ""),
+        h("span", { class: "strong" }, text(asText(status))),
+        h("span", { class: "muted" }, typeof since === "string" && !isNaN(Date.parse(since)) && age(since)),
       ),
-      (message || reason) && h("p", { class: "muted small" }, text(String(message || reason))),
+      (message || reason) && h("p", { class: "muted small" }, text(asText(message || reason))),
     );
   const found = conditionsOf(object).slice(0, 30);
   return found.length > 0 && card({ title: "Conditions" }, h("ul", { class: "summary-list" }, found.map(item)));
@@ -83,9 +102,8 @@ function labels({ metadata }) {
 
 function annotations({ metadata }) {
   const entries = Object.entries(metadata.annotations ?? {}).filter(([key]) => !BOOKKEEPING.test(key));
-  const cut = (value) => (value.length > MAX_ANNOTATION ? `${value.slice(0, MAX_ANNOTATION)}…` : value);
   const item = ([key, value]) =>
-    h("li", null, h("p", { class: "muted small" }, text(key)), h("p", null, text(cut(value))));
+    h("li", null, h("p", { class: "muted small" }, text(key)), h("p", null, text(truncated(value, MAX_ANNOTATION))));
   return entries.length > 0 && card({ title: "Annotations" }, h("ul", { class: "summary-list" }, entries.map(item)));
 }
 
@@ -93,7 +111,7 @@ export default function Summary() {
   return ({ object, resource }) => {
     const kind = resourceOf(object)?.kind;
     const main = [
-      h("div", { class: "stack summary-leading" }, LEADING.get(kind)?.({ object, resource }) ?? otherCards(object)),
+      h("div", { class: "stack summary-leading" }, leading(object, resource)),
       hasTree(object) && h(Tree, { object }),
       kind && podSpecOf(object) && containersCard(object),
       latestEvents(object),

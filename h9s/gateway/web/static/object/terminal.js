@@ -1,7 +1,7 @@
 // The tab Terminal: a shell in a running container of a pod, or of one of a workload's pods.
 
-import { hasEnded } from "../cluster/capacity.js";
 import { allContainersOf } from "../cluster/containers.js";
+import { hasEnded } from "../cluster/health/pods.js";
 import { mayOn } from "../cluster/permissions.js";
 import { RESOURCES } from "../cluster/resources.js";
 import { cluster, podsOf } from "../cluster/state.js";
@@ -9,7 +9,7 @@ import { button, emptyState, loadingState, notice, select, status, text } from "
 import { h, redraw, useStyles } from "../core/dom.js";
 import { capitalized } from "../core/format.js";
 import { route, setParams } from "../core/router.js";
-import { Shell } from "../terminal/shell.js";
+import { ExecSession } from "../terminal/exec.js";
 
 await useStyles(new URL("../styles/terminal.css", import.meta.url));
 
@@ -40,7 +40,7 @@ export default function Terminal() {
     // After a restart, the same container again; if it does not run, another.
     const renew = () => (target = targetAmong(pods, wish, target) ?? target);
     const next = targetAmong(pods, wish, target);
-    return h(Session, { target, renew: next && renew, choosers: choosers(object, pods, target) });
+    return h(TerminalPanel, { target, renew: next && renew, choosers: choosers(object, pods, target) });
   };
 }
 
@@ -72,7 +72,7 @@ function choosers(object, pods, { pod, container }) {
 }
 
 // Each new `target` starts a new shell.
-function Session(_, signal) {
+function TerminalPanel(_, signal) {
   let [frame, shell, target] = [null, null, null];
   let [isLoaded, hasFailed] = [false, false];
   let size = { columns: 80, rows: 24 };
@@ -98,12 +98,12 @@ function Session(_, signal) {
     post({ type: "open", isForScreenReader });
     // The arrow keys change a list's choice at once: the focus must stay there.
     if (document.activeElement?.tagName !== "SELECT") post({ type: "focus" });
-    shell = new Shell(target.pod, target.container, size, (data) => post({ type: "output", data }));
+    shell = new ExecSession(target.pod, target.container, size, (data) => post({ type: "output", data }));
   }
 
   function toggleScreenReader(event) {
     isForScreenReader = event.target.checked;
-    localStorage.setItem(SCREEN_READER_KEY, isForScreenReader);
+    localStorage.setItem(SCREEN_READER_KEY, String(isForScreenReader));
     if (isLoaded) post({ type: "open", isForScreenReader });
   }
 

@@ -6,6 +6,7 @@ import { endpointsOf, isClusterDns, leadsTo, routesOf, routesTo } from "../clust
 import { card, status, text } from "../components/basics.js";
 import { h, useStyles } from "../core/dom.js";
 import { count, percent } from "../core/format.js";
+import { pairsOf } from "../core/objects.js";
 
 await useStyles(new URL("../styles/traffic.css", import.meta.url));
 
@@ -64,7 +65,7 @@ function destinations(service, port) {
   if (isClusterDns(service)) return box("howbe-proxy", "On the client's own node");
   if (cluster.isForbidden("EndpointSlice")) return box("Endpoints", "You may not see them");
   const endpoints = endpointsOf(service, port);
-  const selector = Object.entries(spec.selector ?? {}).map((pair) => pair.join("="));
+  const selector = pairsOf(spec.selector);
   if (!endpoints.length)
     return problem(
       "No endpoints",

@@ -1,9 +1,10 @@
 // An object's tree: from its top owner down to the pods. Each level shows a few objects, the worst first.
 
+import { restartsOf } from "../cluster/containers.js";
 import { healthOf } from "../cluster/health.js";
 import { STATELESS } from "../cluster/health/other.js";
 import { isUnwell } from "../cluster/health/verdict.js";
-import { rolloutOf } from "../cluster/health/workloads.js";
+import { revisionOf, rolloutOf } from "../cluster/health/workloads.js";
 import { WORKLOAD_KINDS, ownersOf, resolve } from "../cluster/relations.js";
 import { resourceOf } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
@@ -11,8 +12,6 @@ import { age, card, objectLink, status, text } from "../components/basics.js";
 import { h } from "../core/dom.js";
 import { count, integer } from "../core/format.js";
 import { href } from "../core/router.js";
-import { restartsOf } from "../lists/columns.js";
-import { revisionOf } from "../lists/progress.js";
 
 const SHOWN = 6;
 const STEP = 25;

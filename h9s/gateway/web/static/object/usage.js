@@ -1,20 +1,32 @@
 // The tab Usage: CPU and memory of a pod, a workload or a node over the last hour, beside requests and limits.
 
-import { allocatableOf, hasEnded, requestsOf } from "../cluster/capacity.js";
+import { allocatableOf, requestsOf } from "../cluster/capacity.js";
 import { allContainersOf, shortName } from "../cluster/containers.js";
+import { hasEnded } from "../cluster/health/pods.js";
 import { may } from "../cluster/permissions.js";
 import { apiPath, describeResource } from "../cluster/resources.js";
 import { cluster, memoized, podsOf } from "../cluster/state.js";
-import { card, emptyState, errorState, forbiddenState, loadingState, notice } from "../components/basics.js";
-import { objectLink, segmented, select, text } from "../components/basics.js";
+import {
+  card,
+  emptyState,
+  errorState,
+  forbiddenState,
+  loadingState,
+  notice,
+  objectLink,
+  segmented,
+  select,
+  text,
+} from "../components/basics.js";
+import { average, combined, highest, pointsOf, sum } from "../components/chart-series.js";
 import { Chart, MAX_SERIES } from "../components/chart.js";
 import { Table } from "../components/table.js";
-import { send } from "../core/api.js";
+import { fieldSelector, request } from "../core/api.js";
 import { query } from "../core/async.js";
 import { h } from "../core/dom.js";
 import { bytes, capitalized, cores, count, parseQuantity } from "../core/format.js";
+import { byName } from "../core/objects.js";
 import { route, setParams } from "../core/router.js";
-import { average, combined, highest, pointsOf, sum } from "../usage/series.js";
 
 const POD_USAGE = describeResource("h9s.io/v1", "PodUsage", "podusages");
 const NODE_USAGE = describeResource("h9s.io/v1", "NodeUsage", "nodeusages", false);
@@ -28,13 +40,14 @@ const PLOTS = [
   },
   { resource: "memory", title: "Memory", format: bytes, least: 2 ** 20, isBinary: true },
 ];
+/** @type {[minutes: number, label: string][]} */
 const RANGES = [
-  ["5", "5 min"],
-  ["15", "15 min"],
-  ["30", "30 min"],
-  ["60", "1 hour"],
+  [5, "5 min"],
+  [15, "15 min"],
+  [30, "30 min"],
+  [60, "1 hour"],
 ];
-const [MINUTE_MS, TIMEOUT_MS, FEW_PODS] = [60_000, 30_000, 50];
+const [MINUTE_MS, FEW_PODS] = [60_000, 50];
 
 export default function Usage() {
   return ({ object }) => {
@@ -69,7 +82,7 @@ function Plots({ object }, signal) {
     const shown = describe(answer.value, route.params.container, route.params.view);
     const first = Math.min(...shown.plots[0].series.map((each) => each.points[0]?.[0] ?? Infinity));
     // Unless the user has chosen: the shortest range that holds all points.
-    const chosen = RANGES.find(([minutes]) => minutes === route.params.minutes);
+    const chosen = RANGES.find(([minutes]) => minutes === Number(route.params.minutes));
     const [range] = chosen ?? RANGES.find(([minutes]) => now - first <= minutes * MINUTE_MS) ?? RANGES.at(-1);
     const times = { from: now - range * MINUTE_MS, to: now, gap: 2.5 * shown.step };
     const plot = (each, index) =>
@@ -114,19 +127,20 @@ async function load(object, signal) {
   const pods = podsOf(object);
   const isOne = object.kind === "Node" || object.kind === "Pod";
   if (!isOne && !pods.length) return { items: [], pods, now: Date.now() };
-  const response = await send(apiPath(object.kind === "Node" ? NODE_USAGE : POD_USAGE, namespace), {
-    query: isOne ? { fieldSelector: `metadata.name=${name}` } : { labelSelector: sharedLabels(pods) },
-    signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]),
+  const { items, headers } = await request(apiPath(object.kind === "Node" ? NODE_USAGE : POD_USAGE, namespace), {
+    query: isOne ? { fieldSelector: fieldSelector({ "metadata.name": name }) } : { labelSelector: sharedLabels(pods) },
+    read: async (response) => ({ items: (await response.json()).items, headers: response.headers }),
+    signal,
   });
-  const { items } = await response.json();
   const newest = items.flatMap((item) => item.containers ?? [item]).map((each) => (each.times.at(-1) ?? 0) * 1000);
-  const warnings = [...(response.headers.get("Warning") ?? "").matchAll(/299 - "((?:[^"\\]|\\.)*)"/g)];
+  const warnings = [...(headers.get("Warning") ?? "").matchAll(/299 - "((?:[^"\\]|\\.)*)"/g)];
   const warning = warnings.length
     ? `${warnings[0][1].replace(/\\(.)/g, "$1")}${warnings[1] ? " (and other nodes)" : ""}.`
     : "";
-  return { items, pods, warning, now: highest([Date.parse(response.headers.get("Date")) || Date.now(), ...newest]) };
+  return { items, pods, warning, now: highest([Date.parse(headers.get("Date")) || Date.now(), ...newest]) };
 }
 
+/** @param {ApiObject[]} pods */
 function sharedLabels([first, ...others]) {
   const isShared = ([key, value]) => others.every((pod) => pod.metadata.labels?.[key] === value);
   return Object.entries(first.metadata.labels ?? {})
@@ -158,28 +172,28 @@ function ofNode(node, { items, pods }) {
 
 function ofPods(object, { items, pods }, wanted, view) {
   const step = stepOf(items);
-  const byName = new Map(items.map((item) => [item.metadata.name, item.containers]));
-  const names = [...new Set(pods.flatMap((pod) => byName.get(pod.metadata.name) ?? []).map((each) => each.name))];
+  const containersByPod = new Map(items.map((item) => [item.metadata.name, item.containers]));
+  const names = [
+    ...new Set(pods.flatMap((pod) => containersByPod.get(pod.metadata.name) ?? []).map((each) => each.name)),
+  ];
   const container = names.includes(wanted) ? wanted : "";
   const isChosen = ({ name }) => !container || name === container;
-  const rows = pods
-    .toSorted((one, other) => (one.metadata.name < other.metadata.name ? -1 : 1))
-    .map((pod) => {
-      const measured = (byName.get(pod.metadata.name) ?? []).filter(isChosen);
-      const used = (resource) =>
-        combined(
-          measured.map((each) => pointsOf(each, resource)),
-          step,
-          sum,
-        );
-      return {
-        pod,
-        metadata: pod.metadata,
-        containers: activeContainers(pod).filter(isChosen),
-        cpu: used("cpu"),
-        memory: used("memory"),
-      };
-    });
+  const rows = pods.toSorted(byName).map((pod) => {
+    const measured = (containersByPod.get(pod.metadata.name) ?? []).filter(isChosen);
+    const used = (resource) =>
+      combined(
+        measured.map((each) => pointsOf(each, resource)),
+        step,
+        sum,
+      );
+    return {
+      pod,
+      metadata: pod.metadata,
+      containers: activeContainers(pod).filter(isChosen),
+      cpu: used("cpu"),
+      memory: used("memory"),
+    };
+  });
   const isTotal = object.kind === "Pod" || view === "total";
   const choose = (name) => (value) => setParams({ [name]: value });
   return {

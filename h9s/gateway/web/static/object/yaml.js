@@ -5,15 +5,17 @@ import { apiPath } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import { button, card, emptyState, errorState, iconButton, loadingState, notice, text } from "../components/basics.js";
 import { toast } from "../components/overlays.js";
-import { send } from "../core/api.js";
+import { fieldSelector, request } from "../core/api.js";
 import { sleep } from "../core/async.js";
 import { h, redraw } from "../core/dom.js";
+import { saveFile } from "../core/download.js";
+import { drafts } from "../core/drafts.js";
 import { capitalized, integer } from "../core/format.js";
+import { without } from "../core/objects.js";
 import { toYaml } from "../core/yaml.js";
 import { CodeView } from "../run/code.js";
-import { drafts } from "../run/drafts.js";
 import { Editor } from "../run/editor.js";
-import { failure, report, submitButton, verdict } from "../run/report.js";
+import { checkStatus, failure, report, submitButton } from "../run/report.js";
 import { Submission } from "../run/submission.js";
 
 const PAUSE_MS = 150;
@@ -24,7 +26,8 @@ const isSecret = ({ apiVersion, kind }) => apiVersion === "v1" && kind === "Secr
 
 export default function Yaml(_, signal) {
   let loaded = { version: null, object: null, error: null, isLoading: false };
-  let [revealed, shown, wasEdited] = [null, {}, false];
+  let shown = { object: null, isHidden: false, yaml: "" };
+  let [revealed, wasEdited] = [null, false];
 
   /** Load the object again if it has changed: the stream leaves parts out. One request runs at a time. */
   async function follow(object, resource, byList) {
@@ -34,7 +37,7 @@ export default function Yaml(_, signal) {
     try {
       loaded = { version, object: await load(object, resource, byList, signal), error: null, isLoading: true };
     } catch (error) {
-      loaded = { ...loaded, error, version: error.code >= 400 && error.code < 429 ? version : null };
+      loaded = { ...loaded, error, version: error.isRefusal ? version : null };
     }
     redraw();
     await sleep(loaded.error ? RETRY_MS : PAUSE_MS, signal);
@@ -108,7 +111,7 @@ function Edit({ uid }, signal) {
         h(Editor, { text: edit.text, problems: result?.problems, hasFocus: true, onchange, onsubmit }),
       ),
       card(
-        { title: "Check", flush: true, aside: verdict(submission) },
+        { title: "Check", flush: true, aside: checkStatus(submission) },
         result
           ? report(result, { isStale: isChecking })
           : emptyState({ icon: "edit", title: "No changes yet", detail }),
@@ -127,9 +130,9 @@ function Edit({ uid }, signal) {
 /** Null if it is gone. Only a list can be read at a revision, and it does not fail for a missing object. */
 async function load({ metadata: { namespace, name } }, resource, byList, signal) {
   const past = cluster.isPast && { resourceVersion: cluster.revision, resourceVersionMatch: "Exact" };
-  const query = byList ? { fieldSelector: `metadata.name=${name.replace(/[\\,=]/g, "\\$&")}`, ...past } : {};
-  const response = await send(apiPath(resource, namespace, byList ? null : name), { query, signal });
-  const answer = JSON.parse(await response.text(), exactly);
+  const query = byList ? { fieldSelector: fieldSelector({ "metadata.name": name }), ...past } : {};
+  const read = async (response) => JSON.parse(await response.text(), exactly);
+  const answer = await request(apiPath(resource, namespace, byList ? null : name), { query, signal, read });
   const object = byList ? answer.items[0] : answer;
   if (!object) return null;
   const { apiVersion, kind } = resource;
@@ -138,9 +141,7 @@ async function load({ metadata: { namespace, name } }, resource, byList, signal)
 }
 
 /** A reviver that keeps all digits of large integers, in browsers that tell them. */
-const exactly = (_, value, { source } = {}) => (/^-?\d{16,}$/.test(source) ? BigInt(source) : value);
-const without = (object, ...names) =>
-  Object.fromEntries(Object.entries(object).filter(([name]) => !names.includes(name)));
+const exactly = (_, value, { source = "" } = {}) => (/^-?\d{16,}$/.test(source) ? BigInt(source) : value);
 
 function withoutValues(secret) {
   const hidden = (map) => map && Object.fromEntries(Object.keys(map).map((name) => [name, HIDDEN]));
@@ -175,8 +176,6 @@ async function copy(yaml, isHidden) {
 }
 
 function download(yaml, { kind, metadata }, isHidden) {
-  const href = URL.createObjectURL(new Blob([yaml], { type: "application/yaml" }));
-  Object.assign(document.createElement("a"), { href, download: `${kind.toLowerCase()}-${metadata.name}.yaml` }).click();
-  URL.revokeObjectURL(href);
+  saveFile(new Blob([yaml], { type: "application/yaml" }), `${kind.toLowerCase()}-${metadata.name}.yaml`);
   if (isHidden) toast("Downloaded, without the values");
 }

@@ -28,7 +28,7 @@ function stateOf(object) {
 
 function section(kind, title, last) {
   const objects = memoized([kind], () =>
-    cluster.list(kind).toSorted((one, other) => isBuiltIn(one) - isBuiltIn(other)),
+    cluster.list(kind).toSorted((one, other) => Number(isBuiltIn(one)) - Number(isBuiltIn(other))),
   );
   return { title, kinds: [kind], objects, searchText, columns: () => [NAME, namespaceColumn(), USED_BY, last, AGE] };
 }

@@ -12,14 +12,15 @@ import {
   tabs,
   text,
 } from "../components/basics.js";
+import { perArguments } from "../core/async.js";
 import { h } from "../core/dom.js";
 import { href, route, setParams } from "../core/router.js";
 import { historyNamespace, routineFields } from "../history/api.js";
 import { changeHref, changeTitle, isPerson, matches } from "../history/changes.js";
 import { Compare } from "../history/compare.js";
-import { Feed, perArguments } from "../history/feed.js";
-import { routineToggle, showsRoutine, Timeline } from "../history/timeline.js";
-import { canUndo, confirmUndo, MAX_OBJECTS } from "../history/undo.js";
+import { Feed } from "../history/feed.js";
+import { Timeline, routineToggle, showsRoutine } from "../history/timeline.js";
+import { MAX_OBJECTS, canUndo, confirmUndo } from "../history/undo.js";
 
 const AUTHORS = [
   ["", "By anyone"],

@@ -17,8 +17,8 @@ import { h, useStyles } from "../core/dom.js";
 import { count, integer } from "../core/format.js";
 import { route, setParams } from "../core/router.js";
 import { loadMark, stateMark } from "../nodes/card.js";
-import { groupPods, LEVELS } from "../nodes/groups.js";
-import { fractionOf, Load, MAX_MEASURED_PODS, MEASURES } from "../nodes/load.js";
+import { LEVELS, groupPods } from "../nodes/groups.js";
+import { Load, MAX_MEASURED_PODS, MEASURES, fractionOf } from "../nodes/load.js";
 import { NodeMap } from "../nodes/map.js";
 
 await useStyles(new URL("../styles/nodes.css", import.meta.url));

@@ -22,6 +22,7 @@ const ENDINGS = ["Crashing", "Restarting", "Failed", "Retrying", "Last run faile
 const Actions = lazy(() => import("../object/actions.js"));
 const History = lazy(() => import("../object/history.js"));
 // Without `kinds`, every kind has the tab.
+/** @type {{path: string, label: string, component: Component, kinds?: string[]}[]} */
 const TABS = [
   { path: "", label: "Summary", component: Summary },
   { path: "events", label: "Events", component: Events },
@@ -79,7 +80,7 @@ function present(object, resource) {
   const health = healthOf(object);
   // An object without a uid, such as a measurement, is computed: it can only be read.
   const isStored = Boolean(object.metadata.uid);
-  const fits = ({ path, kinds }) => (isStored ? !kinds || kinds.includes(resourceOf(object)?.kind) : !path);
+  const fits = ({ path, kinds = null }) => (isStored ? !kinds || kinds.includes(resourceOf(object)?.kind) : !path);
   const offered = TABS.filter(fits);
   const tab = offered.find(({ path }) => path === route.segments[4]) ?? offered[0];
   const actions =

@@ -1,39 +1,29 @@
 // The first page: what is well, what is not, how full the machines are, and what happened last.
 
-import { allocatableOf, queryNodeUsage, requestsOf, total } from "../cluster/capacity.js";
+import { queryNodeUsage } from "../cluster/capacity.js";
 import { healthOf } from "../cluster/health.js";
 import { eventTime, latestFirst } from "../cluster/health/verdict.js";
 import { may } from "../cluster/permissions.js";
 import { WORKLOAD_KINDS, isManaged } from "../cluster/relations.js";
-import { RESOURCES, objectHref } from "../cluster/resources.js";
+import { OWN_API, RESOURCES, objectHref } from "../cluster/resources.js";
 import { cluster, memoized } from "../cluster/state.js";
-import {
-  age,
-  card,
-  emptyState,
-  forbiddenState,
-  meter,
-  objectLink,
-  pageHeader,
-  status,
-  text,
-} from "../components/basics.js";
+import { age, card, emptyState, forbiddenState, objectLink, pageHeader, status, text } from "../components/basics.js";
 import { icon } from "../components/icons.js";
 import { request } from "../core/api.js";
 import { query } from "../core/async.js";
 import { h, useStyles } from "../core/dom.js";
-import { bytes, cores, count, integer, percent } from "../core/format.js";
+import { count, integer } from "../core/format.js";
 import { href, route } from "../core/router.js";
-import { leaderOf, raftHealth } from "../raft/summary.js";
+import { capacityCard } from "../overview/capacity.js";
+import { leaderOf, raftHealth } from "../raft/health.js";
 
 await useStyles(new URL("../styles/overview.css", import.meta.url));
 
 const OTHERS = ["CronJob", "Job", "Pod", "Service", "Ingress", "PersistentVolumeClaim", "HorizontalPodAutoscaler"];
 const LEVELS = ["ok", "busy", "warning", "error", "idle"];
 const CLUSTER_STATUS = { group: "h9s.io", plural: "clusterstatus", namespaced: false };
-const [PROBLEMS, EVENTS, MACHINES] = [6, 6, 5];
+const [PROBLEMS, EVENTS] = [6, 6];
 const POLL_MS = 2000;
-const NEARLY_FULL = 0.9;
 
 function tally(objects) {
   const levels = Object.fromEntries(LEVELS.map((level) => [level, 0]));
@@ -52,15 +42,6 @@ const survey = memoized([...RESOURCES.keys()], () => {
 });
 
 const latestEvents = memoized(["Event"], () => latestFirst(cluster.list("Event")).slice(0, EVENTS));
-
-const machines = memoized(["Node", "Pod"], (usage) =>
-  cluster.all("Node").map((node) => ({
-    node,
-    allocatable: allocatableOf(node),
-    requested: total(cluster.podsOn(node.metadata.name).map(requestsOf)),
-    used: usage?.get(node.metadata.name),
-  })),
-);
 
 function tile(title, path, figure, levels, summary) {
   const parts = LEVELS.filter((level) => levels[level]).map((level) =>
@@ -140,87 +121,6 @@ function problemsCard(problems, limit, showMore) {
   );
 }
 
-function gauge(label, part, whole, format) {
-  const fraction = whole ? part / whole : 0;
-  const level = fraction >= NEARLY_FULL ? "warning" : null;
-  return h(
-    "div",
-    { class: "overview-gauge" },
-    h("span", { class: "muted" }, label),
-    meter(fraction, label, level),
-    h("span", { class: "number" }, format(part)),
-  );
-}
-
-function capacityCard(usage) {
-  const aside = h("a", { class: "link small", href: href("/nodes") }, "All nodes");
-  const frame = (...content) => card({ title: "How full the machines are", aside }, content);
-  if (cluster.isForbidden("Node")) return frame(forbiddenState("nodes"));
-  const all = machines(cluster.isPast ? null : usage);
-  if (!all.length)
-    return frame(emptyState({ icon: "nodes", title: "No nodes", detail: "A machine joins with h9s agent." }));
-  const sum = (field) => total(all.map((each) => each[field]).filter(Boolean));
-  const [allocatable, requested, used] = [sum("allocatable"), sum("requested"), sum("used")];
-  const isMeasured = all.some((each) => each.used);
-  const section = (title, name, format) =>
-    h(
-      "div",
-      { class: "overview-resource" },
-      h(
-        "div",
-        { class: "row between" },
-        h("h3", null, title),
-        h("span", { class: "muted" }, format(allocatable[name])),
-      ),
-      isMeasured && gauge("Used", used[name], allocatable[name], format),
-      gauge("Requested", requested[name], allocatable[name], format),
-    );
-  return frame(
-    h(
-      "div",
-      { class: "overview-capacity" },
-      section("CPU", "cpu", cores),
-      section("Memory", "memory", bytes),
-      fullest(all),
-    ),
-  );
-}
-
-function fullest(all) {
-  const share = (each, name) =>
-    Math.max(each.requested[name], each.used?.[name] ?? 0) / (each.allocatable[name] || Infinity);
-  const ranked = all.map((each) => ({ node: each.node, cpu: share(each, "cpu"), memory: share(each, "memory") }));
-  ranked.sort((one, other) => Math.max(other.cpu, other.memory) - Math.max(one.cpu, one.memory));
-  const cell = (label, fraction) =>
-    h(
-      "td",
-      null,
-      h(
-        "div",
-        null,
-        meter(fraction, label, fraction >= NEARLY_FULL ? "warning" : null),
-        h("span", { class: "number" }, percent(fraction)),
-      ),
-    );
-  const row = ({ node, cpu, memory }) =>
-    h("tr", { key: node.metadata.uid }, h("td", null, objectLink(node)), cell("CPU", cpu), cell("Memory", memory));
-  return h(
-    "table",
-    { class: "overview-machines" },
-    h("caption", { class: "muted small" }, "Of used and requested, the larger counts."),
-    h(
-      "thead",
-      null,
-      h(
-        "tr",
-        null,
-        ["Fullest nodes", "CPU", "Memory"].map((title) => h("th", { scope: "col" }, title)),
-      ),
-    ),
-    h("tbody", null, ranked.slice(0, MACHINES).map(row)),
-  );
-}
-
 function eventsCard() {
   const aside = h("a", { class: "link small", href: href("/events") }, "All events");
   const line = (event) => {
@@ -257,7 +157,7 @@ function eventsCard() {
   );
 }
 
-function verdict(problems) {
+function headline(problems) {
   const where = route.params.namespace ? ` in ${route.params.namespace}` : "";
   if (cluster.error && !cluster.isPast) return "This is the last known state.";
   if (!problems.length) return text(`Nothing needs attention${where}.`);
@@ -282,7 +182,7 @@ export default function Overview(_, signal) {
   let [replicas, limit] = [null, PROBLEMS];
   return () => {
     if (may("get", CLUSTER_STATUS))
-      replicas ??= query(() => request("/apis/h9s.io/v1/replicas", { signal }), signal, { every: POLL_MS });
+      replicas ??= query(() => request(`${OWN_API}/replicas`, { signal }), signal, { every: POLL_MS });
     const { nodes, workloads, pods, problems } = survey(Math.floor(cluster.now() / 1000));
     const isEmpty =
       !cluster.isPast &&
@@ -291,7 +191,7 @@ export default function Overview(_, signal) {
     return h(
       "div",
       { class: "stack" },
-      pageHeader("Overview", verdict(problems)),
+      pageHeader("Overview", headline(problems)),
       h(
         "div",
         { class: "overview-tiles" },

@@ -1,15 +1,23 @@
 // The control plane at work: who leads, what is written, how long it takes, and what a lost leader costs.
 
 import { cluster } from "../cluster/state.js";
-import { button, card, emptyState, errorState, loadingState, pageHeader, status, text } from "../components/basics.js";
+import {
+  backToNow,
+  card,
+  emptyState,
+  errorState,
+  loadingState,
+  pageHeader,
+  status,
+  text,
+} from "../components/basics.js";
 import { h, useStyles } from "../core/dom.js";
-import { setParams } from "../core/router.js";
 import { Experiment } from "../raft/experiment.js";
 import { failoversCard } from "../raft/failovers.js";
+import { raftHealth } from "../raft/health.js";
 import { Latency } from "../raft/latency.js";
 import { monitorRaft } from "../raft/monitor.js";
 import { replicasCard } from "../raft/replicas.js";
-import { raftHealth } from "../raft/summary.js";
 import { Writes } from "../raft/writes.js";
 
 await useStyles(new URL("../styles/raft.css", import.meta.url));
@@ -30,7 +38,7 @@ export default function Raft() {
 }
 
 function past() {
-  const action = button("Back to now", { onclick: () => setParams({ at: null }) });
+  const action = backToNow();
   const detail = "The store keeps the history of its objects, but not of its replicas.";
   return h(
     "div",

@@ -1,7 +1,7 @@
 // The page of all resources of the API, and of the objects of the one that the parameter `resource` names.
 
 import { discover } from "../cluster/discovery.js";
-import { matching } from "../cluster/filter.js";
+import { hasWords, matching } from "../cluster/filter.js";
 import { healthOf } from "../cluster/health.js";
 import { STATELESS } from "../cluster/health/other.js";
 import { may } from "../cluster/permissions.js";
@@ -46,10 +46,7 @@ const isListed = (each) =>
   each.verbs.includes("list") && !ALIASES.includes(each.group) && (each.group !== "h9s.io" || hasPast(each));
 
 function kindsTable(resources) {
-  const words = (route.params.q ?? "").toLowerCase().split(/\s+/);
-  const rows = resources.filter((each) =>
-    words.every((word) => `${each.kind} ${each.name}`.toLowerCase().includes(word)),
-  );
+  const rows = resources.filter((each) => hasWords([each.kind, each.name], route.params.q));
   const empty = emptyState({ title: "Nothing matches" });
   return h(Table, { label: "Resources", rows, columns: COLUMNS, rowKey: (each) => each.name, pageSize: 100, empty });
 }

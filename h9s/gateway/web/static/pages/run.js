@@ -1,7 +1,7 @@
 // Runs something new: an image from a form, or any manifests.
 
 import { cluster } from "../cluster/state.js";
-import { button, card, emptyState, pageHeader, segmented } from "../components/basics.js";
+import { backToNow, card, emptyState, pageHeader, segmented } from "../components/basics.js";
 import { h } from "../core/dom.js";
 import { route, setParams } from "../core/router.js";
 import { Apply } from "../run/apply.js";
@@ -25,6 +25,6 @@ export default function Run() {
 }
 
 function past() {
-  const action = button("Back to now", { onclick: () => setParams({ at: null }) });
+  const action = backToNow();
   return card({}, emptyState({ icon: "history", title: "Nothing can be run in the past", action }));
 }

@@ -34,7 +34,9 @@ const urlsOf = (ingress) => routesOf(ingress).map((each) => each.url);
 const serviceText = (service) =>
   [service.spec.type, addressOf(service), ...portsOf(service), ...routesTo(service).map((each) => each.url)].join(" ");
 const services = memoized(["Service", "Ingress"], (query) =>
-  matching(cluster.list("Service"), query, serviceText).toSorted((one, other) => isBuiltIn(one) - isBuiltIn(other)),
+  matching(cluster.list("Service"), query, serviceText).toSorted(
+    (one, other) => Number(isBuiltIn(one)) - Number(isBuiltIn(other)),
+  ),
 );
 const ingresses = memoized(["Ingress"], (query) =>
   matching(cluster.list("Ingress"), query, (each) => urlsOf(each).join(" ")),

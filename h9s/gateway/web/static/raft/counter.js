@@ -3,7 +3,7 @@
 // Each write names the version that the one before has made, so it fails if that one is gone. The count is
 // also read back: after a failure, twice a second, and at the end.
 
-import { apiPath, RESOURCES } from "../cluster/resources.js";
+import { RESOURCES, apiPath } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import { request } from "../core/api.js";
 import { sleep } from "../core/async.js";
@@ -112,7 +112,7 @@ export class Counter {
   // Beside the writes: a read that waits for a leader must not hide that writes would wait too.
   async #keepReading(signal) {
     while (!this.isStopping && !signal.aborted) {
-      await this.#read(signal).catch(rethrowUnlessPassing);
+      await this.#read(signal).catch(rethrowUnlessTransient);
       await sleep(READ_MS, signal);
     }
   }
@@ -139,10 +139,10 @@ export class Counter {
       this.#stored = await request(this.#path, { method: "PATCH", type: "application/merge-patch+json", body, signal });
       return true;
     } catch (error) {
-      if (error.code !== 409) rethrowUnlessPassing(error);
+      if (error.code !== 409) rethrowUnlessTransient(error);
     }
     await this.#resync(signal).catch((error) => {
-      rethrowUnlessPassing(error);
+      rethrowUnlessTransient(error);
       return sleep(RETRY_MS, signal);
     });
     return false;
@@ -169,13 +169,8 @@ export class Counter {
       metadata.namespace === this.namespace &&
       metadata.labels?.[LABEL] &&
       Date.parse(this.#stored.metadata.creationTimestamp) - Date.parse(metadata.creationTimestamp) > 3 * LONGEST_RUN_MS;
-    for (const name of [
-      this.name,
-      ...cluster
-        .all("ConfigMap")
-        .filter(isLeftOver)
-        .map((each) => each.metadata.name),
-    ]) {
+    const leftOver = cluster.allNow("ConfigMap").filter(isLeftOver);
+    for (const name of [this.name, ...leftOver.map((each) => each.metadata.name)]) {
       await request(apiPath(CONFIG_MAPS, this.namespace, name), { method: "DELETE" }).catch((error) => {
         if (error.code !== 404)
           this.error ??= new Error(`the ConfigMap ${name} could not be deleted: ${error.message}`);
@@ -194,6 +189,6 @@ export class Counter {
 const countOf = (configMap) => Number(configMap.data?.count);
 
 /** Only the loss of a gateway, of a leader or of time is worth another attempt. */
-function rethrowUnlessPassing(error) {
+function rethrowUnlessTransient(error) {
   if (!(error.code === 0 || error.code === 429 || error.code > 500)) throw error;
 }

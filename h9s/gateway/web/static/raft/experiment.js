@@ -1,7 +1,7 @@
 // The card that writes without a break, kills the leader, and shows what that has cost.
 
 import { may } from "../cluster/permissions.js";
-import { RESOURCES } from "../cluster/resources.js";
+import { OWN_API, RESOURCES } from "../cluster/resources.js";
 import { button, card, notice, text } from "../components/basics.js";
 import { request } from "../core/api.js";
 import { sleep } from "../core/async.js";
@@ -9,8 +9,7 @@ import { h } from "../core/dom.js";
 import { capitalized, integer } from "../core/format.js";
 import { route } from "../core/router.js";
 import { Counter, LONGEST_RUN_MS, WINDOW_MS } from "./counter.js";
-import { OWN_API } from "./monitor.js";
-import { leaderOf, milliseconds, nameOf, reasonAgainstKilling } from "./summary.js";
+import { leaderOf, milliseconds, nameOf, reasonAgainstKilling } from "./health.js";
 
 const REPLICAS = { group: "h9s.io", plural: "replicas" };
 const VERBS = ["create", "get", "patch", "delete"];

@@ -3,7 +3,7 @@
 import { age, card, emptyState, text } from "../components/basics.js";
 import { Table } from "../components/table.js";
 import { h } from "../core/dom.js";
-import { milliseconds } from "./summary.js";
+import { milliseconds } from "./health.js";
 
 const CAUSES = new Map([
   ["ConnectionLost", "its connection broke"],

@@ -3,8 +3,8 @@
 import { card, emptyState, segmented } from "../components/basics.js";
 import { Chart, MAX_SERIES } from "../components/chart.js";
 import { h } from "../core/dom.js";
+import { milliseconds, nameOf } from "./health.js";
 import { SPAN_SECONDS } from "./monitor.js";
-import { milliseconds, nameOf } from "./summary.js";
 
 const STATISTICS = [
   ["meanMs", "Mean"],

@@ -1,10 +1,10 @@
 // Follows the replicas, their latencies and the failovers by polling.
 
+import { OWN_API } from "../cluster/resources.js";
 import { request } from "../core/api.js";
 import { query } from "../core/async.js";
-import { nameOf } from "./summary.js";
+import { nameOf } from "./health.js";
 
-export const OWN_API = "/apis/h9s.io/v1";
 /** As long as replicas keep their latencies. */
 export const SPAN_SECONDS = 120;
 const POLL_MS = 250;

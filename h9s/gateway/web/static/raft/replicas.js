@@ -3,7 +3,7 @@
 import { card, status, text } from "../components/basics.js";
 import { h } from "../core/dom.js";
 import { count, integer } from "../core/format.js";
-import { isBehind, latestTerm, leaderOf, nameOf } from "./summary.js";
+import { isBehind, latestTerm, leaderOf, nameOf } from "./health.js";
 
 const ENTRIES = 16;
 const [WIDTH, ORBIT, RADIUS] = [260, 92, 29];

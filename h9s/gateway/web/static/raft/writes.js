@@ -1,18 +1,15 @@
 // The latest writes, as they are committed.
 
-import { may } from "../cluster/permissions.js";
 import { objectHref } from "../cluster/resources.js";
 import { card, emptyState, errorState, iconButton, loadingState, segmented, text } from "../components/basics.js";
 import { Table } from "../components/table.js";
-import { request } from "../core/api.js";
 import { query } from "../core/async.js";
 import { h } from "../core/dom.js";
 import { clockTime, count, integer } from "../core/format.js";
 import { route } from "../core/router.js";
-import { OWN_API } from "./monitor.js";
-import { leaderOf } from "./summary.js";
+import { listPage, mayReadHistory } from "../history/api.js";
+import { leaderOf } from "./health.js";
 
-const HISTORY = { group: "h9s.io", plural: "history", namespaced: true };
 const [ROWS, PAGE, POLL_MS] = [10, 60, 250];
 const CHOICES = [
   [true, "All"],
@@ -26,7 +23,7 @@ export function Writes() {
     const { namespace } = route.params;
     const leader = leaderOf(state.replicas);
     // Without a leader the question would hang.
-    if (leader) isAllowed = may("get", HISTORY, { namespace });
+    if (leader) isAllowed = mayReadHistory(namespace);
     const controls = h(
       "div",
       { class: "row" },
@@ -52,16 +49,13 @@ const unreadable = () =>
   emptyState({ icon: "events", title: "No writes", detail: "They can be read again when there is a leader." });
 
 function WriteList(first, signal) {
-  const path = `${OWN_API}${first.namespace ? `/namespaces/${encodeURIComponent(first.namespace)}` : ""}/revisions`;
   let [props, seen, rows] = [first, 0, undefined];
 
   async function load() {
     if (props.revision <= seen || (props.isPaused && rows)) return rows;
-    const fieldSelector = [`all=${first.isAll}`, `to=${props.revision}`, seen && `from=${seen}`]
-      .filter(Boolean)
-      .join(",");
     const upTo = props.revision;
-    const { items } = await request(path, { query: { fieldSelector, limit: PAGE }, signal });
+    const fields = { all: first.isAll, to: upTo, from: seen || undefined };
+    const { items } = await listPage("revisions", first.namespace, fields, { limit: PAGE, signal });
     // After a full page, writes may be missing in between.
     rows = items.reduceRight(withWrite, items.length < PAGE ? (rows ?? []) : []);
     seen = upTo;

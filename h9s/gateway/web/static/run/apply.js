@@ -3,12 +3,12 @@
 import { button, card, emptyState, notice, status, text } from "../components/basics.js";
 import { toast } from "../components/overlays.js";
 import { h } from "../core/dom.js";
+import { draft } from "../core/drafts.js";
 import { count } from "../core/format.js";
 import { route } from "../core/router.js";
-import { draft } from "./drafts.js";
 import { Editor } from "./editor.js";
 import { readManifests } from "./files.js";
-import { failure, report, submitButton, verdict } from "./report.js";
+import { checkStatus, failure, report, submitButton } from "./report.js";
 import { Submission } from "./submission.js";
 
 const editor = () => draft("yaml", () => ({ text: "", replaced: "" }));
@@ -96,7 +96,7 @@ export function Apply(_, signal) {
           {
             title: "Check",
             flush: true,
-            aside: applied ? status({ level: "ok", label: "Applied" }) : verdict(submission),
+            aside: applied ? status({ level: "ok", label: "Applied" }) : checkStatus(submission),
           },
           outcome(),
           h(

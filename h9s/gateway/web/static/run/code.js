@@ -11,7 +11,7 @@ const PARTS =
 const BLOCK_START = /^( *(?:- +)*)(\S.*: +)?[|>][-+\d]{0,2}$/;
 
 /** The lines of a text: `{text, isLiteral}`, where a literal one belongs to a string of several lines. */
-export function linesOf(text) {
+export function yamlLines(text) {
   let blockIndent = null;
   return text.split("\n").map((line) => {
     const indent = line.search(/\S/);
@@ -22,7 +22,7 @@ export function linesOf(text) {
   });
 }
 
-/** The nodes of one of `linesOf`. */
+/** The nodes of one of `yamlLines`. */
 export function highlighted({ text, isLiteral }) {
   if (isLiteral || text.length > LONGEST_HIGHLIGHTED_LINE) return text;
   const span = (name, content) => content && h("span", { class: name }, content);
@@ -40,7 +40,7 @@ export function CodeView() {
   };
   return ({ text }) => {
     if (text !== shown.text) {
-      const lines = linesOf(text.replace(/\n$/, ""));
+      const lines = yamlLines(text.replace(/\n$/, ""));
       shown = { text, rows: lines.length > MOST_HIGHLIGHTED_LINES ? h("pre", null, text) : lines.map(row) };
     }
     return h("div", { class: "yaml yaml-view", translate: "no" }, shown.rows);

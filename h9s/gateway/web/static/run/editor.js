@@ -1,7 +1,7 @@
 // A plain textarea for YAML. Its own text is transparent; the visible lines are drawn behind it, highlighted.
 
 import { h, redraw } from "../core/dom.js";
-import { highlighted, linesOf } from "./code.js";
+import { highlighted, yamlLines } from "./code.js";
 
 const ID = "yaml-editor";
 const MARKS = new Map([
@@ -15,7 +15,7 @@ const lineHeightOf = (area) => parseFloat(getComputedStyle(area).lineHeight);
 
 /** Put the cursor on a line of the page's editor, from 1. */
 export function goToLine(line) {
-  const area = document.getElementById(ID);
+  const area = /** @type {HTMLTextAreaElement} */ (document.getElementById(ID));
   const lines = area.value.split("\n", line);
   const position = lines.join("\n").length - lines.at(-1).trimStart().length;
   area.setSelectionRange(position, position);
@@ -63,7 +63,7 @@ export function Editor({ hasFocus }, signal) {
   }
 
   return ({ text, problems = [], placeholder, onchange, onsubmit }) => {
-    if (text !== shown) [shown, lines] = [text, linesOf(text)];
+    if (text !== shown) [shown, lines] = [text, yamlLines(text)];
     return h(
       "div",
       { class: "yaml yaml-editor", translate: "no", style: { "--digits": Math.max(String(lines.length).length, 2) } },

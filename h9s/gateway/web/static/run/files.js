@@ -33,7 +33,10 @@ async function read(file) {
   return text.replace(/\r\n?/g, "\n");
 }
 
-/** By the byte-order mark, or else by the zeros beside the first character, which is ASCII in YAML and JSON. */
+/**
+ * By the byte-order mark, or else by the zeros beside the first character, which is ASCII in YAML and JSON.
+ * @param {Uint8Array} bytes
+ */
 function encodingOf([first, second, third, fourth]) {
   if ((first === 0 && second === 0) || (first && third === 0 && fourth === 0)) return "UTF-32";
   if ((first === 0xff && second === 0xfe) || second === 0) return "UTF-16LE";

@@ -1,5 +1,6 @@
 // The form for the common case: one image as a Deployment, with a Service if it has a port.
 
+import { untilShown } from "../cluster/arrival.js";
 import { may } from "../cluster/permissions.js";
 import { RESOURCES, objectHref } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
@@ -7,13 +8,12 @@ import { button, card, iconButton, notice, text } from "../components/basics.js"
 import { icon } from "../components/icons.js";
 import { toast } from "../components/overlays.js";
 import { h } from "../core/dom.js";
+import { draft, drafts } from "../core/drafts.js";
 import { capitalized } from "../core/format.js";
 import { navigate, route, setParams } from "../core/router.js";
 import { toDocuments } from "../core/yaml.js";
 import { replaceText } from "./apply.js";
-import { untilShown } from "./arrival.js";
 import { CodeView } from "./code.js";
-import { draft, drafts } from "./drafts.js";
 import { levelOf } from "./editor.js";
 import { failure } from "./report.js";
 import { Submission } from "./submission.js";

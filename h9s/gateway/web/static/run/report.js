@@ -1,9 +1,9 @@
 // The result of a check, beside the editor: the problems, and what happens to each object.
 
-import { objectLink, button, notice, status, text } from "../components/basics.js";
+import { button, notice, objectLink, status, text } from "../components/basics.js";
 import { icon } from "../components/icons.js";
 import { h, useStyles } from "../core/dom.js";
-import { capitalized, count, integer } from "../core/format.js";
+import { capitalized, count, integer, truncated } from "../core/format.js";
 import { goToLine, levelOf } from "./editor.js";
 
 await useStyles(new URL("../styles/run.css", import.meta.url));
@@ -18,7 +18,7 @@ const VERBS = new Map([
 ]);
 
 /** A few words on the state of a Submission, which screen readers announce. */
-export function verdict({ result, error, isChecking, isWriting }, idle = "") {
+export function checkStatus({ result, error, isChecking, isWriting }, idle = "") {
   const counted = (severity) => result.problems.filter((each) => each.severity === severity).length;
   const worst = result && ["Error", "Conflict", "Warning"].find(counted);
   let state = { level: "ok", label: "No problems" };
@@ -32,8 +32,11 @@ export const failure = ({ error }) => error && notice("error", text(capitalized(
 
 export function submitButton(submission, label, onclick) {
   const isForced = submission.hasConflicts && !submission.hasErrors;
-  const props = { kind: isForced ? "danger" : "primary", "aria-disabled": !submission.isReady, onclick };
-  return button(isForced ? `Overwrite and ${label.toLowerCase()}` : label, { ...props, title: "Ctrl+Enter" });
+  const props = { "aria-disabled": !submission.isReady, title: "Ctrl+Enter", onclick };
+  return button(isForced ? `Overwrite and ${label.toLowerCase()}` : label, {
+    kind: isForced ? "danger" : "primary",
+    ...props,
+  });
 }
 
 /** `isDone`: the objects have been written. */
@@ -100,8 +103,7 @@ function objectRow({ verb, apiVersion, kind, namespace, name, fields = [], moreF
 function fieldRow({ path, before, after }) {
   const shown = (tag, sign, value) => {
     const written = typeof value === "string" && value ? value : JSON.stringify(value);
-    const short = written?.length > LONGEST_VALUE ? `${written.slice(0, LONGEST_VALUE)}…` : written;
-    return written && h(tag, null, sign, text(short));
+    return written && h(tag, null, sign, text(truncated(written, LONGEST_VALUE)));
   };
   return h("p", { class: "run-change mono" }, fieldPath(path), shown("del", "−", before), shown("ins", "+", after));
 }

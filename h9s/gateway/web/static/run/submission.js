@@ -1,5 +1,6 @@
 // Has the gateway check a text of manifests as it is typed, and write its objects: Submissions of h9s.io/v1.
 
+import { OWN_API } from "../cluster/resources.js";
 import { request } from "../core/api.js";
 import { sleep } from "../core/async.js";
 import { redraw } from "../core/dom.js";
@@ -9,13 +10,17 @@ export const TOO_LARGE = "is larger than 1 MiB. Use howbectl apply for it.";
 const PAUSE_MS = 300;
 const RETRY_MS = 3000;
 
-async function send(spec, { dryRun, signal } = {}) {
+/**
+ * @param {Fields} spec
+ * @param {{dryRun?: boolean, signal?: AbortSignal}} options
+ */
+async function post(spec, { dryRun, signal } = {}) {
   if (new Blob([spec.text, spec.original ?? ""]).size > MAX_BYTES * (spec.original ? 2 : 1)) {
     return { objects: [], problems: [{ severity: "Error", message: `The text ${TOO_LARGE}` }] };
   }
   const body = { apiVersion: "h9s.io/v1", kind: "Submission", spec: { ...spec, text: spec.text.toWellFormed() } };
   const query = { dryRun: dryRun ? "All" : null };
-  return (await request("/apis/h9s.io/v1/submissions", { method: "POST", query, body, signal })).status;
+  return (await request(`${OWN_API}/submissions`, { method: "POST", query, body, signal })).status;
 }
 
 const having = (result, severity) => result?.problems.filter((each) => each.severity === severity) ?? [];
@@ -68,14 +73,14 @@ export class Submission {
   async #checkSoon(spec, signal) {
     await sleep(PAUSE_MS, signal);
     while (!signal.aborted) {
-      const outcome = await send(spec, { dryRun: true, signal }).then(
+      const outcome = await post(spec, { dryRun: true, signal }).then(
         (result) => ({ result, error: null }),
         (error) => ({ result: null, error }),
       );
       if (signal.aborted) return;
       Object.assign(this, outcome, { isChecking: false });
       redraw();
-      if (!outcome.error || (outcome.error.code >= 400 && outcome.error.code < 429)) return;
+      if (!outcome.error || outcome.error.isRefusal) return;
       await sleep(RETRY_MS, signal);
     }
   }
@@ -90,7 +95,7 @@ export class Submission {
     this.#check.abort();
     [this.isWriting, this.isChecking, this.error] = [true, false, null];
     try {
-      const fresh = await send(spec, { dryRun: true });
+      const fresh = await post(spec, { dryRun: true });
       if (spec !== this.#spec) return null;
       this.result = fresh;
       if (this.hasErrors || (this.hasConflicts && !shown)) return null;
@@ -98,7 +103,7 @@ export class Submission {
         this.error = new Error("The cluster has changed since the check, so nothing was written. Look again.");
         return null;
       }
-      return await send({ ...spec, force: this.hasConflicts });
+      return await post({ ...spec, force: this.hasConflicts });
     } catch (error) {
       [this.error, this.result] = [error, shown];
       return null;

@@ -55,6 +55,7 @@ export function objectsOf(form, isNamespaceNew) {
   ].filter(Boolean);
 }
 
+/** @type {[RegExp, string][]} */
 const FIELDS = [
   [/\.image$/, "image"],
   [/^metadata\.namespace$/, "namespace"],

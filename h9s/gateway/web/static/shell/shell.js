@@ -3,6 +3,7 @@
 import { RESOURCES } from "../cluster/resources.js";
 import { cluster, connect, followRoute, memoized } from "../cluster/state.js";
 import {
+  backToNow,
   button,
   emptyState,
   errorState,
@@ -16,7 +17,7 @@ import {
 import { icon } from "../components/icons.js";
 import { overlays, toast } from "../components/overlays.js";
 import { request } from "../core/api.js";
-import { query } from "../core/async.js";
+import { query, sleep } from "../core/async.js";
 import { h, redraw } from "../core/dom.js";
 import { capitalized, integer } from "../core/format.js";
 import { href, route, setParams } from "../core/router.js";
@@ -49,7 +50,7 @@ async function userName(signal) {
 function onShortcut(event) {
   if (event.defaultPrevented || document.querySelector("dialog[open]")) return;
   const isPlain = !event.ctrlKey && !event.metaKey && !event.altKey && !event.target.closest("input, textarea, select");
-  const filter = document.querySelector("[data-filter]");
+  const filter = /** @type {HTMLElement} */ (document.querySelector("[data-filter]"));
   if (isPlain && event.key === "/" && filter) filter.focus();
   else if ((isPlain && event.key === "/") || (event.key === "k" && (event.ctrlKey || event.metaKey))) openSearch();
   else return;
@@ -58,20 +59,24 @@ function onShortcut(event) {
 
 const focusMain = () => document.querySelector("main").focus({ preventScroll: true });
 
+// With all modules loaded, every page opens at once, and even while no gateway answers.
+async function preloadPages(signal) {
+  await sleep(PRELOAD_MS, signal);
+  for (const { component } of PAGES.values()) {
+    // A module that fails costs a reload later, so none is tried while the gateway is known to be away.
+    while (cluster.error?.code === 0 && !signal.aborted) await sleep(PRELOAD_MS, signal);
+    if (signal.aborted || !(await component.preload())) return;
+  }
+}
+
 export function Shell(_, signal) {
   let [isMenuOpen, shownKey, user] = [false, null, null];
   connect(signal);
   addEventListener("keydown", onShortcut, { signal });
   // Ages and countdowns change without any news from the cluster.
   const ticker = setInterval(redraw, 1000);
-  // With all modules loaded, every page opens at once, and even while no gateway answers.
-  const preloader = setTimeout(async () => {
-    for (const page of PAGES.values()) await page.component.preload();
-  }, PRELOAD_MS);
-  signal.addEventListener("abort", () => {
-    clearInterval(ticker);
-    clearTimeout(preloader);
-  });
+  signal.addEventListener("abort", () => clearInterval(ticker));
+  preloadPages(signal);
   PAGES.get(route.segments[0] ?? "")?.component.preload();
 
   function enter(key, page) {
@@ -120,7 +125,7 @@ function content(page, key) {
     );
   }
   if (cluster.pastError) {
-    return problem(errorState(cluster.pastError, button("Back to now", { onclick: () => setParams({ at: null }) })));
+    return problem(errorState(cluster.pastError, backToNow()));
   }
   // Raft's page has most to say when nothing else can be read.
   if (cluster.isLoaded || (cluster.error && route.segments[0] === "raft")) return h(page.component, { key });
@@ -168,7 +173,7 @@ function topBar(isMenuOpen, toggleMenu) {
   const options = [["", "All namespaces"], ...namespaces().map((name) => [name, name])];
   const onclick = () => {
     toggleMenu();
-    requestAnimationFrame(() => document.querySelector(".sidebar a").focus());
+    requestAnimationFrame(() => document.getElementById("navigation").querySelector("a").focus());
   };
   return h(
     "div",
@@ -196,7 +201,7 @@ function topBar(isMenuOpen, toggleMenu) {
 
 function connection() {
   if (cluster.error)
-    return { level: "error", label: cluster.error.status.reason === "NoLeader" ? "No leader" : "Offline" };
+    return { level: "error", label: cluster.error.status?.reason === "NoLeader" ? "No leader" : "Offline" };
   if (cluster.isPast) return { level: "idle", label: "Past" };
   return cluster.isLoaded ? { level: "ok", label: "Live" } : { level: "busy", label: "Connecting" };
 }

@@ -48,7 +48,7 @@ function openTerminal(screenReaderMode) {
   globalThis.trame_xterm.install({ component: (_, { setup }) => (terminal = setup(props, { emit, expose() {} })) });
   hooks.mount();
   // The input is the only stop for the Tab key.
-  document.querySelector(".xterm").tabIndex = -1;
+  document.querySelector(".xterm").setAttribute("tabindex", "-1");
   terminal.attachCustomKeyEventHandler(isForProgram);
   terminal.fit();
 }

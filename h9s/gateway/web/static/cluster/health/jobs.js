@@ -9,6 +9,8 @@ import { refusalOf } from "./workloads.js";
 export const newestFirst = (objects) =>
   objects.toSorted((a, b) => Date.parse(b.metadata.creationTimestamp) - Date.parse(a.metadata.creationTimestamp));
 
+export const isFinished = (job) => Boolean(conditionIs(job, "Complete") ?? conditionIs(job, "Failed"));
+
 function lastFailure(job) {
   const [pod] = newestFirst(
     podsOf(job).filter((each) => each.status?.phase === "Failed" && !each.metadata.deletionTimestamp),

@@ -8,6 +8,7 @@ const KINDS = new Map(
 );
 
 // What the scheduler says about nodes, and the same for one node and for several.
+/** @type {[RegExp, string, string][]} */
 const REJECTIONS = [
   [/^Insufficient (.+)/, "has too little free $1", "have too little free $1"],
   [/^Too many pods/, "is full of pods", "are full of pods"],
@@ -27,7 +28,7 @@ export function schedulingClause(message = "") {
   const clauses = reasons.split(/, (?=\d+ )/).map((each) => {
     const [, number, reason] = /^(\d+) (.*)$/s.exec(each);
     const [pattern, one, many] = REJECTIONS.find(([candidate]) => candidate.test(reason)) ?? REJECTIONS.at(-1);
-    const all = ["the only node", "both nodes"][number - 1] ?? `all ${count(Number(number), "node")}`;
+    const all = ["the only node", "both nodes"][Number(number) - 1] ?? `all ${count(Number(number), "node")}`;
     return `${number === total ? all : count(Number(number), "node")} ${reason.replace(pattern, number === "1" ? one : many)}`;
   });
   return listed(clauses);

@@ -1,5 +1,6 @@
 // The health of Services and Ingresses.
 
+import { pairsOf } from "../../core/objects.js";
 import { WORKLOAD_KINDS, hasLabels, podsSelectedBy } from "../relations.js";
 import { cluster } from "../state.js";
 import { isClusterDns } from "../traffic.js";
@@ -12,7 +13,7 @@ function withoutPods({ metadata, spec: { selector } }) {
   const workload = WORKLOAD_KINDS.map((kind) => cluster.all(kind).find(wouldMatch)).find(Boolean);
   const name = workload && `${workload.kind} “${workload.metadata.name}”`;
   if (workload?.spec.replicas === 0) return verdict("idle", "No endpoints", `the ${name} is scaled to zero`);
-  const labels = Object.entries(selector).map(([key, value]) => `${key}=${value}`);
+  const labels = pairsOf(selector);
   const clause = name
     ? `the ${name} has no pods`
     : `no pod has the ${labels.length > 1 ? "labels" : "label"} ${labels.join(", ")}`;

@@ -47,6 +47,7 @@ export function claimHealth(claim) {
   return verdict(event.type === "Warning" ? "error" : isLate ? "warning" : "busy", "Pending", event.message);
 }
 
+/** @param {ApiObject} volume */
 export function volumeHealth({ status: { phase = "Pending", message } = {} }) {
   if (phase === "Released") return verdict("idle", phase, "its claim is gone, and its data is kept");
   if (phase === "Failed") return verdict("error", phase, message ?? "it could not be reclaimed");

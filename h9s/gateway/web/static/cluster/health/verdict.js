@@ -9,7 +9,12 @@ const MAX_CAUSE = 320;
 
 export const isUnwell = ({ level }) => level === "error" || level === "warning";
 
-/** `clause` becomes the cause. It is kept as it is too, so that an owner's cause can quote it. */
+/**
+ * `clause` becomes the cause. It is kept as it is too, so that an owner's cause can quote it.
+ * @param {Level} level
+ * @param {string} label
+ * @returns {Health}
+ */
 export function verdict(level, label, clause = "") {
   const line = clause.replace(/\s+/g, " ").replace(/[. ]$/, "").trim();
   const cause = line.length > MAX_CAUSE ? `${line.slice(0, MAX_CAUSE)}…` : line && `${line}.`;
@@ -62,7 +67,11 @@ export function latestFirst(events) {
     .map((each) => each.event);
 }
 
-/** The latest event of this very object that passes `test`. */
+/**
+ * The latest event of this very object that passes `test`.
+ * @param {ApiObject} object
+ * @param {(event: ApiObject) => boolean} test
+ */
 export function latestEvent(object, test = () => true) {
   const isOwn = ({ involvedObject: { uid } }) => !uid || uid === object.metadata.uid;
   return latestFirst(cluster.eventsOf(object).filter((event) => isOwn(event) && test(event)))[0];

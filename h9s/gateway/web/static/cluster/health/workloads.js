@@ -6,7 +6,10 @@ import { refusalClause } from "./messages.js";
 import { hasEnded, troubleOf } from "./pods.js";
 import { conditionIs, eventTime, latestEvent, verdict } from "./verdict.js";
 
-/** Numbers of pods: `wanted`, `ready`, and those of the current template (`updated`) and of earlier ones (`old`). */
+/**
+ * Numbers of pods: `wanted`, `ready`, and those of the current template (`updated`) and of earlier ones (`old`).
+ * @param {ApiObject} workload
+ */
 export function rolloutOf({ kind, spec = {}, status = {} }) {
   const isDaemon = kind === "DaemonSet";
   const wanted = isDaemon ? (status.desiredNumberScheduled ?? 0) : (spec.replicas ?? 1);
@@ -16,6 +19,9 @@ export function rolloutOf({ kind, spec = {}, status = {} }) {
   const ready = (isDaemon ? status.numberReady : status.readyReplicas) ?? 0;
   return { wanted, ready, updated, old: Math.max(present - updated, 0) };
 }
+
+/** A Deployment's or ReplicaSet's number in the order of rollouts; 0 for others. */
+export const revisionOf = ({ metadata }) => Number(metadata.annotations?.["deployment.kubernetes.io/revision"]) || 0;
 
 /** Why a controller cannot create what it owns, unless it has created one of `owned` since; else "". */
 export function refusalOf(owner, owned) {

@@ -1,9 +1,20 @@
 // What follows from deleting an object, as far as the user can see it.
 
-import { contentOf, hasLabels, referenceTo, resolve, usersOf } from "../../cluster/relations.js";
-import { RESOURCES, resourceOf } from "../../cluster/resources.js";
+import { isFinished } from "../../cluster/health/jobs.js";
+import { hasEnded } from "../../cluster/health/pods.js";
+import {
+  CONTENT_KINDS,
+  autoscalersOf,
+  contentOf,
+  controllerOf,
+  referenceTo,
+  resolve,
+  servicesSelecting,
+  usersOf,
+} from "../../cluster/relations.js";
+import { resourceOf } from "../../cluster/resources.js";
 import { cluster } from "../../cluster/state.js";
-import { autoscalersOf, controllerOf, isFinished } from "./target.js";
+import { routesTo } from "../../cluster/traffic.js";
 
 const CLAIM = "PersistentVolumeClaim";
 const REPLACED = new Map([
@@ -16,15 +27,14 @@ const OWNED = new Map([
   ["Deployment", ["ReplicaSet", "Pod"]],
   ["CronJob", ["Job", "Pod"]],
   ["StatefulSet", ["Pod", CLAIM]],
-  ...["ReplicaSet", "ReplicationController", "DaemonSet", "Job", "Node"].map((kind) => [kind, ["Pod"]]),
+  ["ReplicaSet", ["Pod"]],
+  ["ReplicationController", ["Pod"]],
+  ["DaemonSet", ["Pod"]],
+  ["Job", ["Pod"]],
+  ["Node", ["Pod"]],
 ]);
-const CONTENT = [...RESOURCES.values()]
-  .filter((each) => each.namespaced && each.kind !== "Event")
-  .map((each) => each.kind);
 
-const inNamespace = (kind, namespace) => cluster.all(kind).filter((each) => each.metadata.namespace === namespace);
 const claimNames = (pod) => (pod.spec.volumes ?? []).map((each) => each.persistentVolumeClaim?.claimName);
-const hasEnded = (pod) => ["Succeeded", "Failed"].includes(pod.status?.phase);
 
 /**
  * - `deleted`: the objects that go with it. `unseen`: kinds among them that the user may not see.
@@ -41,7 +51,7 @@ export function consequencesOf(object) {
   const gone = new Set(all.map((each) => each.metadata.uid));
   return {
     deleted,
-    unseen: (kind === "Namespace" ? CONTENT : (OWNED.get(kind) ?? [])).filter(cluster.isForbidden),
+    unseen: (kind === "Namespace" ? CONTENT_KINDS : (OWNED.get(kind) ?? [])).filter(cluster.isForbidden),
     data: claims.map((claim) => ({ claim, fate: fateOfData(claim) })),
     staying: related(object, kind, all).filter((each) => !gone.has(each.metadata.uid)),
     users: needing(object, kind),
@@ -72,7 +82,10 @@ function fateOfData(claim) {
   return losesData(volume) ? "deleted" : "kept";
 }
 
-/** Whether a volume's data goes with it. That takes a provisioner, so that of a volume made by hand stays. */
+/**
+ * Whether a volume's data goes with it. That takes a provisioner, so that of a volume made by hand stays.
+ * @param {ApiObject} volume
+ */
 export const losesData = ({ metadata, spec }) =>
   spec.persistentVolumeReclaimPolicy === "Delete" && Boolean(metadata.annotations?.["pv.kubernetes.io/provisioned-by"]);
 
@@ -84,24 +97,18 @@ function related(object, kind, all) {
   const isOwn = (claim) =>
     mounted.has(claim) || prefixes.some((each) => claim.startsWith(each) && /^\d+$/.test(claim.slice(each.length)));
   const template = controllerOf(object) ? undefined : object.spec?.template;
-  const selects = ({ spec: { selector = {} } }) => Object.keys(selector).length > 0 && hasLabels(template, selector);
   return [
-    ...inNamespace(CLAIM, namespace).filter((each) => isOwn(each.metadata.name)),
-    ...inNamespace("Service", namespace).filter(selects),
+    ...cluster.allIn(CLAIM, namespace).filter((each) => isOwn(each.metadata.name)),
+    ...servicesSelecting(namespace, template),
     ...autoscalersOf(object),
   ];
 }
 
 function needing(object, kind) {
-  const { name, namespace } = object.metadata;
-  if (kind === "Service") return inNamespace("Ingress", namespace).filter((each) => backendsOf(each).includes(name));
+  const { name } = object.metadata;
+  if (kind === "Service") return [...new Set(routesTo(object).map((route) => route.ingress))];
   if (kind === "PersistentVolume") return cluster.all(CLAIM).filter((each) => each.spec.volumeName === name);
   return kind ? usersOf(object) : [];
-}
-
-function backendsOf({ spec }) {
-  const paths = (spec.rules ?? []).flatMap((rule) => rule.http?.paths ?? []);
-  return [spec.defaultBackend, ...paths.map((each) => each.backend)].map((each) => each?.service?.name);
 }
 
 function creatorOf(object, kind) {

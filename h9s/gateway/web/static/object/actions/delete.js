@@ -1,6 +1,7 @@
 // Deletes an object, after a confirmation that names what goes with it.
 
 import { may } from "../../cluster/permissions.js";
+import { controllerOf } from "../../cluster/relations.js";
 import { RESOURCES, apiPath, describeResource } from "../../cluster/resources.js";
 import { memoized } from "../../cluster/state.js";
 import { notice, text } from "../../components/basics.js";
@@ -10,7 +11,6 @@ import { query } from "../../core/async.js";
 import { h } from "../../core/dom.js";
 import { count, integer } from "../../core/format.js";
 import { consequencesOf, losesData } from "./consequences.js";
-import { controllerOf } from "./target.js";
 
 const SYSTEM_NAMESPACES = ["default", "h9s-system", "kube-system"];
 const MOST_NAMES = 6;
@@ -140,7 +140,9 @@ const row = (term, content) => h("div", { key: term }, h("dt", null, text(term))
 function group(title, objects) {
   // What people have made comes before what controllers have.
   const isDerived = ([, own]) => own.every(controllerOf);
-  const kinds = [...Map.groupBy(objects, (each) => each.kind)].sort((a, b) => isDerived(a) - isDerived(b));
+  const kinds = [...Map.groupBy(objects, (each) => each.kind)].sort(
+    (a, b) => Number(isDerived(a)) - Number(isDerived(b)),
+  );
   return (
     kinds.length > 0 &&
     section(

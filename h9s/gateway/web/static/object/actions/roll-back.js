@@ -1,13 +1,15 @@
 // Returns a workload to the pod template of an earlier revision, as `howbectl rollout undo` does.
 
+import { revisionOf } from "../../cluster/health/workloads.js";
 import { may } from "../../cluster/permissions.js";
+import { controllerOf } from "../../cluster/relations.js";
 import { RESOURCES, apiPath, describeResource } from "../../cluster/resources.js";
 import { age, errorState, loadingState, notice, text } from "../../components/basics.js";
 import { confirmAction } from "../../components/overlays.js";
 import { request } from "../../core/api.js";
 import { query } from "../../core/async.js";
 import { h } from "../../core/dom.js";
-import { controllerOf } from "./target.js";
+import { pairsOf } from "../../core/objects.js";
 import { RESTARTED_AT, ROLLED_OUT, pausedNotice, rolloutEffect } from "./workloads.js";
 
 const CONTROLLER_REVISIONS = describeResource("apps/v1", "ControllerRevision", "controllerrevisions");
@@ -18,29 +20,27 @@ const FIELD_NAMES = new Map([
   [RESTARTED_AT, "the last restart"],
 ]);
 // The next apply takes over what this manager has written, so a manifest stays the whole truth.
-const FIELD_MANAGER = "howbectl-rollout-undo";
+const UNDO_MANAGER = "howbectl-rollout-undo";
 
 export function rollBack(target) {
   if (!target.is(...ROLLED_OUT) || !target.may("patch")) return null;
-  const keepers = target.is("Deployment") ? RESOURCES.get("ReplicaSet") : CONTROLLER_REVISIONS;
-  if (!may("list", keepers, { namespace: target.object.metadata.namespace })) return null;
-  return { label: "Roll back", icon: "undo", run: () => askRevision(target, keepers) };
+  const revisionResource = target.is("Deployment") ? RESOURCES.get("ReplicaSet") : CONTROLLER_REVISIONS;
+  if (!may("list", revisionResource, { namespace: target.object.metadata.namespace })) return null;
+  return { label: "Roll back", icon: "undo", run: () => askRevision(target, revisionResource) };
 }
 
 /** The newest first. */
-async function loadRevisions({ metadata, spec }, keepers, signal) {
-  const labelSelector = Object.entries(spec.selector.matchLabels ?? {})
-    .map((pair) => pair.join("="))
-    .join(",");
-  const { items } = await request(apiPath(keepers, metadata.namespace), { query: { labelSelector }, signal });
-  const own = items.filter((each) => controllerOf(each)?.uid === metadata.uid).map(revisionOf);
+async function loadRevisions({ metadata, spec }, revisionResource, signal) {
+  const labelSelector = pairsOf(spec.selector.matchLabels).join(",");
+  const { items } = await request(apiPath(revisionResource, metadata.namespace), { query: { labelSelector }, signal });
+  const own = items.filter((each) => controllerOf(each)?.uid === metadata.uid).map(describeRevision);
   return own.filter((each) => each.number > 0).sort((a, b) => b.number - a.number);
 }
 
-function revisionOf({ metadata, revision, data, spec }) {
+function describeRevision({ metadata, revision, data, spec }) {
   const template = structuredClone((data?.spec ?? spec).template);
   if (!data) delete template.metadata?.labels?.["pod-template-hash"];
-  const number = revision ?? Number(metadata.annotations?.["deployment.kubernetes.io/revision"]);
+  const number = revision ?? revisionOf({ metadata });
   return { number, template, cause: metadata.annotations?.[CHANGE_CAUSE], time: metadata.creationTimestamp };
 }
 
@@ -53,8 +53,10 @@ function differences(one, other, name = "") {
   return Object.keys({ ...one, ...other }).flatMap((key) => differences(one?.[key], other?.[key], nameOf(key)));
 }
 
-function askRevision(target, keepers) {
-  let [revisions, picked] = [{}, null];
+function askRevision(target, revisionResource) {
+  /** @type {Partial<Query>} */
+  let revisions = {};
+  let picked = null;
   const chosen = () => revisions.value?.slice(1).find((each) => picked === null || each.number === picked);
 
   function option(revision, index) {
@@ -84,7 +86,7 @@ function askRevision(target, keepers) {
 
   // The controller may not have recorded the latest change yet.
   function Revisions(_, signal) {
-    revisions = query(() => loadRevisions(target.object, keepers, signal), signal, { every: POLL_MS });
+    revisions = query(() => loadRevisions(target.object, revisionResource, signal), signal, { every: POLL_MS });
     return () => h("div", { class: "stack" }, content());
   }
 
@@ -108,7 +110,7 @@ function askRevision(target, keepers) {
       metadata: { annotations: { [CHANGE_CAUSE]: cause ?? null } },
       spec: { template: { ...template, $patch: "replace" } },
     };
-    await target.patch(changes, { fieldManager: FIELD_MANAGER });
+    await target.patch(changes, { fieldManager: UNDO_MANAGER });
     return `Rolling ${target.name} back to revision ${number}`;
   }
 

@@ -1,5 +1,7 @@
 // Pause and resume, suspend, cordon, and run a CronJob now.
 
+import { untilShown } from "../../cluster/arrival.js";
+import { isFinished } from "../../cluster/health/jobs.js";
 import { may } from "../../cluster/permissions.js";
 import { RESOURCES, apiPath, objectHref } from "../../cluster/resources.js";
 import { cluster } from "../../cluster/state.js";
@@ -9,8 +11,7 @@ import { request } from "../../core/api.js";
 import { h } from "../../core/dom.js";
 import { count } from "../../core/format.js";
 import { navigate } from "../../core/router.js";
-import { untilShown } from "../../run/arrival.js";
-import { FIELD_MANAGER, isFinished } from "./target.js";
+import { FIELD_MANAGER } from "./target.js";
 
 const JOBS = RESOURCES.get("Job");
 

@@ -2,28 +2,20 @@
 
 import { mayOn } from "../../cluster/permissions.js";
 import { apiPath, resourceOf } from "../../cluster/resources.js";
-import { cluster } from "../../cluster/state.js";
 import { request } from "../../core/api.js";
 
 export const FIELD_MANAGER = "h9s-web";
 
-export const controllerOf = ({ metadata }) => metadata.ownerReferences?.find((owner) => owner.controller);
-
-export const isFinished = (job) =>
-  job.status?.conditions?.some(({ type, status }) => ["Complete", "Failed"].includes(type) && status === "True");
-
-/** The autoscalers that set an object's replicas. */
-export function autoscalersOf({ kind, metadata }) {
-  const aimsAtIt = ({ spec }) => spec.scaleTargetRef.kind === kind && spec.scaleTargetRef.name === metadata.name;
-  return cluster
-    .all("HorizontalPodAutoscaler")
-    .filter((each) => each.metadata.namespace === metadata.namespace && aimsAtIt(each));
-}
-
 export class Target {
-  /** `object` is kept up to date while it exists. */
+  /**
+   * `object` is kept up to date while it exists.
+   * @param {ApiObject} object
+   * @param {Resource} resource
+   */
   constructor(object, resource) {
-    Object.assign(this, { object, resource, name: object.metadata.name });
+    this.object = object;
+    this.resource = resource;
+    this.name = object.metadata.name;
   }
 
   get title() {
@@ -39,7 +31,11 @@ export class Target {
     return Boolean(mayOn(verb, this.resource, this.object, subresource));
   }
 
-  /** A strategic merge patch. */
+  /**
+   * A strategic merge patch.
+   * @param {Fields} changes
+   * @param {{subresource?: string, fieldManager?: string}} options
+   */
   patch(changes, { subresource, fieldManager = FIELD_MANAGER } = {}) {
     const body = { ...changes, metadata: { ...changes.metadata, uid: this.object.metadata.uid } };
     const type = "application/strategic-merge-patch+json";

@@ -1,11 +1,11 @@
 // Scale, restart, and change the image.
 
+import { autoscalersOf, controllerOf } from "../../cluster/relations.js";
 import { podsOf } from "../../cluster/state.js";
 import { iconButton, notice, objectLink, text } from "../../components/basics.js";
 import { confirmAction } from "../../components/overlays.js";
 import { h } from "../../core/dom.js";
 import { count } from "../../core/format.js";
-import { autoscalersOf, controllerOf } from "./target.js";
 
 export const ROLLED_OUT = ["Deployment", "StatefulSet", "DaemonSet"];
 export const RESTARTED_AT = "kubectl.kubernetes.io/restartedAt";

@@ -1,6 +1,6 @@
 // The cards of a summary that belong to one kind or a few.
 
-import { allocatableOf, requestsOf, total } from "../../cluster/capacity.js";
+import { NEARLY_FULL, allocatableOf, requestsOf, total } from "../../cluster/capacity.js";
 import { healthOf } from "../../cluster/health.js";
 import { hasEnded } from "../../cluster/health/pods.js";
 import { isUnwell } from "../../cluster/health/verdict.js";
@@ -12,13 +12,13 @@ import { card, emptyState, forbiddenState, meter, text } from "../../components/
 import { Table } from "../../components/table.js";
 import { h } from "../../core/dom.js";
 import { bytes, cores, integer, parseQuantity } from "../../core/format.js";
+import { byName } from "../../core/objects.js";
 import { AGE, NAME, NAMESPACE, RESTARTS, STATUS, numberColumn, someLinks } from "../../lists/columns.js";
 import { bar, rolloutBar } from "../../lists/progress.js";
 import { listHref } from "../locate.js";
 
 const KIND = { title: "Kind", class: "optional muted", sort: (object) => object.kind, cell: (object) => object.kind };
 const WIDE_NAME = { ...NAME, class: `${NAME.class} summary-wide` };
-const byName = (one, other) => (one.metadata.name < other.metadata.name ? -1 : 1);
 
 function figures(pairs) {
   const figure = ([label, value]) => h("div", { key: label }, h("dt", null, label), h("dd", null, integer(value)));
@@ -63,7 +63,7 @@ function gauges(title, rows) {
       "li",
       { key: label },
       h("p", { class: "row between" }, text(label), h("span", { class: "muted number" }, figure)),
-      meter(fraction, label, fraction >= 0.9 && "warning"),
+      meter(fraction, label, fraction >= NEARLY_FULL && "warning"),
     );
   return card({ title }, h("ul", { class: "summary-gauges" }, rows.map(gauge)));
 }
@@ -87,7 +87,7 @@ export function requests(node) {
     `${format(used)} of ${format(offered)}`,
   ];
   return gauges("Requested by its pods", [
-    row("Cpu", requested.cpu, allocatable.cpu, cores),
+    row("CPU", requested.cpu, allocatable.cpu, cores),
     row("Memory", requested.memory, allocatable.memory, bytes),
     row("Pods", pods.length, parseQuantity(node.status?.allocatable?.pods), integer),
   ]);
@@ -96,7 +96,7 @@ export function requests(node) {
 export function podsOnNode(node) {
   const rows = cluster
     .podsOn(node.metadata.name)
-    .sort((one, other) => isUnwell(healthOf(other)) - isUnwell(healthOf(one)) || byName(one, other));
+    .sort((one, other) => Number(isUnwell(healthOf(other))) - Number(isUnwell(healthOf(one))) || byName(one, other));
   const columns = [NAME, NAMESPACE, STATUS, RESTARTS, AGE];
   const empty = cluster.isForbidden("Pod")
     ? forbiddenState("pods")

@@ -4,8 +4,9 @@ import { containersOf } from "../../cluster/health/pods.js";
 import { podSpecOf } from "../../cluster/relations.js";
 import { age, card, chips, facts, status, text } from "../../components/basics.js";
 import { h } from "../../core/dom.js";
-import { integer } from "../../core/format.js";
+import { integer, truncated } from "../../core/format.js";
 
+const MAX_VALUE = 120;
 const PROBES = [
   ["startupProbe", "Startup probe"],
   ["readinessProbe", "Readiness probe"],
@@ -13,10 +14,10 @@ const PROBES = [
 ];
 
 const code = (value) => value && h("code", null, text(value));
-const someChips = (values) => values?.length > 0 && chips(values);
 const commandLine = (words) =>
   words.map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)).join(" ");
 
+/** @param {Fields} container */
 function stateOf({ status: { state = {}, ready }, isInit }) {
   if (state.running)
     return ready || isInit
@@ -27,13 +28,14 @@ function stateOf({ status: { state = {}, ready }, isInit }) {
   return { level: state.waiting?.message ? "error" : "busy", label: state.waiting?.reason ?? "Waiting" };
 }
 
+/** @param {Fields} spec */
 function amount({ resources = {} }, name) {
   const [request, limit] = [resources.requests?.[name], resources.limits?.[name]];
   return [request && `${request} requested`, limit && `${limit} at most`].filter(Boolean).join(", ");
 }
 
 function variable({ name, value = "", valueFrom: from }) {
-  if (!from) return `${name}=${value.length > 120 ? `${value.slice(0, 120)}…` : value}`;
+  if (!from) return `${name}=${truncated(value, MAX_VALUE)}`;
   const source = from.secretKeyRef
     ? `Secret ${from.secretKeyRef.name}`
     : from.configMapKeyRef && `ConfigMap ${from.configMapKeyRef.name}`;
@@ -61,6 +63,7 @@ function ending({ exitCode = 0, reason, finishedAt, message }) {
   ];
 }
 
+/** @param {Fields} container */
 function containerFacts({ spec, status: { state = {}, lastState = {}, restartCount } }) {
   const ended = state.terminated ?? lastState.terminated;
   return facts([
@@ -72,16 +75,16 @@ function containerFacts({ spec, status: { state = {}, lastState = {}, restartCou
     ["Last exit", ended && ending(ended)],
     [
       "Ports",
-      someChips(
+      chips(
         spec.ports?.map(
           ({ name, containerPort, protocol = "TCP" }) => `${containerPort}/${protocol}${name ? ` ${name}` : ""}`,
         ),
       ),
     ],
-    ["Cpu", amount(spec, "cpu")],
+    ["CPU", amount(spec, "cpu")],
     ["Memory", amount(spec, "memory")],
-    ["Variables", someChips([...(spec.envFrom ?? []).map(allVariables), ...(spec.env ?? []).map(variable)])],
-    ["Mounts", someChips(spec.volumeMounts?.map(({ name, mountPath }) => `${name} at ${mountPath}`))],
+    ["Variables", chips([...(spec.envFrom ?? []).map(allVariables), ...(spec.env ?? []).map(variable)])],
+    ["Mounts", chips(spec.volumeMounts?.map(({ name, mountPath }) => `${name} at ${mountPath}`))],
     ...PROBES.map(([field, label]) => [label, spec[field] && probe(spec[field])]),
   ]);
 }

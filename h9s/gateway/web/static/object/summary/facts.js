@@ -1,14 +1,15 @@
 // The facts that matter for each kind, as pairs of term and value.
 
-import { hasLabels, needsOf, podSpecOf } from "../../cluster/relations.js";
+import { revisionOf } from "../../cluster/health/workloads.js";
+import { autoscalersOf, needsOf, podSpecOf, servicesSelecting } from "../../cluster/relations.js";
 import { resourceOf } from "../../cluster/resources.js";
 import { cluster } from "../../cluster/state.js";
 import { age, chips, text } from "../../components/basics.js";
 import { h } from "../../core/dom.js";
 import { duration } from "../../core/format.js";
+import { pairsOf } from "../../core/objects.js";
 import { linkTo, someLinks } from "../../lists/columns.js";
-import { revisionOf } from "../../lists/progress.js";
-import { isDefaultClass, pairsOf, runTime, scheduleText, sizeOf } from "../../lists/wording.js";
+import { isDefaultClass, runTime, scheduleText, sizeOf } from "../../lists/wording.js";
 
 const NEEDS = [
   ["ConfigMap", "ConfigMaps"],
@@ -18,15 +19,13 @@ const NEEDS = [
 ];
 
 const plain = (value) => value != null && value !== "" && text(value);
-const some = (values) => values?.length > 0 && chips(values);
 const links = (objects) => objects.length > 0 && someLinks(objects, 5);
 const ago = (time) => time && age(time, " ago");
-const beside = (kind, { metadata }) =>
-  cluster.all(kind).filter((each) => each.metadata.namespace === metadata.namespace);
 
+/** @param {Fields} selector */
 function selector({ matchLabels, matchExpressions = [] } = {}) {
   const expression = ({ key, operator, values = [] }) => `${key} ${operator} ${values.join(", ")}`;
-  return some([...pairsOf(matchLabels), ...matchExpressions.map(expression)]);
+  return chips([...pairsOf(matchLabels), ...matchExpressions.map(expression)]);
 }
 
 function needs(object) {
@@ -43,11 +42,9 @@ function needs(object) {
   return NEEDS.map(([kind, term]) => [term, byKind.get(kind)?.map(item)]);
 }
 
-function services(object, pod) {
-  const selects = ({ spec }) => pairsOf(spec.selector).length > 0 && hasLabels(pod, spec.selector);
-  return ["Services", links(beside("Service", object).filter(selects))];
-}
+const services = (object, pod) => ["Services", links(servicesSelecting(object.metadata.namespace, pod))];
 
+/** @param {Fields} strategy */
 function strategy({ type, rollingUpdate: { maxSurge, maxUnavailable, partition } = {} } = {}) {
   const limits = [maxSurge && `${maxSurge} extra`, maxUnavailable && `${maxUnavailable} unavailable`].filter(Boolean);
   const detail = limits.length ? `At most ${limits.join(" and ")}` : partition > 0 && `From pod ${partition} on`;
@@ -57,13 +54,12 @@ function strategy({ type, rollingUpdate: { maxSurge, maxUnavailable, partition }
 }
 
 function workload(object) {
-  const { kind, metadata, spec } = object;
-  const scales = ({ spec: { scaleTargetRef: target } }) => target.kind === kind && target.name === metadata.name;
+  const { kind, spec } = object;
   return [
     ["Version", revisionOf(object) || null],
     ["Strategy", strategy(spec.strategy ?? spec.updateStrategy)],
-    ["Selector", kind === "ReplicationController" ? some(pairsOf(spec.selector)) : selector(spec.selector)],
-    ["Autoscaler", links(beside("HorizontalPodAutoscaler", object).filter(scales))],
+    ["Selector", kind === "ReplicationController" ? chips(pairsOf(spec.selector)) : selector(spec.selector)],
+    ["Autoscaler", links(autoscalersOf(object))],
     services(object, spec.template),
   ];
 }
@@ -78,11 +74,13 @@ function metric({ type, resource }, { currentMetrics = [] } = {}) {
 
 const volume = (object) => [
   ["Size", sizeOf(object)],
-  ["Access", some(object.spec.accessModes)],
+  ["Access", chips(object.spec.accessModes)],
   ["Class", linkTo("StorageClass", object.spec.storageClassName)],
 ];
-const addresses = ({ status }) => some(status?.loadBalancer?.ingress?.map((each) => each.ip ?? each.hostname));
+/** @param {ApiObject} object */
+const addresses = ({ status }) => chips(status?.loadBalancer?.ingress?.map((each) => each.ip ?? each.hostname));
 
+/** @type {Record<string, (object: ApiObject) => Child[][]>} */
 const FACTS = {
   Deployment: workload,
   StatefulSet: workload,
@@ -120,19 +118,19 @@ const FACTS = {
     ["Type", service.spec.type],
     ["Address", plain(service.spec.externalName ?? service.spec.clusterIP)],
     ["From outside", addresses(service)],
-    ["Selector", some(pairsOf(service.spec.selector))],
+    ["Selector", chips(pairsOf(service.spec.selector))],
   ],
   Ingress: (ingress) => [
     ["Class", plain(ingress.spec.ingressClassName)],
     ["Addresses", addresses(ingress)],
   ],
   Node: ({ spec, status: { addresses: found, nodeInfo = {} } = {} }) => [
-    ["Addresses", some(found?.map((each) => each.address))],
+    ["Addresses", chips(found?.map((each) => each.address))],
     ["Pod addresses", plain(spec?.podCIDR)],
     ["Runtime", plain(nodeInfo.containerRuntimeVersion)],
     ["Howbelet", plain(nodeInfo.kubeletVersion)],
     ["System", plain([nodeInfo.operatingSystem, nodeInfo.architecture].filter(Boolean).join(", "))],
-    ["Taints", some(spec?.taints?.map(({ key, value, effect }) => `${key}${value ? `=${value}` : ""}:${effect}`))],
+    ["Taints", chips(spec?.taints?.map(({ key, value, effect }) => `${key}${value ? `=${value}` : ""}:${effect}`))],
   ],
   ConfigMap: ({ immutable }) => [["Immutable", immutable && "Yes"]],
   Secret: ({ type, immutable }) => [
@@ -146,7 +144,7 @@ const FACTS = {
     ["Path", plain((object.spec.local ?? object.spec.hostPath)?.path)],
     [
       "Nodes",
-      some(
+      chips(
         object.spec.nodeAffinity?.required?.nodeSelectorTerms?.flatMap(
           (term) => term.matchExpressions?.flatMap((each) => each.values ?? []) ?? [],
         ),
@@ -168,7 +166,7 @@ const FACTS = {
     ["Scales", linkTo(spec.scaleTargetRef.kind, spec.scaleTargetRef.name, metadata.namespace)],
     ["Range", `${spec.minReplicas ?? 1} to ${spec.maxReplicas} pods`],
     ["Pods", status?.currentReplicas],
-    ["Metrics", some(spec.metrics?.map((each) => metric(each, status)))],
+    ["Metrics", chips(spec.metrics?.map((each) => metric(each, status)))],
     ["Last scaled", ago(status?.lastScaleTime)],
   ],
   PodDisruptionBudget: ({ spec, status }) => [

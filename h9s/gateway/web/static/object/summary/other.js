@@ -5,7 +5,8 @@ import { groupOf, objectHref } from "../../cluster/resources.js";
 import { card, chips, emptyState, objectLink, text } from "../../components/basics.js";
 import { Table } from "../../components/table.js";
 import { h } from "../../core/dom.js";
-import { capitalized } from "../../core/format.js";
+import { capitalized, truncated } from "../../core/format.js";
+import { without } from "../../core/objects.js";
 import { linkTo } from "../../lists/columns.js";
 
 const RBAC = "rbac.authorization.k8s.io";
@@ -73,12 +74,7 @@ function fields(object, title, value) {
     .take(MAX_FIELDS + 1)
     .toArray();
   const item = ([path, each]) =>
-    h(
-      "div",
-      null,
-      h("dt", null, text(path || "value")),
-      h("dd", null, text(each.length > MAX_VALUE ? `${each.slice(0, MAX_VALUE)}…` : each)),
-    );
+    h("div", null, h("dt", null, text(path || "value")), h("dd", null, text(truncated(each, MAX_VALUE))));
   const aside =
     found.length > MAX_FIELDS && h("a", { class: "link small", href: objectHref(object, "yaml") }, "All fields");
   return (
@@ -90,16 +86,11 @@ function fields(object, title, value) {
   );
 }
 
-const without = (value, ...keys) =>
-  value?.constructor === Object
-    ? Object.fromEntries(Object.entries(value).filter(([key]) => !keys.includes(key)))
-    : (value ?? {});
-
 export function otherCards(object) {
   if (groupOf(object.apiVersion) === RBAC) return [object.roleRef ? subjects(object) : rules(object)];
   return [
     fields(object, "spec", object.spec ?? {}),
     fields(object, "fields", without(object, "apiVersion", "kind", "metadata", "spec", "status")),
-    fields(object, "status", without(object.status, "conditions")),
+    fields(object, "status", without(object.status ?? {}, "conditions")),
   ];
 }

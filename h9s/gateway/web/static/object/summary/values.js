@@ -21,6 +21,7 @@ function decoded(base64) {
 /** By key: `{value}`, or `{note}` about what is not text. */
 async function loadValues(resource, metadata, at, signal) {
   const { kind, data = {}, binaryData = {} } = (await fetchObject(resource, metadata, at, signal)) ?? {};
+  /** @returns {[string, {value?: string, note?: string}][]} */
   const entries = (map, isEncoded) =>
     Object.entries(map).map(([key, value]) => [key, isEncoded ? decoded(value) : { value }]);
   return new Map([...entries(data, kind === "Secret"), ...entries(binaryData, true)]);

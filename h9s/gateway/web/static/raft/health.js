@@ -17,7 +17,7 @@ export function leaderOf(replicas) {
 }
 
 /** How many voters there are, how many of them answer, and how many are a majority. */
-export function quorumOf(replicas) {
+function quorumOf(replicas) {
   const voters = replicas.filter(({ spec }) => spec.voter);
   const answering = voters.filter(({ status }) => status.answers).length;
   return { voters: voters.length, answering, majority: Math.floor(voters.length / 2) + 1 };

@@ -1,7 +1,7 @@
 // Waits for a new object, so that its page does not begin with "not found".
 
-import { cluster } from "../cluster/state.js";
 import { sleep } from "../core/async.js";
+import { cluster } from "./state.js";
 
 const LONGEST_WAIT_MS = 2000;
 

@@ -14,7 +14,7 @@ const CANNOT_START = [126, 127];
 const [INTERRUPT, END_OF_INPUT] = [Uint8Array.of(3), Uint8Array.of(4)];
 const [KEY_MS, START_MS] = [500, 10_000];
 
-export class Shell {
+export class ExecSession {
   /** connecting, open, exited, missing (the container has no shell) or broken. */
   state = "connecting";
   /** Once it has exited. */

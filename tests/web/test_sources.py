@@ -1,0 +1,34 @@
+"""Checks of the page's JavaScript that need neither a cluster nor a browser."""
+
+from __future__ import annotations
+
+import re
+
+from h9s.gateway.web.files import STATIC
+from tests.web import sources
+
+
+def test_the_modules_are_formatted():
+    """`scripts/format-web` mends a failure."""
+    sources.prettier("--check")
+
+
+def test_the_modules_have_no_type_errors():
+    sources.check_types()
+
+
+def test_each_export_is_used_by_another_module():
+    modules = {path.relative_to(STATIC): path.read_text() for path in STATIC.rglob("*.js")}
+    words = {path: set(re.findall(r"\w+", text)) for path, text in modules.items()}
+    exports = [
+        (path, name)
+        for path, text in modules.items()
+        for name in re.findall(r"^export (?:async )?(?:const|class|function\*?) (\w+)", text, re.MULTILINE)
+    ]
+    assert exports
+    unused = [
+        f"{path}: {name}"
+        for path, name in exports
+        if not any(name in words[other] for other in modules if other != path)
+    ]
+    assert not unused
