@@ -42,7 +42,8 @@ def test_the_overview_says_what_is_not_well_until_it_is_mended(page, api, namesp
 def test_requests_are_followed_from_an_ingress_to_the_endpoints(page, api, namespace):
     web = api.create(deployment("web", replicas=2), namespace)
     spec = {"selector": {"app": "web"}, "ports": [{"port": 80, "targetPort": 8080}]}
-    api.create({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}, namespace)
+    service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}
+    service = api.create(service, namespace)
     paths = [
         {"path": path, "pathType": "Prefix", "backend": {"service": {"name": name, "port": {"number": 80}}}}
         for path, name in (("/", "web"), ("/old", "gone"))
@@ -64,3 +65,7 @@ def test_requests_are_followed_from_an_ingress_to_the_endpoints(page, api, names
     page.goto(f"#/services?namespace={namespace}&view=list")
     expect(page.get_by_role("table", name="Services")).to_contain_text("1 of 1")
     expect(page.get_by_role("table", name="Ingresses")).to_contain_text("shop.example/old")
+
+    api.patch(service, {"spec": {"ports": [{"port": 80, "targetPort": "htp"}]}})
+    page.goto(f"#/services?namespace={namespace}")
+    expect(endpoints).to_contain_text(["Its pods have no port named “htp”"])

@@ -74,6 +74,20 @@ def test_the_next_user_finds_no_dialog_and_no_draft_of_the_last(page, token):
     expect(page.get_by_role("dialog")).to_have_count(0)
 
 
+def test_a_hidden_tab_ends_its_stream_with_the_session(page):
+    with page.expect_request("**/changes?*") as stream:
+        page.goto("#/services")
+    expect(page.locator("#connection")).to_have_text("Live")
+    # A hidden tab gets no frames.
+    page.evaluate("() => { window.requestAnimationFrame = () => 0; }")
+    other = page.context.new_page()
+    other.goto("#/services")
+    expect(other.locator("#connection")).to_have_text("Live")
+    with page.expect_event("requestfailed", lambda request: request == stream.value):
+        other.get_by_role("button", name="Sign out").click()
+    assert page.get_by_role("heading", name="Sign in to h9s").count() == 1
+
+
 def test_keyed_elements_keep_their_identity_and_the_focus_in_any_order(open_page):
     page = open_page(None)
     page.goto("")

@@ -1,10 +1,11 @@
 // Small pieces that all pages use. Each function returns a node.
 
+import { mayRun } from "../cluster/permissions.js";
 import { objectHref } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import { h } from "../core/dom.js";
 import { capitalized, dateTime, duration, percent } from "../core/format.js";
-import { route, setParams } from "../core/router.js";
+import { href, route, setParams } from "../core/router.js";
 import { icon } from "./icons.js";
 
 /**
@@ -51,6 +52,9 @@ export function iconButton(name, label, props) {
 }
 
 export const backToNow = () => button("Back to now", { onclick: () => setParams({ at: null }) });
+
+export const runLink = () =>
+  mayRun(route.params.namespace) && h("a", { class: "button primary", href: href("/run") }, "Run an image");
 
 export function pageHeader(title, subtitle, ...actions) {
   return h(

@@ -73,7 +73,8 @@ export function redraw() {
   requestAnimationFrame(draw);
 }
 
-function draw() {
+/** Draw at once. A hidden tab has no frames, so `redraw` waits until it shows. */
+export function draw() {
   isScheduled = false;
   root.children = patchChildren(root.element, root.children, [root.view()].flat(Infinity).map(toNode));
   for (const call of pendingRefs.splice(0)) call();

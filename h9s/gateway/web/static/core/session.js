@@ -1,6 +1,6 @@
 // The bearer token of whoever is signed in. All tabs share it.
 
-import { redraw } from "./dom.js";
+import { draw } from "./dom.js";
 
 const KEY = "h9s.token";
 
@@ -38,7 +38,8 @@ export function perSession(create) {
 function change(token, reason) {
   if (token !== session.token) values.clear();
   Object.assign(session, { token, reason });
-  redraw();
+  // The streams and terminals of a hidden tab end with the session too.
+  draw();
 }
 
 addEventListener("storage", () => {

@@ -1,8 +1,8 @@
 // The history in the API, and where the user may read it.
 
-import { may } from "../cluster/permissions.js";
-import { OWN_API, RESOURCES, describeResource, groupOf } from "../cluster/resources.js";
-import { cluster, memoized } from "../cluster/state.js";
+import { may, visibleNamespaces } from "../cluster/permissions.js";
+import { OWN_API, describeResource, groupOf } from "../cluster/resources.js";
+import { cluster } from "../cluster/state.js";
 import { fieldSelector, request } from "../core/api.js";
 import { route } from "../core/router.js";
 
@@ -12,12 +12,6 @@ const SECONDS = { s: 1, m: 60, h: 3600, d: 86400 };
 /** Whether the user may read the history of a namespace, or without one of all. Undefined until it is known. */
 export const mayReadHistory = (namespace) => may("get", HISTORY, { namespace });
 
-// Of the present, since an earlier revision may have no objects in them. Its argument is the latest revision.
-const visibleNamespaces = memoized([], () => {
-  const names = [...RESOURCES.keys()].flatMap((kind) => cluster.allNow(kind).map((each) => each.metadata.namespace));
-  return [...new Set(names)].filter(Boolean).sort();
-});
-
 /**
  * The namespace whose history to show: the chosen one, or "" for all. A user who may not read all gets the
  * first that is allowed. Null if there is none, undefined until it is known.
@@ -26,7 +20,7 @@ export function historyNamespace() {
   const chosen = route.params.namespace ?? "";
   const isAllowed = mayReadHistory(chosen);
   if (isAllowed !== false) return isAllowed && chosen;
-  for (const namespace of chosen ? [] : visibleNamespaces(cluster.latestRevision)) {
+  for (const namespace of chosen ? [] : visibleNamespaces()) {
     const answer = mayReadHistory(namespace);
     if (answer !== false) return answer && namespace;
   }

@@ -3,6 +3,7 @@
 import { matching } from "../cluster/filter.js";
 import { healthOf } from "../cluster/health.js";
 import { isUnwell } from "../cluster/health/verdict.js";
+import { isHidden } from "../cluster/permissions.js";
 import { cluster, memoized } from "../cluster/state.js";
 import { button, card, emptyState, filterInput, forbiddenState, segmented, text } from "../components/basics.js";
 import { Table } from "../components/table.js";
@@ -57,7 +58,6 @@ function toolbar({ what, states = STATES }, results, state) {
 }
 
 function nothing({ what, empty }, sections, results) {
-  if (sections.every(({ kinds }) => kinds.every(cluster.isForbidden))) return forbiddenState(what);
   if (results.some(({ total }) => total)) {
     const action = button("Clear the filter", { onclick: () => setParams({ q: null, state: null }) });
     return emptyState({
@@ -67,6 +67,7 @@ function nothing({ what, empty }, sections, results) {
     });
   }
   const { namespace } = route.params;
+  if (sections.every(({ kinds }) => kinds.every((kind) => isHidden(kind, namespace)))) return forbiddenState(what);
   return emptyState({
     ...empty,
     title: [`No ${what}`, namespace && [" in ", text(namespace)]],

@@ -1,7 +1,7 @@
 // Finds the object that a page's address names: in the stream's cache, or else by asking the API.
 
 import { discover } from "../cluster/discovery.js";
-import { may } from "../cluster/permissions.js";
+import { isHidden, may } from "../cluster/permissions.js";
 import { RESOURCES, apiPath, resourceOf } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import { ApiError, fieldSelector, request } from "../core/api.js";
@@ -68,8 +68,8 @@ const forbidden = (resource) => new ApiError(403, `You may not list ${resource.n
 
 function followed(resource, metadata) {
   return () => {
-    const error = cluster.isForbidden(resource.kind) && forbidden(resource);
-    return { resource, error, object: cluster.get(resource.kind, metadata.namespace, metadata.name) };
+    const object = cluster.get(resource.kind, metadata.namespace, metadata.name);
+    return { resource, object, error: !object && isHidden(resource.kind, metadata.namespace) && forbidden(resource) };
   };
 }
 

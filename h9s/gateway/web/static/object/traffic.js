@@ -1,5 +1,7 @@
 // Shows where the requests to a Service or an Ingress go: ways in, the Service's port, and its endpoints.
 
+import { containersOf } from "../cluster/health/pods.js";
+import { podsSelectedBy } from "../cluster/relations.js";
 import { objectHref } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import { endpointsOf, isClusterDns, leadsTo, routesOf, routesTo } from "../cluster/traffic.js";
@@ -59,18 +61,26 @@ function endpointBox(endpoint, isEven) {
   );
 }
 
+function whyNoEndpoints({ metadata, spec }, port) {
+  const labels = pairsOf(spec.selector).join(", ");
+  if (!labels) return "There is no selector";
+  if (cluster.isForbidden("Pod")) return `It selects pods with ${labels}`;
+  const pods = podsSelectedBy(metadata.namespace, spec.selector).filter((pod) => pod.status?.phase === "Running");
+  if (!pods.length) return `No running pod has ${labels}`;
+  const name = port?.targetPort;
+  const hasPort = (pod) => containersOf(pod).some((each) => each.spec.ports?.some((own) => own.name === name));
+  return typeof name === "string" && !pods.some(hasPort)
+    ? `Its pods have no port named “${name}”`
+    : "Its pods have no endpoint yet";
+}
+
 function destinations(service, port) {
   const { spec } = service;
   if (spec.type === "ExternalName") return box(text(spec.externalName), "Outside the cluster");
   if (isClusterDns(service)) return box("howbe-proxy", "On the client's own node");
   if (cluster.isForbidden("EndpointSlice")) return box("Endpoints", "You may not see them");
   const endpoints = endpointsOf(service, port);
-  const selector = pairsOf(spec.selector);
-  if (!endpoints.length)
-    return problem(
-      "No endpoints",
-      selector.length ? text(`No running pod has ${selector.join(", ")}`) : "There is no selector",
-    );
+  if (!endpoints.length) return problem("No endpoints", text(whyNoEndpoints(service, port)));
   const isEven = spec.clusterIP !== "None" && spec.internalTrafficPolicy !== "Local";
   const nameOf = (each) => each.pod?.name ?? `${each.address} ${each.port}`;
   endpoints.sort((one, other) => (nameOf(one) < nameOf(other) ? -1 : 1));

@@ -3,11 +3,21 @@
 import { queryNodeUsage } from "../cluster/capacity.js";
 import { healthOf } from "../cluster/health.js";
 import { eventTime, latestFirst } from "../cluster/health/verdict.js";
-import { may } from "../cluster/permissions.js";
+import { isHidden, may } from "../cluster/permissions.js";
 import { WORKLOAD_KINDS, isManaged } from "../cluster/relations.js";
 import { OWN_API, RESOURCES, objectHref } from "../cluster/resources.js";
 import { cluster, memoized } from "../cluster/state.js";
-import { age, card, emptyState, forbiddenState, objectLink, pageHeader, status, text } from "../components/basics.js";
+import {
+  age,
+  card,
+  emptyState,
+  forbiddenState,
+  objectLink,
+  pageHeader,
+  runLink,
+  status,
+  text,
+} from "../components/basics.js";
 import { icon } from "../components/icons.js";
 import { request } from "../core/api.js";
 import { query } from "../core/async.js";
@@ -24,6 +34,8 @@ const LEVELS = ["ok", "busy", "warning", "error", "idle"];
 const CLUSTER_STATUS = { group: "h9s.io", plural: "clusterstatus", namespaced: false };
 const [PROBLEMS, EVENTS] = [6, 6];
 const POLL_MS = 2000;
+
+const isUnseen = (kind) => !cluster.list(kind).length && isHidden(kind, route.params.namespace);
 
 function tally(objects) {
   const levels = Object.fromEntries(LEVELS.map((level) => [level, 0]));
@@ -62,7 +74,7 @@ const unknownTile = (title, path, label) => tile(title, path, "–", {}, { level
 
 function healthTile(title, kind, levels, word) {
   const path = `/${title.toLowerCase()}`;
-  if (cluster.isForbidden(kind)) return unknownTile(title, path, "Not permitted");
+  if (isUnseen(kind)) return unknownTile(title, path, "Not permitted");
   const active = levels.ok + levels.busy + levels.warning + levels.error;
   const unwell = levels.error + levels.warning;
   let summary = { level: "ok", label: "All well" };
@@ -148,7 +160,7 @@ function eventsCard() {
     );
   };
   const events = latestEvents();
-  const empty = cluster.isForbidden("Event")
+  const empty = isUnseen("Event")
     ? forbiddenState("events")
     : emptyState({ icon: "events", title: "Nothing has happened lately" });
   return card(
@@ -160,12 +172,13 @@ function eventsCard() {
 function headline(problems) {
   const where = route.params.namespace ? ` in ${route.params.namespace}` : "";
   if (cluster.error && !cluster.isPast) return "This is the last known state.";
+  if (!problems.length && ["Pod", ...WORKLOAD_KINDS].every(isUnseen)) return text(`You may not see what runs${where}.`);
   if (!problems.length) return text(`Nothing needs attention${where}.`);
   return text(`${count(problems.length, "object needs", "objects need")} attention${where}.`);
 }
 
 function welcome() {
-  const action = h("a", { class: "button primary", href: href("/run") }, "Run an image");
+  const action = runLink();
   return card(
     {},
     emptyState({
@@ -185,9 +198,7 @@ export default function Overview(_, signal) {
       replicas ??= query(() => request(`${OWN_API}/replicas`, { signal }), signal, { every: POLL_MS });
     const { nodes, workloads, pods, problems } = survey(Math.floor(cluster.now() / 1000));
     const isEmpty =
-      !cluster.isPast &&
-      !cluster.isForbidden("Pod") &&
-      !["Pod", ...WORKLOAD_KINDS].some((kind) => cluster.list(kind).length);
+      !cluster.isPast && !isUnseen("Pod") && !["Pod", ...WORKLOAD_KINDS].some((kind) => cluster.list(kind).length);
     return h(
       "div",
       { class: "stack" },

@@ -1,9 +1,9 @@
 // The page of all pods, or of those below the object that the parameter `of` names as `Kind/name`.
 
 import { cluster, podsOf } from "../cluster/state.js";
-import { button, pageHeader } from "../components/basics.js";
+import { button, pageHeader, runLink } from "../components/basics.js";
 import { h } from "../core/dom.js";
-import { href, route, setParams } from "../core/router.js";
+import { route, setParams } from "../core/router.js";
 import { AGE, NAME, NONE, READY, RESTARTS, STATUS, linkTo, namespaceColumn } from "../lists/columns.js";
 import { listing } from "../lists/listing.js";
 
@@ -37,7 +37,7 @@ export default function Pods() {
     empty: {
       icon: "pods",
       detail: "Workloads and Jobs make pods.",
-      action: () => h("a", { class: "button primary", href: href("/run") }, "Run an image"),
+      action: runLink,
     },
     sections: [
       {

@@ -4,7 +4,7 @@ import { discover } from "../cluster/discovery.js";
 import { hasWords, matching } from "../cluster/filter.js";
 import { healthOf } from "../cluster/health.js";
 import { STATELESS } from "../cluster/health/other.js";
-import { may } from "../cluster/permissions.js";
+import { isHidden, may } from "../cluster/permissions.js";
 import { resourceOf } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import {
@@ -59,8 +59,10 @@ function Objects({ resource, namespace }, signal) {
   );
 
   function load() {
-    if (resourceOf(resource))
-      return { isForbidden: cluster.isForbidden(resource.kind), value: { items: cluster.list(resource.kind) } };
+    if (resourceOf(resource)) {
+      const items = cluster.list(resource.kind);
+      return { isForbidden: !items.length && isHidden(resource.kind, namespace), value: { items } };
+    }
     const isAllowed = may("list", resource, { namespace });
     return isAllowed ? fetched() : { isForbidden: isAllowed === false };
   }

@@ -1,7 +1,8 @@
 // Runs something new: an image from a form, or any manifests.
 
+import { mayRun } from "../cluster/permissions.js";
 import { cluster } from "../cluster/state.js";
-import { backToNow, card, emptyState, pageHeader, segmented } from "../components/basics.js";
+import { backToNow, card, emptyState, loadingState, pageHeader, segmented, text } from "../components/basics.js";
 import { h } from "../core/dom.js";
 import { route, setParams } from "../core/router.js";
 import { Apply } from "../run/apply.js";
@@ -20,8 +21,19 @@ export default function Run() {
       ? "Create or change any objects, as howbectl apply does."
       : "Start an image, and keep it running.";
     const header = pageHeader("Run", subtitle, segmented("Input", MODES, isYaml ? "yaml" : "form", choose));
-    return h("div", { class: "stack" }, header, cluster.isPast ? past() : h(isYaml ? Apply : Form));
+    return h("div", { class: "stack" }, header, content(isYaml));
   };
+}
+
+function content(isYaml) {
+  if (cluster.isPast) return past();
+  // Manifests may be of any kind, and their check names each missing permission.
+  if (isYaml) return h(Apply);
+  const { namespace } = route.params;
+  const isAllowed = mayRun(namespace);
+  if (isAllowed !== false) return isAllowed ? h(Form) : loadingState();
+  const title = ["You may not run workloads", namespace && [" in ", text(namespace)]];
+  return card({}, emptyState({ icon: "lock", title, detail: "An administrator can bind a role to you." }));
 }
 
 function past() {

@@ -2,6 +2,7 @@
 
 import { matching } from "../cluster/filter.js";
 import { healthOf } from "../cluster/health.js";
+import { isHidden } from "../cluster/permissions.js";
 import { cluster, memoized } from "../cluster/state.js";
 import { endpointsOf, isBuiltIn, isClusterDns, routesOf, routesTo } from "../cluster/traffic.js";
 import {
@@ -70,7 +71,7 @@ const SERVICE_COLUMNS = [
 const INGRESS_COLUMNS = [{ title: "Rules", class: "wide", cell: (each) => few(urlsOf(each)) }];
 
 function empty() {
-  if (cluster.isForbidden("Service")) return forbiddenState("Services");
+  if (isHidden("Service", route.params.namespace)) return forbiddenState("Services");
   if (route.params.q) return emptyState({ title: "No Service matches the filter" });
   return emptyState({
     icon: "services",

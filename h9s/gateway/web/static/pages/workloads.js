@@ -3,9 +3,8 @@
 import { rolloutOf } from "../cluster/health/workloads.js";
 import { WORKLOAD_KINDS, isManaged } from "../cluster/relations.js";
 import { cluster, memoized } from "../cluster/state.js";
-import { pageHeader } from "../components/basics.js";
+import { pageHeader, runLink } from "../components/basics.js";
 import { h } from "../core/dom.js";
-import { href } from "../core/router.js";
 import { AGE, IMAGE, KIND, NAME, STATUS, linkTo, namespaceColumn, numberColumn, textColumn } from "../lists/columns.js";
 import { listing, sectionOf } from "../lists/listing.js";
 import { rolloutCell } from "../lists/progress.js";
@@ -40,7 +39,7 @@ export default function Workloads() {
     empty: {
       icon: "workloads",
       detail: "A workload keeps a number of pods running, and replaces them when you change it.",
-      action: () => h("a", { class: "button primary", href: href("/run") }, "Run an image"),
+      action: runLink,
     },
     sections: [
       {

@@ -1,5 +1,6 @@
 // What surrounds every page: navigation, search, the namespace, the time bar and the connection's state.
 
+import { mayRun } from "../cluster/permissions.js";
 import { RESOURCES } from "../cluster/resources.js";
 import { cluster, connect, followRoute, memoized } from "../cluster/state.js";
 import {
@@ -195,7 +196,8 @@ function topBar(isMenuOpen, toggleMenu) {
       "aria-pressed": cluster.isPast,
       onclick: () => setParams({ at: cluster.isPast ? null : cluster.latestRevision }),
     }),
-    h("a", { class: "button primary", href: href("/run", { at: null }) }, icon("plus"), "Run"),
+    mayRun(route.params.namespace) &&
+      h("a", { class: "button primary", href: href("/run", { at: null }) }, icon("plus"), "Run"),
   );
 }
 

@@ -1,6 +1,7 @@
 // The facts that matter for each kind, as pairs of term and value.
 
 import { revisionOf } from "../../cluster/health/workloads.js";
+import { isHidden } from "../../cluster/permissions.js";
 import { autoscalersOf, needsOf, podSpecOf, servicesSelecting } from "../../cluster/relations.js";
 import { resourceOf } from "../../cluster/resources.js";
 import { cluster } from "../../cluster/state.js";
@@ -31,7 +32,7 @@ function selector({ matchLabels, matchExpressions = [] } = {}) {
 function needs(object) {
   const { namespace } = object.metadata;
   const item = ([kind, name]) => {
-    const isMissing = !cluster.isForbidden(kind) && !cluster.get(kind, namespace, name);
+    const isMissing = !cluster.get(kind, namespace, name) && !isHidden(kind, namespace);
     return h(
       "p",
       null,
