@@ -186,4 +186,9 @@ def test_a_user_is_offered_only_what_the_roles_allow(open_page, api, namespace):
     expect(page.get_by_role("button", name="Edit")).to_have_count(0)
     confirm(act(page, "Scale"))
     page.goto("#/run")
+    expect(page.get_by_text("You may not run workloads")).to_be_visible()
+
+    api.patch(role, {"rules": [*rules, {"apiGroups": [""], "resources": ["pods"], "verbs": ["create"]}]})
+    page.reload()
+    expect(page.get_by_role("link", name="Run", exact=True)).to_be_visible()
     expect(page.get_by_text(f"You may not create Deployments in {namespace}.")).to_be_visible()
