@@ -48,9 +48,11 @@ def test_the_chosen_theme_stays(page):
 
 def test_a_module_that_failed_once_comes_with_a_reload_that_the_page_makes_itself(page, console):
     console.allow("net::ERR_CONNECTION_RESET")
-    page.route("**/pages/storage.js", lambda route: route.abort("connectionreset"), times=1)
-    page.goto("#/storage")
-    expect(page.get_by_role("heading", level=1)).to_have_text("Storage")
+    # Without its style sheet a module throws, and no browser runs it a second time.
+    page.route("**/styles/nodes.css", lambda route: route.abort("connectionreset"), times=1)
+    page.goto("#/nodes")
+    expect(page.get_by_role("searchbox", name="Filter nodes and pods")).to_be_visible()
+    assert page.evaluate("performance.getEntriesByType('navigation')[0].type") == "reload"
 
 
 def test_a_module_that_keeps_failing_is_reported_after_one_reload(page, console):

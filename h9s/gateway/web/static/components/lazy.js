@@ -37,7 +37,7 @@ export function lazy(load) {
   return Object.assign(Lazy, { preload });
 }
 
-// A browser remembers that a module failed until the page loads again. So it does that, once a gateway answers.
+// A browser may remember that a module failed until the page loads again. So it does that, once a gateway answers.
 function LoadFailure({ error }, signal) {
   const hasJustReloaded = Date.now() - Number(sessionStorage.getItem(RELOADED_KEY)) < RELOAD_PAUSE_MS;
   let isReloading = false;
