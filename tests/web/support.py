@@ -23,6 +23,8 @@ from tests.kubernetes.faults import run_blocking
 PATIENCE_MS = 60_000
 #: Markup, right-to-left text, and an override of the direction that never ends.
 HOSTILE = '<img src=x onerror=alert(1)><b id="injected">&amp;</b> שלום عالم \u202egnp.exe'
+#: As the page shows it, outside of editable fields.
+HOSTILE_SHOWN = HOSTILE.replace("\u202e", "<U+202E>")
 #: What Chromium logs when a connection is refused or breaks.
 CONNECTION_ERRORS = r"net::ERR_(CONNECTION|EMPTY_RESPONSE|INCOMPLETE|SSL|SOCKET)|WebSocket connection to"
 

@@ -60,7 +60,7 @@ def test_a_deployment_is_changed_restarted_paused_rolled_back_and_scaled(page, a
     assert "kubectl.kubernetes.io/restartedAt" in api.get(web)["spec"]["template"]["metadata"]["annotations"]
 
     dialog = act(page, "Roll back", in_menu=True)
-    dialog.get_by_role("radio", name=re.compile("Revision 1.*h9s-hello:1.*Differs in.*restart")).check()
+    dialog.get_by_role("radio", name=re.compile("Version 1.*h9s-hello:1.*Differs in.*restart")).check()
     check_no_markup(page)
     check_accessibility(page)
     confirm(dialog)
@@ -99,7 +99,7 @@ def test_a_stateful_set_is_rolled_back_and_its_deletion_names_what_goes_and_stay
     dialog.get_by_label("Image of main").fill("h9s-hello:2")
     confirm(dialog)
     dialog = act(page, "Roll back", in_menu=True)
-    expect(dialog.get_by_role("radio", name=re.compile("Revision 1.*h9s-hello:1"))).to_be_checked()
+    expect(dialog.get_by_role("radio", name=re.compile("Version 1.*h9s-hello:1"))).to_be_checked()
     confirm(dialog)
     assert api.get(db)["spec"]["template"] == db["spec"]["template"]
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from playwright.sync_api import Locator, Page, expect
 
-from tests.web.support import HOSTILE, Api, check_accessibility, check_no_markup, deployment
+from tests.web.support import HOSTILE, HOSTILE_SHOWN, Api, check_accessibility, check_no_markup, deployment
 
 #: Keeps the page's WebSockets, so that a test can break them.
 KEEP_SOCKETS = """
@@ -47,14 +47,16 @@ def test_the_logs_of_a_workload_are_merged_resumed_searched_and_downloaded(
     web = api.create(deployment("web", replicas=6, command=["sh", "-c", script, "-", HOSTILE]), namespace)
     page.add_init_script(KEEP_SOCKETS)
     page.goto(tab("Deployment", namespace, "web", "logs"))
-    expect(lines(page)).to_have_text([HOSTILE] * 6)
+    expect(lines(page)).to_have_text([HOSTILE_SHOWN] * 6)
     check_no_markup(page)
 
     page.evaluate("sockets.forEach((socket) => socket.close(4000))")
     more.write_text("second (.*)\n")
-    expect(lines(page)).to_have_text([HOSTILE] * 6 + ["second (.*)"] * 6)
+    expect(lines(page)).to_have_text([HOSTILE_SHOWN] * 6 + ["second (.*)"] * 6)
     api.patch(web, {"spec": {"replicas": 7}})
-    expect(lines(page)).to_have_text([HOSTILE] * 6 + ["second (.*)"] * 6 + [HOSTILE, "second (.*)"])
+    expect(lines(page)).to_have_text(
+        [HOSTILE_SHOWN] * 6 + ["second (.*)"] * 6 + [HOSTILE_SHOWN, "second (.*)"]
+    )
 
     page.get_by_label("Search the log").fill("D (.*")
     expect(lines(page).locator("mark")).to_have_text(["d (.*"] * 7)
@@ -154,6 +156,21 @@ def test_a_terminal_runs_commands_follows_its_size_and_lets_the_keyboard_go(
     page.get_by_label("Container").select_option("bare")
     expect(page.get_by_text("This container's image has no shell")).to_be_visible()
     check_accessibility(page)
+
+    choices = page.evaluate("""async () => {
+      const { preferredPod } = await import("./cluster/containers.js");
+      const pod = (name, ready, metadata) =>
+        ({ metadata: { name, ...metadata }, status: { conditions: [{ type: "Ready", ...ready }] } });
+      const pods = [
+        pod("terminating", { status: "True" }, { deletionTimestamp: "2020-01-01T00:00:00Z" }),
+        pod("lost", { status: "False", reason: "NodeNotReady" }),
+        pod("unready", { status: "False" }),
+        pod("ready", { status: "True" }),
+      ];
+      const cases = [[4], [3], [1], [4, "unready"], [4, "lost"]];
+      return cases.map(([length, last]) => preferredPod(pods.slice(0, length), last).metadata.name);
+    }""")
+    assert choices == ["ready", "unready", "terminating", "unready", "ready"]
 
 
 def test_a_viewer_sees_a_pods_usage_but_gets_no_terminal(open_page: Any, api: Api, namespace: str) -> None:

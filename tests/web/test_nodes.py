@@ -7,7 +7,7 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from tests.web.support import HOSTILE, check_accessibility, check_no_markup, deployment
+from tests.web.support import HOSTILE, HOSTILE_SHOWN, check_accessibility, check_no_markup, deployment
 
 
 @pytest.fixture
@@ -74,7 +74,7 @@ def test_the_map_works_by_keyboard_and_keeps_the_focus_when_a_pod_goes(page, api
         expect(page.get_by_role("tooltip")).to_contain_text(name)
     api.delete(first)
     expect(focused).to_contain_text("second")
-    expect(page.get_by_role("tooltip")).to_contain_text(HOSTILE)
+    expect(page.get_by_role("tooltip")).to_contain_text(HOSTILE_SHOWN)
     check_no_markup(page)
     page.keyboard.press("Escape")
     expect(page.get_by_role("tooltip")).to_have_count(0)

@@ -2,7 +2,7 @@ import re
 
 from playwright.sync_api import expect
 
-from tests.web.support import HOSTILE, check_accessibility, check_no_markup, deployment
+from tests.web.support import HOSTILE, HOSTILE_SHOWN, check_accessibility, check_no_markup, deployment
 
 
 def test_the_overview_says_what_is_not_well_until_it_is_mended(page, api, namespace):
@@ -34,7 +34,7 @@ def test_the_overview_says_what_is_not_well_until_it_is_mended(page, api, namesp
         "lastTimestamp": "2100-01-01T00:00:00Z",
     }
     api.create(event, namespace)
-    expect(page.locator(".overview-events li").first).to_contain_text(HOSTILE)
+    expect(page.locator(".overview-events li").first).to_contain_text(HOSTILE_SHOWN)
     check_no_markup(page)
     check_accessibility(page)
 

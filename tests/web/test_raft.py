@@ -9,7 +9,7 @@ from playwright.sync_api import Locator, Page, expect
 from h9s.local.layout import REPLICA_IDS
 from h9s.local.temporary import leader_id
 from tests.kubernetes.faults import run_blocking
-from tests.web.support import HOSTILE, check_accessibility, check_no_markup
+from tests.web.support import HOSTILE, check_accessibility, check_no_markup, deployment
 
 #: Names of roles may have any printable character but the slash.
 HOSTILE_NAME = HOSTILE.replace("/", "").replace("\u202e", "")
@@ -106,8 +106,16 @@ def test_a_viewer_watches_the_writes_of_a_namespace_and_cannot_kill(open_page, a
     check_accessibility(page)
 
 
-def test_a_lost_quorum_is_explained_and_writes_wait_for_its_return(page, cluster, namespace, faults, console):
-    console.allow("status of (409|50[34])")
+def test_a_lost_quorum_is_explained_and_writes_wait_for_its_return(
+    page, open_page, token, api, cluster, namespace, faults, console
+):
+    console.allow("status of (409|50[34])|status of 500.*/readyz")
+    api.create(deployment("web", replicas=0), namespace)
+    scaling = open_page(token)
+    scaling.goto(f"#/object/Deployment/{namespace}/web")
+    scaling.get_by_role("button", name="Scale").click()
+    dialog = scaling.get_by_role("dialog")
+    dialog.get_by_label("Replicas").fill("1")
     page.goto(f"#/raft?namespace={namespace}")
     page.get_by_role("button", name="Start writing").click()
     expect(figure(page, "Lost")).to_have_text("0")
@@ -119,9 +127,15 @@ def test_a_lost_quorum_is_explained_and_writes_wait_for_its_return(page, cluster
     expect(page.get_by_text(f"{first} does not answer. Writes go on, but one more loss")).to_be_visible()
     expect(kill).to_be_disabled()
     faults.freeze(second)
+    dialog.get_by_role("button", name="Scale").click()
+    latecomer = open_page(token)
+    latecomer.goto("#/pods")
+    expect(dialog).to_contain_text(re.compile("Waiting for the cluster.*(no leader|no apiserver)"))
+    expect(latecomer.get_by_role("main")).to_contain_text(re.compile("no leader|no apiserver"))
     expect(page.get_by_text("A majority of the replicas is missing")).to_be_visible()
     expect(page.get_by_text("a write is waiting")).to_be_visible()
     faults.repair()
+    expect(latecomer.locator("#connection")).to_have_text("Live")
     expect(kill).to_be_enabled()
     page.get_by_role("button", name="Stop writing").click()
     expect(page.get_by_text("finished")).to_be_visible()

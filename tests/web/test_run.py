@@ -110,6 +110,10 @@ def listed(page: Page, name: str) -> Locator:
     return page.get_by_role("list", name=name).get_by_role("listitem")
 
 
+def asks_before_unloading(page: Page) -> bool:
+    return not page.evaluate("dispatchEvent(new Event('beforeunload', {cancelable: true}))")
+
+
 def config_map(name: str, **data: str):
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": data}
 
@@ -169,7 +173,7 @@ def test_the_form_runs_an_image_and_never_overwrites_a_workload(page, api, names
     assert (service["selector"], service["ports"][0]["targetPort"]) == ({"app": "web"}, 8080)
 
 
-def test_yaml_is_checked_as_it_is_typed_and_a_conflict_needs_consent(page, api, namespace):
+def test_yaml_is_checked_as_it_is_typed_and_a_conflict_needs_consent(page, api, namespace, console):
     theirs = api.create(config_map("theirs", text="first"), namespace)
     page.goto(f"#/run?mode=yaml&namespace={namespace}")
     editor(page).press_sequentially("apiVersion: v1\nkind: ConfigMap\nmetadata:\nname: new\nlabls: {}")
@@ -188,6 +192,13 @@ def test_yaml_is_checked_as_it_is_typed_and_a_conflict_needs_consent(page, api, 
     )
     check_no_markup(page)
     check_accessibility(page)
+    editor(page).press("Control+Enter")
+    expect(page.get_by_role("alert")).to_contain_text("Only the button overwrites")
+    assert api.get(theirs)["data"] == {"text": "first"}
+    console.allow("a dialog opened: $")
+    with page.expect_event("dialog") as asked:
+        page.evaluate("setTimeout(() => location.reload())")
+    assert asked.value.type == "beforeunload"
     api.patch(theirs, {"data": {"text": "second"}})
     button(page, "Overwrite and apply").click()
     expect(page.get_by_role("alert")).to_contain_text("The cluster has changed since the check")
@@ -195,6 +206,7 @@ def test_yaml_is_checked_as_it_is_typed_and_a_conflict_needs_consent(page, api, 
     button(page, "Overwrite and apply").click()
     expect(listed(page, "Objects").get_by_role("link")).to_have_text(["new", "theirs"])
     assert api.get(theirs)["data"] == {"text": HOSTILE}
+    assert not asks_before_unloading(page)
 
 
 def test_files_give_the_clean_text_or_name_the_cause(page, namespace, tmp_path: Path):
@@ -242,11 +254,15 @@ def test_an_edit_keeps_changes_of_others_and_the_past_has_the_old_text(page, api
     expect(view).not_to_contain_text("managedFields")
     button(page, "Edit").click()
     before = editor(page).input_value()
+    assert not asks_before_unloading(page)
     api.patch(web, {"metadata": {"annotations": {"note": HOSTILE}}, "spec": {"replicas": 0}})
 
     editor(page).fill(before.replace("replicas: 1", "replicas: 3"))
     expect(listed(page, "Problems")).to_have_text([re.compile("Somebody else has changed it.*spec.replicas")])
     expect(button(page, "Overwrite and save")).to_be_visible()
+    editor(page).press("Control+Enter")
+    expect(page.get_by_role("alert")).to_contain_text("Only the button overwrites")
+    assert asks_before_unloading(page)
     editor(page).fill(before.replace("h9s-hello:1", "h9s-hello:2"))
     editor(page).press("Control+Enter")
     expect(view).to_contain_text("image: h9s-hello:2")

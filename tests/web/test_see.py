@@ -8,7 +8,14 @@ from typing import Any
 
 from playwright.sync_api import Locator, Page, expect
 
-from tests.web.support import HOSTILE, Document, check_accessibility, check_no_markup, deployment
+from tests.web.support import (
+    HOSTILE,
+    HOSTILE_SHOWN,
+    Document,
+    check_accessibility,
+    check_no_markup,
+    deployment,
+)
 
 SLEEP = ["sleep", "600"]
 PHONE: Any = {"width": 360, "height": 740}
@@ -130,13 +137,13 @@ def test_values_stay_text_and_those_of_a_secret_wait_for_a_click(page, api, name
     page.on("request", lambda request: asked.append(request.url))
 
     page.goto(f"#/object/ConfigMap/{namespace}/settings")
-    expect(page.get_by_text(HOSTILE)).to_have_count(3)
+    expect(page.get_by_text(HOSTILE_SHOWN)).to_have_count(3)
     check_no_markup(page)
     before = page.evaluate(REVISION)
     api.patch(settings, {"data": {"motto": "calm"}})
     expect(page.get_by_label("Value of motto")).to_have_text("calm")
     page.goto(f"#/object/ConfigMap/{namespace}/settings?at={before}")
-    expect(page.get_by_label("Value of motto")).to_have_text(HOSTILE)
+    expect(page.get_by_label("Value of motto")).to_have_text(HOSTILE_SHOWN)
 
     page.goto(f"#/configuration?namespace={namespace}&state=used")
     expect(names(page)).to_have_text(["login"])
@@ -145,12 +152,12 @@ def test_values_stay_text_and_those_of_a_secret_wait_for_a_click(page, api, name
     expect(page.get_by_role("heading", name="password")).to_be_visible()
     assert not [url for url in asked if "/secrets" in url]
     page.get_by_role("button", name="Show values").click()
-    expect(page.get_by_label("Value of password")).to_have_text(HOSTILE)
+    expect(page.get_by_label("Value of password")).to_have_text(HOSTILE_SHOWN)
     expect(page.get_by_text("3 B of binary data")).to_be_visible()
     check_no_markup(page)
     check_accessibility(page)
     page.get_by_role("button", name="Hide values").click()
-    expect(page.get_by_text(HOSTILE)).to_have_count(0)
+    expect(page.get_by_text(HOSTILE_SHOWN)).to_have_count(0)
 
 
 def test_a_custom_resource_has_a_page_also_in_the_past(page, api, namespace):
@@ -180,7 +187,7 @@ def test_a_custom_resource_has_a_page_also_in_the_past(page, api, namespace):
         page.get_by_role("searchbox").fill("bak")
         row(page, "bake").get_by_role("link").click()
         expect(page.get_by_text("The oven is cold.")).to_be_visible()
-        expect(page.get_by_text(HOSTILE)).to_be_visible()
+        expect(page.get_by_text(HOSTILE_SHOWN)).to_be_visible()
         expect(page.get_by_text('"type":"script"')).to_be_visible()
         expect(page.get_by_role("link", name="Logs")).to_have_count(0)
         check_no_markup(page)
@@ -264,6 +271,10 @@ def test_faults_that_take_long_or_need_docker_have_causes_too(page):
             r"error \| Node lost \| The node n9 is not ready\.$",
         ),
         (manifest("v1", "Node", "n9", status={"conditions": [silent]}), r"error .* No heartbeat from its"),
+        (
+            manifest("v1", "Node", "n9", status={"conditions": [silent | {"lastTransitionTime": LONG_AGO}]}),
+            r"error .* No heartbeat from its howbelet for \d+d\.$",
+        ),
         (manifest("v1", "Secret", "any", metadata=held), r"warning .* the finalizer example.com/hold\.$"),
         (
             manifest("networking.k8s.io/v1", "Ingress", "any", spec={"defaultBackend": backend}),

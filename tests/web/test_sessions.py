@@ -22,6 +22,7 @@ def test_a_link_works_once_and_signing_out_ends_its_session_everywhere(cluster, 
     second = open_page(None)
     second.goto(link)
     expect_signed_out(second, "has been used, and works only once")
+    expect(second.locator(".notice code")).to_have_text("howbectl web")
     check_accessibility(second)
 
     elsewhere = open_page(None, address=cluster.layout.gateway_address("g3"))

@@ -40,7 +40,11 @@ def test_a_phone_reaches_pages_through_the_menu(open_page, token):
 def test_the_chosen_theme_stays(page):
     page.goto("#/")
     light = page.evaluate("getComputedStyle(document.body).backgroundColor")
+    other = page.context.new_page()
+    other.goto("#/")
+    expect(other.locator("#connection")).to_have_text("Live")
     page.get_by_role("button", name="Use the dark theme").click()
+    expect(other.locator("body")).not_to_have_css("background-color", light)
     page.reload()
     expect(page.get_by_role("button", name="Use the light theme")).to_be_visible()
     expect(page.locator("body")).not_to_have_css("background-color", light)

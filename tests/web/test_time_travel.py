@@ -7,7 +7,7 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from tests.web.support import HOSTILE, check_accessibility, check_no_markup
+from tests.web.support import HOSTILE, HOSTILE_SHOWN, check_accessibility, check_no_markup
 
 
 @pytest.fixture
@@ -69,6 +69,11 @@ def test_the_slider_shows_a_page_as_it_was_by_keyboard_and_mouse(page, api, name
     bar.get_by_role("button", name="Back to now").press("Enter")
     expect(bar).to_have_count(0)
     expect(page.get_by_role("button", name="Time travel")).to_be_focused()
+    page.keyboard.press("Enter")
+    expect(bar).to_be_visible()
+    page.go_back()
+    expect(bar).to_have_count(0)
+    expect(later).to_be_visible()
 
 
 def test_the_history_follows_changes_as_text_and_undoes_one(page, api, namespace, create):
@@ -80,17 +85,28 @@ def test_the_history_follows_changes_as_text_and_undoes_one(page, api, namespace
     expect(entries(page).first).to_contain_text("Created ConfigMap settings")
 
     api.patch(settings, {"data": {"greeting": HOSTILE}})
-    expect(entries(page).first.get_by_role("insertion")).to_contain_text(HOSTILE)
+    expect(entries(page).first.get_by_role("insertion")).to_contain_text(HOSTILE_SHOWN)
     expect(entries(page).first.get_by_role("deletion")).to_contain_text("hello")
     check_no_markup(page)
     check_accessibility(page)
-    page.get_by_label("Show status, Events and Leases").check()
+    page.get_by_label("Show status, Events, Leases and endpoints").check()
     expect(entries(page).nth(1)).to_contain_text("Created Lease noise")
 
     page.get_by_role("button", name="Undo revision").click()
-    restore(page, "data.greeting", HOSTILE)
+    restore(page, "data.greeting", HOSTILE_SHOWN)
     assert api.get(settings)["data"] == {"greeting": "hello"}
     expect(entries(page).first).to_contain_text("by ada")
+
+    spec = {"selector": {"app": "web"}, "ports": [{"port": 80}]}
+    api.create({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}, namespace)
+    main = page.get_by_role("main")
+    for path in ("history", "history/compare"):
+        page.goto(f"#/{path}?namespace={namespace}&routine=true")
+        expect(main).to_contain_text("Created Endpoints web")
+        page.get_by_label("Show status, Events, Leases and endpoints").uncheck()
+        expect(main).not_to_contain_text("Created Endpoint")
+        expect(main).to_contain_text("Created Service web")
+        expect(main).not_to_contain_text("Created Endpoint")
 
 
 def test_two_moments_are_compared_and_several_objects_restored_together(page, api, namespace, create):

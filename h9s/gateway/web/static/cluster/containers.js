@@ -1,6 +1,7 @@
 // The containers of a pod, and its short name. Pure.
 
 import { containersOf } from "./health/pods.js";
+import { condition, conditionIs } from "./health/verdict.js";
 
 /** `{name, spec, status}`: the ordinary containers, then init containers, then those of `kubectl debug`. */
 export function allContainersOf(pod) {
@@ -9,6 +10,15 @@ export function allContainersOf(pod) {
   const statusOf = ({ name }) => pod.status?.ephemeralContainerStatuses?.find((each) => each.name === name) ?? {};
   const added = (pod.spec.ephemeralContainers ?? []).map((spec) => ({ spec, status: statusOf(spec) }));
   return [...own, ...added].map(({ spec, status }) => ({ name: spec.name, spec, status }));
+}
+
+const isLeaving = (pod) => pod.metadata.deletionTimestamp || condition(pod, "Ready")?.reason === "NodeNotReady";
+
+/** The best of `pods` to look into: the one named `last`, else a ready one. A leaving one comes last. */
+export function preferredPod(pods, last) {
+  const staying = pods.filter((pod) => !isLeaving(pod));
+  const same = staying.find((pod) => pod.metadata.name === last);
+  return same ?? staying.find((pod) => conditionIs(pod, "Ready")) ?? staying[0] ?? pods[0];
 }
 
 /** What tells a pod from the others of its workload: the random end of its name, or "db-0" in a StatefulSet. */

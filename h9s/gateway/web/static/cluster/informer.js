@@ -11,6 +11,8 @@ const KINDS = new Map([...RESOURCES.values()].map((resource) => [resource.name, 
 const resources = [...KINDS.keys()].join(",");
 // The gateway sends a line at least every 2 s.
 const SILENCE_MS = 6000;
+// A stream that has not begun after this time may be waiting for a leader to check the user.
+const PATIENCE_MS = 1500;
 const REDRAW_MS = 50;
 const WORK_MS = 8;
 const PROBLEMS = {
@@ -46,6 +48,17 @@ async function* messages(query, signal) {
     clearTimeout(timer);
     ended.abort();
   }
+}
+
+const problemError = (reason) => new ApiError(503, PROBLEMS[reason] ?? reason, { reason });
+
+/** Why the gateway is not ready; null if it is, or does not say. Anybody may ask, so this needs no leader. */
+async function askReadiness() {
+  const answer = await fetch("/readyz", { signal: AbortSignal.timeout(SILENCE_MS), cache: "no-store" })
+    .then((response) => response.text())
+    .catch(() => "");
+  if (answer.includes("there is no leader")) return problemError("NoLeader");
+  return answer.includes("no apiserver answers") ? problemError("NoApiserver") : null;
 }
 
 // Lets the browser draw a frame. Unlike a timer, a message is not delayed in a hidden tab.
@@ -114,15 +127,37 @@ export class Informer {
 
   async #follow(signal) {
     const cache = this.#canResume ? this.cache : new Cache();
-    for await (const message of messages(this.#canResume ? { after: cache.revision } : {}, signal)) {
+    for await (const message of this.#messages(this.#canResume ? { after: cache.revision } : {}, signal)) {
       apply(cache, message);
       if (message.type === "LIST") continue;
       if (message.type !== "SYNCED") this.#failures = 0;
       const { problem } = message;
       this.cache = cache;
-      this.error = problem ? new ApiError(503, PROBLEMS[problem] ?? problem, { reason: problem }) : null;
+      this.error = problem ? problemError(problem) : null;
       this.#canResume = true;
       this.#redrawSoon();
+    }
+  }
+
+  // Like `messages`. If the first one is late, `error` says why as soon as that is known.
+  async *#messages(query, signal) {
+    let [isHeard, diagnosis] = [false, null];
+    const timer = setTimeout(async () => {
+      if (isHeard) return;
+      diagnosis = askReadiness();
+      const fault = await diagnosis;
+      if (fault && !isHeard) this.error = fault;
+      redraw();
+    }, PATIENCE_MS);
+    try {
+      for await (const message of messages(query, signal)) {
+        isHeard = true;
+        yield message;
+      }
+    } catch (error) {
+      throw (!isHeard && [0, 503, 504].includes(error.code) && (await diagnosis)) || error;
+    } finally {
+      clearTimeout(timer);
     }
   }
 

@@ -1,5 +1,6 @@
 // Dialogs and toasts: what stands above the page.
 
+import { cluster } from "../cluster/state.js";
 import { h, redraw } from "../core/dom.js";
 import { capitalized } from "../core/format.js";
 import { perSession } from "../core/session.js";
@@ -7,6 +8,7 @@ import { button, notice, text } from "./basics.js";
 import { icon } from "./icons.js";
 
 const TOAST_MS = 5000;
+const PATIENCE_MS = 1000;
 const MOST_TOASTS = 3;
 // A dialog that is open when a session ends must not wait for the next user.
 const layers = perSession(() => ({ dialog: null, toasts: new Set() }));
@@ -37,12 +39,12 @@ export function confirmAction(options) {
 }
 
 function Confirmation({ title, body, label, danger, action, isReady = () => true, close }, signal) {
-  let [isBusy, error] = [false, null];
+  let [isBusy, error, sentAt] = [false, null, 0];
 
   async function onsubmit(event) {
     event.preventDefault();
     if (isBusy || !isReady()) return;
-    [isBusy, error] = [true, null];
+    [isBusy, error, sentAt] = [true, null, performance.now()];
     try {
       const result = await action();
       if (typeof result === "string") toast(result);
@@ -60,6 +62,7 @@ function Confirmation({ title, body, label, danger, action, isReady = () => true
       { class: "stack dialog-body", onsubmit },
       h("h2", null, text(title)),
       h("div", { class: "stack" }, body()),
+      isBusy && performance.now() - sentAt > PATIENCE_MS && waitingNotice(),
       error && notice("error", text(capitalized(error.message))),
       h(
         "div",
@@ -68,6 +71,11 @@ function Confirmation({ title, body, label, danger, action, isReady = () => true
         button(label, { type: "submit", kind: danger ? "danger" : "primary", "aria-disabled": isBusy || !isReady() }),
       ),
     );
+}
+
+function waitingNotice() {
+  const reason = cluster.error && capitalized(cluster.error.message).replace(/\.?$/, ". ");
+  return notice("warning", "Waiting for the cluster. ", reason, "If you cancel, the change may still be made.");
 }
 
 /**

@@ -3,6 +3,7 @@
 
 const SVG = "http://www.w3.org/2000/svg";
 const PROPERTIES = new Set(["value", "checked", "selected"]);
+const OVERRIDES = /[\u202a-\u202e\u2066-\u2069]/g;
 const [NO_PROPS, NO_CHILDREN] = [{}, []];
 
 /** Only instances count as nodes, so that no JSON of a user can pass for one. */
@@ -49,8 +50,15 @@ function flattened(children, nodes) {
 
 function toNode(child) {
   if (child instanceof VNode) return child;
-  return new VNode("#text", NO_PROPS, NO_CHILDREN, child == null || typeof child === "boolean" ? "" : String(child));
+  return verbatim(child == null || typeof child === "boolean" ? "" : withVisibleOverrides(String(child)));
 }
+
+/** Controls of the writing direction can make a text read as another. This writes them as "<U+202E>". */
+export const withVisibleOverrides = (text) => text.replace(OVERRIDES, codePointOf);
+const codePointOf = (character) => `<U+${character.charCodeAt(0).toString(16).toUpperCase()}>`;
+
+/** A text node in which such controls take effect. Only for text that must line up with an editable field. */
+export const verbatim = (text) => new VNode("#text", NO_PROPS, NO_CHILDREN, text);
 
 let root = null;
 let isScheduled = false;
@@ -197,7 +205,8 @@ function setProp(instance, name, value, before) {
 function attributeText(name, value) {
   if (Array.isArray(value)) return value.filter(Boolean).join(" ");
   if (typeof value === "boolean" && !name.startsWith("aria-")) return value ? "" : null;
-  return value == null ? null : String(value);
+  if (value == null) return null;
+  return name === "title" ? withVisibleOverrides(String(value)) : String(value);
 }
 
 function listen(instance, name) {

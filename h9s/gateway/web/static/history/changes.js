@@ -10,11 +10,17 @@ import { capitalized, count } from "../core/format.js";
 await useStyles(new URL("../styles/history.css", import.meta.url));
 
 const ICONS = { created: "plus", deleted: "minus", changed: "edit", replaced: "restart", unchanged: "ok" };
+const DERIVED_KINDS = ["Endpoints", "EndpointSlice", "ControllerRevision"];
 const FIRST_FIELDS = 4;
 const SHORT_VALUE = 60;
 const CONTEXT_LINES = 2;
 
 export const isPerson = (author) => /^(admin|user)\/(?!system:)/.test(author);
+
+export const isUser = (author) => /^(admin|user)\//.test(author);
+
+/** Whether the control plane has only computed the object from others. People may write these kinds too. */
+export const isDerived = (change, author) => DERIVED_KINDS.includes(change.kind) && !isUser(author);
 
 /** "alice", "scheduler", "node n1". */
 export function authorName(author) {

@@ -7,12 +7,21 @@ import { h } from "../core/dom.js";
 import { clockTime, count, dateTime, integer } from "../core/format.js";
 import { route, setParams } from "../core/router.js";
 import { findPoint, listPage, routineFields } from "./api.js";
-import { authorName, changeHref, changeTitle, fieldList, matches, verbMark } from "./changes.js";
+import { authorName, changeHref, changeTitle, fieldList, isDerived, isUser, matches, verbMark } from "./changes.js";
 import { routineToggle, showsRoutine } from "./timeline.js";
 import { MAX_OBJECTS, canUndo, confirmUndo } from "./undo.js";
 
 const STEP = 50;
 const MAX_ITEMS = 5000;
+
+// What people have written comes before what controllers have made of it.
+function rankOf({ change, author }) {
+  if (isDerived(change, author)) return 3;
+  if (change.controller) return 2;
+  return isUser(author) ? 0 : 1;
+}
+
+const isSelectable = ({ change, author }) => !isDerived(change, author) && canUndo(change);
 
 async function compare(namespace, from, to, withRoutine, signal) {
   const points = await Promise.all([findPoint(from, signal), findPoint(to, signal)]);
@@ -23,9 +32,8 @@ async function compare(namespace, from, to, withRoutine, signal) {
     const page = await listPage("diffs", namespace, fields, { continue: token, signal });
     [items, token] = [items.concat(page.items), page.metadata.continue];
   } while (token && items.length < MAX_ITEMS);
-  const isDerived = ({ change }) => (change.controller ? 1 : 0);
-  // What people have written comes before what controllers have made of it.
-  items.sort((a, b) => isDerived(a) - isDerived(b) || b.revision - a.revision);
+  if (!withRoutine) items = items.filter((item) => !isDerived(item.change, item.author));
+  items.sort((a, b) => rankOf(a) - rankOf(b) || b.revision - a.revision);
   return { start, end, items, isComplete: !token };
 }
 
@@ -89,7 +97,7 @@ export function Compare(_, signal) {
         "div",
         { class: "row between" },
         filterInput("Filter differences"),
-        routineToggle("Show status, Events and Leases"),
+        routineToggle("Show status, Events, Leases and endpoints"),
       ),
       differences(state, !namespace, () => (run += 1)),
     );
@@ -122,7 +130,7 @@ function differences(state, hasNamespace, reload) {
   );
   const visible = items.slice(0, state.shown);
   return card(
-    { title: counts.join(" · "), aside: visible.some((item) => canUndo(item.change)) && undoButton, flush: true },
+    { title: counts.join(" · "), aside: visible.some(isSelectable) && undoButton, flush: true },
     changes.length > MAX_OBJECTS && notice("warning", `One undo takes at most ${MAX_OBJECTS} objects.`),
     !value.isComplete &&
       notice(
@@ -151,7 +159,7 @@ function difference(item, selected, hasNamespace) {
   return h(
     "li",
     { key: `${change.namespace}/${item.metadata.name}`, class: "history-difference" },
-    h("span", null, canUndo(change) && h("input", box)),
+    h("span", null, isSelectable(item) && h("input", box)),
     h(
       "div",
       { class: "history-change" },

@@ -1,6 +1,6 @@
 // The scrolling list of a log's lines. Only a window of them is in the document; it moves when the user nears its edge.
 
-import { h } from "../core/dom.js";
+import { h, withVisibleOverrides } from "../core/dom.js";
 import { bytes, dateTime } from "../core/format.js";
 
 // The window's size. A few long lines take as long to lay out as many short ones.
@@ -104,7 +104,7 @@ function reach(lines, index, direction, share) {
 
 function element(tag, properties, ...children) {
   const made = Object.assign(document.createElement(tag), properties);
-  made.append(...children);
+  made.append(...children.map((child) => (typeof child === "string" ? withVisibleOverrides(child) : child)));
   return made;
 }
 

@@ -1,6 +1,6 @@
 // The tab Terminal: a shell in a running container of a pod, or of one of a workload's pods.
 
-import { allContainersOf } from "../cluster/containers.js";
+import { allContainersOf, preferredPod } from "../cluster/containers.js";
 import { hasEnded } from "../cluster/health/pods.js";
 import { mayOn } from "../cluster/permissions.js";
 import { RESOURCES } from "../cluster/resources.js";
@@ -45,9 +45,9 @@ export default function Terminal() {
 }
 
 function targetAmong(pods, wish, last) {
-  const running = (each) => runningIn(each).length;
-  const name = route.params.pod ?? last?.pod.metadata.name;
-  const pod = pods.find((each) => each.metadata.name === name && running(each)) ?? pods.find(running);
+  const running = pods.filter((each) => runningIn(each).length);
+  const pod =
+    running.find((each) => each.metadata.name === route.params.pod) ?? preferredPod(running, last?.pod.metadata.name);
   if (!pod) return null;
   const names = runningIn(pod);
   const wanted = [route.params.container, pod.metadata.annotations?.[DEFAULT_CONTAINER]];

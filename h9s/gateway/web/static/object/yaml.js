@@ -90,8 +90,8 @@ function Edit({ uid }, signal) {
   const submission = new Submission(signal);
   const edit = drafts().get(uid);
 
-  async function onsubmit() {
-    const result = await submission.submit();
+  async function onsubmit(options) {
+    const result = await submission.submit(options);
     if (!result) return;
     const [{ verb, kind, name }] = result.objects;
     drafts().delete(uid);

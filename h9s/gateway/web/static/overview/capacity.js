@@ -2,7 +2,7 @@
 
 import { NEARLY_FULL, allocatableOf, requestsOf, total } from "../cluster/capacity.js";
 import { cluster, memoized } from "../cluster/state.js";
-import { card, emptyState, forbiddenState, meter, objectLink } from "../components/basics.js";
+import { card, emptyState, forbiddenState, loadingState, meter, objectLink } from "../components/basics.js";
 import { h } from "../core/dom.js";
 import { bytes, cores, percent } from "../core/format.js";
 import { href } from "../core/router.js";
@@ -30,12 +30,12 @@ function gauge(label, part, whole, format) {
   );
 }
 
-/** `usage`: what each node uses, by its name. */
+/** `usage`: the query of what each node uses. */
 export function capacityCard(usage) {
   const aside = h("a", { class: "link small", href: href("/nodes") }, "All nodes");
   const frame = (...content) => card({ title: "How full the machines are", aside }, content);
   if (cluster.isForbidden("Node")) return frame(forbiddenState("nodes"));
-  const all = machines(cluster.isPast ? null : usage);
+  const all = machines(cluster.isPast ? null : usage.value);
   if (!all.length)
     return frame(emptyState({ icon: "nodes", title: "No nodes", detail: "A machine joins with h9s agent." }));
   const sum = (field) => total(all.map((each) => each[field]).filter(Boolean));
@@ -60,12 +60,15 @@ export function capacityCard(usage) {
       { class: "overview-capacity" },
       section("CPU", "cpu", cores),
       section("Memory", "memory", bytes),
-      fullest(all),
+      usage.isLoading ? loadingState() : fullest(all, isMeasured),
     ),
   );
 }
 
-function fullest(all) {
+function fullest(all, isMeasured) {
+  const caption = isMeasured
+    ? "Each bar shows what is used or what is requested, whichever is more."
+    : "Each bar shows what is requested. No usage has been measured.";
   const share = (each, name) =>
     Math.max(each.requested[name], each.used?.[name] ?? 0) / (each.allocatable[name] || Infinity);
   const ranked = all.map((each) => ({ node: each.node, cpu: share(each, "cpu"), memory: share(each, "memory") }));
@@ -86,7 +89,7 @@ function fullest(all) {
   return h(
     "table",
     { class: "overview-machines" },
-    h("caption", { class: "muted small" }, "Of used and requested, the larger counts."),
+    h("caption", { class: "muted small" }, caption),
     h(
       "thead",
       null,

@@ -16,7 +16,7 @@ import { perArguments } from "../core/async.js";
 import { h } from "../core/dom.js";
 import { href, route, setParams } from "../core/router.js";
 import { historyNamespace, routineFields } from "../history/api.js";
-import { changeHref, changeTitle, isPerson, matches } from "../history/changes.js";
+import { changeHref, changeTitle, isDerived, isPerson, isUser, matches } from "../history/changes.js";
 import { Compare } from "../history/compare.js";
 import { Feed } from "../history/feed.js";
 import { Timeline, routineToggle, showsRoutine } from "../history/timeline.js";
@@ -56,13 +56,12 @@ function Changes(_, signal) {
   let filtered = { inputs: [], items: [] };
 
   function itemsOf(...inputs) {
-    const [all, by, query] = inputs;
+    const [all, by, query, withRoutine] = inputs;
     if (inputs.some((value, index) => value !== filtered.inputs[index])) {
+      const isShown = (change, author) => (withRoutine || !isDerived(change, author)) && matches(change, author, query);
       const items = (all ?? [])
         .filter((item) => by !== "people" || isPerson(item.author))
-        .map((item) =>
-          query ? { ...item, changes: item.changes.filter((each) => matches(each, item.author, query)) } : item,
-        );
+        .map((item) => ({ ...item, changes: item.changes.filter((each) => isShown(each, item.author)) }));
       filtered = { inputs, items: items.filter((item) => item.changes.length) };
     }
     return filtered.items;
@@ -88,9 +87,12 @@ function Changes(_, signal) {
           filterInput("Filter changes"),
           segmented("Authors", AUTHORS, by, (value) => setParams({ by: value })),
         ),
-        routineToggle("Show status, Events and Leases"),
+        routineToggle("Show status, Events, Leases and endpoints"),
       ),
-      card({ flush: true }, h(Timeline, { feed, items: itemsOf(feed.items, by, q), title, actions, empty })),
+      card(
+        { flush: true },
+        h(Timeline, { feed, items: itemsOf(feed.items, by, q, showsRoutine()), title, actions, empty }),
+      ),
     );
   };
 }
@@ -100,8 +102,7 @@ function actions({ revision, author, changes }) {
   // The revision that deleted an object no longer has it.
   const at = first.verb === "deleted" ? revision - 1 : revision;
   // The control plane and the nodes would only do it again.
-  const isByUser = /^(admin|user)\//.test(author);
-  const undoable = isByUser && changes.length <= MAX_OBJECTS ? changes.filter(canUndo) : [];
+  const undoable = isUser(author) && changes.length <= MAX_OBJECTS ? changes.filter(canUndo) : [];
   const onclick = () => confirmUndo(undoable, revision - 1);
   return [
     undoable.length > 0 && button("Undo…", { kind: "quiet", "aria-label": `Undo revision ${revision}`, onclick }),

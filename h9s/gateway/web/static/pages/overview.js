@@ -125,7 +125,7 @@ function problemsCard(problems, limit, showMore) {
   const more = h(
     "button",
     { type: "button", class: "button quiet", onclick: showMore },
-    `Show more of ${integer(problems.length)}`,
+    `Show more (${integer(problems.length - limit)} left)`,
   );
   return card(
     { title: "Needs attention", flush: true, aside: problems.length > limit && more },
@@ -213,7 +213,7 @@ export default function Overview(_, signal) {
       ),
       isEmpty && welcome(),
       problems.length > 0 && problemsCard(problems, limit, () => (limit += 25)),
-      h("div", { class: "columns overview-columns" }, capacityCard(usage.value), eventsCard()),
+      h("div", { class: "columns overview-columns" }, capacityCard(usage), eventsCard()),
     );
   };
 }

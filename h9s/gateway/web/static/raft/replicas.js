@@ -26,6 +26,11 @@ export function replicasCard(state, isStale) {
         { "aria-label": "Replicas" },
         replicas.map((each, index) => lane(each, leader, ends[index], newest)),
       ),
+      h(
+        "p",
+        { class: "muted small" },
+        "These numbers count log entries, not revisions: an entry can hold several writes, or none.",
+      ),
     ),
   );
 }

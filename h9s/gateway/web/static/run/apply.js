@@ -11,7 +11,7 @@ import { readManifests } from "./files.js";
 import { checkStatus, failure, report, submitButton } from "./report.js";
 import { Submission } from "./submission.js";
 
-const editor = () => draft("yaml", () => ({ text: "", replaced: "" }));
+const editor = () => draft("yaml", () => ({ text: "", before: "", replaced: "" }));
 
 /** Put a text into the editor. Until the next keystroke, the one before can be brought back. */
 export function replaceText(replacement) {
@@ -38,10 +38,11 @@ export function Apply(_, signal) {
     }
   }
 
-  async function onsubmit() {
+  async function onsubmit(options) {
     const [written, place] = [editor().text, namespace()];
-    const result = await submission.submit();
+    const result = await submission.submit(options);
     if (!result) return;
+    editor().before = written;
     if (written === editor().text) applied = { result, namespace: place };
     toast(`Applied ${count(result.objects.length, "object")}`);
   }

@@ -22,13 +22,19 @@ export function yamlLines(text) {
   });
 }
 
-/** The nodes of one of `yamlLines`. */
-export function highlighted({ text, isLiteral }) {
-  if (isLiteral || text.length > LONGEST_HIGHLIGHTED_LINE) return text;
-  const span = (name, content) => content && h("span", { class: name }, content);
+/** The nodes of one of `yamlLines`. `show` makes the node of a piece of its text. */
+export function highlighted({ text, isLiteral }, show = (piece) => piece) {
+  if (isLiteral || text.length > LONGEST_HIGHLIGHTED_LINE) return show(text);
+  const span = (name, content) => content && h("span", { class: name }, show(content));
   if (text === "---") return span("yaml-sign", text);
   const [, lead, key, colon, value, comment] = PARTS.exec(text);
-  return [span("yaml-sign", lead), span("yaml-key", key), span("yaml-sign", colon), value, span("yaml-sign", comment)];
+  return [
+    span("yaml-sign", lead),
+    span("yaml-key", key),
+    span("yaml-sign", colon),
+    show(value),
+    span("yaml-sign", comment),
+  ];
 }
 
 /** A component for reading: `{text}`. Long lines wrap below their own indentation. */

@@ -1,6 +1,6 @@
 // A plain textarea for YAML. Its own text is transparent; the visible lines are drawn behind it, highlighted.
 
-import { h, redraw } from "../core/dom.js";
+import { h, redraw, verbatim } from "../core/dom.js";
 import { highlighted, yamlLines } from "./code.js";
 
 const ID = "yaml-editor";
@@ -55,7 +55,7 @@ export function Editor({ hasFocus }, signal) {
         "div",
         { key: number, class: problem && ["marked", levelOf(problem)] },
         h("span", { class: "yaml-number", "data-mark": MARKS.get(problem?.severity) }, number),
-        h("span", { style: { translate: `${-view.left}px` } }, highlighted(line)),
+        h("span", { style: { translate: `${-view.left}px` } }, highlighted(line, verbatim)),
       );
     });
     const style = { translate: `0 ${first * view.lineHeight - view.top}px` };

@@ -1,6 +1,7 @@
 // The form for the common case: one image as a Deployment, with a Service if it has a port.
 
 import { untilShown } from "../cluster/arrival.js";
+import { listed } from "../cluster/health/verdict.js";
 import { may } from "../cluster/permissions.js";
 import { RESOURCES, objectHref } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
@@ -69,7 +70,7 @@ export function Form(_, signal) {
     drafts().delete("form");
     const { name, namespace } = state.values;
     const deployment = { kind: "Deployment", metadata: { name, namespace } };
-    toast(`Created ${result.objects.map((each) => `${each.kind} ${each.name}`).join(" and ")}`);
+    toast(`Created ${listed(result.objects.map((each) => `${each.kind} ${each.name}`))}`);
     await untilShown(deployment, signal);
     if (!signal.aborted) navigate(objectHref(deployment, undefined, route.params.namespace ? { namespace } : {}));
   }

@@ -30,9 +30,11 @@ export function checkStatus({ result, error, isChecking, isWriting }, idle = "")
 
 export const failure = ({ error }) => error && notice("error", text(capitalized(error.message)));
 
-export function submitButton(submission, label, onclick) {
+/** `onsubmit` gets the options of `submit`. */
+export function submitButton(submission, label, onsubmit) {
   const isForced = submission.hasConflicts && !submission.hasErrors;
-  const props = { "aria-disabled": !submission.isReady, title: "Ctrl+Enter", onclick };
+  const onclick = () => onsubmit({ force: isForced });
+  const props = { "aria-disabled": !submission.isReady, title: isForced ? null : "Ctrl+Enter", onclick };
   return button(isForced ? `Overwrite and ${label.toLowerCase()}` : label, {
     kind: isForced ? "danger" : "primary",
     ...props,

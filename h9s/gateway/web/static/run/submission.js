@@ -86,10 +86,10 @@ export class Submission {
   }
 
   /**
-   * Write the objects, and overrule the conflicts that `result` has. Returns what was done, or null: then `result`
-   * or `error` says why. It checks once more first, so nothing happens that the user has not been shown.
+   * Write the objects. `force` overrules the conflicts that `result` has. Returns what was done, or null: then
+   * `result` or `error` says why. It checks once more first, so nothing happens that the user has not been shown.
    */
-  async submit() {
+  async submit({ force = false } = {}) {
     if (!this.isReady) return null;
     const [spec, shown] = [this.#spec, this.isChecking ? null : this.result];
     this.#check.abort();
@@ -101,6 +101,10 @@ export class Submission {
       if (this.hasErrors || (this.hasConflicts && !shown)) return null;
       if (shown && consequences(shown) !== consequences(fresh)) {
         this.error = new Error("The cluster has changed since the check, so nothing was written. Look again.");
+        return null;
+      }
+      if (this.hasConflicts && !force) {
+        this.error = new Error("Nothing was written. Only the button overwrites the values of others.");
         return null;
       }
       return await post({ ...spec, force: this.hasConflicts });

@@ -17,18 +17,29 @@ const KINDS = [...[...RESOURCES.keys()].filter((kind) => kind !== "Event" && !LA
 
 export const openSearch = () => openDialog("Search", Search);
 
+// A match in the name comes before one in an image, a label or the namespace.
+function rankOf(name, words) {
+  if (words.includes(name)) return 0;
+  if (words.some((word) => name.startsWith(word))) return 1;
+  return words.some((word) => name.includes(word)) ? 2 : 3;
+}
+
 function find(query) {
   const word = query.trim().toLowerCase();
   const pages = [...PAGES]
     .filter(([path, page]) => path !== "object" && page.title.toLowerCase().includes(word))
     .map(([path, page]) => ({ name: page.title, detail: "Page", href: href(`/${path}`) }));
   const objects = word ? KINDS.flatMap((kind) => matching(cluster.all(kind), query)) : [];
-  const best = new Set([...objects.filter((each) => each.metadata.name === word), ...objects.slice(0, LIMIT)]);
-  const found = [...best].slice(0, LIMIT).map((object) => ({
-    name: object.metadata.name,
-    detail: [object.kind, object.metadata.namespace].filter(Boolean).join(" · "),
-    href: objectHref(object),
-  }));
+  const ranks = Map.groupBy(objects, (each) => rankOf(each.metadata.name.toLowerCase(), word.split(/\s+/)));
+  const found = [...ranks]
+    .sort(([one], [other]) => one - other)
+    .flatMap(([, ranked]) => ranked.slice(0, LIMIT))
+    .slice(0, LIMIT)
+    .map((object) => ({
+      name: object.metadata.name,
+      detail: [object.kind, object.metadata.namespace].filter(Boolean).join(" · "),
+      href: objectHref(object),
+    }));
   return [...pages, ...found].slice(0, LIMIT);
 }
 

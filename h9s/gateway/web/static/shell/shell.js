@@ -19,9 +19,9 @@ import { icon } from "../components/icons.js";
 import { overlays, toast } from "../components/overlays.js";
 import { request } from "../core/api.js";
 import { query, sleep } from "../core/async.js";
-import { h, redraw } from "../core/dom.js";
+import { h, redraw, withVisibleOverrides } from "../core/dom.js";
 import { capitalized, integer } from "../core/format.js";
-import { href, route, setParams } from "../core/router.js";
+import { href, navigate, route, setParams } from "../core/router.js";
 import { PAGES } from "../routes.js";
 import { openSearch } from "./search.js";
 import { signOut } from "./sign-in.js";
@@ -81,7 +81,7 @@ export function Shell(_, signal) {
   PAGES.get(route.segments[0] ?? "")?.component.preload();
 
   function enter(key, page) {
-    document.title = `${route.segments[3] ?? page?.title ?? "Not found"} · h9s`;
+    document.title = withVisibleOverrides(`${route.segments[3] ?? page?.title ?? "Not found"} · h9s`);
     if (shownKey !== null) {
       scrollTo(0, 0);
       focusMain();
@@ -194,11 +194,17 @@ function topBar(isMenuOpen, toggleMenu) {
       id: "time-travel",
       "aria-label": "Time travel",
       "aria-pressed": cluster.isPast,
-      onclick: () => setParams({ at: cluster.isPast ? null : cluster.latestRevision }),
+      onclick: toggleTimeTravel,
     }),
     mayRun(route.params.namespace) &&
       h("a", { class: "button primary", href: href("/run", { at: null }) }, icon("plus"), "Run"),
   );
+}
+
+// Entering the past makes an entry in the browser's history, so that Back returns to the live page.
+function toggleTimeTravel() {
+  if (cluster.isPast) setParams({ at: null });
+  else navigate(href(route.path, { ...route.params, at: cluster.latestRevision }));
 }
 
 function connection() {

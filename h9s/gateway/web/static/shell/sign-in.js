@@ -13,6 +13,10 @@ export async function signOut() {
   session.end();
 }
 
+// The API's messages put commands between backticks.
+const withCode = (message) =>
+  message.split(/`([^`]+)`/).map((part, index) => (index % 2 ? h("code", null, part) : part));
+
 export function SignIn({ code }) {
   let [token, error] = ["", ""];
   document.title = "Sign in · h9s";
@@ -54,7 +58,7 @@ export function SignIn({ code }) {
           : h(
               "form",
               { class: "stack", onsubmit },
-              problem && notice("warning", text(capitalized(problem))),
+              problem && notice("warning", text(withCode(capitalized(problem)))),
               h("p", { class: "muted" }, "This command prints a link that signs you in once, with your own rights:"),
               h("pre", { class: "code" }, "howbectl web"),
               h(

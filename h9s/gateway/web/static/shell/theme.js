@@ -16,3 +16,6 @@ export function toggleTheme() {
   else localStorage.setItem(KEY, next);
   applyTheme();
 }
+
+// Another tab has changed it.
+addEventListener("storage", applyTheme);

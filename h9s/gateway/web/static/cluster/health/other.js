@@ -1,6 +1,6 @@
 // The health of nodes, storage, autoscalers, budgets, quotas, and of kinds that only have conditions.
 
-import { count, parseQuantity } from "../../core/format.js";
+import { count, duration, parseQuantity } from "../../core/format.js";
 import { cluster } from "../state.js";
 import { condition, conditionIs, latestEvent, listed, secondsSince, verdict } from "./verdict.js";
 
@@ -16,11 +16,18 @@ const NODE_FAULTS = [
   ["ServiceProxyReady", "Unknown", "No proxy", "its howbe-proxy does not report, so Services may be out of date there"],
 ];
 
+// The message of a silent node tells how long it had been silent when the condition was written.
+function faultOf({ message = "it does not report", lastTransitionTime }) {
+  const [, clause, seconds] = /^(no heartbeat .* for) ([\d.]+) s$/.exec(message) ?? [];
+  if (!clause || !lastTransitionTime) return message;
+  return `${clause} ${duration(Number(seconds) + Math.max(secondsSince(lastTransitionTime), 0))}`;
+}
+
 export function nodeHealth(node) {
   const ready = condition(node, "Ready");
   if (!ready) return verdict("busy", "Joining", "it has not reported yet");
   if (ready.reason === "NodeShutdown") return verdict("warning", "Shut down", "its machine is shut down");
-  if (ready.status !== "True") return verdict("error", "Not ready", ready.message ?? "it does not report");
+  if (ready.status !== "True") return verdict("error", "Not ready", faultOf(ready));
   if (ready.reason === "HowbeletRestarting") return verdict("warning", "Howbelet down", ready.message);
   const fault = NODE_FAULTS.find(([type, status]) => conditionIs(node, type, status));
   if (fault) return verdict("warning", fault[2], fault[3]);

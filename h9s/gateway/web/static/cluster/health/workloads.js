@@ -56,7 +56,10 @@ export function workloadHealth(workload) {
   if (conditionIs(workload, "Progressing", "False")) {
     return verdict("warning", "Rollout stuck", `the rollout has made no progress within its deadline: ${progress}`);
   }
-  if (workload.spec?.paused) return verdict("idle", "Paused", "changes are not rolled out until it is resumed");
+  if (workload.spec?.paused) {
+    const level = ready < wanted ? "busy" : "ok";
+    return verdict(wanted ? level : "idle", "Paused", "changes are not rolled out until it is resumed");
+  }
   if ((workload.status?.observedGeneration ?? 0) < workload.metadata.generation) {
     return verdict("busy", workload.metadata.generation > 1 ? "Updating" : "Starting");
   }

@@ -73,7 +73,7 @@ function askRevision(target, revisionResource) {
         h(
           "span",
           { class: "row" },
-          h("span", { class: "strong" }, `Revision ${number}`),
+          h("span", { class: "strong" }, `Version ${number}`),
           index === 0 && h("span", { class: "chip" }, "Current"),
         ),
         template.spec.containers.map((each) => h("code", null, text(each.image))),
@@ -93,11 +93,11 @@ function askRevision(target, revisionResource) {
   function content() {
     if (target.object.spec.paused) return pausedNotice();
     if (!revisions.value) return revisions.error ? errorState(revisions.error) : loadingState();
-    if (revisions.value.length < 2) return notice("info", "There is no earlier revision to go back to.");
+    if (revisions.value.length < 2) return notice("info", "There is no earlier version to go back to.");
     return [
       h(
         "div",
-        { class: "actions-revisions", role: "radiogroup", "aria-label": "Revision" },
+        { class: "actions-revisions", role: "radiogroup", "aria-label": "Version" },
         revisions.value.map(option),
       ),
       h("p", { class: "muted" }, "The whole pod template returns, not only the image. ", rolloutEffect(target.object)),
@@ -111,7 +111,7 @@ function askRevision(target, revisionResource) {
       spec: { template: { ...template, $patch: "replace" } },
     };
     await target.patch(changes, { fieldManager: UNDO_MANAGER });
-    return `Rolling ${target.name} back to revision ${number}`;
+    return `Rolling ${target.name} back to version ${number}`;
   }
 
   const isReady = () => Boolean(chosen()) && !target.object.spec.paused;
