@@ -22,6 +22,8 @@ from h9s.local.temporary import temporary_cluster
 _CLOCK = SystemClock()
 _CHANGES_PER_SECOND = 100
 _WRITES_PER_ROUND = 5
+#: A new profile opens a new window, which keeps Chromium busy for a while. That is not the page's time.
+_WINDOW_MS = 2000
 _WINDOW = {"width": 1440, "height": 900}
 
 #: Runs before the page. `shownAt` resolves after the first frame that has the page's content.
@@ -121,6 +123,7 @@ def _new_page(browser: Browser, gateway: Gateway) -> Iterator[Page]:
 
 def _first_page(browser: Browser, gateway: Gateway) -> float:
     with _new_page(browser, gateway) as page:
+        page.wait_for_timeout(_WINDOW_MS)
         page.goto(PAGES["overview"])
         return float(page.evaluate("shownAt"))
 

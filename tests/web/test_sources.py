@@ -32,3 +32,13 @@ def test_each_export_is_used_by_another_module():
         if not any(name in words[other] for other in modules if other != path)
     ]
     assert not unused
+
+
+def test_the_first_page_asks_for_all_its_modules_at_once():
+    """Otherwise each level of imports costs a round trip."""
+    needed = [STATIC / "main.js", STATIC / "pages/overview.js"]
+    for module in needed:
+        names = re.findall(r'^(?:import .*|\}) from "(.+)";$', module.read_text(), re.MULTILINE)
+        needed += {(module.parent / name).resolve() for name in names}.difference(needed)
+    preloaded = re.findall(r'rel="modulepreload" href="(.+)"', (STATIC / "index.html").read_text())
+    assert preloaded == sorted(str(module.relative_to(STATIC)) for module in needed[1:])

@@ -121,7 +121,7 @@ def test_top(kubectl):
     until(
         lambda: re.search(rf"{name} +\d+m +\d+m +\d+Mi +\d+Mi +\d+[sm]", kubectl("get podusages -l app=web"))
     )
-    assert "thousandths of a core" in kubectl("explain nodeusages.cpuMillis")
+    assert "average CPU usage" in kubectl("explain nodeusages.cpuMillis")
 
 
 @case("cluster-info")

@@ -15,7 +15,7 @@ const hrefs = new WeakMap();
 
 /** Each level has its icon. Among many pods, one that is well is a plain square, so that the others stand out. */
 export const stateMark = (level, isNamed) =>
-  h("span", { class: ["nodes-mark", level] }, (isNamed || level !== "ok") && icon(level));
+  h("span", { class: ["nodes-mark", level, isNamed && "nodes-light"] }, (isNamed || level !== "ok") && icon(level));
 
 /** The square is filled as high as its shade; 0 is an empty one. */
 export const loadMark = (shade) => h("span", { class: ["nodes-mark", "nodes-load", `nodes-shade-${shade}`] });

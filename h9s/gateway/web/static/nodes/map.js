@@ -36,7 +36,14 @@ export function NodeMap(_, signal) {
   let hasMoved = false;
   const observer = new ResizeObserver(redraw);
   signal.addEventListener("abort", () => observer.disconnect());
-  for (const type of ["scroll", "resize"]) addEventListener(type, redraw, { signal, passive: true });
+  const nearRows = (layout, { top }) => rowsBetween(layout, -top / rem - MARGIN, (innerHeight - top) / rem + MARGIN);
+  // Most frames of a scroll need no other rows.
+  function onScroll() {
+    if (!element) return;
+    if (pointed || String(nearRows(shown.layout, element.getBoundingClientRect())) !== String(shown.near)) redraw();
+  }
+  addEventListener("scroll", onScroll, { signal, passive: true });
+  addEventListener("resize", redraw, { signal });
   function hideDetails({ key }) {
     if (key !== "Escape") return;
     pointed = null;
@@ -85,12 +92,12 @@ export function NodeMap(_, signal) {
     const layout = layOut(groups, box.width / rem, view.isNamed);
     const { columns, perLine, rows } = layout;
     const [currentGroup, currentCell] = locate(current, groups);
-    const near = rowsBetween(layout, -box.top / rem - MARGIN, (innerHeight - box.top) / rem + MARGIN);
+    const near = nearRows(layout, box);
     const drawn = element ? [...new Set([...near, Math.floor(currentGroup / columns)])].sort((a, b) => a - b) : [];
     const tip = tooltip(groups, view.load);
     const hadFocus = element?.contains(document.activeElement);
     queueMicrotask(() => keepFocus(hadFocus));
-    shown = { groups, layout };
+    shown = { groups, layout, near };
 
     const card = (group) => {
       const linkProps = (cell) => ({
