@@ -2,7 +2,7 @@
 
 import { NEARLY_FULL, allocatableOf, requestsOf, total } from "../cluster/capacity.js";
 import { cluster, memoized } from "../cluster/state.js";
-import { card, emptyState, forbiddenState, loadingState, meter, objectLink } from "../components/basics.js";
+import { card, emptyState, forbiddenState, meter, objectLink, status } from "../components/basics.js";
 import { h } from "../core/dom.js";
 import { bytes, cores, percent } from "../core/format.js";
 import { href } from "../core/router.js";
@@ -60,7 +60,7 @@ export function capacityCard(usage) {
       { class: "overview-capacity" },
       section("CPU", "cpu", cores),
       section("Memory", "memory", bytes),
-      usage.isLoading ? loadingState() : fullest(all, isMeasured),
+      usage.isLoading ? status({ level: "busy", label: "Measuring what the nodes use" }) : fullest(all, isMeasured),
     ),
   );
 }
