@@ -38,6 +38,7 @@ def test_help_needs_no_network(command: str, tmp_path: Path):
     shutil.copy(ROOT / "scripts" / script, tmp_path)
     (tmp_path / "_environment.sh").write_text(_ENVIRONMENT)
     (tmp_path / "_network.sh").write_text(_NETWORK)
+    shutil.copy(ROOT / "scripts/_browser.sh", tmp_path)
 
     def run(*words: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run([tmp_path / script, *words], capture_output=True, text=True, check=False)

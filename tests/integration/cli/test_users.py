@@ -54,14 +54,14 @@ def test_a_new_user_has_files_that_work_until_revoked(howbectl: Howbectl, run: R
 
 
 def test_web_prints_a_new_link_for_whoever_asks(howbectl: Howbectl, run: Run) -> None:
-    as_bob = make_user(run, "bob")
-    first, second = (howbectl(f"{as_bob} web --address https://gate.example.com:443/") for _ in range(2))
+    as_wanda = make_user(run, "wanda")
+    first, second = (howbectl(f"{as_wanda} web --address https://gate.example.com:443/") for _ in range(2))
     assert re.fullmatch(r"https://gate\.example\.com:443/ui/#/sign-in/[0-9a-f]{32}\n", first.stdout)
     assert first.stdout != second.stdout
     assert "works once" in first.stderr
     assert "certificate authority" in first.stderr
     for options, said in [
-        ("--as bob", "not the user of --as"),
+        ("--as wanda", "not the user of --as"),
         ("--address nowhere", "HOST:PORT"),
         ("--local --address a:1", "exclude each other"),
         ("", "no gateway is ready"),
@@ -69,7 +69,7 @@ def test_web_prints_a_new_link_for_whoever_asks(howbectl: Howbectl, run: Run) ->
         refused = howbectl(f"web {options}")
         assert (bool(refused.exit_code), refused.stdout) == (True, "")
         assert said in refused.stderr
-    assert run("get leases -n h9s-system -l h9s.io/sign-in").count("user/bob") == 2
+    assert run("get leases -n h9s-system -l h9s.io/sign-in").count("user/wanda") == 2
 
 
 @pytest.mark.parametrize(
