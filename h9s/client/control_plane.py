@@ -51,6 +51,7 @@ class MemberDiscovery:
         self._query: asyncio.Task[None] | None = None
         self._is_closed = False
         calls.servers.on_answer = self._schedule_query
+        calls.servers.stored_members = lambda: load_members(config())
         calls.servers.set_members(self._members)
 
     def update(self, answer: cluster_pb2.ClusterStatusResponse | cluster_pb2.MembersResponse) -> None:

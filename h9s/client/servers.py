@@ -37,6 +37,8 @@ class Servers:
         self._responsive: set[str] = set()
         #: Called at every answer; the argument tells whether a server has failed since the last one.
         self.on_answer: Callable[[bool], None] = lambda _: None
+        #: The members as other clients with the same configuration know them. Asked if no member answers.
+        self.stored_members: Callable[[], Sequence[str]] = tuple
         self._has_failure = False
         self._avoided_until: dict[str, float] = {}
         self._leader = ""
@@ -116,8 +118,9 @@ class Servers:
         candidates = [server for server in order if not self._is_avoided(server)] or order
         found = next((server for server in candidates if server not in tried), None)
         if found is None and self._responsive.isdisjoint(self._known):
-            # Perhaps all members were replaced while this client did not run.
-            found = next((seed for seed in self._seeds if seed not in {*self._known, *tried}), None)
+            # Perhaps all members were replaced since this client last asked for them.
+            others = (*self.stored_members(), *self._seeds)
+            found = next((server for server in others if server not in {*self._known, *tried}), None)
         return found
 
     def _mark_responsive(self, server: str) -> None:

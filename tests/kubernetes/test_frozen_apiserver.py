@@ -21,3 +21,7 @@ async def test_a_watch_leaves_a_frozen_apiserver_before_it_misses_a_bookmark(kub
             async with asyncio.timeout(BOOKMARK_SECONDS / 2):
                 assert json.loads(await watch.content.readline()) == {"type": "ADDED", "object": created}
             await asyncio.to_thread(faults.repair)
+        # An orderly end of TLS takes a round trip, which the test's event loop would not wait for.
+        assert watch.connection is not None
+        assert watch.connection.transport is not None
+        watch.connection.transport.abort()

@@ -69,6 +69,19 @@ def test_a_client_discovers_the_members_and_stores_them_for_the_next_one(config)
     run_virtual(scenario)
 
 
+def test_a_client_that_missed_the_replacement_uses_what_another_one_has_stored(config):
+    async def scenario():
+        cluster = Cluster()
+        async with client_of(cluster, config) as unaware, client_of(cluster, config) as other:
+            await unaware.cluster_status()
+            cluster.members = NEW
+            other.members._discovery.update(cluster_pb2.MembersResponse(replicas=REPLICAS))
+            assert (await unaware.cluster_status()).leader_id
+            assert set(unaware.servers) == set(NEW)
+
+    run_virtual(scenario)
+
+
 def test_a_short_command_does_not_query_the_members(config):
     async def scenario():
         cluster = Cluster()

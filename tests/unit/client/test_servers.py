@@ -119,6 +119,15 @@ def test_a_configured_address_that_answers_stays_in_use(servers):
     assert servers.known == ("d", "e")
 
 
+def test_members_that_another_client_has_stored_are_tried_when_no_known_one_answers(servers):
+    servers.stored_members = lambda: ["c", "d"]
+    servers.record_leader("c")
+    assert servers.for_writing(tried="abc") is None
+    servers.record_failure("c", after_seconds=0.0)
+    assert servers.for_writing(tried="abc") == servers.for_reading(tried="abc") == "d"
+    assert servers.for_writing(tried="abcd") is None
+
+
 def test_an_empty_list_of_members_changes_nothing(servers):
     servers.set_members([])
     assert servers.known == ("a", "b", "c")
