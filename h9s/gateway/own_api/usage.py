@@ -10,7 +10,6 @@ from typing import Any
 from aiohttp import web
 
 from h9s._pb import api_pb2, core_pb2
-from h9s.api import quantity
 from h9s.api.kinds import M
 from h9s.errors import UnsupportedError
 from h9s.gateway import resource_metrics
@@ -108,7 +107,7 @@ def _cells(item: Document) -> list[str]:
     minutes, seconds = divmod(latest - min(cpu), 60)
     return [
         item["metadata"]["name"],
-        *(quantity.format_millis(round(millis)) for millis in (cpu[latest], max(cpu.values()))),
+        *(f"{round(millis)}m" for millis in (cpu[latest], max(cpu.values()))),
         *(f"{round(count / 2**20)}Mi" for count in (memory[latest], max(memory.values()))),
         f"{minutes}m" if minutes else f"{seconds}s",
     ]

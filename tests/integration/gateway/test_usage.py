@@ -18,6 +18,7 @@ from tests.unit.apiserver.auth.roles import binding, role, rule
 
 OWN = "/apis/h9s.io/v1"
 PODS = f"{OWN}/namespaces/default/podusages"
+TABLE = {"Accept": "application/json;as=Table;g=meta.k8s.io;v=v1"}
 SERIES = api_pb2.UsageSeries(times=[100, 220], cpu_micros=[250_000, 1500], memory_kibibytes=[1024, 2048])
 SHOWN = {"times": [100, 220], "cpuMillis": [250, 1.5], "memoryBytes": [2**20, 2**21]}
 
@@ -84,12 +85,19 @@ async def test_nodes_that_do_not_answer_give_warnings_and_empty_series(https):
 
 
 async def test_a_table_has_the_latest_and_the_highest_sum(https):
-    table = {"Accept": "application/json;as=Table;g=meta.k8s.io;v=v1"}
-    answer = await https.get(PODS, params={"labelSelector": "a in (new,old)"}, headers=table)
+    answer = await https.get(PODS, params={"labelSelector": "a in (new,old)"}, headers=TABLE)
     assert [row["cells"] for row in answer.json["rows"]] == [
         ["new", "3m", "500m", "4Mi", "4Mi", "2m"],
         ["old", *["<unknown>"] * 5],
     ]
+
+
+@pytest.mark.parametrize(("micros", "shown"), [(200, "0m"), (2_000_000, "2000m")])
+async def test_a_table_has_cpu_in_thousandths_as_kubectl_top(https, monkeypatch, micros, shown):
+    series = api_pb2.UsageSeries(times=[100], cpu_micros=[micros], memory_kibibytes=[1024])
+    monkeypatch.setitem(globals(), "SERIES", series)
+    answer = await https.get(f"{OWN}/nodeusages/new", headers=TABLE)
+    assert answer.json["rows"][0]["cells"] == ["new", shown, shown, "1Mi", "1Mi", "0s"]
 
 
 async def test_too_many_objects_are_refused_and_old_apiservers_warned_of(https, monkeypatch):
