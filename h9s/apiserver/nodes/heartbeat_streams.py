@@ -18,6 +18,7 @@ from h9s.client.transport import REPORT_HEARTBEATS, Transport
 from h9s.clock import Clock
 from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError, UnsupportedError
 from h9s.store.protocol import Store
+from h9s.tasks import abandon
 from h9s.time_limit import time_limit
 
 _REPORTS_PER_GRACE_PERIOD = 5
@@ -65,6 +66,10 @@ class HeartbeatStreams:
         try:
             await asyncio.wait({reading, end}, return_when=asyncio.FIRST_COMPLETED)
             field = (end if end.done() else reading).result()
+        except asyncio.CancelledError:
+            # This replica may have ended the stream at the same moment.
+            abandon(end)
+            raise
         finally:
             reading.cancel()
             if self._open.get(node_name) is end:

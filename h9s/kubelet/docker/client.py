@@ -20,6 +20,7 @@ from urllib.parse import quote, urlencode, urlsplit
 from h9s.clock import Clock
 from h9s.kubelet import metrics
 from h9s.kubelet.runtime import ExecOutput, GoneError, RuntimeFailureError, RuntimeUnavailableError
+from h9s.tasks import abandon
 from h9s.time_limit import time_limit
 
 #: How an engine's address may begin.
@@ -256,7 +257,11 @@ class DockerClient:
             self._exchanges.add(exchange)
             exchange.add_done_callback(self._exchanges.discard)
             exchange.add_done_callback(lambda _: limit.release())
-            return await asyncio.shield(exchange)
+            try:
+                return await asyncio.shield(exchange)
+            except asyncio.CancelledError:
+                abandon(exchange)
+                raise
         except RuntimeFailureError as error:
             metrics.OPERATION_ERRORS.labels(operation, error.reason).inc()
             raise

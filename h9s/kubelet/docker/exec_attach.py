@@ -19,6 +19,7 @@ from h9s.kubelet.runtime import (
     RuntimeFailureError,
     RuntimeUnavailableError,
 )
+from h9s.tasks import abandon
 from h9s.time_limit import time_limit
 
 #: Reported if the real exit code is unknown.
@@ -93,6 +94,10 @@ async def _next_before(
         if not coming.done():
             end.result()
             await asyncio.wait([coming], timeout=_LAST_OUTPUT_SECONDS)
+    except asyncio.CancelledError:
+        # The stream may have broken at the same moment.
+        abandon(coming)
+        raise
     finally:
         if not coming.done():
             coming.cancel()

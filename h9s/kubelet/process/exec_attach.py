@@ -102,8 +102,7 @@ class ProcessExec:
                 await self._write_terminal(data)
             # uvloop raises RuntimeError for a write to a pipe that it has closed.
             elif self._process is not None and (stdin := self._process.stdin) and not stdin.is_closing():
-                stdin.write(data)
-                await stdin.drain()
+                await _write_pipe(stdin, data)
         except OSError:
             # The program has ended, or does not read its input any more.
             return
@@ -188,6 +187,17 @@ class ProcessExec:
                 data = data[os.write(self._terminal, data) :]
             except BlockingIOError:
                 await _ready(self._terminal, write=True)
+
+
+async def _write_pipe(pipe: asyncio.StreamWriter, data: bytes) -> None:
+    """Raises OSError if the pipe breaks."""
+    pipe.write(data)
+    try:
+        await pipe.drain()
+    except OSError:
+        # Python 3.11.2 (Debian 12) keeps the error for `wait_closed` too, and reports it if nobody asks.
+        await pipe.wait_closed()
+        raise
 
 
 async def _ready(descriptor: int, *, write: bool) -> None:

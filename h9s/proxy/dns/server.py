@@ -161,6 +161,9 @@ class DnsServer:
         except Exception:
             logger.exception(_FAILED, wire.hex())
             made = _failure(wire, "tcp")
+        if writer.is_closing():
+            # The client has reset the connection meanwhile. uvloop would raise RuntimeError for a write.
+            return False
         writer.write(len(made).to_bytes(2, "big") + made)
         async with time_limit(_IDLE_SECONDS):
             await writer.drain()

@@ -20,6 +20,7 @@ from h9s.kubelet.runtime import (
     RuntimeFailureError,
     RuntimeUnavailableError,
 )
+from tests.loose_errors import LooseErrors
 from tests.stream_server import StreamServer
 
 STDOUT, STDERR, SYSTEM_ERROR = 1, 2, 3
@@ -199,6 +200,21 @@ async def test_a_call_continues_when_its_caller_is_cancelled(engine, client):
     engine.may_answer.set()
     await closing
     assert engine.connections == 1
+
+
+async def test_the_engine_may_go_away_after_a_caller_was_cancelled(engine, client):
+    loose = LooseErrors()
+    engine.may_answer.clear()
+    engine.answers = [None]
+    asking = asyncio.create_task(inspect(client))
+    while not engine.requests:
+        await asyncio.sleep(0.001)
+    asking.cancel()
+    await asyncio.wait([asking])
+    del asking
+    engine.may_answer.set()
+    await client.close()
+    assert await loose.collect() == []
 
 
 async def test_a_call_whose_caller_was_cancelled_still_counts_towards_the_limit(engine, client):

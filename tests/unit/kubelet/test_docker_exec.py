@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from h9s.kubelet.docker.exec_attach import DockerAttach, DockerExec
 from h9s.kubelet.runtime import ExecOptions, GoneError, RuntimeFailureError, RuntimeUnavailableError
+from tests.loose_errors import LooseErrors
 
 GONE = GoneError("no such exec instance")
 
@@ -68,3 +71,21 @@ async def test_that_a_program_has_no_terminal_any_more_does_not_hide_what_it_sai
     await DockerExec(engine, "exec", "box", options, None, None).resize(80, 24)  # type: ignore[arg-type]
     attached = DockerAttach(engine, "box", tty=True, connection=None, response=None)  # type: ignore[arg-type]
     await attached.resize(80, 24)
+
+
+async def test_the_stream_may_break_just_as_its_reader_is_cancelled():
+    class Breaking:
+        async def frames(self):
+            readers[0].cancel()
+            raise RuntimeUnavailableError("the Docker Engine's answer is incomplete")
+            yield
+
+    async def read():
+        return [piece async for piece in session.output()]
+
+    loose = LooseErrors()
+    session = DockerExec(None, "exec", "box", ExecOptions(["true"]), None, Breaking())  # type: ignore[arg-type]
+    readers = [asyncio.create_task(read())]
+    await asyncio.wait(readers)
+    assert readers.pop().cancelled()
+    assert await loose.collect() == []

@@ -8,6 +8,7 @@ import threading
 from types import SimpleNamespace
 
 import pytest
+import uvloop
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -21,6 +22,7 @@ from h9s.kubelet.process.runtime import ProcessRuntime
 from h9s.kubelet.runtime import (
     ContainerConfig,
     CreateContainerError,
+    ExecOptions,
     ImagePullError,
     LogOptions,
     RuntimeFailureError,
@@ -28,6 +30,7 @@ from h9s.kubelet.runtime import (
     SandboxError,
 )
 from h9s.kubelet.volumes.remove_tree import remove_tree
+from tests.loose_errors import LooseErrors
 
 
 @given(st.text(min_size=1))
@@ -266,3 +269,20 @@ async def test_a_command_of_another_user_cannot_be_killed(monkeypatch):
     monkeypatch.setattr(session, "_process", SimpleNamespace(pid=7, returncode=None))
     with pytest.raises(RuntimeFailureError, match="another user"):
         await session.kill()
+
+
+def test_a_command_may_end_without_reading_its_input(tmp_path):
+    async def write():
+        options = ExecOptions(["/bin/sh", "-c", "read line"], stdin=True)
+        session = await exec_attach.ProcessExec.start(options, env={}, cwd=tmp_path)
+        # More than a pipe holds.
+        await session.write(b"line\n" * 1_000_000)
+        assert await session.exit_code() == 0
+        await session.close()
+
+    async def run():
+        loose = LooseErrors()
+        await write()
+        assert await loose.collect() == []
+
+    uvloop.run(run())

@@ -16,6 +16,7 @@ from h9s.client.operations import create
 from h9s.errors import H9sError, NotFoundError, TimeoutExpiredError, UnavailableError, UnsupportedError
 from h9s.store.protocol import Leadership
 from h9s.testing.virtual_loop import run_virtual
+from tests.loose_errors import LooseErrors
 from tests.unit.apiserver.support import Cluster, node
 
 FOLLOWER = Leadership("r2", "follower", "r1", "10.0.0.1:7400", 3, ready=False)
@@ -183,3 +184,18 @@ async def test_why_a_stream_ended_is_told_whenever_the_report_is_made(world: Wor
         await world.streams._report()
     await world.streams._report()
     assert list(world.replicas.reports[-1].unhealthy) == ["n1"]
+
+
+@streaming
+async def test_a_howbelet_may_disconnect_just_as_it_is_sent_elsewhere(world: World) -> None:
+    loose = LooseErrors()
+    world.cluster.store.set_leadership(FOLLOWER)
+    call = Howbelet(world.streams, "n1").call
+    await asyncio.sleep(0.2)
+    world.replicas.failure = UnsupportedError("Method not found!")
+    await world.streams._report()
+    call.cancel()
+    await asyncio.wait([call])
+    assert call.cancelled()
+    del call
+    assert await loose.collect() == []

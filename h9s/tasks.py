@@ -1,0 +1,29 @@
+"""Tasks and futures whose waiter has left."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import Any
+
+from h9s.errors import H9sError
+
+logger = logging.getLogger(__name__)
+
+
+def abandon(future: asyncio.Future[Any]) -> None:
+    """Nobody will ask this task or future for its result. It may be done already, and is not cancelled.
+
+    An error that nobody retrieves ends a daemon. After this, an H9sError or OSError is only logged; any other
+    still goes to the event loop's exception handler.
+    """
+    future.add_done_callback(_retrieve_error)
+
+
+def _retrieve_error(future: asyncio.Future[Any]) -> None:
+    error = None if future.cancelled() else future.exception()
+    if isinstance(error, H9sError | OSError):
+        logger.debug("failed after its waiter had left: %r", future)
+    elif error is not None:
+        context = {"message": "an abandoned task failed", "exception": error, "future": future}
+        future.get_loop().call_exception_handler(context)

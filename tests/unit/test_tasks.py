@@ -1,0 +1,31 @@
+"""Tasks whose waiter has left."""
+
+import asyncio
+
+import pytest
+
+from h9s.errors import UnavailableError
+from h9s.tasks import abandon
+from tests.loose_errors import LooseErrors
+
+
+@pytest.mark.parametrize(
+    ("kind", "reported"),
+    [
+        (UnavailableError, []),
+        (ConnectionResetError, []),
+        (TimeoutError, []),
+        (asyncio.CancelledError, []),
+        (TypeError, ["TypeError('failed')"]),
+    ],
+)
+async def test_only_unexpected_errors_of_an_abandoned_task_are_reported(kind, reported):
+    async def fail():
+        raise kind("failed")
+
+    loose = LooseErrors()
+    task = asyncio.create_task(fail())
+    abandon(task)
+    await asyncio.wait([task])
+    del task
+    assert await loose.collect() == reported
