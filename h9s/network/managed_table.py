@@ -21,21 +21,15 @@ from typing import NoReturn, TypeVar
 from h9s.network.nftables import Nftables, NftablesError
 from h9s.network.nftables_batch import Batch, BatchSocket
 from h9s.network.nftables_events import TableChanges, TableEvents
+from h9s.network.table_replacement import FAMILY_NUMBER, replace_table
 
 logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
-#: The tables' family, and its number.
-FAMILY, FAMILY_NUMBER = "ip", 2
 #: How long to wait for further changes by other programs before the table is restored, so as not to race
 #: them.
 _RESTORE_SECONDS = 0.2
 _RETRY_SECONDS = 2.0
-
-
-def removal(table: str) -> str:
-    """Commands that delete the table, whether or not it exists."""
-    return f"add table {FAMILY} {table}\ndelete table {FAMILY} {table}\n"
 
 
 class ManagedTable:
@@ -49,7 +43,7 @@ class ManagedTable:
         survey: Callable[[Nftables], None] = lambda _: None,
         on_made: Callable[[], None] = lambda: None,
     ) -> None:
-        """`whole`: returns the commands that create or replace the complete table. `survey` is called
+        """`whole`: returns the commands that create the complete table. `survey` is called
         before them, and may read the old table; it does not block the event loop. `on_made`: called
         whenever the whole table was replaced. Raises NftablesError or OSError if nftables cannot be used."""
         self.table = table
@@ -141,14 +135,18 @@ class ManagedTable:
         await self.ask(self._survey)
         text = self._whole()
         self._judge()
-        await self.ask(partial(self._do, text))
+        await self.ask(partial(self._do_replace, text))
         self._seen.add(self._events.take())
-        self._own_port = self._seen.maker or self._own_port
+        # If another program came later, our own change counts as damage, and the table is replaced again.
+        self._own_port = self._seen.last_author or self._own_port
         # So large a transaction may be more than fits; what matters is that the table is now ours.
         self._seen.lost = False
         self._is_whole = True
         self.restores += 1
         self._on_made()
+
+    def _do_replace(self, definition: str, nftables: Nftables) -> None:
+        replace_table(nftables, self.table, definition)
 
     def _do(self, change: str | Batch, nftables: Nftables) -> None:
         if isinstance(change, Batch):

@@ -14,7 +14,7 @@ from typing import Any
 from h9s.errors import H9sError
 
 _LIBRARY = "libnftables.so.1"
-_JSON_OUTPUT = 1 << 4
+_JSON_OUTPUT, _TERSE_OUTPUT = 1 << 4, 1 << 11
 
 
 class NftablesError(H9sError):
@@ -50,10 +50,13 @@ class Nftables:
             finally:
                 self._library.nft_ctx_set_dry_run(self._handle, False)
 
-    def list_json(self, command: str) -> list[dict[str, Any]]:
-        """What a `list` command finds, as nft's JSON objects (`{"map": {...}}`). Raises NftablesError."""
+    def list_json(self, command: str, *, terse: bool = False) -> list[dict[str, Any]]:
+        """What a `list` command finds, as nft's JSON objects (`{"map": {...}}`). `terse`: without the
+        elements of sets and maps. Raises NftablesError."""
         with self._lock:
-            self._library.nft_ctx_output_set_flags(self._handle, _JSON_OUTPUT)
+            self._library.nft_ctx_output_set_flags(
+                self._handle, _JSON_OUTPUT | (_TERSE_OUTPUT if terse else 0)
+            )
             try:
                 # With this flag, input that is not JSON is still read as commands.
                 text = self._run(command)

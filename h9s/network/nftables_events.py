@@ -11,7 +11,6 @@ from h9s.network.netlink import NETLINK_NETFILTER, attribute
 
 _SUBSYSTEM = 10
 _GROUP = 7
-_NEW_TABLE = 0
 #: The first attribute of every message about something in a table.
 _TABLE_NAME = 1
 #: Length, type, flags, sequence and author's port; then netfilter's own: family, version, resource.
@@ -27,15 +26,15 @@ class TableChanges:
 
     #: The netlink ports of those who changed something in it.
     authors: set[int] = field(default_factory=set)
-    #: The netlink port of the last program that created the table; 0: none.
-    maker: int = 0
+    #: The netlink port of the last of them; 0: none.
+    last_author: int = 0
     #: Events were lost, since they were not read in time.
     lost: bool = False
 
     def add(self, later: TableChanges) -> None:
         """Add later changes."""
         self.authors |= later.authors
-        self.maker = later.maker or self.maker
+        self.last_author = later.last_author or self.last_author
         self.lost = self.lost or later.lost
 
 
@@ -80,8 +79,7 @@ class TableEvents:
             concerns_tables = kind >> 8 == _SUBSYSTEM and family == self._family
             if concerns_tables and data.startswith(self._name, offset + _HEADER.size):
                 seen.authors.add(port_id)
-                if kind & 0xFF == _NEW_TABLE:
-                    seen.maker = port_id
+                seen.last_author = port_id
             offset += length + (-length % 4)
 
     def close(self) -> None:

@@ -21,6 +21,7 @@ from h9s.kubelet.network.peer_routes import ROUTE_PROTOCOL, ClusterRanges, Devic
 from h9s.network import forwarding, namespaces
 from h9s.network.netlink_watch import WatchFilter
 from h9s.network.nftables import Nftables, NftablesError
+from h9s.network.table_replacement import removal, replace_table
 
 logger = logging.getLogger(__name__)
 
@@ -189,7 +190,7 @@ class HostNetwork:
         text = nftables_rules.ruleset(self._table, bridge=bridge, ranges=wanted.own.ranges, host_ports=ports)
         if text == self._applied.ruleset and (not check or self._listing() == self._applied.listing):
             return
-        self._nftables.run(text)
+        replace_table(self._nftables, self._table, text)
         self._applied.ruleset, self._applied.listing = text, self._listing()
         if (changed := self._applied.ports ^ set(ports)) and any(port.protocol == "udp" for port in changed):
             host_ports.forget_stale(changed, ports, local=self._devices().local_addresses())
@@ -206,7 +207,7 @@ class HostNetwork:
     def clear(self, own: Collection[IPv4Network], *, pods: IPv4Network) -> bool:
         """Remove everything of this howbelet, which had these ranges. Returns whether nothing of the
         cluster is left on the host."""
-        Nftables().run(nftables_rules.delete_ruleset(self._table))
+        Nftables().run(removal(self._table))
         is_last = self._devices().clear(own, pods=pods)
         if is_last:
             try:

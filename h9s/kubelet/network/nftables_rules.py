@@ -33,7 +33,7 @@ class HostPort:
 
 
 def ruleset(table: str, *, bridge: str, ranges: ClusterRanges, host_ports: Iterable[HostPort]) -> str:
-    """The nft commands that create the table, or replace it."""
+    """The nft commands that create the table."""
     # If two pods have the same port, only one gets it: nftables would refuse duplicate entries.
     owners = {
         (one.host_address, one.protocol, one.host_port): one for one in sorted(host_ports, reverse=True)
@@ -48,7 +48,6 @@ def ruleset(table: str, *, bridge: str, ranges: ClusterRanges, host_ports: Itera
     themselves = sorted({f"{port.pod} . {port.pod}" for port in ports})
     target = "ipv4_addr . inet_service"
     return f"""\
-{delete_ruleset(table)}
 table ip {table} {{
 \tmap ports_of_addresses {{
 \t\ttype ipv4_addr . inet_proto . inet_service : {target}
@@ -81,9 +80,9 @@ table ip {table} {{
 
 
 def _hooks(ranges: ClusterRanges, suffix: str, later: int) -> str:
-    """The chains that the kernel sends packets through. There are two of each: while a new table replaces
-    an old one, a packet may meet parts of both and match neither, but then it meets the second chain of
-    the new one."""
+    """The chains that the kernel sends packets through. There are two of each: while new rules replace
+    old ones, a packet may meet parts of both and match neither, but then the second chain has the new
+    rules."""
     return f"""\
 \tchain prerouting{suffix} {{
 \t\ttype nat hook prerouting priority {-100 + later}; policy accept;
@@ -98,11 +97,6 @@ def _hooks(ranges: ClusterRanges, suffix: str, later: int) -> str:
 \t\tgoto masquerade_pods
 \t}}
 """
-
-
-def delete_ruleset(table: str) -> str:
-    """The nft commands that delete the table, if there is one."""
-    return f"table ip {table} {{ }}\ndelete table ip {table}"
 
 
 def _target(port: HostPort) -> str:

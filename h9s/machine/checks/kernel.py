@@ -14,8 +14,8 @@ from ipaddress import IPv4Address
 from h9s.kubelet.network.peer_routes import OVERLAY_PORT
 from h9s.machine.checks.fault import Fault
 from h9s.network.links import LinkError, Links
-from h9s.network.managed_table import removal
 from h9s.network.nftables import Nftables, NftablesError
+from h9s.network.table_replacement import removal
 from h9s.proxy.nftables.table import base
 
 #: The first Linux with pidfd_open(2), with which howbelets wait for processes.

@@ -13,9 +13,10 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from h9s.network.conntrack import Conntrack, Flow
-from h9s.network.managed_table import FAMILY, ManagedTable, removal
+from h9s.network.managed_table import ManagedTable
 from h9s.network.nftables import Nftables, NftablesError
 from h9s.network.service_route import ensure_route, remove_route
+from h9s.network.table_replacement import FAMILY, removal
 from h9s.proxy import metrics
 from h9s.proxy.backend import BackendError
 from h9s.proxy.nftables.conntrack_cleanup import (

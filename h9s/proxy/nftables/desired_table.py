@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 
-from h9s.network.managed_table import removal
 from h9s.proxy.nftables.service_chains import NO_CHAINS, ServiceChains, affinity_targets, chains_of, hairpin
 from h9s.proxy.nftables.table import Transaction, base
 from h9s.proxy.service_rules import NO_RULES, Changes, Machine, ServiceKey, ServiceRules
@@ -61,8 +60,8 @@ class DesiredTable:
         return transaction
 
     def full_ruleset(self, affinities: Mapping[str, AffinityMap]) -> str:
-        """Commands that replace the whole table in one step, whatever it was before. `affinities`: the
-        session affinity to keep, by the name of the map."""
+        """Commands that create the whole table. `affinities`: the session affinity to keep, by the name of
+        the map."""
         transaction = Transaction(self.table)
         transaction.machine(Machine(), self.machine)
         for chains in self._chains.values():
@@ -72,7 +71,7 @@ class DesiredTable:
         for name, elements in affinities.items():
             kept = {client: each for client, each in elements.items() if each[0] in targets.get(name, ())}
             transaction.affinity(name, kept)
-        return removal(self.table) + base(self.table) + transaction.text
+        return base(self.table) + transaction.text
 
     def affinity_targets(self, services: set[ServiceKey] | None = None) -> dict[str, set[str]]:
         """The valid targets in each session affinity map; `services`: only of these."""

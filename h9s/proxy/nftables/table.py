@@ -12,8 +12,8 @@ import ipaddress
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
-from h9s.network.managed_table import FAMILY, FAMILY_NUMBER
 from h9s.network.nftables_batch import Batch
+from h9s.network.table_replacement import FAMILY, FAMILY_NUMBER
 from h9s.proxy.nftables.service_chains import (
     MASQUERADE_OUTSIDE,
     POD_RANGES,

@@ -20,8 +20,9 @@ from h9s.client import Client, Informer
 from h9s.client.events import EventRecorder
 from h9s.client.shared_informers import CheckpointFile, SharedInformers
 from h9s.clock import Clock
-from h9s.network.managed_table import ManagedTable, removal
+from h9s.network.managed_table import ManagedTable
 from h9s.network.nftables import Nftables, NftablesError
+from h9s.network.table_replacement import removal
 from h9s.proxy import metrics
 from h9s.proxy.policy.pods import reduce_pod
 from h9s.proxy.policy.state import PolicyState

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TypeVar
 
-from h9s.network.managed_table import FAMILY, removal
+from h9s.network.table_replacement import FAMILY
 
 V = TypeVar("V")
 K = TypeVar("K")
@@ -120,7 +120,7 @@ class PolicyTable:
         return _text(lines)
 
     def full_ruleset(self, table: str) -> str:
-        """Commands that replace the whole table in one step, whatever it was before."""
+        """Commands that create the whole table."""
         target = f"{FAMILY} {table}"
         base = _BASE.replace("TABLE", table).replace("FAMILY", FAMILY)
         lines = [f"add set {target} {name} {{ type {kind}; }}" for name, kind in self.sets.items()]
@@ -128,7 +128,7 @@ class PolicyTable:
         lines += [f"add rule {target} {name} {rule}" for name, rules in self.chains.items() for rule in rules]
         added = {name: [_entry(*each) for each in held.items()] for name, held in self.elements.items()}
         lines += _commands("add", target, added)
-        return removal(table) + base + _text(lines)
+        return base + _text(lines)
 
     def _changed_elements(self, target: str) -> list[str]:
         removed: defaultdict[str, list[str]] = defaultdict(list)

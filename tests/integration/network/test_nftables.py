@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from h9s.network.nftables import Nftables, NftablesError
+from h9s.network.table_replacement import replace_table
 from h9s.testing.namespaces import NetworkNamespace
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
@@ -15,6 +16,34 @@ TABLE = """
 add table ip h9s-test
 add map ip h9s-test known { type ipv4_addr : inet_service; flags timeout; }
 """
+DEFINITION = """
+table ip own {
+  map verdicts { type ipv4_addr : verdict; }
+  set ranges { type ipv4_addr; flags interval; elements = { 10.0.0.0/24 }; }
+  chain refuse { drop; }
+  chain check {
+    type filter hook forward priority 10; policy accept;
+    ip saddr @ranges ip daddr vmap @verdicts
+  }
+}
+add element ip own verdicts { 10.0.1.1 : jump refuse }
+"""
+#: What another program or an earlier version may have made of that table.
+OTHER_CONTENTS = {
+    "nothing": "add table ip own",
+    "rule": "insert rule ip own check accept",
+    "policy": "add chain ip own check { policy drop; }",
+    "range": "flush set ip own ranges; add element ip own ranges { 10.0.0.0/8 }",
+    "chain": "add chain ip own more; add element ip own verdicts { 10.0.1.2 : jump more }",
+    "base chain": "add chain ip own more { type filter hook input priority 0; policy drop; }",
+    "type of a set": "flush table ip own; delete set ip own ranges; add set ip own ranges { type mark; }",
+}
+OTHER_HOOKS = {
+    "priority": "delete chain ip own check; add chain ip own check { type filter hook forward priority 0; }",
+    "no hook": "delete chain ip own check; add chain ip own check",
+    "dormant": "add table ip own { flags dormant; }",
+    "no table": "delete table ip own",
+}
 
 
 @pytest.fixture
@@ -70,3 +99,28 @@ def test_a_closed_context_raises_an_error(namespace):
     nftables.close()
     with pytest.raises(NftablesError, match="closed"):
         nftables.run("list tables")
+
+
+@pytest.mark.parametrize("name", OTHER_CONTENTS | OTHER_HOOKS)
+def test_a_replaced_table_has_only_what_is_defined(nftables, name):
+    def listing() -> list[str]:
+        return sorted(nftables.run("list ruleset").splitlines())
+
+    def handles() -> list[int]:
+        tables, chains = nftables.list_json("list tables"), nftables.list_json("list chain ip own check")
+        return [tables[-1]["table"]["handle"], chains[1]["chain"]["handle"]]
+
+    nftables.run(TABLE + DEFINITION)
+    wanted, before = listing(), handles()
+    nftables.run((OTHER_CONTENTS | OTHER_HOOKS)[name])
+    replace_table(nftables, "own", DEFINITION)
+    assert listing() == wanted
+    assert handles() == before or name in OTHER_HOOKS
+
+
+def test_a_table_stays_as_it_is_if_its_replacement_is_refused(nftables):
+    nftables.run(DEFINITION)
+    before = nftables.run("list ruleset")
+    with pytest.raises(NftablesError, match="missing"):
+        replace_table(nftables, "own", DEFINITION + "add rule ip own missing drop\n")
+    assert nftables.run("list ruleset") == before

@@ -56,14 +56,14 @@ class Policies:
     def apply(self) -> None:
         self._run(self.table.change(lambda: self.state.take_changes(TABLE)))
 
-    def repeat(self, changes: list[str], *, seconds: float) -> None:
+    def repeat(self, changes: list[Callable[[Nftables], object]], *, seconds: float) -> None:
         """Do these one after the other, again and again, as fast as the kernel takes them."""
 
         def run(nftables: Nftables) -> None:
             deadline = time.monotonic() + seconds
             while time.monotonic() < deadline:
                 for change in changes:
-                    nftables.run(change)
+                    change(nftables)
 
         self._run(self.table.ask(run))
 

@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 
 from h9s.network.nftables import Nftables
 from h9s.network.nftables_batch import BatchSocket
+from h9s.network.table_replacement import removal, replace_table
 from h9s.proxy.nftables.backend import NftablesBackend
 from h9s.proxy.nftables.desired_table import DesiredTable
 from h9s.proxy.service_rules import (
@@ -117,7 +118,7 @@ changes = st.builds(
 def test_incremental_changes_lead_to_the_same_table_as_a_full_ruleset(namespace, history):
     nftables, batches = namespace.call(Nftables), namespace.call(BatchSocket)
     one_by_one, at_once = DesiredTable("one-by-one"), DesiredTable("at-once")
-    nftables.run(one_by_one.full_ruleset({}))
+    replace_table(nftables, "one-by-one", one_by_one.full_ruleset({}))
     for change in history:
         transaction = one_by_one.update(change)
         batch = transaction.batch
@@ -126,7 +127,9 @@ def test_incremental_changes_lead_to_the_same_table_as_a_full_ruleset(namespace,
         else:
             batches.run(batch)
         at_once.update(change)
-    nftables.run(at_once.full_ruleset({}))
+    nftables.run(removal("at-once") + at_once.full_ruleset({}))
+    assert content(nftables, "one-by-one") == content(nftables, "at-once")
+    replace_table(nftables, "one-by-one", one_by_one.full_ruleset({}))
     assert content(nftables, "one-by-one") == content(nftables, "at-once")
     nftables.close()
     batches.close()

@@ -8,15 +8,18 @@ import statistics
 import threading
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
+from functools import partial
 
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from h9s._pb import core_pb2
-from h9s.network.managed_table import ManagedTable, removal
+from h9s.network.managed_table import ManagedTable
 from h9s.network.nftables import Nftables
 from h9s.network.nftables_batch import Batch
+from h9s.network.table_replacement import removal, replace_table
 from h9s.proxy.nftables.backend import NftablesBackend
 from h9s.proxy.policy.enforcement import remove_table
 from h9s.proxy.policy.state import PolicyState
@@ -50,7 +53,7 @@ from tests.unit.proxy.policy.worlds import NODE, World, objects
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 
-WHOLE_TABLE = removal("raced") + "table ip raced {\nset names { type ipv4_addr; }\n}\n"
+WHOLE_TABLE = "table ip raced {\nset names { type ipv4_addr; }\n}\n"
 DENY_ALL = "{podSelector: {}, policyTypes: [Ingress, Egress]}"
 
 
@@ -281,6 +284,13 @@ class Raced(ManagedTable):
 
     def _do(self, change: str | Batch, nftables: Nftables) -> None:
         super()._do(change, nftables)
+        self._do_harm()
+
+    def _do_replace(self, definition: str, nftables: Nftables) -> None:
+        super()._do_replace(definition, nftables)
+        self._do_harm()
+
+    def _do_harm(self) -> None:
         if self.harm:
             harm, self.harm = self.harm, ""
             self.foreign.run(harm)
@@ -335,14 +345,14 @@ def alone() -> Iterator[NetworkNamespace]:
 def test_incremental_changes_lead_to_the_same_table_as_a_full_ruleset(alone, history):
     nftables = alone.call(Nftables)
     world, state = World(), PolicyState([NODE])
-    nftables.run(state.table.full_ruleset("one-by-one"))
+    replace_table(nftables, "one-by-one", state.table.full_ruleset("one-by-one"))
     state.ranges_changed(frozenset(["10.0.1.0/24"]))
     for obj, stays in history:
         (world.set if stays else world.delete)(obj, state)
         nftables.run(state.take_changes("one-by-one"))
     at_once = world.state()
     at_once.take_changes("at-once")
-    nftables.run(at_once.table.full_ruleset("at-once"))
+    nftables.run(removal("at-once") + at_once.table.full_ruleset("at-once"))
     assert content(nftables, "one-by-one") == content(nftables, "at-once")
     nftables.close()
 
@@ -390,12 +400,28 @@ def test_a_change_is_fast_with_many_pods(alone):
 def test_no_connection_gets_through_while_rules_are_replaced(policies, machine, as_a_whole):
     policies.set(policy(DENY_ALL, "first"))
     second = policy(DENY_ALL, "second")
-    changes = [policies.state.table.full_ruleset(TABLE)]
+    changes: list[Callable[[Nftables], object]]
+    changes = [partial(replace_table, table=TABLE, definition=policies.state.table.full_ruleset(TABLE))]
     if not as_a_whole:
         policies.world.set(second, policies.state)
-        changes = [policies.state.take_changes(TABLE)]
+        changes = [partial(Nftables.run, commands=policies.state.take_changes(TABLE))]
         policies.world.delete(second, policies.state)
-        changes.append(policies.state.take_changes(TABLE))
+        changes.append(partial(Nftables.run, commands=policies.state.take_changes(TABLE)))
     with crowds(machine.pods[2], pod_address(0), 8080, seconds=0.003) as found:
         policies.repeat(changes, seconds=1.5)
+    assert found.keys() == {"silent"}
+
+
+def test_no_connection_gets_through_a_restart_while_another_firewall_holds_it_up(policies, machine):
+    policies.set(policy(DENY_ALL))
+    # A packet takes longer for these rules than the kernel takes for a transaction.
+    rules = "ip saddr 192.0.2.1 drop\n" * 60_000
+    slow = f"table ip slow {{\nchain first {{\ntype filter hook forward priority 0\n{rules}}}\n}}\n"
+    with closing(machine.host.call(Nftables)) as nftables:
+        nftables.run(slow)
+    with crowds(machine.pods[2], pod_address(0), 8080, seconds=0.003) as found:
+        deadline = time.monotonic() + 1.5
+        while time.monotonic() < deadline:
+            policies.stop()
+            policies.restart()
     assert found.keys() == {"silent"}

@@ -1,0 +1,67 @@
+"""Replaces the contents of an nftables table so that every packet meets the old rules or the new ones.
+
+Deleting the table and creating it again in one transaction does not do that. The kernel takes a hook's list
+of base chains once for a packet. If the packet is held up while the transaction takes effect, it meets only
+the deleted chains, which are empty by then and accept it. So the base chains stay, and get new rules.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from h9s.network.nftables import Nftables, NftablesError
+
+logger = logging.getLogger(__name__)
+
+#: The tables' family, and its number.
+FAMILY, FAMILY_NUMBER = "ip", 2
+_BASE_CHAIN = re.compile(r"chain (\S+) \{\s+type \w+ hook ")
+
+
+def removal(table: str) -> str:
+    """Commands that delete the table, whether or not it exists."""
+    return f"add table {FAMILY} {table}\ndelete table {FAMILY} {table}\n"
+
+
+def replace_table(nftables: Nftables, table: str, definition: str) -> None:
+    """Give the table exactly the chains, rules, sets and maps that the commands `definition` create, in one
+    transaction, whatever it had before. Raises NftablesError; the table is then unchanged."""
+    try:
+        nftables.run(
+            _emptying(table, _contents(nftables, table), _BASE_CHAIN.findall(definition)) + definition
+        )
+    except NftablesError as error:
+        # For example, a base chain has another hook or priority. The kernel cannot change those.
+        logger.info("table %s cannot keep its base chains: %s", table, error.message)
+        nftables.run(removal(table) + definition)
+
+
+def _contents(nftables: Nftables, table: str) -> dict[str, list[Mapping[str, Any]]]:
+    """The table's maps, sets and chains by their kind, without elements and rules."""
+    return {
+        kind: [
+            each[kind]
+            for each in nftables.list_json(f"list {kind}s {FAMILY}", terse=True)
+            if kind in each and each[kind]["table"] == table
+        ]
+        for kind in ("map", "set", "chain")
+    }
+
+
+def _emptying(table: str, contents: Mapping[str, list[Mapping[str, Any]]], kept: Iterable[str]) -> str:
+    """Commands that delete all of `contents` but the base chains `kept`."""
+    target, staying = f"{FAMILY} {table}", set(kept)
+    lines = [f"add table {target}", f"flush table {target}"]
+    for kind in ("map", "set"):
+        for each in contents[kind]:
+            # On older kernels, the elements of a deleted map still keep its chains from being deleted.
+            lines += [f"flush {kind} {target} {each['name']}", f"delete {kind} {target} {each['name']}"]
+    lines += [
+        f"delete chain {target} {each['name']}"
+        for each in contents["chain"]
+        if "hook" not in each or each["name"] not in staying
+    ]
+    return "".join(f"{line}\n" for line in lines)
