@@ -4,11 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import Any
+from typing import Any, TypeVar
 
 from h9s.errors import H9sError
 
 logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+
+async def shielded(task: asyncio.Future[T]) -> T:
+    """The task's result. If the caller is cancelled, the task goes on, and somebody must retrieve its error.
+
+    From Python 3.14 on, `asyncio.shield` reports that error even if it is retrieved, which ends a daemon.
+    """
+    if not task.done():
+        await asyncio.wait([task])
+    return task.result()
 
 
 def abandon(future: asyncio.Future[Any]) -> None:

@@ -1,8 +1,8 @@
-"""Replaces the contents of an nftables table so that every packet meets the old rules or the new ones.
+"""Replaces the contents of an nftables table and keeps its base chains on their hooks.
 
-Deleting the table and creating it again in one transaction does not do that. The kernel takes a hook's list
-of base chains once for a packet. If the packet is held up while the transaction takes effect, it meets only
-the deleted chains, which are empty by then and accept it. So the base chains stay, and get new rules.
+Deleting the table and creating it again lets packets through, even in one transaction. The kernel takes a
+hook's list of base chains once for a packet. If the packet is held up while the transaction takes effect, it
+meets only the deleted chains, which are empty by then and accept it.
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ def replace_table(nftables: Nftables, table: str, definition: str) -> None:
         )
     except NftablesError as error:
         # For example, a base chain has another hook or priority. The kernel cannot change those.
-        logger.info("table %s cannot keep its base chains: %s", table, error.message)
         nftables.run(removal(table) + definition)
+        logger.warning("table %s was created anew, since it cannot keep its chains: %s", table, error.message)
 
 
 def _contents(nftables: Nftables, table: str) -> dict[str, list[Mapping[str, Any]]]:
@@ -57,7 +57,8 @@ def _emptying(table: str, contents: Mapping[str, list[Mapping[str, Any]]], kept:
     lines = [f"add table {target}", f"flush table {target}"]
     for kind in ("map", "set"):
         for each in contents[kind]:
-            # On older kernels, the elements of a deleted map still keep its chains from being deleted.
+            # On older kernels, the elements of a deleted map still keep its chains from being deleted. So a
+            # definition must not jump from an anonymous map: those cannot be flushed.
             lines += [f"flush {kind} {target} {each['name']}", f"delete {kind} {target} {each['name']}"]
     lines += [
         f"delete chain {target} {each['name']}"

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from h9s.errors import UnavailableError
-from h9s.tasks import abandon
+from h9s.tasks import abandon, shielded
 from tests.loose_errors import LooseErrors
 
 
@@ -29,3 +29,14 @@ async def test_only_unexpected_errors_of_an_abandoned_task_are_reported(kind, re
     await asyncio.wait([task])
     del task
     assert await loose.collect() == reported
+
+
+async def test_a_shielded_task_outlives_one_waiter_and_answers_the_other():
+    answer = asyncio.get_running_loop().create_future()
+    leaving, staying = asyncio.create_task(shielded(answer)), asyncio.create_task(shielded(answer))
+    await asyncio.sleep(0)
+    leaving.cancel()
+    await asyncio.wait([leaving])
+    answer.set_result(7)
+    assert leaving.cancelled()
+    assert await staying == 7

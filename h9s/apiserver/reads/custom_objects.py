@@ -17,6 +17,7 @@ from h9s.api.labels import Selector
 from h9s.apiserver.turn_budget import TurnBudget
 from h9s.apiserver.worker_processes import Workers
 from h9s.store.model import KeyValue
+from h9s.tasks import shielded
 
 #: Costs are in bytes of JSON that take as long to parse. This is a few milliseconds.
 _TURN_COST = 48 * 1024
@@ -59,7 +60,7 @@ class CustomObjectReads:
             # Nobody may be left to take its error.
             job.add_done_callback(lambda done: done.cancelled() or done.exception())
         # Other reads wait for it too, and a list that has timed out comes again.
-        return await asyncio.shield(job)
+        return await shielded(job)
 
     async def _in_worker(self, key: _CacheKey, value: bytes) -> _Texts:
         _, group, kind, _ = key[0].split("/", 3)

@@ -20,7 +20,7 @@ from urllib.parse import quote, urlencode, urlsplit
 from h9s.clock import Clock
 from h9s.kubelet import metrics
 from h9s.kubelet.runtime import ExecOutput, GoneError, RuntimeFailureError, RuntimeUnavailableError
-from h9s.tasks import abandon
+from h9s.tasks import abandon, shielded
 from h9s.time_limit import time_limit
 
 #: How an engine's address may begin.
@@ -258,7 +258,7 @@ class DockerClient:
             exchange.add_done_callback(self._exchanges.discard)
             exchange.add_done_callback(lambda _: limit.release())
             try:
-                return await asyncio.shield(exchange)
+                return await shielded(exchange)
             except asyncio.CancelledError:
                 abandon(exchange)
                 raise

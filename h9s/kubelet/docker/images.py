@@ -28,6 +28,7 @@ from h9s.kubelet.runtime import (
     RuntimeFailureError,
     RuntimeUnavailableError,
 )
+from h9s.tasks import shielded
 from h9s.time_limit import time_limit
 
 #: How long to wait for a registry if the image is on this machine already. The engine itself waits as long
@@ -159,7 +160,7 @@ class Images:
             self._pulls[key] = task
             task.add_done_callback(self._forget(key))
         try:
-            await asyncio.shield(task)
+            await shielded(task)
         except RegistryUnreachableError as error:
             end = self._clock.monotonic()
             until = end + min(_AVOID_TIMES * (end - now), _AVOID_SECONDS)

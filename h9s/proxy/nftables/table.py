@@ -86,7 +86,9 @@ table {FAMILY} TABLE {{
     meta l4proto sctp ct original ip daddr @node-addresses ct original proto-dst vmap @after-sctp-ports
   }}
   chain after {{
-    meta l4proto vmap {{ tcp : jump after-tcp, udp : jump after-udp, sctp : jump after-sctp }}
+    meta l4proto tcp jump after-tcp
+    meta l4proto udp jump after-udp
+    meta l4proto sctp jump after-sctp
     ip saddr . ip daddr @hairpin masquerade
     ct original ip daddr @{SERVICE_RANGES} ip saddr 127.0.0.0/8 oifname != "lo" masquerade
     ct original ip daddr @node-addresses ip saddr 127.0.0.0/8 oifname != "lo" masquerade

@@ -3,9 +3,12 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from ipaddress import IPv4Address, IPv4Network
 
 import pytest
 
+from h9s.kubelet.network.nftables_rules import EVERY_ADDRESS, HostPort, ruleset
+from h9s.kubelet.network.peer_routes import ClusterRanges
 from h9s.network.nftables import Nftables, NftablesError
 from h9s.network.table_replacement import replace_table
 from h9s.testing.namespaces import NetworkNamespace
@@ -60,6 +63,14 @@ def nftables(namespace: NetworkNamespace) -> Iterator[Nftables]:
     made.close()
 
 
+def base_chains(nftables: Nftables, table: str) -> set[tuple[int, int]]:
+    """The handles of the table and of each base chain. They change if one is deleted and created again."""
+    found, *others = nftables.list_json(f"list table ip {table}")[1:]
+    chains = [each["chain"] for each in others if "hook" in each.get("chain", ())]
+    assert chains
+    return {(found["table"]["handle"], chain["handle"]) for chain in chains}
+
+
 def test_commands_run_in_the_namespace_in_which_the_context_was_created(nftables, namespace):
     nftables.run(TABLE)
     assert "h9s-test" in namespace.run("nft", "list", "tables")
@@ -106,16 +117,26 @@ def test_a_replaced_table_has_only_what_is_defined(nftables, name):
     def listing() -> list[str]:
         return sorted(nftables.run("list ruleset").splitlines())
 
-    def handles() -> list[int]:
-        tables, chains = nftables.list_json("list tables"), nftables.list_json("list chain ip own check")
-        return [tables[-1]["table"]["handle"], chains[1]["chain"]["handle"]]
-
     nftables.run(TABLE + DEFINITION)
-    wanted, before = listing(), handles()
+    wanted, before = listing(), base_chains(nftables, "own")
     nftables.run((OTHER_CONTENTS | OTHER_HOOKS)[name])
     replace_table(nftables, "own", DEFINITION)
     assert listing() == wanted
-    assert handles() == before or name in OTHER_HOOKS
+    assert base_chains(nftables, "own") == before or name in OTHER_HOOKS
+
+
+def test_a_howbelets_table_keeps_its_base_chains_when_a_host_port_moves(nftables):
+    def forward_to(pod: str) -> None:
+        ranges = ClusterRanges(IPv4Network("10.244.0.0/16"), IPv4Network("10.96.0.0/16"), 1)
+        port = HostPort(EVERY_ADDRESS, "tcp", 8080, IPv4Address(pod), 80)
+        replace_table(nftables, "own", ruleset("own", bridge="h9s-1", ranges=ranges, host_ports=[port]))
+
+    forward_to("10.244.0.2")
+    listing, before = nftables.run("list ruleset"), base_chains(nftables, "own")
+    forward_to("10.244.0.3")
+    assert base_chains(nftables, "own") == before
+    wanted = listing.replace("10.244.0.2", "10.244.0.3")
+    assert sorted(nftables.run("list ruleset").splitlines()) == sorted(wanted.splitlines())
 
 
 def test_a_table_stays_as_it_is_if_its_replacement_is_refused(nftables):

@@ -30,6 +30,7 @@ from h9s.proxy.service_rules import (
     TargetGroup,
 )
 from h9s.testing.namespaces import NetworkNamespace
+from tests.integration.network.test_nftables import base_chains
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 
@@ -129,8 +130,10 @@ def test_incremental_changes_lead_to_the_same_table_as_a_full_ruleset(namespace,
         at_once.update(change)
     nftables.run(removal("at-once") + at_once.full_ruleset({}))
     assert content(nftables, "one-by-one") == content(nftables, "at-once")
+    before = base_chains(nftables, "one-by-one")
     replace_table(nftables, "one-by-one", one_by_one.full_ruleset({}))
     assert content(nftables, "one-by-one") == content(nftables, "at-once")
+    assert base_chains(nftables, "one-by-one") == before
     nftables.close()
     batches.close()
 
