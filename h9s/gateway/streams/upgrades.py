@@ -11,6 +11,7 @@ from aiohttp import WebSocketError, WSCloseCode, WSMsgType, web
 from h9s.client.http.streams import CHUNK_BYTES
 from h9s.gateway.status import StatusError, bad_request
 from h9s.gateway.streams.byte_streams import ProtocolError
+from h9s.tasks import shielded
 
 #: How long a client may take to read the rest and close. Closing before it does can destroy unread output.
 CLOSE_SECONDS = 300.0
@@ -63,14 +64,10 @@ def _negotiate(offered: Sequence[str], supported: Sequence[str]) -> str:
 
 
 async def _shielded(write: Awaitable[None]) -> None:
-    """All writers of a connection wait for one future of aiohttp's: to cancel one would cancel the others.
-
-    `asyncio.shield` would report it to the event loop if the client leaves after the cancellation.
-    """
+    """All writers of a connection wait for one future of aiohttp's: to cancel one would cancel the others."""
     task = asyncio.ensure_future(write)
     task.add_done_callback(lambda _: task.cancelled() or task.exception())
-    await asyncio.wait([task])
-    task.result()
+    await shielded(task)
 
 
 class _WebSocketResponse(web.WebSocketResponse):
