@@ -65,3 +65,10 @@ def remember_members(config: Path, members: Sequence[str]) -> None:
     """As a client of this configuration did that had learned of other apiservers."""
     about = control_plane._header(ClientConfig.load(config))
     control_plane.members_file(config).write_text("\n".join((about, *members, "")))
+
+
+@pytest.fixture(autouse=True)
+def _own_home(monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory) -> None:
+    """A howbectl that a test starts must not find the cluster of whoever runs the tests."""
+    monkeypatch.setenv("HOME", str(tmp_path_factory.mktemp("home")))
+    monkeypatch.delenv("H9S_CONFIG", raising=False)
