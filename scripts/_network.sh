@@ -5,7 +5,7 @@
 
 network_missing=''
 # program:package, as Debian and Ubuntu have them
-network_programs='nft:nftables ip:iproute2 iptables:iptables conntrack:conntrack haproxy:haproxy wrk:wrk systemctl:systemd docker-compose:docker-compose'
+network_programs='nft:nftables ip:iproute2 iptables:iptables conntrack:conntrack haproxy:haproxy wrk:wrk systemctl:systemd docker-compose:docker-compose pebble:pebble'
 
 missing_network_packages() {
   local entry
