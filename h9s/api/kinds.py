@@ -90,6 +90,8 @@ RBAC_GROUP = "rbac.authorization.k8s.io"
 ADMISSION_GROUP = "admissionregistration.k8s.io"
 #: The feature level that brought users, roles that act, dynamic admission and custom kinds.
 EXTENSIONS_LEVEL = 5
+#: The feature level that brought loaded images, volume snapshots and NFS volumes.
+APPLICATIONS_LEVEL = 7
 
 
 # There is one of each: comparing and hashing them field by field would take long for nothing.

@@ -11,7 +11,8 @@ import asyncio
 import grpc
 import grpc.aio
 
-from h9s._pb import api_pb2
+from h9s._pb import api_pb2, core_pb2
+from h9s.api.node_addresses import unreachable
 from h9s.client.transport import NotConnectedError, RefusedCertificateError, UntrustedServerError
 from h9s.clock import Clock
 from h9s.config import ClientConfig
@@ -150,3 +151,11 @@ def _explain_certificate(error: H9sError, server: str, config: ClientConfig, *, 
         TLS_FAILURES.labels("client").inc()
         return RefusedCertificateError(f"{server} does not accept this client's certificate: {fault}")
     return error
+
+
+def howbelet_error(error: grpc.aio.AioRpcError, node: core_pb2.Node, address: str) -> H9sError:
+    """The error of a call to the howbelet of `node`: its own, or that it cannot be reached."""
+    is_from_howbelet = any(key == TRAILER for key, _ in error.trailing_metadata() or ())
+    if error.code() is grpc.StatusCode.UNAVAILABLE and not is_from_howbelet:
+        return unreachable(node, address, error.details() or "no connection")
+    return error_of_call(error, f"the howbelet of node {node.metadata.name!r}")

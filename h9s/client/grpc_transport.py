@@ -64,6 +64,13 @@ PATIENT_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.keepalive_timeout_ms", 2500),
 )
 
+#: For transfers of files. On a slow link, the answer to a ping waits behind their data.
+BULK_OPTIONS: tuple[tuple[str, Any], ...] = (
+    ("grpc.keepalive_time_ms", 2000),
+    ("grpc.keepalive_timeout_ms", 5000),
+    ("grpc.min_reconnect_backoff_ms", 3000),
+)
+
 #: For servers: accept as many pings as these channels send.
 SERVER_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.http2.min_recv_ping_interval_without_data_ms", 100),

@@ -11,6 +11,7 @@ import grpc.aio
 
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
 from h9s.api import pods
+from h9s.api.node_addresses import address_of
 from h9s.api.objects import object_key
 from h9s.apiserver.admission.dynamic.dispatcher import DynamicAdmission
 from h9s.apiserver.auth.attributes import Attributes
@@ -18,10 +19,10 @@ from h9s.apiserver.auth.authorization import authorize_pod_access
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import NODE, POD
 from h9s.apiserver.errors import not_found
-from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels, address_of, unreachable
+from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
-from h9s.client.grpc_errors import TRAILER, error_of_call
-from h9s.errors import H9sError, InvalidError, RefusedError, UnavailableError
+from h9s.client.grpc_errors import howbelet_error
+from h9s.errors import InvalidError, RefusedError, UnavailableError
 from h9s.pki import ROLE_USER, Identity
 from h9s.store.protocol import Store, View
 
@@ -151,7 +152,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         except UnavailableError as error:
             raise RefusedError(error.message) from error
         except grpc.aio.AioRpcError as error:
-            raise RefusedError(_forwarded_error(error, node, address).message) from error
+            raise RefusedError(howbelet_error(error, node, address).message) from error
 
     async def _first_request(
         self, requests: AsyncIterator[_Starting], caller: Identity, subresource: str, context: ServicerContext
@@ -203,7 +204,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
             async for response in call:
                 await context.write(response)
         except grpc.aio.AioRpcError as error:
-            raise _forwarded_error(error, node, address) from error
+            raise howbelet_error(error, node, address) from error
         finally:
             call.cancel()
 
@@ -235,13 +236,6 @@ class EvictionsService(Service, api_pb2_grpc.EvictionsServicer):
             commit.request_id.CopyFrom(request.request_id)
         committed = await self._committer.commit(commit, caller, timeout=self.timeout(context))
         return api_pb2.EvictResponse(revision=committed.revision)
-
-
-def _forwarded_error(error: grpc.aio.AioRpcError, node: core_pb2.Node, address: str) -> H9sError:
-    is_from_howbelet = any(key == TRAILER for key, _ in error.trailing_metadata() or ())
-    if error.code() is grpc.StatusCode.UNAVAILABLE and not is_from_howbelet:
-        return unreachable(node, address, error.details() or "no connection")
-    return error_of_call(error, f"the howbelet of node {node.metadata.name!r}")
 
 
 async def _with_first(first: T, others: AsyncIterator[T]) -> AsyncIterator[T]:

@@ -10,9 +10,8 @@ import asyncio
 import logging
 import os
 import socket
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import aclosing
-from typing import Any, NoReturn
 
 import grpc
 import grpc.aio
@@ -20,17 +19,14 @@ from prometheus_client import generate_latest
 
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
 from h9s.api import pods
-from h9s.client.grpc_errors import TRAILER
 from h9s.client.grpc_transport import SERVER_OPTIONS
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import (
-    ForbiddenError,
     H9sError,
     InvalidError,
     NotFoundError,
     RefusedError,
-    UnauthenticatedError,
     UnavailableError,
     UsageError,
 )
@@ -46,16 +42,14 @@ from h9s.kubelet.runtime import (
     LogOptions,
     Runtime,
 )
+from h9s.kubelet.server.calls import Context, abort, require_replica
 from h9s.kubelet.server.streaming import drain_requests, relay, relay_exec
 from h9s.metrics import REGISTRY
-from h9s.pki import ROLE_ADMIN, ROLE_REPLICA, Identity
 
 logger = logging.getLogger(__name__)
 
 #: How long calls in progress may continue when the server stops.
 _STOP_GRACE_SECONDS = 0.2
-
-_Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class PodsServer(api_pb2_grpc.PodsServicer):
@@ -69,7 +63,7 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         self._is_secure = is_secure
 
     async def Logs(  # type: ignore[override]  # grpc.aio also takes coroutines that write
-        self, request: api_pb2.LogsRequest, context: _Context
+        self, request: api_pb2.LogsRequest, context: Context
     ) -> None:
         """Stream a container's log, of this run or the previous one."""
         try:
@@ -81,10 +75,10 @@ class PodsServer(api_pb2_grpc.PodsServicer):
                 async for piece in pieces:
                     await context.write(api_pb2.LogsResponse(data=piece))
         except H9sError as error:
-            await _abort(context, error)
+            await abort(context, error)
 
     async def Exec(  # type: ignore[override]  # grpc.aio also takes coroutines that write
-        self, requests: AsyncIterator[api_pb2.ExecRequest], context: _Context
+        self, requests: AsyncIterator[api_pb2.ExecRequest], context: Context
     ) -> None:
         """Run a command in a container. When the caller disconnects, its input ends, and the command too
         if the runtime can do that."""
@@ -96,11 +90,11 @@ class PodsServer(api_pb2_grpc.PodsServicer):
             session = await self._start(first.start)
         except H9sError as error:
             await drain_requests(requests)
-            await _abort(context, error)
+            await abort(context, error)
         await _relay_exec(session, requests, context, keep_open=first.start.keep_open)
 
     async def Attach(  # type: ignore[override]  # grpc.aio also takes coroutines that write
-        self, requests: AsyncIterator[api_pb2.ExecRequest], context: _Context
+        self, requests: AsyncIterator[api_pb2.ExecRequest], context: Context
     ) -> None:
         """Attach to a container's own program, which continues when the caller disconnects."""
         try:
@@ -111,7 +105,7 @@ class PodsServer(api_pb2_grpc.PodsServicer):
             session = await self._join(first.start)
         except H9sError as error:
             await drain_requests(requests)
-            await _abort(context, error)
+            await abort(context, error)
         await _relay_exec(session, requests, context, keep_open=first.start.keep_open)
 
     async def _join(self, start: api_pb2.ExecRequest.Start) -> ExecSession:
@@ -125,7 +119,7 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         return await self._runtime.attach(wanted[-1].id, options)
 
     async def PortForward(  # type: ignore[override]  # grpc.aio also takes coroutines that write
-        self, requests: AsyncIterator[api_pb2.PortForwardRequest], context: _Context
+        self, requests: AsyncIterator[api_pb2.PortForwardRequest], context: Context
     ) -> None:
         """Forward one TCP connection to a pod."""
         try:
@@ -140,16 +134,16 @@ class PodsServer(api_pb2_grpc.PodsServicer):
                 where = _port_text(first.start)
                 raise UnavailableError(f"the connection to {where} broke: {_reason(error)}") from error
         except H9sError as error:
-            await _abort(context, error)
+            await abort(context, error)
 
     async def InspectNode(
-        self, request: api_pb2.InspectNodeRequest, context: _Context
+        self, request: api_pb2.InspectNodeRequest, context: Context
     ) -> api_pb2.InspectNodeResponse:
         """This process's metrics, and the pods that it knows."""
         try:
             self._authorize(context)
         except H9sError as error:
-            await _abort(context, error)
+            await abort(context, error)
         response = api_pb2.InspectNodeResponse()
         if request.metrics:
             response.metrics = generate_latest(REGISTRY).decode()
@@ -223,9 +217,9 @@ class PodsServer(api_pb2_grpc.PodsServicer):
             raise NotFoundError(f"pod {namespace}/{name} is not on this node")
         return pod
 
-    def _authorize(self, context: _Context) -> None:
+    def _authorize(self, context: Context) -> None:
         if self._is_secure:
-            _require_replica(context)
+            require_replica(context)
 
 
 class MetricsServer(api_pb2_grpc.MetricsServicer):
@@ -237,35 +231,25 @@ class MetricsServer(api_pb2_grpc.MetricsServicer):
         self._history = history
         self._is_secure = is_secure
 
-    async def Usage(self, request: api_pb2.UsageRequest, context: _Context) -> api_pb2.UsageResponse:
+    async def Usage(self, request: api_pb2.UsageRequest, context: Context) -> api_pb2.UsageResponse:
         """The usage of this node and its containers."""
         try:
             if self._is_secure:
-                _require_replica(context)
+                require_replica(context)
             return await self._meter.usage(request.namespace)
         except H9sError as error:
-            return await _abort(context, error)
+            return await abort(context, error)
 
     async def UsageHistory(
-        self, request: api_pb2.UsageHistoryRequest, context: _Context
+        self, request: api_pb2.UsageHistoryRequest, context: Context
     ) -> api_pb2.UsageHistoryResponse:
         """The last hour's usage of this node, or of pods on it."""
         try:
             if self._is_secure:
-                _require_replica(context)
+                require_replica(context)
             return await self._history.read(request)
         except H9sError as error:
-            return await _abort(context, error)
-
-
-def _require_replica(context: _Context) -> None:
-    """Raises ForbiddenError unless the caller is an apiserver or an administrator."""
-    for certificate in context.auth_context().get("x509_pem_cert", ()):
-        caller = Identity.of_certificate(certificate)
-        if caller.role in (ROLE_REPLICA, ROLE_ADMIN):
-            return
-        raise ForbiddenError(f"{caller.role} {caller.name} may not access containers")
-    raise UnauthenticatedError("the call came without a client certificate")
+            return await abort(context, error)
 
 
 def _port_text(start: api_pb2.PortForwardRequest.Start) -> str:
@@ -288,31 +272,30 @@ def _choose(pod: core_pb2.Pod, container: str) -> str:
 
 
 async def _relay_exec(
-    session: ExecSession, requests: AsyncIterator[api_pb2.ExecRequest], context: _Context, *, keep_open: bool
+    session: ExecSession, requests: AsyncIterator[api_pb2.ExecRequest], context: Context, *, keep_open: bool
 ) -> None:
     try:
         await relay_exec(session, requests, context)
     except H9sError as error:
-        await _abort(context, error)
+        await abort(context, error)
     finally:
         await session.close()
     if keep_open:
         await asyncio.Event().wait()
 
 
-async def _abort(context: _Context, error: H9sError) -> NoReturn:
-    detail = api_pb2.ErrorDetail(reason=error.reason, message=error.message)
-    code = grpc.StatusCode[error.grpc_code]
-    await context.abort(code, error.message, ((TRAILER, detail.SerializeToString()),))
-    raise AssertionError("abort returned")
-
-
 async def serve(
-    service: PodsServer, metrics: MetricsServer, *, address: str, config: Callable[[], ClientConfig]
+    service: PodsServer,
+    metrics: MetricsServer,
+    *,
+    address: str,
+    config: Callable[[], ClientConfig],
+    others: Iterable[Callable[[grpc.aio.Server], None]] = (),
 ) -> grpc.aio.Server:
     """Start the server on "host:port"; stop it with `stop`. Raises UsageError if it cannot listen there.
 
-    `config` returns the node's current certificate, and is called for every new connection.
+    `config` returns the node's current certificate, and is called for every new connection. Each of
+    `others` adds a further service to the server.
     """
 
     current = config()
@@ -329,6 +312,8 @@ async def serve(
     server = grpc.aio.server(options=SERVER_OPTIONS)
     api_pb2_grpc.add_PodsServicer_to_server(service, server)
     api_pb2_grpc.add_MetricsServicer_to_server(metrics, server)
+    for add_service in others:
+        add_service(server)
     try:
         if config().ca:
             first = _certificates(current)
