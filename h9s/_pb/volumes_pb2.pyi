@@ -34,6 +34,7 @@ class Volume(_message.Message):
     PERSISTENT_VOLUME_CLAIM_FIELD_NUMBER: _builtins.int
     PROJECTED_FIELD_NUMBER: _builtins.int
     SECRET_FIELD_NUMBER: _builtins.int
+    NFS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     @_builtins.property
     def config_map(self) -> Global___ConfigMapVolumeSource: ...
@@ -51,6 +52,8 @@ class Volume(_message.Message):
     def projected(self) -> Global___ProjectedVolumeSource: ...
     @_builtins.property
     def secret(self) -> Global___SecretVolumeSource: ...
+    @_builtins.property
+    def nfs(self) -> Global___NFSVolumeSource: ...
     def __init__(
         self,
         *,
@@ -63,10 +66,11 @@ class Volume(_message.Message):
         persistent_volume_claim: Global___PersistentVolumeClaimVolumeSource | None = ...,
         projected: Global___ProjectedVolumeSource | None = ...,
         secret: Global___SecretVolumeSource | None = ...,
+        nfs: Global___NFSVolumeSource | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["config_map", b"config_map", "downward_api", b"downward_api", "empty_dir", b"empty_dir", "ephemeral", b"ephemeral", "host_path", b"host_path", "persistent_volume_claim", b"persistent_volume_claim", "projected", b"projected", "secret", b"secret"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["config_map", b"config_map", "downward_api", b"downward_api", "empty_dir", b"empty_dir", "ephemeral", b"ephemeral", "host_path", b"host_path", "nfs", b"nfs", "persistent_volume_claim", b"persistent_volume_claim", "projected", b"projected", "secret", b"secret"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config_map", b"config_map", "downward_api", b"downward_api", "empty_dir", b"empty_dir", "ephemeral", b"ephemeral", "host_path", b"host_path", "name", b"name", "persistent_volume_claim", b"persistent_volume_claim", "projected", b"projected", "secret", b"secret"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config_map", b"config_map", "downward_api", b"downward_api", "empty_dir", b"empty_dir", "ephemeral", b"ephemeral", "host_path", b"host_path", "name", b"name", "nfs", b"nfs", "persistent_volume_claim", b"persistent_volume_claim", "projected", b"projected", "secret", b"secret"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -120,6 +124,31 @@ class HostPathVolumeSource(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___HostPathVolumeSource: _TypeAlias = HostPathVolumeSource  # noqa: Y015
+
+@_typing.final
+class NFSVolumeSource(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATH_FIELD_NUMBER: _builtins.int
+    READ_ONLY_FIELD_NUMBER: _builtins.int
+    SERVER_FIELD_NUMBER: _builtins.int
+    path: _builtins.str
+    read_only: _builtins.bool
+    server: _builtins.str
+    def __init__(
+        self,
+        *,
+        path: _builtins.str = ...,
+        read_only: _builtins.bool = ...,
+        server: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["path", b"path", "read_only", b"read_only", "server", b"server"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NFSVolumeSource: _TypeAlias = NFSVolumeSource  # noqa: Y015
 
 @_typing.final
 class ConfigMapVolumeSource(_message.Message):
@@ -683,6 +712,7 @@ class PersistentVolumeSpec(_message.Message):
     STORAGE_CLASS_NAME_FIELD_NUMBER: _builtins.int
     VOLUME_ATTRIBUTES_CLASS_NAME_FIELD_NUMBER: _builtins.int
     VOLUME_MODE_FIELD_NUMBER: _builtins.int
+    NFS_FIELD_NUMBER: _builtins.int
     persistent_volume_reclaim_policy: _builtins.str
     storage_class_name: _builtins.str
     volume_attributes_class_name: _builtins.str
@@ -701,6 +731,8 @@ class PersistentVolumeSpec(_message.Message):
     def mount_options(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def node_affinity(self) -> Global___VolumeNodeAffinity: ...
+    @_builtins.property
+    def nfs(self) -> Global___NFSVolumeSource: ...
     def __init__(
         self,
         *,
@@ -715,10 +747,11 @@ class PersistentVolumeSpec(_message.Message):
         storage_class_name: _builtins.str | None = ...,
         volume_attributes_class_name: _builtins.str = ...,
         volume_mode: _builtins.str = ...,
+        nfs: Global___NFSVolumeSource | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_storage_class_name", b"_storage_class_name", "claim_ref", b"claim_ref", "host_path", b"host_path", "local", b"local", "node_affinity", b"node_affinity", "storage_class_name", b"storage_class_name"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_storage_class_name", b"_storage_class_name", "claim_ref", b"claim_ref", "host_path", b"host_path", "local", b"local", "nfs", b"nfs", "node_affinity", b"node_affinity", "storage_class_name", b"storage_class_name"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_storage_class_name", b"_storage_class_name", "access_modes", b"access_modes", "capacity", b"capacity", "claim_ref", b"claim_ref", "host_path", b"host_path", "local", b"local", "mount_options", b"mount_options", "node_affinity", b"node_affinity", "persistent_volume_reclaim_policy", b"persistent_volume_reclaim_policy", "storage_class_name", b"storage_class_name", "volume_attributes_class_name", b"volume_attributes_class_name", "volume_mode", b"volume_mode"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_storage_class_name", b"_storage_class_name", "access_modes", b"access_modes", "capacity", b"capacity", "claim_ref", b"claim_ref", "host_path", b"host_path", "local", b"local", "mount_options", b"mount_options", "nfs", b"nfs", "node_affinity", b"node_affinity", "persistent_volume_reclaim_policy", b"persistent_volume_reclaim_policy", "storage_class_name", b"storage_class_name", "volume_attributes_class_name", b"volume_attributes_class_name", "volume_mode", b"volume_mode"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__storage_class_name: _TypeAlias = _typing.Literal["storage_class_name"]  # noqa: Y015
     _WhichOneofArgType__storage_class_name: _TypeAlias = _typing.Literal["_storage_class_name", b"_storage_class_name"]  # noqa: Y015

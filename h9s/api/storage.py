@@ -111,3 +111,9 @@ def with_claim_ref(
     if changed.spec.claim_ref.uid != claim.metadata.uid:
         changed.spec.claim_ref.CopyFrom(object_reference(claim))
     return changed
+
+
+def nfs_export(source: volumes_pb2.NFSVolumeSource) -> str:
+    """`server:/path`, as mount(8) takes it."""
+    server = source.server.strip("[]")
+    return f"[{server}]:{source.path}" if ":" in server else f"{server}:{source.path}"

@@ -47,6 +47,8 @@ def is_default(storage_class: volumes_pb2.StorageClass) -> bool:
 
 def source_of(volume: volumes_pb2.PersistentVolume) -> str:
     """Return the path of the volume's data."""
+    if volume.spec.HasField("nfs"):
+        return storage.nfs_export(volume.spec.nfs)
     return volume.spec.local.path or volume.spec.host_path.path or NONE
 
 

@@ -84,6 +84,7 @@ ALWAYS_WRITTEN = _table(
     MetricStatus="type",
     MetricTarget="type",
     MutatingWebhook="admissionReviewVersions clientConfig name sideEffects",
+    NFSVolumeSource="server path",
     NetworkPolicySpec="podSelector",
     NodeAddress="type address",
     NodeSelector="nodeSelectorTerms",

@@ -125,7 +125,7 @@ UNIONS: dict[str, frozenset[str]] = {
     "EnvVarSource": frozenset({"configMapKeyRef", "fieldRef", "resourceFieldRef", "secretKeyRef"}),
     "IngressBackend": frozenset({"resource", "service"}),
     "LifecycleHandler": frozenset({"exec", "httpGet", "sleep", "tcpSocket"}),
-    "PersistentVolumeSpec": frozenset({"hostPath", "local"}),
+    "PersistentVolumeSpec": frozenset({"hostPath", "local", "nfs"}),
     "PodDisruptionBudgetSpec": frozenset({"maxUnavailable", "minAvailable"}),
     "Probe": frozenset({"exec", "grpc", "httpGet", "tcpSocket"}),
     "Volume": frozenset(
@@ -135,6 +135,7 @@ UNIONS: dict[str, frozenset[str]] = {
             "emptyDir",
             "ephemeral",
             "hostPath",
+            "nfs",
             "persistentVolumeClaim",
             "projected",
             "secret",

@@ -17,10 +17,11 @@ from typing import Any, NamedTuple
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
 
+from h9s._pb.volumes_pb2 import PersistentVolume
 from h9s.api.kinds import ApiObject
 
 _CLUSTERS = "the status is the cluster's to say"
-_CLOUD = "volumes are hostPath, local, or made by the local-path provisioner"
+_CLOUD = "volumes are hostPath, local, nfs, or made by the local-path provisioner"
 
 
 def _fields(message: str, names: Iterable[str], reason: str) -> dict[str, str]:
@@ -40,7 +41,6 @@ _CLOUD_VOLUMES = (
     "gcePersistentDisk",
     "glusterfs",
     "iscsi",
-    "nfs",
     "photonPersistentDisk",
     "portworxVolume",
     "quobyte",
@@ -151,7 +151,6 @@ IGNORED: dict[str, str] = {
     "NodeSpec.providerID": "there is no cloud provider",
     "PersistentVolumeClaimSpec.dataSource": "a new volume is empty",
     "PersistentVolumeClaimSpec.dataSourceRef": "a new volume is empty",
-    "PersistentVolumeSpec.mountOptions": "directories are mounted as they are",
     "PodOS.name": "all nodes run Linux",
     "PodSecurityContext.seLinuxChangePolicy": "volumes are not relabelled",
     "PodSecurityContext.supplementalGroupsPolicy": "the groups of the user in the image are added",
@@ -205,6 +204,12 @@ def ignored_fields(message: ApiObject) -> list[IgnoredField]:
     found: list[IgnoredField] = []
     if (reason := IGNORED.get(message.DESCRIPTOR.name)) is not None:
         return [IgnoredField(WHOLE_KIND, reason)]
+    if (
+        isinstance(message, PersistentVolume)
+        and message.spec.mount_options
+        and not message.spec.HasField("nfs")
+    ):
+        found.append(IgnoredField("spec.mountOptions", "directories are mounted as they are"))
     _collect(message, "", found)
     return found
 

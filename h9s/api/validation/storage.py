@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 
 from h9s._pb import volumes_pb2
@@ -26,8 +27,10 @@ ACCESS_MODES = ("ReadWriteOnce", "ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce
 VOLUME_MODES = ("Filesystem", "Block")
 VOLUME_PHASES = ("Pending", "Available", "Bound", "Released", "Failed")
 CLAIM_PHASES = ("Pending", "Bound", "Lost")
+#: A host name, an IPv4 address, or an IPv6 address with or without brackets.
+_SERVER = re.compile(r"\w[\w.-]*|\[?[0-9a-f]*:[0-9a-f]*:[0-9a-f:.]*(%[\w.-]+)?\]?", re.ASCII | re.IGNORECASE)
 #: Fields with the location of a volume: they are immutable.
-_SOURCE = ("host_path", "local", "volume_mode")
+_SOURCE = ("host_path", "local", "nfs", "volume_mode")
 
 
 def claim_faults(claim: volumes_pb2.PersistentVolumeClaim) -> Faults:
@@ -104,7 +107,9 @@ def volume_object_faults(volume: volumes_pb2.PersistentVolume) -> Faults:
     faults = _access_mode_faults(spec.access_modes, "spec")
     faults += _storage_faults(spec.capacity.get("storage") or "", "spec.capacity")
     faults += amounts("spec.capacity", spec.capacity)
-    faults += exactly_one(spec, "spec", "host_path", "local")
+    faults += exactly_one(spec, "spec", "host_path", "local", "nfs")
+    if spec.HasField("nfs"):
+        faults += nfs_faults(spec.nfs, "spec.nfs")
     for name, path in (("host_path", spec.host_path.path), ("local", spec.local.path)):
         if has(spec, name):
             place = f"spec.{spec.DESCRIPTOR.fields_by_name[name].json_name}.path"
@@ -117,6 +122,17 @@ def volume_object_faults(volume: volumes_pb2.PersistentVolume) -> Faults:
     faults += enum("spec.persistentVolumeReclaimPolicy", policy, ("Retain", "Delete", "Recycle"))
     faults += enum("spec.volumeMode", spec.volume_mode, VOLUME_MODES)
     return faults + subdomain("spec.storageClassName", spec.storage_class_name)
+
+
+def nfs_faults(source: volumes_pb2.NFSVolumeSource, path: str) -> Faults:
+    """Faults of the NFS source of a pod's volume or a PersistentVolume."""
+    faults = required(f"{path}.server", source.server) + required(f"{path}.path", source.path)
+    if source.server and not _SERVER.fullmatch(source.server):
+        message = f"{source.server!r} must be a host name or an IP address, without a port or path"
+        faults += fault(f"{path}.server", message)
+    if source.path and not source.path.startswith("/"):
+        faults += fault(f"{path}.path", "must be an absolute path")
+    return faults
 
 
 def volume_object_status_faults(volume: volumes_pb2.PersistentVolume) -> Faults:

@@ -20,7 +20,7 @@ from h9s.api.validation.fields import (
     unique,
 )
 from h9s.api.validation.metadata import Faults, enum_fault
-from h9s.api.validation.storage import claim_spec_faults
+from h9s.api.validation.storage import claim_spec_faults, nfs_faults
 from h9s.errors import FieldFault
 
 HOST_PATH_TYPES = (
@@ -60,6 +60,8 @@ def volume_faults(volumes: Sequence[volumes_pb2.Volume], path: str) -> Faults:
 def _source_faults(volume: volumes_pb2.Volume, path: str) -> Faults:
     if volume.HasField("host_path"):
         return host_path_faults(volume.host_path, f"{path}.hostPath")
+    if volume.HasField("nfs"):
+        return nfs_faults(volume.nfs, f"{path}.nfs")
     if volume.HasField("empty_dir"):
         return _empty_dir_faults(volume.empty_dir, f"{path}.emptyDir")
     if volume.HasField("config_map"):

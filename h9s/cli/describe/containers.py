@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from h9s._pb import core_pb2, meta_pb2, probes_pb2, volumes_pb2
 from h9s.api.columns.column import NONE, UNKNOWN
+from h9s.api.storage import nfs_export
 from h9s.cli.describe.description import Section
 
 
@@ -159,6 +160,8 @@ def _volume(volume: volumes_pb2.Volume) -> list[str]:
     if volume.HasField("host_path"):
         kind = f" ({volume.host_path.type})" if volume.host_path.type else ""
         return [f"path of the node: {volume.host_path.path}{kind}"]
+    if volume.HasField("nfs"):
+        return [f"NFS: {nfs_export(volume.nfs)}{' (ro)' if volume.nfs.read_only else ''}"]
     if volume.HasField("persistent_volume_claim"):
         claim = volume.persistent_volume_claim
         return [f"claim {claim.claim_name}{' (ro)' if claim.read_only else ''}"]

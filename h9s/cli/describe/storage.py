@@ -53,6 +53,12 @@ def describe_volume(description: Description, volume: volumes_pb2.PersistentVolu
     if spec.HasField("local"):
         source.add("Type", "local (a directory of one node)")
         source.add("Path", spec.local.path)
+    elif spec.HasField("nfs"):
+        source.add("Type", "nfs (a directory of a file server)")
+        source.add("Server", spec.nfs.server)
+        source.add("Path", spec.nfs.path)
+        source.add("ReadOnly", str(spec.nfs.read_only).lower())
+        source.add_if_set("Mount Options", ",".join(spec.mount_options))
     else:
         source.add("Type", "hostPath (a path of whichever node)")
         source.add("Path", spec.host_path.path)

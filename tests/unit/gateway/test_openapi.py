@@ -91,7 +91,7 @@ def test_descriptions_and_requirements_name_fields_that_exist(v2):
 
 def test_fields_say_what_h9s_does_not_do(v2):
     assert "No effect in h9s" in v2["definitions"][CORE + "PodSpec"]["properties"]["hostUsers"]["description"]
-    assert "Refused by h9s" in v2["definitions"][CORE + "Volume"]["properties"]["nfs"]["description"]
+    assert "Refused by h9s" in v2["definitions"][CORE + "Volume"]["properties"]["iscsi"]["description"]
 
 
 def test_lists_say_how_they_are_merged(v2):

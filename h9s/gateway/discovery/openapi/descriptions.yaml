@@ -117,6 +117,7 @@ common:
   minReadySeconds: How long a pod must be ready before it counts as available.
   namespace: The namespace of the object.
   namespaceSelector: Selects namespaces by their labels. An empty selector selects all.
+  nfs: A directory of an NFS server, which pods on all nodes can share.
   objectSelector: Selects objects by their labels, before or after the change. An empty selector selects all.
   observedGeneration: The metadata.generation that this status is about.
   optional: If true, the pod starts even if the object or key is missing.
@@ -432,10 +433,14 @@ fields:
     resources: The size that is needed, as requests.storage.
     selector: Only volumes with these labels are bound.
     volumeName: The volume that is bound to it.
+  NFSVolumeSource:
+    path: The exported directory on the server.
+    server: The server's host name or IP address. The node resolves the name, so a Service's name does not work.
   PersistentVolumeSpec:
     capacity: The size, under the key storage.
     claimRef: The claim that it is bound to or reserved for.
     local: A directory on the node that nodeAffinity selects.
+    mountOptions: The options of an NFS mount, such as nfsvers=4.1. Other volumes have none.
     nodeAffinity: The nodes that can reach it.
     persistentVolumeReclaimPolicy: What happens when its claim is deleted. Retain or Delete.
   PodDisruptionBudgetSpec:

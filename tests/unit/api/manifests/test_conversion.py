@@ -121,7 +121,7 @@ def test_a_status_from_kubernetes_is_ignored_without_a_warning():
 @pytest.mark.parametrize(
     ("field", "path"),
     [
-        ("volumes: [{name: v, nfs: {server: s, path: /}}]", "spec.volumes[0].nfs"),
+        ("volumes: [{name: v, iscsi: {iqn: i, lun: 0}}]", "spec.volumes[0].iscsi"),
         ("overhead: {cpu: 1}", "spec.overhead"),
         (
             "containers: [{name: c, resources: {claims: [{name: gpu}]}}]",

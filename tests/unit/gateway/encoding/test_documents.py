@@ -106,7 +106,7 @@ def test_unknown_fields_are_reported_and_are_no_error():
         ({"hostNetwork": "yes"}, "spec.hostNetwork: expected true or false"),
         ({"priority": True}, "spec.priority: expected an integer"),
         ({"priority": 2**40}, "spec.priority: .* out of range"),
-        ({"volumes": [{"nfs": {}}]}, "nfs: h9s does not support it"),
+        ({"volumes": [{"iscsi": {}}]}, "iscsi: h9s does not support it"),
         ({"containers": [{"resources": {"limits": {"cpu": "much"}}}]}, r"limits\[cpu\]: 'much' is not a"),
     ],
 )

@@ -142,7 +142,8 @@ const FACTS = {
   PersistentVolume: (object) => [
     ...volume(object),
     ["Claim", linkTo("PersistentVolumeClaim", object.spec.claimRef?.name, object.spec.claimRef?.namespace)],
-    ["Path", plain((object.spec.local ?? object.spec.hostPath)?.path)],
+    ["NFS server", plain(object.spec.nfs?.server)],
+    ["Path", plain((object.spec.local ?? object.spec.hostPath ?? object.spec.nfs)?.path)],
     [
       "Nodes",
       chips(
