@@ -16,6 +16,7 @@ from h9s.client import Client
 from h9s.client.events import EventRecorder
 from h9s.client.object_watches import ObjectWatches
 from h9s.ingress import metrics
+from h9s.ingress.acme.challenges import ChallengeResponder
 from h9s.ingress.backends import Backend, ServerSlots, backend_of, slot_commands
 from h9s.ingress.certificates import CertificateReader
 from h9s.ingress.change_tracker import Changes, ChangeTracker
@@ -87,6 +88,7 @@ class Controller:
             client, node_name=node_name, on_change=lambda _: tracker.mark_rules_changed()
         )
         self._certificates = CertificateReader(self._secrets, balancer.check_certificate)
+        self._challenges = ChallengeResponder(client, self._secrets, node_name=node_name)
         #: The next attempt to read certificates that could not be read.
         self._retry: asyncio.TimerHandle | None = None
         self._reported: set[Fault] = set()
@@ -110,6 +112,7 @@ class Controller:
         """Run until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._secrets.run(), name="certificates")
+            group.create_task(self._challenges.run(), name="challenges")
             group.create_task(self._keep_syncing(), name="configuration")
         raise AssertionError("these tasks do not end")
 
@@ -224,6 +227,7 @@ class Controller:
             self._structure, self._running, self._saved = structure, running, dict(running)
             logger.info("%d routes to %d services", len(rules.routes), len(self._backends))
         self._must_configure = False
+        self._challenges.mark_applied()
         return None
 
     async def _save(self, rules: Rules) -> float | None:
@@ -246,7 +250,8 @@ class Controller:
         return None
 
     def _contents(self, rules: Rules) -> Contents:
-        return Contents(rules, self._backends, self._certificates.bundles, self._default_certificate)
+        bundles, challenges = self._certificates.bundles, self._challenges.answers
+        return Contents(rules, self._backends, bundles, self._default_certificate, challenges=challenges)
 
     async def _update_rules(self) -> None:
         rules = rules_of(
@@ -256,6 +261,7 @@ class Controller:
             names=self._class_names,
         )
         faults = [*rules.faults, *await self._read_certificates(rules)]
+        await self._challenges.read()
         self.rules = rules
         self._must_configure = True
         self.rules_changed.set()

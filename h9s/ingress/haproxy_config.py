@@ -7,7 +7,7 @@ HAProxy looks hosts and paths up in maps, at a cost that does not grow with thei
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from h9s.ingress.backends import Backend, ServerSlots, server_name
 from h9s.ingress.certificates import names_of
@@ -15,6 +15,7 @@ from h9s.ingress.rules import Key, Match, Rules, Target
 
 MAIN = "haproxy.cfg"
 HOSTS, EXACT, PREFIX, CERTIFICATE_LIST = "hosts.map", "exact.map", "prefix.map", "certificates.list"
+CHALLENGES = "challenges.map"
 #: The backend that answers with 503.
 _UNAVAILABLE = "unavailable"
 #: HAProxy rejects a configuration with a line that is too long.
@@ -43,6 +44,8 @@ class Contents:
     backends: Mapping[Target, Backend]
     bundles: Mapping[Key, bytes]
     default_certificate: bytes
+    #: The answers to pending ACME challenges, by path.
+    challenges: Mapping[str, str] = field(default_factory=dict)
 
 
 def backend_name(target: Target) -> str:
@@ -56,6 +59,7 @@ def render(contents: Contents, slots: Mapping[str, ServerSlots], listen: ListenO
         HOSTS: _text(_host_lines(contents.rules)),
         EXACT: _text(_route_lines(contents.rules, exact=True)),
         PREFIX: _text(_route_lines(contents.rules, exact=False)),
+        CHALLENGES: _text([f"{path} {answer}" for path, answer in sorted(contents.challenges.items())]),
         MAIN: _text(
             [
                 *_global(listen),
@@ -118,6 +122,9 @@ def _frontend(listen: ListenOptions) -> list[str]:
     return [
         *lines,
         "    option forwardfor",
+        # Before any redirect, authentication or rewrite.
+        "    http-request return status 200 content-type text/plain "
+        f'lf-string "%[path,map_str({CHALLENGES})]" if {{ path,map_str({CHALLENGES}) -m found }}',
         "    http-request set-header X-Forwarded-Proto https if { ssl_fc }",
         "    http-request set-header X-Forwarded-Proto http if !{ ssl_fc }",
         "    http-request set-header X-Forwarded-Host %[req.hdr(host)]",

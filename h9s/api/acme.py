@@ -1,0 +1,34 @@
+"""The objects with which howbe-ingresses get certificates from an ACME authority."""
+
+from __future__ import annotations
+
+import hashlib
+
+from h9s._pb import config_pb2
+
+NAMESPACE = "h9s-system"
+#: The Lease of the howbe-ingress that orders.
+ORDER_LEASE = "h9s-acme"
+#: The Lease whose annotation has the pending challenges. Every node may read Leases, in every version.
+CHALLENGE_LEASE = "h9s-acme-challenges"
+#: The Secrets with the account and the orders at each authority begin with this.
+ACCOUNT_PREFIX = "h9s-acme-account-"
+TLS_TYPE = "kubernetes.io/tls"
+#: On a Secret that h9s has made: the digest of its certificate.
+ISSUED_ANNOTATION = "h9s.io/acme-certificate"
+
+
+def is_account(namespace: str, name: str) -> bool:
+    """Whether the Secret of this name has an account."""
+    return namespace == NAMESPACE and name.startswith(ACCOUNT_PREFIX)
+
+
+def certificate_digest(certificate: bytes) -> str:
+    """The value for `ISSUED_ANNOTATION`."""
+    return hashlib.sha256(certificate).hexdigest()
+
+
+def is_issued(secret: config_pb2.Secret) -> bool:
+    """Whether h9s has made the Secret, and nobody has put another certificate into it since."""
+    digest = certificate_digest(secret.data.get("tls.crt", b""))
+    return secret.type == TLS_TYPE and secret.metadata.annotations.get(ISSUED_ANNOTATION) == digest

@@ -1,0 +1,1 @@
+"""Certificates for Ingresses from an ACME authority (RFC 8555), by HTTP-01."""
