@@ -92,6 +92,7 @@ REDIS = Recipe(
     working_dir="/data",
     ports=[6379],
 )
+PROMETHEUS = Recipe(command=[], entrypoint=["prometheus"], packages=["prometheus"], ports=[9090])
 PERL = Recipe(command=["perl", "-de0"], packages=["perl"])
 PYTHON = Recipe(command=["python3"], packages=_PYTHON_PACKAGES)
 CURL = Recipe(command=["curl"], packages=["curl", "ca-certificates"])
@@ -127,6 +128,7 @@ _TAGGED: Mapping[str, Recipe] = {
     "bash:latest": BASH,
     "redis:latest": REDIS,
     "redis:6.0.5": REDIS,
+    "prom/prometheus:v2.55.1": PROMETHEUS,
     "perl:latest": PERL,
     "python:latest": PYTHON,
     "curlimages/curl:8.18.0": CURL,

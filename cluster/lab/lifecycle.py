@@ -45,6 +45,7 @@ _NAMES = (
     "redis:latest",
     "redis:6.0.5",
     "python:latest",
+    "prom/prometheus:v2.55.1",
     "registry.k8s.io/pause:3.8",
     "corelab/gb-frontend:v5",
     "us-docker.pkg.dev/google-samples/containers/gke/gb-redis-follower:v2",

@@ -122,7 +122,9 @@ def test_a_dry_run_on_the_server_checks(howbectl: Howbectl) -> None:
 
 def _objects_of(folder: Path) -> list[Path]:
     """The manifests that h9s has the kinds and fields for."""
-    return [path for path in sorted(folder.rglob("*.yaml")) if _is_supported(path)]
+    # The files of the monitoring example belong together; the laboratory's tests apply them.
+    files = [path for path in sorted(folder.rglob("*.yaml")) if path.parent != EXAMPLES / "monitoring"]
+    return [path for path in files if _is_supported(path)]
 
 
 def _is_supported(path: Path) -> bool:

@@ -9,6 +9,7 @@ import yaml
 from h9s.metrics import REGISTRY
 
 RULES = Path(__file__).resolve().parents[3] / "cluster" / "monitoring" / "alerts.yaml"
+EXAMPLE = RULES.parents[1] / "examples" / "monitoring" / "alerts.yaml"
 DAEMONS = ("apiserver", "scheduler", "controllers", "kubelet", "proxy", "ingress")
 SUFFIXES = {"counter": ("_total",), "histogram": ("_bucket", "_sum", "_count"), "gauge": ("",)}
 
@@ -41,3 +42,8 @@ def test_every_metric_and_label_of_the_alerts_exists():
         used += re.findall(r"(\w+)=\"", rule["expr"])
         used += [label for by in re.findall(r"by \(([^)]*)\)", rule["expr"]) for label in by.split(", ")]
         assert set(used) <= labels, rule["alert"]
+
+
+def test_the_monitoring_example_has_the_same_alerts():
+    copied = yaml.safe_load(EXAMPLE.read_text())["data"]["components.yaml"]
+    assert yaml.safe_load(copied) == yaml.safe_load(RULES.read_text())
