@@ -50,6 +50,7 @@ _SECTIONS: dict[str, dict[str, str]] = {
         "port-forward": "Forward local ports to a pod",
         "top": "Show the resource usage of nodes and pods",
         "events": "List events",
+        "notify": "Send a message to a webhook when something stays unwell",
     },
     "Look at the history": {
         "history": "Show the changes of an object: when, who and what",

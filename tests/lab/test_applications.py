@@ -13,6 +13,7 @@ from cluster.lab.laboratory import Laboratory
 from tests.lab.outage import run_scenarios
 
 TOPICS = sorted(path.stem for path in Path(__file__).with_name("applications").glob("*.py"))
+pytest.register_assert_rewrite("tests.lab.applications")
 
 
 @pytest.fixture(scope="module")

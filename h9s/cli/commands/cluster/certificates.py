@@ -40,6 +40,11 @@ class Certificate:
             else f"ended on {date_of(self.not_after)}"
         )
 
+    def warning(self, now: float) -> str:
+        """Return a sentence for whoever must renew it."""
+        verb = "ends " if now <= self.not_after else ""
+        return f"the certificate of {self.holder} {verb}{self.expiry(now)}"
+
 
 @dataclass(frozen=True)
 class Certificates:
@@ -58,11 +63,19 @@ class Certificates:
             text = f"of the components' certificates {first.holder}'s ends first, {first.expiry(now)}; {text}"
         return text
 
+    @property
+    def everything(self) -> tuple[Certificate, ...]:
+        """All of them."""
+        return (*self.authorities, *self.holders, self.own)
+
+    def ending(self, now: float) -> list[Certificate]:
+        """Return the certificates that somebody must renew soon."""
+        limit = now + _WARNING_DAYS * _DAY
+        return list({each.holder: each for each in self.everything if each.not_after < limit}.values())
+
     def warnings(self, now: float) -> list[str]:
         """Return one sentence for each certificate that somebody must renew soon."""
-        everything = (*self.authorities, *self.holders, self.own)
-        ending = {each.holder: each for each in everything if each.not_after < now + _WARNING_DAYS * _DAY}
-        return [f"the certificate of {each.holder} ends {each.expiry(now)}" for each in ending.values()]
+        return [each.warning(now) for each in self.ending(now)]
 
     def rows(self) -> list[list[str]]:
         """Return the table, header first; the certificate that expires first is on top."""

@@ -1,0 +1,71 @@
+"""When a problem becomes an alert, and when the alert is resolved. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Set
+from dataclasses import dataclass
+
+from h9s.cli.commands.notify.problems import CLUSTER, Problem, Subject
+
+#: The longest wait, in seconds, before a lost node, a silent cluster or a recovery counts.
+_SHORT_WAIT = 30.0
+
+
+@dataclass(frozen=True)
+class Observation:
+    """One look at the cluster. `kinds`: the kinds of subjects that could be looked at."""
+
+    problems: Mapping[Subject, Problem]
+    existing: Set[Subject]
+    kinds: Set[str]
+
+
+@dataclass(frozen=True)
+class Alert:
+    """One line of a message. A resolved alert has a cause only if its subject is gone."""
+
+    subject: Subject
+    is_firing: bool
+    cause: str = ""
+
+
+class AlertTracker:
+    """Remembers since when each subject is unwell or well. Times are monotonic seconds."""
+
+    def __init__(self, *, after: float) -> None:
+        """`after`: how long a workload may be unwell."""
+        self._after = after
+        self._short = min(after, _SHORT_WAIT)
+        #: With the progress that the problem had then.
+        self._unwell_since: dict[Subject, tuple[float, int]] = {}
+        self._well_since: dict[Subject, float] = {}
+
+    def due(self, seen: Observation, *, firing: Set[Subject], now: float) -> list[Alert]:
+        """The alerts to send. `firing`: the subjects whose problem is already reported."""
+        kept = {subject: at for subject, at in self._unwell_since.items() if subject.kind not in seen.kinds}
+        self._unwell_since = kept | {
+            subject: self._since(subject, problem, now) for subject, problem in seen.problems.items()
+        }
+        well = [subject for subject in firing if subject.kind in seen.kinds and subject not in seen.problems]
+        self._well_since = {subject: self._well_since.get(subject, now) for subject in well}
+        alerts = [
+            Alert(subject, is_firing=True, cause=problem.cause)
+            for subject, problem in seen.problems.items()
+            if subject not in firing and now - self._unwell_since[subject][0] >= self._wait(subject, problem)
+        ]
+        alerts += [
+            Alert(subject, is_firing=False, cause="" if subject in seen.existing else "it no longer exists")
+            for subject, since in self._well_since.items()
+            if now - since >= self._short
+        ]
+        # A lost node explains what follows it.
+        return sorted(alerts, key=lambda alert: (alert.subject.namespace, alert.subject))
+
+    def _since(self, subject: Subject, problem: Problem, now: float) -> tuple[float, int]:
+        known = self._unwell_since.get(subject)
+        return known if known is not None and problem.progress <= known[1] else (now, problem.progress)
+
+    def _wait(self, subject: Subject, problem: Problem) -> float:
+        if problem.is_final:
+            return 0.0
+        return self._short if subject.kind in ("Node", CLUSTER) else self._after

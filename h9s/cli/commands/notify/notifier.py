@@ -1,0 +1,144 @@
+"""The loop that looks, decides and sends.
+
+A ConfigMap lists the alerts that fire, so a restart repeats no message. A notifier writes its name there
+before it sends, so of several notifiers only one does. If it is killed before it has recorded the delivery,
+the message is sent again: nobody can ask a webhook whether it arrived.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+from collections.abc import Awaitable, Callable, Sequence
+from typing import NoReturn
+
+from h9s._pb import config_pb2
+from h9s.cli.commands.notify.alerts import Alert, AlertTracker, Observation
+from h9s.cli.commands.notify.problems import CLUSTER, Problem, Subject
+from h9s.cli.commands.notify.webhook import TIMEOUT_SECONDS, DeliveryError
+from h9s.client.client import Client
+from h9s.client.retry import is_retriable
+from h9s.errors import AlreadyExistsError, ConflictError, DiskFullError, H9sError, NotFoundError
+
+_FIRING, _SENDER = "firing", "sender"
+#: After this many seconds, a notifier that has not finished its message counts as dead.
+_TAKE_OVER_SECONDS = 3 * TIMEOUT_SECONDS
+#: Alerts in one message. The others follow after the next look.
+_BATCH = 25
+#: The limits of the time between two looks, in seconds.
+_SHORTEST_INTERVAL, _LONGEST_INTERVAL = 0.5, 10.0
+
+
+class Notifier:
+    """Sends each alert once."""
+
+    def __init__(
+        self,
+        client: Client,
+        *,
+        state: config_pb2.ConfigMap,
+        cluster: str,
+        after: float,
+        observe: Callable[[], Awaitable[Observation]],
+        send: Callable[[Sequence[Alert]], Awaitable[None]],
+        warn: Callable[[str], None],
+    ) -> None:
+        """`state`: the ConfigMap's name and namespace. `send` raises DeliveryError."""
+        self._client = client
+        self._empty_state = state
+        self._cluster = Subject(CLUSTER, "", cluster)
+        self._interval = min(max(after / 4, _SHORTEST_INTERVAL), _LONGEST_INTERVAL)
+        self._observe = observe
+        self._send = send
+        self._warn = warn
+        self._identity = f"{client.rng.getrandbits(64):016x}"
+        self._tracker = AlertTracker(after=after)
+        #: A cluster that does not answer cannot store that.
+        self._cluster_tracker = AlertTracker(after=after)
+        self._cluster_firing: set[Subject] = set()
+        #: Delivered, but not yet recorded in the ConfigMap.
+        self._unrecorded: Sequence[Alert] = ()
+        #: The version of the ConfigMap that names another sender, and when it was first seen.
+        self._other_sender = ("", 0.0)
+        self._last_warning = ""
+
+    async def run(self) -> NoReturn:
+        """Run until cancelled. Raises errors that a retry would not fix, such as ForbiddenError."""
+        while True:
+            try:
+                await self._report_cluster(await self._try_step())
+            except DeliveryError as error:
+                if error.message != self._last_warning:
+                    self._warn(f"{error.message}; trying again")
+                self._last_warning = error.message
+            await asyncio.sleep(self._interval)
+
+    async def _try_step(self) -> str:
+        """Returns why the cluster does not answer; "" if it does."""
+        try:
+            await self._step()
+        except (ConflictError, AlreadyExistsError, NotFoundError):
+            # Somebody else has changed the ConfigMap. The next step reads it again.
+            return ""
+        except H9sError as error:
+            if not is_retriable(error) and not isinstance(error, DiskFullError):
+                raise
+            return error.message
+        return ""
+
+    async def _report_cluster(self, failure: str) -> None:
+        seen = Observation({self._cluster: Problem(failure)} if failure else {}, {self._cluster}, {CLUSTER})
+        alerts = self._cluster_tracker.due(seen, firing=self._cluster_firing, now=self._now())
+        if alerts:
+            await self._deliver(alerts)
+            self._cluster_firing ^= {self._cluster}
+
+    async def _step(self) -> None:
+        state = await self._read_state()
+        if self._unrecorded:
+            state = await self._record(state)
+        alerts = self._tracker.due(await self._observe(), firing=_firing(state), now=self._now())[:_BATCH]
+        if not alerts or self._another_sends(state):
+            return
+        state.data[_SENDER] = f"{self._identity} {self._client.clock.wall():.0f}"
+        state = await self._client.update(state)
+        await self._deliver(alerts)
+        self._unrecorded = alerts
+        await self._record(state)
+
+    async def _deliver(self, alerts: Sequence[Alert]) -> None:
+        await self._send(alerts)
+        self._last_warning = ""
+
+    async def _read_state(self) -> config_pb2.ConfigMap:
+        metadata = self._empty_state.metadata
+        state, _ = await self._client.look_up(config_pb2.ConfigMap, metadata.name, metadata.namespace)
+        return state or await self._client.create(copy.deepcopy(self._empty_state))
+
+    async def _record(self, state: config_pb2.ConfigMap) -> config_pb2.ConfigMap:
+        firing = _firing(state) | {alert.subject for alert in self._unrecorded}
+        firing -= {alert.subject for alert in self._unrecorded if not alert.is_firing}
+        state.data[_FIRING] = "".join(f"{'/'.join(subject)}\n" for subject in sorted(firing))
+        if self._is_own(state):
+            del state.data[_SENDER]
+        state = await self._client.update(state)
+        self._unrecorded = ()
+        return state
+
+    def _another_sends(self, state: config_pb2.ConfigMap) -> bool:
+        if _SENDER not in state.data or self._is_own(state):
+            return False
+        if self._other_sender[0] != state.metadata.resource_version:
+            self._other_sender = (state.metadata.resource_version, self._now())
+        return self._now() - self._other_sender[1] < _TAKE_OVER_SECONDS
+
+    def _is_own(self, state: config_pb2.ConfigMap) -> bool:
+        return state.data.get(_SENDER, "").startswith(self._identity)
+
+    def _now(self) -> float:
+        return self._client.clock.monotonic()
+
+
+def _firing(state: config_pb2.ConfigMap) -> set[Subject]:
+    lines = (line.split("/", 2) for line in state.data.get(_FIRING, "").splitlines())
+    return {Subject(*parts) for parts in lines if len(parts) == 3}

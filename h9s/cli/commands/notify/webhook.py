@@ -1,0 +1,95 @@
+"""Messages, and their delivery to a webhook."""
+
+from __future__ import annotations
+
+import html
+from collections.abc import Sequence
+from typing import Any
+from urllib.parse import urlsplit
+
+import aiohttp
+
+from h9s.cli.commands.notify.alerts import Alert
+from h9s.cli.commands.notify.problems import CERTIFICATE, CLUSTER
+from h9s.cli.errors import CommandError
+from h9s.errors import UsageError
+
+#: How long a webhook may take to answer, in seconds.
+TIMEOUT_SECONDS = 10.0
+#: In characters. Chats cut or refuse long messages.
+_LONGEST_CAUSE, _LONGEST_ANSWER = 400, 200
+#: What is said of a subject: when its alert fires, and when it is resolved.
+_WORDS = {
+    "Node": ("is lost", "is back"),
+    "Secret": ("needs a new certificate", "has a new certificate"),
+    CERTIFICATE: ("needs renewal", "is renewed"),
+    CLUSTER: ("does not answer", "answers again"),
+}
+
+
+class DeliveryError(CommandError):
+    """The webhook has not taken a message."""
+
+
+def sentence(alert: Alert, *, quote: str = "") -> str:
+    """The alert in one line. `quote` surrounds the cause."""
+    cause = " ".join(alert.cause.replace("`", "'").split())[:_LONGEST_CAUSE]
+    firing, resolved = _WORDS.get(alert.subject.kind, ("is unwell", "is well again"))
+    if alert.is_firing:
+        return f"{alert.subject} {firing}: {quote}{cause}{quote}"
+    return f"{alert.subject} {'no longer exists' if cause else resolved}"
+
+
+def message(alerts: Sequence[Alert], *, cluster: str) -> dict[str, Any]:
+    """The JSON of a message: `text` for chats, `alerts` for programs."""
+    # Causes hold the text of users. As code, with &, < and > escaped, it mentions and links nobody.
+    lines = [html.escape(f"[{cluster}] {sentence(alert, quote='`')}", quote=False) for alert in alerts]
+    described = [
+        {
+            "status": "firing" if alert.is_firing else "resolved",
+            **alert.subject._asdict(),
+            "cause": alert.cause[:_LONGEST_CAUSE],
+        }
+        for alert in alerts
+    ]
+    return {"text": "\n".join(lines), "cluster": cluster, "alerts": described}
+
+
+class Webhook:
+    """A URL that takes JSON. Its path is often a secret, so errors name only its host."""
+
+    def __init__(self, url: str, *, timeout: float = TIMEOUT_SECONDS) -> None:
+        """Raises UsageError."""
+        self._url = url.strip()
+        try:
+            parts = urlsplit(self._url)
+            self.host = f"{parts.hostname}:{parts.port}" if parts.port else parts.hostname or ""
+        except ValueError as error:
+            raise UsageError(f"--webhook is no URL: {error}") from error
+        if parts.scheme not in ("http", "https") or not parts.hostname:
+            raise UsageError("--webhook must begin with https:// or http://, followed by a host")
+        self._timeout = timeout
+
+    async def send(self, body: dict[str, Any]) -> None:
+        """POST the body. Raises DeliveryError unless the answer is 2xx."""
+        timeout = aiohttp.ClientTimeout(total=self._timeout)
+        try:
+            async with (
+                aiohttp.ClientSession(timeout=timeout, trust_env=True) as session,
+                session.post(self._url, json=body, allow_redirects=False) as answer,
+            ):
+                if answer.status // 100 != 2:
+                    text = (await answer.content.read(_LONGEST_ANSWER)).decode(errors="replace")
+                    raise self._failure(f"answers {answer.status} {' '.join(text.split())}".rstrip())
+        except TimeoutError as error:
+            raise self._failure(f"has not answered within {self._timeout:g} s") from error
+        except aiohttp.ClientResponseError as error:
+            raise self._failure("does not speak HTTP") from error
+        except aiohttp.InvalidURL as error:
+            raise self._failure("has an invalid address") from error
+        except aiohttp.ClientError as error:
+            cause = str(error).replace(self._url, self.host)
+            raise self._failure(f"cannot be reached: {cause}") from error
+
+    def _failure(self, what: str) -> DeliveryError:
+        return DeliveryError(f"the webhook at {self.host} {what}")

@@ -1,0 +1,161 @@
+"""When `howbectl notify` sends, on a virtual clock."""
+
+import asyncio
+import random
+
+from h9s._pb import config_pb2, meta_pb2
+from h9s.cli.commands.notify.alerts import Observation
+from h9s.cli.commands.notify.notifier import Notifier
+from h9s.cli.commands.notify.problems import Problem, Subject
+from h9s.cli.commands.notify.webhook import DeliveryError, sentence
+from h9s.clock import LoopClock
+from h9s.config import ClientConfig
+from h9s.testing.virtual_loop import run_virtual
+from tests.unit.cli.fake_cluster import FakeCluster
+
+WEB, NODE = Subject("Deployment", "shop", "web"), Subject("Node", "", "n1")
+CRASHES = Problem("it crashes")
+UNWELL, WELL = "Deployment shop/web is unwell: it crashes", "Deployment shop/web is well again"
+
+
+class World:
+    def __init__(self):
+        self.cluster = FakeCluster()
+        self.problems = {}
+        self.existing = {WEB, NODE}
+        self.kinds = {"Deployment", "Node"}
+        self.sent, self.warnings, self.tasks = [], [], []
+        self.webhook_fails = self.webhook_hangs = False
+        self.after_delivery = lambda: None
+
+    def start(self):
+        config = ClientConfig(servers=self.cluster.servers, ca=b"", certificate=b"", key=b"")
+        clock = LoopClock(asyncio.get_running_loop())
+        notifier = Notifier(
+            self.cluster.open(config, clock=clock, rng=random.Random(len(self.tasks)), deadline=10),
+            state=config_pb2.ConfigMap(metadata=meta_pb2.ObjectMeta(name="notify", namespace="default")),
+            cluster="h9s",
+            after=120,
+            observe=self.observe,
+            send=self.send,
+            warn=self.warnings.append,
+        )
+        self.tasks.append(asyncio.create_task(notifier.run()))
+        return self.tasks[-1]
+
+    async def observe(self):
+        return Observation(dict(self.problems), self.existing, self.kinds)
+
+    async def send(self, alerts):
+        await asyncio.sleep(3600 if self.webhook_hangs else 1)
+        if self.webhook_fails:
+            raise DeliveryError("it answers 500")
+        self.sent += map(sentence, alerts)
+        self.after_delivery()
+
+    async def sent_within(self, seconds):
+        await asyncio.sleep(seconds)
+        assert [task for task in self.tasks if task.done() and not task.cancelled()] == []
+        sent, self.sent = self.sent, []
+        return sent
+
+
+def in_world(test):
+    def run():
+        run_virtual(lambda: test(World()))
+
+    return run
+
+
+@in_world
+async def test_a_problem_that_stays_is_sent_once_and_so_is_its_end(world):
+    world.start()
+    world.problems = {WEB: CRASHES}
+    assert await world.sent_within(115) == []
+    assert await world.sent_within(20) == [UNWELL]
+    world.problems = {WEB: Problem("another cause")}
+    assert await world.sent_within(600) == []
+    world.problems = {}
+    assert await world.sent_within(45) == [WELL]
+    assert await world.sent_within(600) == []
+
+
+@in_world
+async def test_short_problems_short_recoveries_and_rollouts_send_nothing(world):
+    world.start()
+    for progress in (None, 0, None, 0, 1, 2, 3):
+        world.problems = {} if progress is None else {WEB: Problem("it crashes", progress=progress)}
+        assert await world.sent_within(100) == []
+    assert await world.sent_within(40) == [UNWELL]
+    world.problems = {}
+    assert await world.sent_within(20) == []
+    world.problems = {WEB: CRASHES}
+    assert await world.sent_within(600) == []
+
+
+@in_world
+async def test_a_lost_node_is_sent_sooner_and_its_removal_ends_the_alert(world):
+    world.start()
+    world.problems = {NODE: Problem("silent")}
+    assert await world.sent_within(45) == ["Node n1 is lost: silent"]
+    world.problems, world.kinds = {}, {"Deployment"}
+    assert await world.sent_within(600) == [], "what cannot be read is not known to be well"
+    world.existing, world.kinds = set(), {"Node"}
+    assert await world.sent_within(45) == ["Node n1 no longer exists"]
+
+
+@in_world
+async def test_several_notifiers_and_restarts_repeat_nothing(world):
+    first = [world.start() for _ in range(3)]
+    world.problems = {WEB: CRASHES}
+    assert await world.sent_within(300) == [UNWELL]
+    for task in first:
+        task.cancel()
+    world.start()
+    world.start()
+    assert await world.sent_within(300) == []
+    world.problems = {}
+    assert await world.sent_within(300) == [WELL]
+
+
+@in_world
+async def test_another_notifier_takes_over_from_one_that_dies_while_it_sends(world):
+    world.problems, world.webhook_hangs = {WEB: Problem("it crashes", is_final=True)}, True
+    first = world.start()
+    assert await world.sent_within(5) == []
+    first.cancel()
+    world.webhook_hangs = False
+    world.start()
+    assert await world.sent_within(25) == []
+    assert await world.sent_within(20) == [UNWELL]
+
+
+@in_world
+async def test_a_webhook_that_fails_gets_the_message_later_with_one_warning(world):
+    world.start()
+    world.problems, world.webhook_fails = {WEB: CRASHES}, True
+    assert await world.sent_within(600) == []
+    world.webhook_fails = False
+    assert await world.sent_within(600) == [UNWELL]
+    assert world.warnings == ["it answers 500; trying again"]
+
+
+@in_world
+async def test_a_cluster_that_fails_after_a_delivery_is_reported_and_nothing_is_repeated(world):
+    world.start()
+    world.problems = {WEB: CRASHES}
+    world.after_delivery = lambda: [world.cluster.kill(server) for server in world.cluster.servers]
+    sent = await world.sent_within(600)
+    assert [line.partition(":")[0] for line in sent[1:]] == ["Cluster h9s does not answer"]
+    world.after_delivery = lambda: None
+    for server in world.cluster.servers:
+        world.cluster.restart(server)
+    assert await world.sent_within(600) == ["Cluster h9s answers again"]
+
+
+@in_world
+async def test_many_problems_are_all_sent(world):
+    world.start()
+    world.problems = {Subject("Deployment", "shop", f"w{number}"): CRASHES for number in range(60)}
+    sent = await world.sent_within(300)
+    assert len(sent) == len(set(sent)) == 60
