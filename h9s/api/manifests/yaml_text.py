@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import yaml
@@ -54,13 +54,21 @@ def documents(text: str, *, source: str = "", max_alias_bytes: int | None = None
     if text.lstrip()[:1] in ("{", "[") and (value := _json(text)) is not None:
         yield value
         return
+    yield from built_documents(text, _document, source=source, max_alias_bytes=max_alias_bytes)
+
+
+def built_documents(
+    text: str, build: Callable[[Any, yaml.Node], Any], *, source: str, max_alias_bytes: int | None
+) -> Iterator[Any]:
+    """As `documents`, with the same limits and errors, for formats with other rules for values: `build` gets
+    PyYAML's loader and the node of each document."""
     try:
         _check_limits(text, max_alias_bytes)
         loader = _Loader(text)
         while loader.check_node():
             node = loader.get_node()
             _refuse_duplicate_keys(node, set())
-            yield _value(loader, node, {})
+            yield build(loader, node)
     except yaml.YAMLError as error:
         raise InvalidError(_explained(error, text, source)) from error
     except UnicodeEncodeError as error:
@@ -99,10 +107,14 @@ def _represent_str(dumper: Any, text: str) -> Any:
 _Dumper.add_representer(str, _represent_str)
 
 
+def _document(loader: Any, node: yaml.Node) -> Any:
+    return _value(loader, node, {})
+
+
 def _value(loader: Any, node: yaml.Node, built: dict[yaml.Node, Any]) -> Any:
     """The value of a node. What aliases repeat is built once: nested ones cannot blow up."""
     if isinstance(node, yaml.ScalarNode):
-        return _scalar(node)
+        return scalar(node)
     if node not in built:
         built[node] = _UNFINISHED
         if isinstance(node, yaml.SequenceNode):
@@ -125,7 +137,8 @@ def _mapping(loader: Any, node: yaml.Node, built: dict[yaml.Node, Any]) -> Marke
     return mapping
 
 
-def _scalar(node: yaml.ScalarNode) -> Any:
+def scalar(node: yaml.ScalarNode) -> Any:
+    """The value of a scalar; for `built_documents`, which explains its errors."""
     text: str = node.value
     if node.tag == _TAG + "str":
         return text

@@ -1,0 +1,43 @@
+"""Labels and annotations of the objects that a Compose file becomes.
+
+Some ask the cluster for what Docker does and Kubernetes' fields cannot say. They work on any object.
+"""
+
+from __future__ import annotations
+
+from h9s._pb import core_pb2, services_pb2
+
+STACK_LABEL = "h9s.io/stack"
+SERVICE_LABEL = "h9s.io/service"
+#: Of a workload: replicated, global, replicated-job, or one-off for a Job that need not end.
+MODE = "h9s.io/mode"
+
+#: A pod's scheduling gate, and its annotation that says what it waits for: `db=service_healthy,...`.
+DEPENDS_ON = "h9s.io/depends-on"
+STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_completed_successfully"
+#: Of a pod: `user` or `user:group`, with names from the image. It replaces the image's user.
+USER = "h9s.io/user"
+#: Of a pod: the mount paths, one per line, whose volumes get the image's files while they are empty.
+FILL_FROM_IMAGE = "h9s.io/fill-from-image"
+#: Of a Service: `true` forwards every port of its cluster IP to the same port of an endpoint.
+ALL_PORTS = "h9s.io/all-ports"
+#: Of a Service: further DNS names in its namespace, separated by commas.
+ALIASES = "h9s.io/aliases"
+
+
+def dependencies(pod: core_pb2.Pod) -> dict[str, str]:
+    """The services that the pod still waits for before it is scheduled, each with its condition."""
+    if all(gate.name != DEPENDS_ON for gate in pod.spec.scheduling_gates):
+        return {}
+    entries = pod.metadata.annotations.get(DEPENDS_ON, "").split(",")
+    return {name: condition or STARTED for name, _, condition in (e.partition("=") for e in entries) if name}
+
+
+def has_all_ports(service: services_pb2.Service) -> bool:
+    """Whether the Service's cluster IP also forwards the ports that it does not list."""
+    return service.metadata.annotations.get(ALL_PORTS) == "true"
+
+
+def aliases(service: services_pb2.Service) -> list[str]:
+    """The further names of a Service."""
+    return [name for name in service.metadata.annotations.get(ALIASES, "").split(",") if name]

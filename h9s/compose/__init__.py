@@ -1,0 +1,23 @@
+"""Reads Compose files and converts them to objects. Reading files is its only I/O.
+
+`reading` makes one `Project` in the specification's long syntax, as `docker compose config` does.
+`conversion` takes from it what has a counterpart, and names the rest. All errors are InvalidError.
+"""
+
+from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
+from h9s.compose.conversion.builds import Build, builds
+from h9s.compose.conversion.stack import Conversion, convert
+from h9s.compose.project import Project
+from h9s.compose.reading.loader import default_files, read_project
+
+__all__ = [
+    "SERVICE_LABEL",
+    "STACK_LABEL",
+    "Build",
+    "Conversion",
+    "Project",
+    "builds",
+    "convert",
+    "default_files",
+    "read_project",
+]

@@ -1,0 +1,226 @@
+"""A service's process: command, variables, user, privileges, health check and resources."""
+
+from __future__ import annotations
+
+import math
+import re
+
+from h9s.api import stacks
+from h9s.compose.conversion.context import Service
+from h9s.compose.conversion.keys import Keys
+from h9s.compose.project import Model
+
+_PULL_POLICIES = {"always": "Always", "never": "Never"}
+_GPU = "nvidia.com/gpu"
+_SECRET_KEY = re.compile(r"[a-zA-Z_][-._a-zA-Z0-9]{0,252}")
+_SWARM_TEMPLATE = re.compile(r"\{\{ *\.(?:Service|Node|Task)\.")
+#: How often a starting container is checked unless the file says otherwise, in seconds.
+_START_INTERVAL = 2
+
+
+def convert_container(service: Service) -> None:
+    """Fill in the container, and what belongs to it in the pod."""
+    keys, container = service.keys, service.container
+    keys.accept("pull_policy", *_PULL_POLICIES, "missing", "if_not_present", "build")
+    container["imagePullPolicy"] = _PULL_POLICIES.get(keys.peek("pull_policy"), "IfNotPresent")
+    _command(service)
+    _environment(service)
+    _user(service)
+    _privileges(service)
+    _health_check(keys.section("healthcheck"), container)
+    _lifecycle(service)
+    _resources(service)
+    container["workingDir"] = keys.take("working_dir", "")
+    container |= {"stdin": keys.boolean("stdin_open"), "tty": keys.boolean("tty")}
+
+
+def has_health_check(keys: Keys) -> bool:
+    """Whether the service's file gives it a health check."""
+    check = keys.section("healthcheck")
+    return not check.boolean("disable") and (check.peek("test") or ["NONE"])[0] != "NONE"
+
+
+def _literal(text: str) -> str:
+    """The howbelet reads `$(NAME)` as a variable and `$$` as `$`."""
+    return text.replace("$", "$$") if "$(" in text or "$$" in text else text
+
+
+def _command(service: Service) -> None:
+    keys = service.keys
+    entrypoint, command = keys.take("entrypoint"), keys.take("command")
+    if entrypoint in ([], [""]):
+        if not command:
+            keys.note("entrypoint", "ignored: an empty entrypoint needs a command")
+        entrypoint, command = command, None
+    elif command == [] and not entrypoint:
+        keys.note("command", "ignored: an empty command needs an entrypoint")
+    service.container["command"] = [_literal(word) for word in entrypoint or ()]
+    service.container["args"] = [_literal(word) for word in command or ()]
+
+
+def _environment(service: Service) -> None:
+    keys = service.keys
+    given = keys.take("environment", {})
+    from_files = {name: value for name, value in keys.take("file_variables", {}).items() if name not in given}
+    # Such files are where people keep passwords.
+    if hidden := {name: value.encode() for name, value in from_files.items() if _SECRET_KEY.fullmatch(name)}:
+        secret = service.stack.add_files("Secret", f"{service.object_name}-env", hidden, keys)
+        service.container["envFrom"] = [{"secretRef": {"name": secret}}]
+    plain = {
+        name: value
+        for name, value in (from_files | given).items()
+        if name not in hidden and value is not None
+    }
+    service.container["env"] = [{"name": name, "value": _literal(plain[name])} for name in sorted(plain)]
+    for name, value in plain.items():
+        if _SWARM_TEMPLATE.search(value):
+            keys.note("environment", f"{name} keeps its text: Swarm's templates are not filled in")
+
+
+def _is_id(text: object) -> bool:
+    return re.fullmatch(r"[0-9]{1,10}", str(text)) is not None
+
+
+def _user(service: Service) -> None:
+    keys = service.keys
+    user = keys.take("user", "")
+    ids = user.split(":", 1)
+    if all(map(_is_id, ids)):
+        service.container["securityContext"] = dict(
+            zip(("runAsUser", "runAsGroup"), map(int, ids), strict=False)
+        )
+    elif user:
+        service.annotations[stacks.USER] = user
+    for group in keys.take("group_add", ()):
+        if _is_id(group):
+            service.pod.setdefault("securityContext", {}).setdefault("supplementalGroups", []).append(
+                int(group)
+            )
+        else:
+            keys.note("group_add", f"{group!r} is ignored: give the group's number")
+
+
+def _privileges(service: Service) -> None:
+    keys, pod = service.keys, service.pod
+    security = service.container.setdefault("securityContext", {})
+    for key, name in (("privileged", "privileged"), ("read_only", "readOnlyRootFilesystem")):
+        if keys.boolean(key):
+            security[name] = True
+    for key, name in (("cap_add", "add"), ("cap_drop", "drop")):
+        if wanted := keys.take(key):
+            security.setdefault("capabilities", {})[name] = [c.upper().removeprefix("CAP_") for c in wanted]
+    for option in keys.take("security_opt", ()):
+        match re.split("[:=]", option, maxsplit=1):
+            case ["no-new-privileges"] | ["no-new-privileges", "true"] if not _may_escalate(security):
+                security["allowPrivilegeEscalation"] = False
+            case ["seccomp", "unconfined"]:
+                security["seccompProfile"] = {"type": "Unconfined"}
+            case ["apparmor", "unconfined"]:
+                security["appArmorProfile"] = {"type": "Unconfined"}
+            case ["apparmor", profile]:
+                security["appArmorProfile"] = {"type": "Localhost", "localhostProfile": profile}
+            case _:
+                keys.note("security_opt", f"{option!r} is ignored: it has no counterpart in h9s")
+    if sysctls := keys.take("sysctls"):
+        listed = [{"name": name, "value": value or ""} for name, value in sysctls.items()]
+        pod.setdefault("securityContext", {})["sysctls"] = listed
+    keys.accept("pid", "host")
+    keys.accept("ipc", "host", "private", "shareable")
+    pod |= {"hostPID": keys.peek("pid") == "host", "hostIPC": keys.peek("ipc") == "host"}
+    # The sandbox is then process 1, and reaps orphans.
+    if keys.boolean("init") and not pod["hostPID"]:
+        pod["shareProcessNamespace"] = True
+
+
+def _may_escalate(security: Model) -> bool:
+    """The API refuses to forbid it for such containers."""
+    return "privileged" in security or "SYS_ADMIN" in security.get("capabilities", {}).get("add", ())
+
+
+def _health_check(keys: Keys, container: Model) -> None:
+    """As in Swarm: no traffic before the first success, and a restart after `retries` failures."""
+    test = keys.take("test")
+    if keys.boolean("disable") or (test and test[0] == "NONE"):
+        for key in keys:
+            keys.take(key)
+        return
+    if not test:
+        if list(keys):
+            keys.note("", "ignored: it needs a test, since the HEALTHCHECK of an image is not run")
+        return
+    if test[0] not in ("CMD", "CMD-SHELL") or len(test) < 2:
+        raise keys.error("test", "expected CMD or CMD-SHELL and then a command, or NONE")
+    command = test[1:] if test[0] == "CMD" else ["/bin/sh", "-c", *test[1:]]
+    interval, retries = keys.seconds("interval") or 30, keys.integer("retries") or 3
+    probe = {"exec": {"command": command}, "timeoutSeconds": keys.seconds("timeout") or 30}
+    early = keys.seconds("start_interval") or min(interval, _START_INTERVAL)
+    patience = keys.seconds("start_period") + interval * retries
+    container["startupProbe"] = probe | {
+        "periodSeconds": early,
+        "failureThreshold": math.ceil(patience / early) + 1,
+    }
+    container["livenessProbe"] = probe | {"periodSeconds": interval, "failureThreshold": retries}
+
+
+def _lifecycle(service: Service) -> None:
+    keys = service.keys
+    lifecycle: Model = {}
+    for key, name in (("post_start", "postStart"), ("pre_stop", "preStop")):
+        for index, hook in enumerate(keys.entries(key)):
+            if index == 0:
+                lifecycle[name] = {"exec": {"command": hook.take("command")}}
+            else:
+                hook.note("command", "ignored: a container has one such hook")
+    if signal := keys.take("stop_signal", "").upper():
+        lifecycle["stopSignal"] = "SIG" + signal.removeprefix("SIG")
+        service.pod["os"] = {"name": "linux"}
+    service.container["lifecycle"] = lifecycle
+    service.pod["terminationGracePeriodSeconds"] = keys.seconds("stop_grace_period", 10)
+
+
+def _resources(service: Service) -> None:
+    keys, resources = service.keys, service.deploy.section("resources")
+    limited, reserved = resources.section("limits"), resources.section("reservations")
+    old_limit, old_reservation = keys.size("mem_limit"), keys.size("mem_reservation")
+    limits = {
+        "cpu": _cpu(limited.number("cpus", keys.number("cpus"))),
+        "memory": limited.size("memory") or old_limit,
+    }
+    requests = {"cpu": _cpu(reserved.number("cpus")), "memory": reserved.size("memory") or old_reservation}
+    # Without a request, the limit would be reserved; Docker reserves nothing then.
+    requests = {name: value or "0" for name, value in requests.items() if value or limits[name]}
+    limits = {name: value for name, value in limits.items() if value}
+    gpus = sum(map(_gpus, (*keys.entries("gpus"), *reserved.entries("devices"))))
+    if keys.peek("runtime") == "nvidia":
+        keys.take("runtime")
+        gpus = gpus or 1
+    for entry in reserved.entries("generic_resources"):
+        wanted = entry.section("discrete_resource_spec")
+        kind, count = wanted.take("kind", ""), wanted.integer("value", 1)
+        if kind.lower() in ("gpu", "nvidia-gpu"):
+            gpus += count
+        else:
+            limits[kind if "/" in kind else f"h9s.io/{kind}"] = str(count)
+    service.container["resources"] = {
+        "limits": limits | ({_GPU: str(gpus)} if gpus else {}),
+        "requests": requests,
+    }
+
+
+def _cpu(cores: float) -> str:
+    return f"{max(round(cores * 1000), 1)}m" if cores else ""
+
+
+def _gpus(keys: Keys) -> int:
+    driver, capabilities = keys.take("driver", ""), keys.take("capabilities") or ["gpu"]
+    count, ids = keys.take("count", "all"), keys.take("device_ids")
+    if driver != "nvidia" and (driver or "gpu" not in capabilities):
+        keys.note("", "ignored: only NVIDIA's GPUs can be asked for here")
+        return 0
+    if ids:
+        keys.note("device_ids", f"the container gets {len(ids)} of its machine's free GPUs, not certain ones")
+        return len(ids)
+    if str(count) in ("all", "-1"):
+        keys.note("count", "the container gets one GPU, not all: give a number")
+        return 1
+    return keys.integer("count")

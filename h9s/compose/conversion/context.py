@@ -1,0 +1,133 @@
+"""What the parts of a conversion share: names, labels, and the objects so far."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import json
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from h9s.api import names
+from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
+from h9s.compose.conversion.keys import Keys
+from h9s.compose.project import Model
+
+#: Leaves room for endings such as `-node-ports` and a hash.
+_MAX_NAME = 48
+
+
+def digest(value: object) -> str:
+    """A short hash of JSON values."""
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:8]
+
+
+def object_name(name: str) -> str:
+    """A name that every kind accepts: `my_db` is `my-db`."""
+    plain = re.sub(r"[^a-z0-9-]", "-", name.lower()).strip("-")
+    plain = plain if plain[:1].isalpha() else f"x{plain}"
+    return plain if len(plain) <= _MAX_NAME else f"{plain[: _MAX_NAME - 9]}-{digest(name)}"
+
+
+def label_value(name: str) -> str:
+    """The name itself, if a label can hold it."""
+    return object_name(name) if names.label_value_fault(name) else name
+
+
+def metadata_of(keys: Keys, key: str = "labels") -> Model:
+    """Docker's labels as labels and, where a label cannot hold the value, as annotations."""
+    found: Model = {"labels": {}, "annotations": {}}
+    given = keys.take(key, {})
+    for name, value in given.items():
+        if names.label_key_fault(name):
+            keys.note(key, f"{name!r} is ignored: no label or annotation can have this name")
+        else:
+            is_label = key == "labels" and not names.label_value_fault(value or "")
+            found["labels" if is_label else "annotations"][name] = value or ""
+    if any(name.startswith("traefik.") for name in given):
+        keys.note(key, "Traefik does not see these labels, as it would in Docker: write an Ingress")
+    return found
+
+
+@dataclass
+class Stack:
+    """A project while it is converted."""
+
+    name: str
+    namespace: str
+    directory: str
+    top: Keys
+    #: The manifests so far by kind and name, each with what it was made from.
+    manifests: dict[tuple[str, str], tuple[Model, Keys]] = field(default_factory=dict)
+
+    def entry(self, section: str, name: str) -> Keys:
+        """A service, network, volume, config or secret."""
+        return self.top.section(section).section(name)
+
+    def selector(self, service: str = "") -> dict[str, str]:
+        """The labels of the stack's objects, or of one service's."""
+        return {STACK_LABEL: self.name} | ({SERVICE_LABEL: label_value(service)} if service else {})
+
+    def add(self, kind: str, name: str, body: Model, origin: Keys, metadata: Model | None = None) -> None:
+        """Add an object. `kind`: `apps/v1/Deployment`. Raises InvalidError if another one has its name."""
+        api_version, _, kind = kind.rpartition("/")
+        first = self.manifests.get((kind, name), (None, origin))[1]
+        if first.path[:2] != origin.path[:2]:
+            other = ".".join(map(str, first.path[:2]))
+            raise origin.error("", f"it would be the {kind} {name!r}, and so would {other}: rename one")
+        service = str(origin.path[1]) if origin.path[0] == "services" else ""
+        metadata = {"name": name, "namespace": self.namespace, **(metadata or {})}
+        metadata["labels"] = metadata.get("labels", {}) | self.selector(service)
+        manifest = {"apiVersion": api_version, "kind": kind, "metadata": metadata, **body}
+        self.manifests[kind, name] = manifest, origin
+
+    def add_files(
+        self, kind: str, stem: str, files: Mapping[str, bytes], origin: Keys, metadata: Model | None = None
+    ) -> str:
+        """Add a ConfigMap or Secret and return its name. The name changes with the content: so a change
+        replaces the pods as an update does, and the old pods keep the old content."""
+        body: Model = {"immutable": True}
+        for key, content in files.items():
+            text = _text(content) if kind == "ConfigMap" else None
+            part = "binaryData" if kind == "ConfigMap" and text is None else "data"
+            body.setdefault(part, {})[key] = base64.b64encode(content).decode() if text is None else text
+        name = f"{stem}-{digest([self.name, origin.path[:2], body])}"
+        self.add(f"v1/{kind}", name, body, origin, metadata)
+        return name
+
+
+@dataclass
+class Service:
+    """A service while it is converted, and the parts of its pod."""
+
+    stack: Stack
+    name: str
+    keys: Keys
+    labels: dict[str, str] = field(default_factory=dict)
+    annotations: dict[str, str] = field(default_factory=dict)
+    pod: Model = field(default_factory=dict)
+    container: Model = field(default_factory=dict)
+    #: Whether it mounts a named volume.
+    has_data: bool = False
+    #: The named volumes that it mounts and that are on one machine.
+    local_volumes: set[str] = field(default_factory=set)
+
+    @property
+    def object_name(self) -> str:
+        return object_name(self.name)
+
+    @property
+    def deploy(self) -> Keys:
+        return self.keys.section("deploy")
+
+    @property
+    def replicas(self) -> int:
+        return self.deploy.integer("replicas", self.keys.integer("scale", 1))
+
+
+def _text(content: bytes) -> str | None:
+    try:
+        return content.decode()
+    except UnicodeDecodeError:
+        return None

@@ -1,0 +1,163 @@
+"""Hands out the values of a project, and remembers which were taken. So a key that no code asks for is named
+in a warning, also one that a later specification adds."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from h9s.api.suggestions import suggestion
+from h9s.compose.project import KeyPath, Model, Places
+from h9s.durations import parse_duration
+from h9s.errors import InvalidError
+
+_BOOLEANS = dict.fromkeys(("true", "yes", "y", "on"), True) | dict.fromkeys(
+    ("false", "no", "n", "off"), False
+)
+_SIZE = re.compile(r"([0-9]{1,18}(?:\.[0-9]+)?) ?(?:([kmgtp])i?)?b?", re.IGNORECASE)
+_LARGEST = 2**31 - 1
+
+_ADDRESSES = "the cluster chooses the addresses of pods"
+_LIMITS = "only processor time and memory are limited"
+#: Why a key has no effect, where there is more to say than that.
+_REASONS = {
+    "devices": "offer the device with howbelet --device, and ask for it under generic_resources",
+    "develop": "it is for docker compose watch",
+    "dns": "the cluster's DNS answers; upstreamDNS of the ClusterNetwork sets its servers",
+    "external_links": "reach a service of another stack as SERVICE.STACK",
+    "logging": "logs stay on the node, for howbectl logs",
+    "max_attempts": "containers are restarted without a limit, with a growing delay",
+    "rollback_config": "a rollback goes as update_config says",
+    "ulimits": "containers have the limits of their machine's Docker",
+    "volumes_from": "mount a named volume in both services",
+    **dict.fromkeys(("ipam", "ipv4_address", "ipv6_address", "link_local_ips", "mac_address"), _ADDRESSES),
+    **dict.fromkeys(("blkio_config", "pids", "pids_limit", "memswap_limit", "mem_swappiness"), _LIMITS),
+    **dict.fromkeys(("uid", "gid"), "the file belongs to root, and everybody in the container may read it"),
+}
+
+
+class Keys:
+    """A mapping of the project. Methods raise InvalidError, with the place, for a value that is wrong."""
+
+    def __init__(self, values: Model, path: KeyPath, places: Places) -> None:
+        self.path = path
+        self._values = values
+        self._places = places
+        self._taken: set[str] = set()
+        self._children: dict[KeyPath, Keys] = {}
+        self._notes: list[str] = []
+
+    def __contains__(self, key: str) -> bool:
+        return self._values.get(key) is not None
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._values)
+
+    def peek(self, key: str) -> Any:
+        """The value, without taking it."""
+        return self._values.get(key)
+
+    def take(self, key: str, default: Any = None) -> Any:
+        """The value, which now counts as converted."""
+        self._taken.add(key)
+        return self._values[key] if key in self else default
+
+    def accept(self, key: str, *harmless: object) -> None:
+        """Take the key if it asks for what happens anyway."""
+        if self.peek(key) in harmless:
+            self.take(key)
+
+    def section(self, key: str) -> Keys:
+        """The mapping under the key; an empty one if there is none."""
+        return self._child((key,), self.take(key, {}))
+
+    def entries(self, key: str) -> list[Keys]:
+        """The mappings in the list under the key."""
+        return [self._child((key, index), entry) for index, entry in enumerate(self.take(key, ()))]
+
+    def boolean(self, key: str) -> bool:
+        text = str(self.take(key, False)).lower()
+        if text not in _BOOLEANS:
+            raise self.error(key, f"expected true or false, got {text!r}")
+        return _BOOLEANS[text]
+
+    def number(self, key: str, default: float = 0) -> float:
+        value = self.take(key, default)
+        try:
+            number = float(value)
+        except ValueError:
+            number = math.nan
+        if not 0 <= number <= _LARGEST:
+            raise self.error(key, f"expected a number from 0 to {_LARGEST}, got {value!r}")
+        return number
+
+    def integer(self, key: str, default: int = 0) -> int:
+        number = self.number(key, default)
+        if not number.is_integer():
+            raise self.error(key, f"expected a whole number, got {number:g}")
+        return int(number)
+
+    def seconds(self, key: str, default: int = 0) -> int:
+        """A duration, rounded up."""
+        try:
+            seconds = parse_duration(self.take(key, str(default)))
+        except ValueError as error:
+            raise self.error(key, str(error)) from error
+        if not 0 <= seconds <= _LARGEST:
+            raise self.error(key, "the duration is negative, or too long")
+        return math.ceil(seconds)
+
+    def size(self, key: str) -> str:
+        """A number of bytes as a quantity; "" for none."""
+        try:
+            return quantity_of(str(self.take(key, 0)))
+        except ValueError as error:
+            raise self.error(key, str(error)) from error
+
+    def choice(self, key: str, allowed: Sequence[str]) -> str:
+        """One of `allowed`, by default the first."""
+        value = str(self.take(key) or allowed[0])
+        if value not in allowed:
+            raise self.error(key, f"must be one of {', '.join(allowed)}{suggestion(value, allowed)}")
+        return value
+
+    def error(self, key: str, message: str) -> InvalidError:
+        """The error about a key; "": about the mapping."""
+        return self._places.error(self._path_of(key), message)
+
+    def note(self, key: str, message: str) -> None:
+        """Take the key, and warn that it works otherwise than in Docker."""
+        self._taken.add(key)
+        self._notes.append(self._places.describe(self._path_of(key), message))
+
+    def warnings(self) -> Iterator[str]:
+        """The notes, and one warning for each key that nobody took, here and below."""
+        yield from self._notes
+        for key, value in self._values.items():
+            if key not in self._taken and not key.startswith("x-") and value not in (None, [], {}):
+                reason = _REASONS.get(key, "it has no counterpart in h9s")
+                yield self._places.describe(self._path_of(key), f"ignored: {reason}")
+        for child in self._children.values():
+            yield from child.warnings()
+
+    def _path_of(self, key: str) -> KeyPath:
+        return (*self.path, key) if key else self.path
+
+    def _child(self, path: KeyPath, values: Model) -> Keys:
+        if path not in self._children:
+            self._children[path] = Keys(values, (*self.path, *path), self._places)
+        return self._children[path]
+
+
+def quantity_of(text: str) -> str:
+    """Docker's `512m` or `1.5g` as a quantity; "" for 0. Raises ValueError."""
+    found = _SIZE.fullmatch(text)
+    if not found:
+        raise ValueError(f"{text!r} is not a size: write it like 512m or 2g")
+    count = int(float(found[1]) * 1024 ** " kmgtp".index((found[2] or " ").lower()))
+    for unit, shift in (("Gi", 30), ("Mi", 20), ("Ki", 10), ("", 0)):
+        if count and count % (1 << shift) == 0:
+            return f"{count >> shift}{unit}"
+    return ""

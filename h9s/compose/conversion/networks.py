@@ -1,0 +1,199 @@
+"""Names, ports and networks: Services and NetworkPolicies."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Sequence
+
+from h9s.api import names, stacks
+from h9s.compose.conversion.context import Service, object_name
+from h9s.compose.conversion.keys import Keys
+from h9s.compose.project import Model
+from h9s.compose.reading.short_syntax import port_range
+
+_PROTOCOLS = ("tcp", "udp", "sctp")
+_ALIAS = re.compile(r"[\w-]{1,63}(?:\.[\w-]{1,63})*", re.ASCII)
+#: A Service must list a port, even if it forwards all.
+_PLACEHOLDER = {"name": "any", "port": 65535}
+_MAX_LISTED = 100
+
+
+def convert_networking(services: Sequence[Service]) -> None:
+    """Add the Services and NetworkPolicies of all services."""
+    links: dict[str, list[str]] = {}
+    for service in services:
+        for link in service.keys.take("links", ()):
+            target, _, alias = link.partition(":")
+            links.setdefault(target, []).append(alias or target)
+    used = {name for service in services for name in service.keys.peek("networks") or ()}
+    taken: dict[tuple[int, str], str] = {}
+    for service in services:
+        _resolver(service)
+        mode = service.keys.peek("network_mode")
+        service.keys.accept("network_mode", "host", "none", "bridge", "default")
+        if mode == "host":
+            service.pod |= {"hostNetwork": True, "dnsPolicy": "ClusterFirstWithHostNet"}
+        targets, published = _ports(service, taken)
+        _name(service, targets, links.get(service.name, []))
+        networks = [_network(service, name) for name in service.keys.section("networks")]
+        if mode in (None, "", "none") and (mode or used != {"default"} or networks[0][1]):
+            _policy(service, networks, published)
+
+
+def _port(number: int, protocol: str, target: int = 0) -> Model:
+    return {
+        "name": f"{protocol}-{number}",
+        "port": number,
+        "targetPort": target or number,
+        "protocol": protocol.upper(),
+    }
+
+
+def _range(keys: Keys, key: str, text: str) -> range:
+    try:
+        return port_range(text)
+    except ValueError as error:
+        raise keys.error(key, str(error)) from error
+
+
+def _ports(service: Service, taken: dict[tuple[int, str], str]) -> tuple[list[Model], list[Model]]:
+    """Publish the ports. Returns all of the container's ports that the file names, and the published ones."""
+    keys = service.keys
+    if "hostNetwork" in service.pod and keys.peek("ports"):
+        keys.note("ports", "ignored: with network_mode host, the container has the ports of its machine")
+        return [], []
+    targets: dict[tuple[int, str], Model] = {}
+    everywhere: dict[tuple[int, str], Model] = {}
+    any_number: dict[tuple[int, str], Model] = {}
+    for entry in keys.entries("ports"):
+        target, protocol = entry.take("target"), entry.choice("protocol", _PROTOCOLS)
+        numbers = _range(entry, "published", entry.take("published") or "0")
+        address = entry.take("host_ip", "")
+        address = "" if address in ("0.0.0.0", "::") else address
+        on_own_machine = entry.choice("mode", ("ingress", "host")) == "host" or address
+        # It only describes the port.
+        entry.take("name")
+        described = {"appProtocol": entry.take("app_protocol")} if "app_protocol" in entry else {}
+        targets[target, protocol] = _port(target, protocol) | described
+        if len(numbers) > 1:
+            entry.note("published", f"of this range, {numbers[0]} is used")
+        if ":" in address:
+            entry.note("host_ip", "the port is not published: pods have no IPv6")
+        elif on_own_machine and numbers[0]:
+            port = {"containerPort": target, "hostPort": numbers[0], "hostIP": address}
+            service.container.setdefault("ports", []).append(port | {"protocol": protocol.upper()})
+        elif address:
+            entry.note("host_ip", "the port is not published: with an address it needs a number")
+        elif not numbers[0]:
+            any_number[target, protocol] = _port(target, protocol)
+        elif (other := taken.setdefault((numbers[0], protocol), service.name)) != service.name:
+            raise entry.error("", f"the service {other} publishes port {numbers[0]} too")
+        else:
+            everywhere[numbers[0], protocol] = _port(numbers[0], protocol, target)
+    published = list(targets.values())
+    for text in keys.take("expose", ()):
+        span, _, protocol = text.lower().partition("/")
+        for number in _range(keys, "expose", span)[:_MAX_LISTED]:
+            targets.setdefault((number, protocol or "tcp"), _port(number, protocol or "tcp"))
+    if everywhere:
+        spec = {
+            "type": "LoadBalancer",
+            "allocateLoadBalancerNodePorts": False,
+            "ports": [*everywhere.values()],
+        }
+        _add_service(service, "-published", spec)
+    if any_number:
+        _add_service(service, "-node-ports", {"type": "NodePort", "ports": [*any_number.values()]})
+    return list(targets.values()), published
+
+
+def _add_service(service: Service, ending: str, spec: Model, metadata: Model | None = None) -> None:
+    body = {"spec": {"selector": service.stack.selector(service.name), **spec}}
+    service.stack.add("v1/Service", service.object_name + ending, body, service.keys, metadata)
+
+
+def _name(service: Service, targets: list[Model], links: list[str]) -> None:
+    """Add the Service by which others find this one."""
+    keys = service.keys
+    wanted = [service.name, f"{service.stack.name}_{service.name}", *links, keys.take("container_name", "")]
+    if _ALIAS.fullmatch(keys.peek("hostname") or ""):
+        wanted.append(keys.peek("hostname"))
+    networks = keys.section("networks")
+    for network in networks:
+        wanted += networks.section(network).take("aliases", ())
+    aliases = sorted({alias.lower() for alias in wanted} - {"", service.object_name})
+    for alias in aliases:
+        if not _ALIAS.fullmatch(alias):
+            keys.note("", f"the name {alias!r} is ignored: DNS cannot hold it")
+    annotations = {stacks.ALL_PORTS: "true", stacks.ALIASES: ",".join(filter(_ALIAS.fullmatch, aliases))}
+    spec: Model = {"ports": targets[:_MAX_LISTED] or [_PLACEHOLDER]}
+    if service.deploy.choice("endpoint_mode", ("vip", "dnsrr")) == "dnsrr":
+        spec |= {"clusterIP": "None", "publishNotReadyAddresses": True}
+    _add_service(service, "", spec, {"annotations": annotations})
+
+
+def _resolver(service: Service) -> None:
+    keys, pod = service.keys, service.pod
+    hostname = keys.take("hostname", "")
+    if "{{" in hostname:
+        keys.note("hostname", "ignored: Swarm's templates are not filled in")
+    elif hostname:
+        pod["hostname"] = hostname
+        if names.dns_label_fault(hostname):
+            pod["hostname"] = object_name(hostname.partition(".")[0])
+            keys.note("hostname", f"the container calls itself {pod['hostname']}")
+    elif "scale" not in keys and "replicas" not in service.deploy and service.deploy.peek("mode") != "global":
+        # So that its own name is its own address, at which programs such as Kafka listen.
+        pod["hostname"] = service.object_name
+    for entry in keys.take("extra_hosts", ()):
+        name, _, address = entry.partition("=")
+        try:
+            pod.setdefault("hostAliases", []).append(
+                {"ip": str(ipaddress.ip_address(address)), "hostnames": [name.lower()]}
+            )
+        except ValueError:
+            keys.note("extra_hosts", f"{name} is ignored: {address} is not an address")
+    options = [
+        dict(zip(("name", "value"), text.split(":", 1), strict=False)) for text in keys.take("dns_opt", ())
+    ]
+    pod["dnsConfig"] = {
+        "searches": [each for each in keys.take("dns_search", ()) if each != "."],
+        "options": options,
+    }
+
+
+def _network(service: Service, name: str) -> tuple[Model, bool]:
+    """Label the pod as a member. Returns all members as a peer, and whether the network is internal."""
+    stack = service.stack
+    keys = stack.entry("networks", name)
+    keys.accept("driver", "bridge", "overlay")
+    keys.accept("enable_ipv4", True)
+    keys.accept("enable_ipv6", False)
+    # Any pod with the label is a member.
+    keys.take("attachable")
+    is_external = keys.boolean("external")
+    if is_external:
+        keys.note("external", "services of other stacks in this network have the name SERVICE.STACK")
+    if is_external or "name" in keys:
+        label = f"shared-network.h9s.io/{object_name(keys.take('name', name))}"
+        peer: Model = {"namespaceSelector": {}, "podSelector": {"matchLabels": {label: "true"}}}
+    else:
+        label = f"network.h9s.io/{object_name(name)}"
+        peer = {"podSelector": {"matchLabels": stack.selector() | {label: "true"}}}
+    service.labels[label] = "true"
+    return peer, keys.boolean("internal")
+
+
+def _policy(service: Service, networks: list[tuple[Model, bool]], published: list[Model]) -> None:
+    peers = [peer for peer, _ in networks]
+    spec: Model = {
+        "podSelector": {"matchLabels": service.stack.selector(service.name)},
+        "policyTypes": ["Ingress"],
+        "ingress": [{"from": peers}] if peers else [],
+    }
+    if published:
+        spec["ingress"].append({"ports": [{"port": p["port"], "protocol": p["protocol"]} for p in published]})
+    if all(is_internal for _, is_internal in networks):
+        spec |= {"policyTypes": ["Ingress", "Egress"], "egress": [{"to": peers}] if peers else []}
+    service.stack.add("networking.k8s.io/v1/NetworkPolicy", service.object_name, {"spec": spec}, service.keys)

@@ -1,0 +1,80 @@
+"""Where a service's pods may run: Swarm's constraints and preferences."""
+
+from __future__ import annotations
+
+import re
+
+from h9s.api.suggestions import suggestion
+from h9s.compose.conversion.context import Service
+from h9s.compose.conversion.keys import Keys
+from h9s.compose.project import Model
+
+_CONSTRAINT = re.compile(r"([\w./-]+)\s*(==|!=)\s*(\S.*)")
+_HOSTNAME, _ARCHITECTURE = "kubernetes.io/hostname", "kubernetes.io/arch"
+_SERVER = "node-role.kubernetes.io/control-plane"
+_LABELS = {
+    "node.hostname": _HOSTNAME,
+    "node.platform.os": "kubernetes.io/os",
+    "node.platform.arch": _ARCHITECTURE,
+}
+_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+_REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+
+
+def convert_placement(service: Service) -> None:
+    """Add affinity, spreading and tolerations to the pod."""
+    keys, pod = service.deploy.section("placement"), service.pod
+    terms = [term for text in keys.take("constraints", ()) if (term := _constraint(keys, text))]
+    if architecture := service.keys.take("platform", "").partition("/")[2].partition("/")[0]:
+        terms.append(_is(_ARCHITECTURE, "==", architecture))
+    affinity = pod.setdefault("affinity", {})
+    if terms:
+        affinity["nodeAffinity"] = {_REQUIRED: {"nodeSelectorTerms": [{"matchExpressions": terms}]}}
+    own = {"labelSelector": {"matchLabels": service.stack.selector(service.name)}}
+    labels = [_label(entry, "spread", entry.take("spread", "")) for entry in keys.entries("preferences")]
+    pod["topologySpreadConstraints"] = [
+        {"maxSkew": 1, "topologyKey": label, "whenUnsatisfiable": "ScheduleAnyway", **own}
+        for label in dict.fromkeys(labels)
+    ]
+    most = keys.integer("max_replicas_per_node")
+    if most == 1:
+        affinity["podAntiAffinity"] = {_REQUIRED: [{"topologyKey": _HOSTNAME, **own}]}
+    elif most:
+        keys.note("max_replicas_per_node", "only 1 is enforced; replicas are spread over the machines")
+    if service.local_volumes:
+        # No other machine has its data. A replacement would only start beside it when the machine is back.
+        pod["tolerations"] = [
+            {"key": f"node.kubernetes.io/{state}", "operator": "Exists", "effect": "NoExecute"}
+            for state in ("not-ready", "unreachable")
+        ]
+
+
+def _constraint(keys: Keys, text: str) -> Model | None:
+    found = _CONSTRAINT.fullmatch(text.strip())
+    if not found:
+        raise keys.error("constraints", f"{text!r} is not like node.labels.disk == ssd")
+    attribute, operator, value = found.groups()
+    if attribute == "node.role":
+        if value not in ("manager", "worker"):
+            raise keys.error("constraints", f"a node's role is manager or worker, not {value!r}")
+        is_server = (value == "manager") == (operator == "==")
+        return {"key": _SERVER, "operator": "Exists" if is_server else "DoesNotExist"}
+    if attribute == "node.id":
+        keys.note("constraints", f"{text!r} is ignored: nodes have no ids of Swarm; use node.hostname")
+        return None
+    return _is(_label(keys, "constraints", attribute), operator, value)
+
+
+def _is(label: str, operator: str, value: str) -> Model:
+    value = _ARCHITECTURES.get(value, value) if label == _ARCHITECTURE else value
+    return {"key": label, "operator": "In" if operator == "==" else "NotIn", "values": [value]}
+
+
+def _label(keys: Keys, key: str, attribute: str) -> str:
+    for prefix in ("node.labels.", "engine.labels."):
+        if attribute.startswith(prefix):
+            return attribute.removeprefix(prefix)
+    if attribute not in _LABELS:
+        known = (*_LABELS, "node.role")
+        raise keys.error(key, f"nodes have no attribute {attribute!r}{suggestion(attribute, known)}")
+    return _LABELS[attribute]

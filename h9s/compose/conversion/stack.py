@@ -1,0 +1,91 @@
+"""Converts a whole project."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from h9s.api import defaults, validation
+from h9s.api.kinds import ApiObject
+from h9s.api.manifests import codec
+from h9s.compose.conversion import volumes, workloads
+from h9s.compose.conversion.builds import build_of
+from h9s.compose.conversion.container import convert_container
+from h9s.compose.conversion.context import Service, Stack, object_name
+from h9s.compose.conversion.keys import Keys
+from h9s.compose.conversion.mounts import convert_mounts
+from h9s.compose.conversion.networks import convert_networking
+from h9s.compose.conversion.placement import convert_placement
+from h9s.compose.project import SECTIONS, Model, Project
+from h9s.errors import InvalidError
+
+
+@dataclass(frozen=True)
+class Conversion:
+    """What a project becomes."""
+
+    #: Valid, and each after those that it needs. The namespace is not among them.
+    objects: list[ApiObject]
+    #: What works otherwise than in Docker, or not at all; also the project's own warnings.
+    warnings: list[str]
+    #: The services, each after those that it depends on.
+    order: list[str]
+
+
+def convert(
+    project: Project, *, stack: str, namespace: str, images: Mapping[str, str] | None = None
+) -> Conversion:
+    """`images`: by service, the image to run in place of the one in the file. Raises InvalidError."""
+    context = Stack(stack, namespace, project.directory, Keys(project.model, (), project.places))
+    for section in SECTIONS:
+        # What no service uses has no effect in Docker either.
+        entries = context.top.section(section)
+        for name in entries:
+            entries.take(name)
+    services = {}
+    for name in project.order:
+        keys = context.entry("services", name)
+        if "provider" in keys:
+            context.top.section("services").note(name, "ignored: a provider runs only in Docker Compose")
+            for key in keys:
+                keys.take(key)
+        else:
+            services[name] = _service(Service(context, name, keys), (images or {}).get(name))
+    convert_networking(list(services.values()))
+    volumes.keep_together(list(services.values()))
+    awaited: dict[str, set[str]] = {}
+    for name in services:
+        for other, dependency in project.services[name].get("depends_on", {}).items():
+            awaited.setdefault(other, set()).add(dependency["condition"])
+    for name, service in services.items():
+        workloads.add_dependencies(service, services)
+        workloads.add_workload(service, awaited.get(name, set()))
+    objects = [_object(manifest, origin) for manifest, origin in context.manifests.values()]
+    return Conversion(objects, [*project.warnings, *dict.fromkeys(context.top.warnings())], list(services))
+
+
+def _service(service: Service, image: str | None) -> Service:
+    keys = service.keys
+    keys.take("profiles")
+    written = (
+        build_of(keys, service.name, service.stack.name).image if "build" in keys else keys.take("image")
+    )
+    service.container |= {"name": object_name(service.name), "image": image or written}
+    convert_container(service)
+    convert_mounts(service)
+    convert_placement(service)
+    return service
+
+
+def _object(manifest: Model, origin: Keys) -> ApiObject:
+    """The object, checked as the apiserver will check it: so nothing is deployed by halves."""
+    try:
+        found = codec.from_dict(manifest)
+    except InvalidError as error:
+        raise origin.error("", f"its {manifest['kind']} would be invalid: {error.message}") from error
+    stored = copy.deepcopy(found)
+    defaults.set_defaults(stored)
+    if faults := validation.validate_create(stored):
+        raise origin.error("", f"its {manifest['kind']} would be invalid: {'; '.join(map(str, faults))}")
+    return found

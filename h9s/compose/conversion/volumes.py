@@ -1,0 +1,110 @@
+"""Named volumes: claims of the default storage class, NFS, and the other options of Docker's local driver."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Sequence
+
+from h9s.compose.conversion.context import Service, Stack, digest, metadata_of, object_name
+from h9s.compose.conversion.keys import Keys
+from h9s.compose.project import Model, Places
+
+_CLAIM = "v1/PersistentVolumeClaim"
+#: A claim must name a size. Neither the default class nor NFS enforces it.
+_SIZE = {"storage": "1Gi"}
+_GROUP_LABEL = "h9s.io/volume-group"
+#: Where the volumes of global services are, on each machine.
+_PER_MACHINE = "/var/lib/h9s-volumes"
+
+
+def named_volume(service: Service, source: str) -> tuple[Model, bool]:
+    """The source of a pod's volume, and whether it may be filled from the image."""
+    stack = service.stack
+    keys = stack.entry("volumes", source)
+    name = object_name(keys.take("name", source))
+    keys.accept("driver", "local")
+    options = keys.peek("driver_opts") or {}
+    flags = [flag for flag in str(options.get("o", "")).split(",") if flag]
+    service.has_data = True
+    if keys.boolean("external"):
+        keys.note("external", f"pods wait until the PersistentVolumeClaim {name} exists")
+        return _claim(name), False
+    if options.get("type") in ("nfs", "nfs4"):
+        _nfs(stack, name, keys, flags)
+        return _claim(name), False
+    if options.get("type") == "tmpfs":
+        keys.note("driver_opts", "each pod gets a tmpfs of its own, without these options")
+        return {"emptyDir": {"medium": "Memory"}}, True
+    if "bind" in flags or "rbind" in flags:
+        path = str(keys.take("driver_opts").get("device", ""))
+        if not path.startswith("/"):
+            raise keys.error("driver_opts", "device must be an absolute path")
+        return {"hostPath": {"path": path, "type": "Directory"}}, True
+    if service.deploy.peek("mode") == "global":
+        path = f"{_PER_MACHINE}/{stack.namespace}/{name}"
+        keys.note("", f"the global service {service.name} has it on each machine, in {path}")
+        return {"hostPath": {"path": path, "type": "DirectoryOrCreate"}}, True
+    return _local(service, name, keys, metadata_of(keys)), True
+
+
+def folder_volume(service: Service, folder: str) -> tuple[Model, str]:
+    """The source and name of the claim that stands for an empty folder of the project."""
+    stack = service.stack
+    # Not by the absolute path: the project may be deployed from another folder the next time.
+    name = object_name("folder-" + posixpath.relpath(folder, stack.directory).replace("..", "up"))
+    service.has_data = True
+    return _local(service, name, Keys({}, ("volumes", folder), Places()), None), name
+
+
+def keep_together(services: Sequence[Service]) -> None:
+    """Put services on one machine whose volumes must meet there. If `a` and `b` had their volumes created on
+    two machines, a service that mounts both could run nowhere."""
+    groups: list[set[str]] = []
+    for service in services:
+        joined = [group for group in groups if group & service.local_volumes]
+        groups = [group for group in groups if group not in joined]
+        groups.append(service.local_volumes.union(*joined))
+    for group in groups:
+        members = [service for service in services if group & service.local_volumes]
+        if all(service.local_volumes == group for service in members):
+            continue
+        for service in members:
+            service.labels[_GROUP_LABEL] = digest(min(group))
+            labels = service.stack.selector() | {_GROUP_LABEL: service.labels[_GROUP_LABEL]}
+            term = {"labelSelector": {"matchLabels": labels}, "topologyKey": "kubernetes.io/hostname"}
+            affinity = {"requiredDuringSchedulingIgnoredDuringExecution": [term]}
+            service.pod.setdefault("affinity", {})["podAffinity"] = affinity
+
+
+def _claim(name: str) -> Model:
+    return {"persistentVolumeClaim": {"claimName": name}}
+
+
+def _local(service: Service, name: str, origin: Keys, metadata: Model | None) -> Model:
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": _SIZE}}
+    service.stack.add(_CLAIM, name, {"spec": spec}, origin, metadata)
+    service.local_volumes.add(name)
+    return _claim(name)
+
+
+def _nfs(stack: Stack, name: str, keys: Keys, flags: list[str]) -> None:
+    options = keys.take("driver_opts")
+    server, _, path = str(options.get("device", "")).rpartition(":")
+    server = next((flag.removeprefix("addr=") for flag in flags if flag.startswith("addr=")), server)
+    if not server or not path.startswith("/"):
+        raise keys.error("driver_opts", 'NFS needs o: "addr=SERVER" and device: ":/PATH"')
+    flags = [flag for flag in flags if not flag.startswith("addr=")]
+    if options["type"] == "nfs4" and not any("vers=" in flag for flag in flags):
+        flags.append("nfsvers=4")
+    volume = f"{stack.namespace}.{name}"
+    shared = {"accessModes": ["ReadWriteMany"], "storageClassName": ""}
+    spec = {
+        "capacity": _SIZE,
+        "claimRef": {"namespace": stack.namespace, "name": name},
+        "mountOptions": flags,
+        "nfs": {"server": server, "path": path},
+        "persistentVolumeReclaimPolicy": "Retain",
+    }
+    stack.add("v1/PersistentVolume", volume, {"spec": shared | spec}, keys, {"namespace": ""})
+    claim = {"volumeName": volume, "resources": {"requests": _SIZE}}
+    stack.add(_CLAIM, name, {"spec": shared | claim}, keys, metadata_of(keys))

@@ -1,0 +1,144 @@
+"""What runs a service's pods: a Deployment, DaemonSet or Job, and what they wait for."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from h9s.api import stacks
+from h9s.compose.conversion.container import has_health_check
+from h9s.compose.conversion.context import Service, digest, label_value, metadata_of
+from h9s.compose.project import Model
+
+_MODES = ("replicated", "global", "replicated-job", "global-job")
+_RESTART = re.compile(r"(no|always|unless-stopped|on-failure)(?::([0-9]{1,9}))?")
+_CONDITIONS = {"no": "none", "on-failure": "on-failure"}
+#: What a Job's `backoffLimit` is where Docker has no limit.
+_NO_LIMIT = 2**31 - 1
+
+
+def add_dependencies(service: Service, services: Mapping[str, Service]) -> None:
+    """Hold the pods back until their dependencies are met."""
+    keys = service.keys.section("depends_on")
+    wanted = []
+    for name in keys:
+        entry, other = keys.section(name), services.get(name)
+        condition = entry.take("condition")
+        entry.accept("restart", False, "false")
+        if not entry.take("required"):
+            entry.note("required", f"{name} is part of the stack, so the service waits for it")
+        if other is None or not other.replicas:
+            continue
+        if condition == stacks.HEALTHY and not has_health_check(other.keys):
+            text = f"it waits only until {name} runs: give that a healthcheck, as an image's own is not run"
+            entry.note("condition", text)
+        wanted.append(f"{label_value(name)}={condition}")
+    if wanted:
+        service.annotations[stacks.DEPENDS_ON] = ",".join(sorted(wanted))
+        service.pod["schedulingGates"] = [{"name": stacks.DEPENDS_ON}]
+
+
+def add_workload(service: Service, awaited: set[str]) -> None:
+    """`awaited`: the conditions for which other services wait on this one."""
+    keys, deploy = service.keys, service.deploy
+    mode = deploy.choice("mode", _MODES)
+    restart, attempts = _restart(service)
+    if mode == "global-job":
+        deploy.note("mode", "the job runs once, not on each machine")
+    if mode.endswith("-job") or stacks.COMPLETED in awaited:
+        if mode == "global":
+            deploy.note("mode", "it runs once, not on each machine, since others wait for its end")
+        mode = "replicated-job"
+    elif mode == "replicated" and restart == "none" and not (keys.peek("ports") or has_health_check(keys)):
+        mode = "one-off"
+    metadata = metadata_of(deploy)
+    metadata["annotations"][stacks.MODE] = mode
+    if mode in ("replicated-job", "one-off"):
+        spec = _job(service, restart, attempts)
+        # A Job cannot be changed. With a new name it runs again when, and only when, it differs.
+        service.stack.add(
+            "batch/v1/Job", f"{service.object_name}-{digest(spec)}", {"spec": spec}, keys, metadata
+        )
+        return
+    if restart in ("none", "on-failure"):
+        origin, key = (deploy, "restart_policy") if "restart_policy" in deploy else (keys, "restart")
+        origin.note(key, "it is restarted whenever it ends; for a task, write deploy.mode: replicated-job")
+    spec = {"selector": {"matchLabels": service.stack.selector(service.name)}, "template": _template(service)}
+    update = deploy.section("update_config")
+    spec["minReadySeconds"] = update.seconds("delay")
+    if update.choice("failure_action", ("pause", "continue", "rollback")) != "pause":
+        update.note("failure_action", "ignored: an update whose new pods do not get ready goes no further")
+    if mode == "global":
+        spec["updateStrategy"] = _strategy(service, is_global=True)
+        service.stack.add("apps/v1/DaemonSet", service.object_name, {"spec": spec}, keys, metadata)
+    else:
+        spec |= {"replicas": service.replicas, "strategy": _strategy(service, is_global=False)}
+        spec["progressDeadlineSeconds"] = min(600 + spec["minReadySeconds"], _NO_LIMIT)
+        service.stack.add("apps/v1/Deployment", service.object_name, {"spec": spec}, keys, metadata)
+
+
+def _restart(service: Service) -> tuple[str, int | None]:
+    """The condition as Swarm names it, "" if the file has none, and the limit of `on-failure:3`."""
+    policy = service.deploy.section("restart_policy")
+    written = service.keys.take("restart", "")
+    found = _RESTART.fullmatch(written)
+    if written and not found:
+        raise service.keys.error("restart", "must be one of no, always, on-failure, unless-stopped")
+    if "condition" in policy:
+        return policy.choice("condition", ("any", "none", "on-failure", "on_failure")).replace("_", "-"), None
+    return (_CONDITIONS.get(found[1], "any"), int(found[2]) if found[2] else None) if found else ("", None)
+
+
+def _job(service: Service, restart: str, attempts: int | None) -> Model:
+    policy = service.deploy.section("restart_policy")
+    # Swarm repeats a job that fails; Compose does not repeat a service that others wait for.
+    repeats = restart != "none" and (restart or str(service.deploy.peek("mode")).endswith("-job"))
+    limit = policy.integer("max_attempts", attempts or 0) or _NO_LIMIT
+    service.pod["restartPolicy"] = "Never"
+    return {
+        "completions": service.replicas,
+        "parallelism": service.replicas,
+        "backoffLimit": limit if repeats else 0,
+        # The loss of its machine is not the task's failure.
+        "podFailurePolicy": {
+            "rules": [
+                {"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]}
+            ]
+        },
+        "podReplacementPolicy": "Failed",
+        "template": _template(service),
+    }
+
+
+def _strategy(service: Service, *, is_global: bool) -> Model:
+    update = service.deploy.section("update_config")
+    step = update.integer("parallelism", 1) or "100%"
+    starts_first = update.choice("order", ("stop-first", "start-first")) == "start-first"
+    if starts_first and service.container.get("ports"):
+        update.note("order", "old pods stop first, since they hold a port of their machine")
+        starts_first = False
+    if not starts_first and not is_global and service.has_data and service.replicas <= 1:
+        # Only this waits until the old pod has ended, so that two never write the same files.
+        return {"type": "Recreate"}
+    limits = {"maxSurge": step if starts_first else 0, "maxUnavailable": 0 if starts_first else step}
+    return {"type": "RollingUpdate", "rollingUpdate": limits}
+
+
+def _template(service: Service) -> Model:
+    labels, annotations = metadata_of(service.keys), metadata_of(service.keys, "annotations")
+    metadata = {
+        "labels": labels["labels"] | service.labels | service.stack.selector(service.name),
+        "annotations": labels["annotations"] | annotations["annotations"] | service.annotations,
+    }
+    # Docker gives a container neither a token nor variables such as DB_PORT=tcp://...
+    spec = {"automountServiceAccountToken": False, "enableServiceLinks": False, **_filled(service.pod)}
+    return {"metadata": metadata, "spec": spec | {"containers": [_filled(service.container)]}}
+
+
+def _filled(values: Model) -> Model:
+    """Without the mappings that say nothing."""
+    return {
+        key: value
+        for key, value in values.items()
+        if not isinstance(value, dict) or any(v not in ([], {}) for v in value.values())
+    }

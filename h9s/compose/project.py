@@ -1,0 +1,61 @@
+"""What Compose files say, after variables, merging and profiles."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any, TypeAlias
+
+from h9s.errors import InvalidError
+
+#: The way to a value: keys, and positions in lists.
+KeyPath: TypeAlias = tuple[str | int, ...]
+Model: TypeAlias = dict[str, Any]
+
+#: The top-level keys whose entries have names that the user chooses.
+SECTIONS = ("services", "networks", "volumes", "configs", "secrets")
+_MAX_FAULTS = 10
+
+
+class Places(dict[KeyPath, str]):
+    """Where values were written: `compose.yaml:12`."""
+
+    def describe(self, path: KeyPath, message: str) -> str:
+        """`compose.yaml:12: services.web.ports[0]: message`, with the nearest place that is known."""
+        place = next((self[path[:end]] for end in range(len(path), -1, -1) if path[:end] in self), "")
+        keys = "".join(f"[{key}]" if isinstance(key, int) else f".{key}" for key in path)
+        return ": ".join(filter(None, (place, keys.removeprefix("."), message)))
+
+    def error(self, path: KeyPath, message: str) -> InvalidError:
+        """The error about the value at `path`."""
+        return InvalidError(self.describe(path, message))
+
+
+def refuse(faults: Sequence[str]) -> None:
+    """Raise one InvalidError with the first faults, if there are any."""
+    more = [f"and {len(faults) - _MAX_FAULTS} more"] if len(faults) > _MAX_FAULTS else []
+    if faults:
+        raise InvalidError("\n".join([*faults[:_MAX_FAULTS], *more]))
+
+
+@dataclass(frozen=True)
+class Project:
+    """`model` has the specification's long syntax, absolute paths, and all of `SECTIONS`. Beyond that, a
+    service has `file_variables` in place of `env_file`, and a bind of the project's own files has `local`."""
+
+    name: str
+    #: The folder of the first file.
+    directory: str
+    model: Model
+    #: The services, each after those that it depends on.
+    order: list[str]
+    #: The services of other profiles.
+    inactive: list[str]
+    places: Places = field(default_factory=Places)
+    warnings: list[str] = field(default_factory=list)
+
+    @property
+    def services(self) -> dict[str, Model]:
+        """The services of the active profiles."""
+        services: dict[str, Model] = self.model["services"]
+        return services

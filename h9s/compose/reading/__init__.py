@@ -1,0 +1,1 @@
+"""From Compose files to a Project: YAML, variables, the schema, long syntax, merging, references."""

@@ -1,0 +1,110 @@
+"""One Compose file as values: YAML 1.2, with `!reset` and `!override`, and with variables replaced."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+import yaml
+
+from h9s.api.manifests import yaml_text
+from h9s.compose.files import MAX_BYTES
+from h9s.compose.project import KeyPath, Model, Places
+from h9s.compose.reading.interpolation import interpolate
+from h9s.errors import InvalidError
+
+_RESET, _OVERRIDE = "!reset", "!override"
+_MAX_VALUES = 100_000
+_MAX_DEPTH = 50
+
+
+@dataclass
+class Document:
+    """The values of a file, and what is known about them."""
+
+    model: Model = field(default_factory=dict)
+    places: Places = field(default_factory=Places)
+    #: What earlier files say at these paths does not count.
+    replaced: list[KeyPath] = field(default_factory=list)
+    #: Variables without a value or a default, and where they are used.
+    unset: list[tuple[str, KeyPath]] = field(default_factory=list)
+
+
+def read_documents(text: str, source: str, variables: Mapping[str, str]) -> list[Document]:
+    """The documents of a file, at least one. Raises InvalidError."""
+
+    def build(loader: Any, node: yaml.Node) -> Document | None:
+        builder = _Builder(loader, source, variables)
+        builder.document.places[()] = source
+        model = builder.value(node, ())
+        if model is None:
+            return None
+        if not isinstance(model, dict):
+            raise InvalidError(f"{source} is no Compose file: expected keys such as services")
+        builder.document.model = model
+        return builder.document
+
+    built = yaml_text.built_documents(text, build, source=source, max_alias_bytes=4 * MAX_BYTES)
+    if not (documents := [document for document in built if document is not None]):
+        raise InvalidError(f"{source} is empty")
+    return documents
+
+
+class _Builder:
+    def __init__(self, loader: Any, source: str, variables: Mapping[str, str]) -> None:
+        self.document = Document()
+        self._loader = loader
+        self._source = source
+        self._variables = variables
+        self._count = 0
+        self._size = 0
+
+    def value(self, node: yaml.Node, path: KeyPath) -> Any:
+        self._count += 1
+        if self._count > _MAX_VALUES:
+            raise InvalidError(f"{self._source} has more than {_MAX_VALUES} values")
+        if len(path) > _MAX_DEPTH:
+            raise self.document.places.error(path[:3], "nested too deeply, or an alias of itself")
+        if node.tag.startswith("!") and node.tag != _OVERRIDE:
+            raise self.document.places.error(path, f"unknown tag {node.tag}: there are !reset and !override")
+        if isinstance(node, yaml.ScalarNode):
+            return self._scalar(node, path)
+        if isinstance(node, yaml.SequenceNode):
+            items = [item for item in node.value if item.tag != _RESET]
+            return [self._placed(item, item, (*path, index)) for index, item in enumerate(items)]
+        self._loader.flatten_mapping(node)
+        mapping = {}
+        # A key of its own comes after one that `<<` brings, and wins.
+        for name, (key, item) in {key.value: (key, item) for key, item in node.value}.items():
+            if item.tag in (_RESET, _OVERRIDE):
+                self.document.replaced.append((*path, name))
+            # Top-level extensions hold anchors, which count where they are used.
+            if item.tag != _RESET and (path or not name.startswith("x-")):
+                mapping[name] = self._placed(key, item, (*path, name))
+        return mapping
+
+    def _placed(self, start: yaml.Node, node: yaml.Node, path: KeyPath) -> Any:
+        self.document.places[path] = f"{self._source}:{start.start_mark.line + 1}"
+        return self.value(node, path)
+
+    def _scalar(self, node: yaml.ScalarNode, path: KeyPath) -> Any:
+        if node.tag == _OVERRIDE:
+            tag = self._loader.resolve(yaml.ScalarNode, node.value, (not node.style, False))
+            node = yaml.ScalarNode(tag, node.value, node.start_mark, node.end_mark)
+        value = yaml_text.scalar(node)
+        if isinstance(value, bool) and node.value.lower() not in ("true", "false"):
+            # In YAML 1.2, `no` and `on` are text.
+            return node.value
+        if not isinstance(value, str):
+            return value
+        try:
+            text = interpolate(value, self._variables, lambda name: self.document.unset.append((name, path)))
+        except InvalidError as error:
+            raise self.document.places.error(path, error.message) from error
+        self._size += len(text)
+        if self._size > 8 * MAX_BYTES:
+            raise InvalidError(f"{self._source} is larger than 8 MiB with its variables and aliases")
+        if "\0" in text:
+            raise self.document.places.error(path, "has a NUL character")
+        return text

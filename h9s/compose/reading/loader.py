@@ -1,0 +1,256 @@
+"""Reads the files of a project, with all that they extend and include."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from h9s.api.manifests import text_encoding
+from h9s.api.suggestions import suggestion
+from h9s.compose.files import read_text, shown, within_limit
+from h9s.compose.project import SECTIONS, KeyPath, Model, Places, Project, refuse
+from h9s.compose.reading import references, schema
+from h9s.compose.reading.document import Document, read_documents
+from h9s.compose.reading.env_files import read_env_file
+from h9s.compose.reading.long_syntax import LongSyntax
+from h9s.compose.reading.merge import merge
+from h9s.compose.reading.short_syntax import listed
+from h9s.errors import InvalidError
+
+_STDIN = "-"
+_DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+_MAX_FILES = 200
+_MAX_EXTENDS = 50
+
+
+def default_files(directory: Path, environment: Mapping[str, str]) -> list[str]:
+    """The files that Compose reads in a folder if none is named. Raises InvalidError if there is none."""
+    variables = _variables(environment, (), directory, [])
+    if named := variables.get("COMPOSE_FILE"):
+        return [str(directory / name) for name in named.split(variables.get("COMPOSE_PATH_SEPARATOR") or ":")]
+    overrides = [name.replace(".", ".override.") for name in _DEFAULT_FILES]
+    main, override = (
+        [directory / n for n in names if (directory / n).exists()] for names in (_DEFAULT_FILES, overrides)
+    )
+    if not main:
+        raise InvalidError(f"there is no compose.yaml or docker-compose.yml in {directory.absolute()}")
+    return [str(path) for path in (main[0], *override[:1])]
+
+
+def read_project(
+    files: Sequence[str | Path],
+    *,
+    environment: Mapping[str, str],
+    env_files: Sequence[str | Path] = (),
+    profiles: Sequence[str] = (),
+    name: str = "",
+    stdin: bytes = b"",
+) -> Project:
+    """Merge the files in their order; "-" stands for `stdin`. Variables come from `environment`, then from
+    `env_files` or else the `.env` beside the first file. Raises InvalidError."""
+    directory = Path(os.path.abspath(files[0])).parent
+    warnings: list[str] = []
+    variables = _variables(environment, env_files, directory, warnings)
+    variables["COMPOSE_PROJECT_NAME"] = name or variables.get("COMPOSE_PROJECT_NAME") or directory.name
+    active = set(profiles) or {part.strip() for part in variables.get("COMPOSE_PROFILES", "").split(",")}
+    loader = _Loader(active, stdin, warnings)
+    try:
+        model = loader.project([str(file) for file in files], directory, variables, ())
+    except InvalidError as error:
+        # An empty value in the place of a variable is the likely cause.
+        refuse([*loader.unset_faults({}), error.message])
+        raise
+    services = model["services"]
+    known = {profile for service in services.values() for profile in service.get("profiles", ())}
+    warnings += (
+        f"no service has the profile {profile!r}{suggestion(profile, known)}"
+        for profile in sorted(active - known - {"", "*"})
+    )
+    inactive = {key: services.pop(key) for key in list(services) if not loader.is_active(services[key])}
+    refuse(loader.unset_faults(inactive))
+    if not services:
+        hint = f" without --profile: there are {', '.join(sorted(known))}" if inactive else ""
+        raise loader.places.error((), f"there is no service{hint}")
+    order = references.resolve(model, inactive, loader.places)
+    written = model.pop("name", directory.name)
+    return Project(
+        name or written,
+        str(directory),
+        model,
+        order,
+        list(inactive),
+        loader.places,
+        [*dict.fromkeys(warnings)],
+    )
+
+
+def _variables(
+    environment: Mapping[str, str], env_files: Sequence[str | Path], directory: Path, warnings: list[str]
+) -> dict[str, str]:
+    found: dict[str, str] = {}
+    for path in env_files or [path for path in [directory / ".env"] if path.is_file()]:
+        found |= read_env_file(path, environment, warnings.append, earlier=found)
+    return found | dict(environment)
+
+
+class _Loader:
+    def __init__(self, profiles: set[str], stdin: bytes, warnings: list[str]) -> None:
+        self.places = Places()
+        self._profiles = profiles
+        self._stdin = stdin
+        self._warnings = warnings
+        self._files = 0
+        #: The documents that count, each with the part of it that does.
+        self._used: list[tuple[Document, KeyPath]] = []
+        self._extended: dict[tuple[str, int], Document] = {}
+
+    def is_active(self, service: Model) -> bool:
+        wanted = service.get("profiles")
+        return not wanted or "*" in self._profiles or not self._profiles.isdisjoint(wanted)
+
+    def unset_faults(self, inactive: Mapping[str, Model]) -> list[str]:
+        """One for each variable without a value, unless only `inactive` services use it."""
+        faults: dict[str, str] = {}
+        for document, part in self._used:
+            for name, path in document.unset:
+                if path[: len(part)] == part and not (path[0] == "services" and {*path[1:2]} & {*inactive}):
+                    text = (
+                        f"the variable {name} is not set: set it, or write ${{{name}:-}} if it may be empty"
+                    )
+                    faults.setdefault(name, document.places.describe(path, text))
+        return list(faults.values())
+
+    def project(
+        self, files: Sequence[str], directory: Path, variables: Mapping[str, str], parents: tuple[str, ...]
+    ) -> Model:
+        """`parents`: the files that have included these."""
+        model: Model = {}
+        for file in files:
+            chain = (*parents, os.path.realpath(file))
+            if chain[-1] in parents:
+                raise InvalidError(f"the files include each other: {' -> '.join(map(shown, chain))}")
+            for document in self._documents(file, directory, variables):
+                self._used.append((document, ()))
+                # Merging moves the entries of lists, so their places no longer hold.
+                places = document.places.items()
+                self.places |= {p: at for p, at in places if not any(isinstance(key, int) for key in p)}
+                services = document.model.get("services", {})
+                for name in services:
+                    services[name] = self._service(document, name, chain[-1], directory, variables, ())
+                self._include(document, directory, variables, chain)
+                model = merge(model, document.model, document.replaced)
+        model = {section: {} for section in SECTIONS} | model
+        for name, service in model["services"].items():
+            if self.is_active(service):
+                self._complete(name, service, directory, variables)
+        return model
+
+    def _documents(
+        self, file: str, directory: Path, variables: Mapping[str, str], *, is_whole: bool = True
+    ) -> list[Document]:
+        self._files += 1
+        if self._files > _MAX_FILES:
+            raise InvalidError(f"the project has more than {_MAX_FILES} files")
+        source = "standard input" if file == _STDIN else shown(file)
+        if file == _STDIN:
+            text = text_encoding.decode(within_limit(self._stdin, source), source)
+        else:
+            text = read_text(file)
+        documents = read_documents(text, source, variables)
+        for document in documents:
+            # It is obsolete, and often written as a number.
+            document.model.pop("version", None)
+            try:
+                schema.check(document.model, document.places)
+                LongSyntax(directory, variables, document.places).rewrite(document.model)
+            except InvalidError:
+                self._used += [(document, ())] if is_whole else []
+                raise
+        return documents
+
+    def _service(
+        self,
+        document: Document,
+        name: str,
+        file: str,
+        directory: Path,
+        variables: Mapping[str, str],
+        chain: tuple[tuple[str, str], ...],
+    ) -> Model:
+        """The service on top of the one that it extends. `chain`: (file, service) of those that extend it."""
+        service: Model = dict(document.model["services"][name])
+        if (extends := service.pop("extends", None)) is None:
+            return service
+        path = ("services", name, "extends")
+        if (file, name) in chain or len(chain) > _MAX_EXTENDS:
+            names = " -> ".join([*(each for _, each in chain), name])
+            raise document.places.error(path, f"the services extend each other without an end: {names}")
+        chain = (*chain, (file, name))
+        other, wanted = document, extends["service"]
+        if "file" in extends:
+            named = Path(os.path.normpath(directory / extends["file"]))
+            file, directory = os.path.realpath(named), named.parent
+            if not named.exists():
+                raise document.places.error(path, f"the file {shown(named)} does not exist")
+            if (key := (file, id(variables))) not in self._extended:
+                self._extended[key] = self._documents(str(named), directory, variables, is_whole=False)[0]
+            other = self._extended[key]
+            if self.is_active(service):
+                self._used.append((other, ("services", wanted)))
+        if wanted not in (offered := other.model.get("services", {})):
+            text = f"{other.places[()]} has no service {wanted!r}{suggestion(wanted, offered)}"
+            raise document.places.error(path, text)
+        base = self._service(other, wanted, file, directory, variables, chain)
+        return merge(base, service, document.replaced, path[:2])
+
+    def _include(
+        self, document: Document, directory: Path, variables: Mapping[str, str], chain: tuple[str, ...]
+    ) -> None:
+        """Add the projects that the document includes to its model. Its own entries go on top of theirs."""
+        included: Model = {}
+        for index, entry in enumerate(document.model.pop("include", ())):
+            long = {"path": entry} if isinstance(entry, str) else entry
+            files = [os.path.normpath(directory / path) for path in listed(long.get("path", []))]
+            missing = [file for file in files if not os.path.exists(file)]
+            if missing or not files:
+                text = f"the file {shown(missing[0])} does not exist" if missing else "it needs a path"
+                raise document.places.error(("include", index), text)
+            folder = Path(os.path.normpath(directory / long.get("project_directory", Path(files[0]).parent)))
+            env_files = [directory / path for path in listed(long.get("env_file", []))]
+            own = _variables(variables, env_files, folder, self._warnings)
+            model = self.project(files, folder, own, chain)
+            model.pop("name", None)
+            for section, entries in model.items():
+                for name, value in entries.items():
+                    if included.setdefault(section, {}).setdefault(name, value) != value:
+                        text = f"{section}.{name} is defined differently in another included file"
+                        raise document.places.error(("include", index), text)
+        if included:
+            document.model = merge(included, document.model, document.replaced)
+
+    def _complete(self, name: str, service: Model, directory: Path, variables: Mapping[str, str]) -> None:
+        """Read the service's files of variables and labels."""
+        if "build" in service:
+            service["build"].setdefault("context", str(directory))
+        key = "env_file"
+        try:
+            found: dict[str, str] = service.pop("file_variables", {})
+            given = {n: value for n, value in service.get("environment", {}).items() if value is not None}
+            for entry in service.pop(key, ()):
+                if str(entry.get("required", True)).lower() != "false" or os.path.exists(entry["path"]):
+                    raw = entry.get("format") == "raw"
+                    known = {**given, **variables}
+                    found |= read_env_file(
+                        entry["path"], known, self._warnings.append, raw=raw, earlier=found
+                    )
+            if found:
+                service["file_variables"] = found
+            key = "label_file"
+            labels: dict[str, str] = {}
+            for path in service.pop(key, ()):
+                labels |= read_env_file(path, {}, self._warnings.append, earlier=labels)
+            if labels:
+                service["labels"] = labels | service.get("labels", {})
+        except InvalidError as error:
+            raise self.places.error(("services", name, key), error.message) from error

@@ -1,0 +1,150 @@
+"""Rewrites a valid file in the long syntax, with absolute paths, so that files can be merged."""
+
+from __future__ import annotations
+
+import os
+import posixpath
+import re
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any
+
+from h9s.api.stacks import STARTED
+from h9s.compose.project import SECTIONS, KeyPath, Model, Places
+from h9s.compose.reading import short_syntax as short
+
+_REMOTE = re.compile(r"[a-z][a-z0-9+-]*://|git@|github\.com/")
+
+
+class LongSyntax:
+    """For one file. `directory`: what its paths are relative to."""
+
+    def __init__(self, directory: Path, variables: Mapping[str, str], places: Places) -> None:
+        self._directory = directory
+        self._variables = variables
+        self._places = places
+        self._of_values: dict[str, Callable[[Any], Any]] = {
+            "annotations": short.mapping,
+            "build": self._build,
+            "command": short.command,
+            "depends_on": _dependencies,
+            "deploy": _with_labels,
+            "entrypoint": short.command,
+            "environment": self._resolved,
+            "extends": lambda value: {"service": value} if isinstance(value, str) else value,
+            "extra_hosts": short.hosts,
+            "gpus": lambda value: [{"count": -1}] if value == "all" else value,
+            "healthcheck": _health_check,
+            "labels": short.mapping,
+            "networks": lambda value: dict.fromkeys(value) if isinstance(value, list) else value,
+            "sysctls": short.mapping,
+        }
+        self._of_entries: dict[str, Callable[[Any], list[Any]]] = {
+            "configs": _reference,
+            "devices": lambda entry: [short.device(entry) if isinstance(entry, str) else entry],
+            "dns": short.listed,
+            "dns_search": short.listed,
+            "env_file": self._env_file,
+            "expose": lambda entry: [str(entry)],
+            "label_file": lambda entry: [self.path(entry)],
+            "ports": short.ports,
+            "post_start": _hook,
+            "pre_stop": _hook,
+            "secrets": _reference,
+            "tmpfs": short.listed,
+            "volumes": self._volume,
+        }
+
+    def rewrite(self, model: Model) -> None:
+        """Change the model in place. Raises InvalidError for an entry that cannot be understood."""
+        for name, service in model.get("services", {}).items():
+            for key, value in service.items():
+                service[key] = self._value(("services", name, key), value)
+        for section in SECTIONS[1:]:
+            entries = model.get(section, {})
+            for name, entry in entries.items():
+                entries[name] = self._resource(entry or {})
+
+    def path(self, text: str) -> str:
+        """The absolute form of a path in the file."""
+        return os.path.normpath(self._directory / os.path.expanduser(text))
+
+    def _value(self, path: KeyPath, value: Any) -> Any:
+        key = str(path[-1])
+        if key in self._of_values:
+            return self._checked(path, self._of_values[key], value)
+        if key in self._of_entries:
+            entries = enumerate(short.listed(value))
+            return [e for i, one in entries for e in self._checked((*path, i), self._of_entries[key], one)]
+        return value
+
+    def _checked(self, path: KeyPath, rewrite: Callable[[Any], Any], value: Any) -> Any:
+        try:
+            return rewrite(value)
+        except ValueError as error:
+            raise self._places.error(path, str(error)) from error
+
+    def _resolved(self, value: Any) -> dict[str, str | None]:
+        items = short.mapping(value).items()
+        return {name: self._variables.get(name) if item is None else item for name, item in items}
+
+    def _build(self, value: Any) -> Model:
+        build = {"context": value} if isinstance(value, str) else _with_labels(value)
+        if "context" in build and not _REMOTE.match(build["context"]):
+            build["context"] = self.path(build["context"])
+        if "args" in build:
+            build["args"] = self._resolved(build["args"])
+        if "extra_hosts" in build:
+            build["extra_hosts"] = short.hosts(build["extra_hosts"])
+        return build
+
+    def _env_file(self, entry: Any) -> list[Model]:
+        long = {"path": entry} if isinstance(entry, str) else entry
+        return [{**long, "path": self.path(long["path"])}]
+
+    def _volume(self, entry: Any) -> list[Model]:
+        long = short.volume(entry) if isinstance(entry, str) else entry
+        if not long.get("target"):
+            raise ValueError("a volume needs a target")
+        long["target"] = posixpath.normpath(long["target"])
+        if long["type"] == "bind":
+            if not (written := long.get("source")):
+                raise ValueError("a bind needs a source")
+            long["source"] = self.path(written)
+            # `${PWD}/site` means the same as `./site`.
+            if written[0] != "/" or (long["source"] + "/").startswith(f"{self._directory}/"):
+                long["local"] = True
+        return [long]
+
+    def _resource(self, entry: Model) -> Model:
+        if isinstance(external := entry.get("external"), dict):
+            entry |= {**external, "external": True}
+        if "file" in entry:
+            entry["file"] = self.path(entry["file"])
+        if entry.get("environment") in self._variables:
+            entry["content"] = self._variables[entry["environment"]]
+        return _with_labels(entry)
+
+
+def _with_labels(value: Model | None) -> Model:
+    value = value or {}
+    return value | ({"labels": short.mapping(value["labels"])} if "labels" in value else {})
+
+
+def _dependencies(value: Any) -> Model:
+    long = {name: {"condition": STARTED} for name in value} if isinstance(value, list) else value
+    return {name: {"required": True, **entry} for name, entry in long.items()}
+
+
+def _health_check(value: Model) -> Model:
+    return value | ({"test": ["CMD-SHELL", value["test"]]} if isinstance(value.get("test"), str) else {})
+
+
+def _reference(entry: Any) -> list[Model]:
+    if isinstance(entry, dict) and "source" not in entry:
+        raise ValueError("it needs a source")
+    return [{"source": entry} if isinstance(entry, str) else entry]
+
+
+def _hook(entry: Model) -> list[Model]:
+    return [entry | {"command": short.command(entry.get("command"))}]

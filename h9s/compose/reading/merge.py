@@ -1,0 +1,59 @@
+"""Puts one file or service on top of another, by the specification's rules. Both have the long syntax."""
+
+from __future__ import annotations
+
+import copy
+import posixpath
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from h9s.compose.project import KeyPath, Model
+
+_COMMANDS = (("command",), ("entrypoint",), ("healthcheck", "test"))
+#: Below these, a name without a value is a value too.
+_VARIABLES = (("environment",), ("labels",), ("build", "args"))
+#: In these lists of a service, a later entry replaces the earlier one with the same identity.
+_IDENTITIES: dict[KeyPath, Callable[[Model], object]] = {
+    ("volumes",): lambda entry: entry["target"],
+    ("devices",): lambda entry: entry.get("target", entry["source"]),
+    ("env_file",): lambda entry: entry["path"],
+    ("configs",): lambda entry: posixpath.join("/", entry.get("target", entry["source"])),
+    ("secrets",): lambda entry: posixpath.join("/run/secrets", entry.get("target", entry["source"])),
+    ("ports",): lambda e: (e.get("host_ip", "0.0.0.0"), e.get("published"), e["target"], e["protocol"]),
+}
+_SETS = ("cap_add", "cap_drop", "dns", "dns_opt", "dns_search", "expose", "extra_hosts", "group_add")
+_IDENTITIES |= {(key,): str for key in (*_SETS, "links", "profiles", "security_opt", "tmpfs")}
+
+
+def merge(base: Model, top: Model, replaced: Iterable[KeyPath], path: KeyPath = ()) -> Model:
+    """A new model. `path`: where both are in a file. `replaced`: the paths in the file at which `base` does
+    not count."""
+    base = copy.deepcopy(base)
+    for keys in replaced:
+        if keys[: len(path)] == path and len(keys) > len(path):
+            _remove(base, keys[len(path) :])
+    merged: Model = _merged(base, top, path)
+    return merged
+
+
+def _remove(model: Any, path: KeyPath) -> None:
+    for key in path[:-1]:
+        model = model.get(key) if isinstance(model, dict) else None
+    if isinstance(model, dict):
+        model.pop(path[-1], None)
+
+
+def _merged(base: Any, top: Any, path: KeyPath) -> Any:
+    inner = path[2:] if path[:1] == ("services",) else ()
+    if inner in _COMMANDS or inner[:-1] in _VARIABLES:
+        return top
+    if isinstance(top, dict):
+        base = base if isinstance(base, dict) else {}
+        if inner == ("logging",) and len({base.get("driver"), top.get("driver")} - {None}) > 1:
+            base = {}
+        return base | {key: _merged(base.get(key), value, (*path, key)) for key, value in top.items()}
+    if isinstance(top, list):
+        entries = [*(base if isinstance(base, list) else ()), *top]
+        identity = _IDENTITIES.get(inner)
+        return list({identity(entry): entry for entry in entries}.values()) if identity else entries
+    return base if top is None else top

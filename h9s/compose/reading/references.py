@@ -1,0 +1,60 @@
+"""Checks that all that services refer to exists, and orders them by their dependencies."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from graphlib import CycleError, TopologicalSorter
+
+from h9s.api.stacks import STARTED
+from h9s.api.suggestions import suggestion
+from h9s.compose.project import Model, Places, refuse
+
+
+def resolve(model: Model, inactive: Mapping[str, Model], places: Places) -> list[str]:
+    """Complete `depends_on` and `networks` of the services, and return their order. `inactive`: the services
+    of other profiles. Raises InvalidError for what is not defined, and for a cycle."""
+    services = model["services"]
+    faults = []
+    for name, service in services.items():
+        _add_implied(service, model)
+        if not service.get("image") and "build" not in service and "provider" not in service:
+            faults.append(places.describe(("services", name), "a service needs image or build"))
+        for key, section, wanted in _references(service):
+            if wanted in model[section]:
+                continue
+            if section == "services" and wanted in inactive:
+                profiles = " or ".join(inactive[wanted]["profiles"])
+                text = f"the service {wanted!r} runs only with --profile {profiles}"
+            else:
+                text = f"{wanted!r} is not defined under {section}{suggestion(wanted, model[section])}"
+            faults.append(places.describe(("services", name, key), text))
+    refuse(faults)
+    graph = {name: service.get("depends_on", {}) for name, service in services.items()}
+    try:
+        return list(TopologicalSorter(graph).static_order())
+    except CycleError as error:
+        cycle = error.args[1][::-1]
+        text = f"the services depend on each other in a cycle: {' -> '.join(cycle)}"
+        raise places.error(("services", cycle[0], "depends_on"), text) from None
+
+
+def _add_implied(service: Model, model: Model) -> None:
+    wanted = service.pop("depends_on", {})
+    for link in service.get("links", ()):
+        wanted.setdefault(link.partition(":")[0], {"condition": STARTED, "required": True})
+    if kept := {name: one for name, one in wanted.items() if one["required"] or name in model["services"]}:
+        service["depends_on"] = kept
+    if not service.get("networks") and not service.get("network_mode"):
+        service["networks"] = {"default": None}
+    if "default" in service.get("networks", ()):
+        model["networks"].setdefault("default", {})
+
+
+def _references(service: Model) -> Iterator[tuple[str, str, str]]:
+    """(the service's key, the top-level section, the name there)."""
+    yield from (("depends_on", "services", name) for name in service.get("depends_on", ()))
+    yield from (("networks", "networks", name) for name in service.get("networks", ()))
+    for key in ("configs", "secrets", "volumes"):
+        for entry in service.get(key, ()):
+            if entry.get("type", "volume") == "volume" and entry.get("source"):
+                yield key, key, entry["source"]

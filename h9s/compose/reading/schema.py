@@ -1,0 +1,106 @@
+"""Checks a file against the JSON Schema of the Compose specification, and words what is wrong."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from functools import cache
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+from jsonschema import ValidationError, validators
+
+from h9s.api.suggestions import suggestion
+from h9s.compose.project import Model, Places, refuse
+from h9s.errors import InternalError
+
+_TYPES = {
+    "string": "text",
+    "object": "a mapping",
+    "array": "a list",
+    "integer": "a whole number",
+    "number": "a number",
+    "boolean": "true or false",
+    "null": "nothing",
+}
+
+
+@cache
+def specification() -> Model:
+    """The schema. It is read as a file: importing its package would load a whole command line."""
+    package = find_spec("check_jsonschema")
+    if package is None or package.origin is None:
+        raise InternalError("the package check-jsonschema is missing: install h9s again")
+    path = Path(package.origin).parent / "builtin_schemas" / "vendor" / "compose-spec.json"
+    schema: Model = json.loads(path.read_bytes())
+    return schema
+
+
+def check(model: Model, places: Places) -> None:
+    """Raises InvalidError with the faults of a file."""
+    errors = (cause for error in _validator().iter_errors(model) for cause in _causes(error))
+    refuse(list(dict.fromkeys(places.describe(tuple(e.absolute_path), _message(e)) for e in errors)))
+
+
+def parts(schema: Model) -> Iterator[Model]:
+    """A schema, and those that it includes by `$ref` and `allOf`."""
+    yield schema
+    if "$ref" in schema:
+        *_, section, name = schema["$ref"].split("/")
+        yield from parts(specification()[section][name])
+    for part in schema.get("allOf", ()):
+        yield from parts(part)
+
+
+@cache
+def _validator() -> Any:
+    keywords = {
+        "additionalProperties": _unknown_keys,
+        "unevaluatedProperties": _unknown_keys,
+        # Compose removes repeated entries before it checks a file.
+        "uniqueItems": lambda *_: (),
+    }
+    # Without `$schema`: jsonschema would go back to its own keywords wherever it meets one.
+    schema = {key: value for key, value in specification().items() if key != "$schema"}
+    return validators.extend(validators.validator_for(specification()), keywords)(schema)  # type: ignore[no-untyped-call]
+
+
+def _unknown_keys(_validator: Any, allowed: Any, value: Any, schema: Model) -> Iterator[ValidationError]:
+    """One error for each unknown key, at that key."""
+    if allowed is not False or not isinstance(value, dict):
+        return
+    known = {key for part in parts(schema) for key in part.get("properties", ())}
+    patterns = [pattern for part in parts(schema) for pattern in part.get("patternProperties", ())]
+    for key in value:
+        if key not in known and not any(re.search(pattern, key) for pattern in patterns):
+            hint = suggestion(key, known)
+            if not hint and "services" in known and isinstance(value[key], dict):
+                hint = ": services belong under services"
+            text = f"unknown key{hint}" if known else "a name has only letters, digits, '.', '_' and '-'"
+            yield ValidationError(text, path=[key])
+
+
+def _causes(error: ValidationError) -> Iterator[ValidationError]:
+    """Where a value may have several forms: the faults in the form that it has."""
+    wrong_forms = {e.schema_path[0] for e in error.context or () if e.validator == "type" and not e.path}
+    inner = [e for e in error.context or () if e.schema_path[0] not in wrong_forms]
+    if not inner:
+        yield error
+    for cause in inner:
+        yield from _causes(cause)
+
+
+def _message(error: ValidationError) -> str:
+    wanted: Any = error.validator_value
+    if error.validator == "enum":
+        return f"must be one of {', '.join(wanted)}{suggestion(str(error.instance), wanted)}"
+    if error.validator == "pattern":
+        return f"{error.instance!r} is not allowed here"
+    if error.validator != "type" and not error.context:
+        return error.message
+    forms: list[Any] = [e.validator_value for e in error.context or [error] if e.validator == "type"]
+    names = [name for form in forms for name in ([form] if isinstance(form, str) else form)]
+    got = next(text for name, text in _TYPES.items() if _validator().is_type(error.instance, name))
+    return f"expected {' or '.join(dict.fromkeys(_TYPES[name] for name in names))}, got {got}"

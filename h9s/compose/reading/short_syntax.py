@@ -1,0 +1,119 @@
+"""The long form of one short entry: a port, a volume, a device, a command. Errors are ValueError."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+import shlex
+from typing import Any
+
+from h9s.api.suggestions import suggestion
+from h9s.compose.project import Model
+
+_MAX_RANGE = 1000
+_PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
+_CONSISTENCIES = ("cached", "delegated", "consistent")
+_VOLUME_OPTIONS = ("ro", "rw", "z", "Z", "nocopy", *_PROPAGATIONS, *_CONSISTENCIES)
+
+
+def port_range(text: str) -> range:
+    """The numbers of `80` or `8000-8010`."""
+    found = re.fullmatch(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", text)
+    if not found or not 0 <= int(found[1]) <= int(found[2] or found[1]) <= 65535:
+        raise ValueError(f"{text!r} is not a port from 1 to 65535, or a range of them")
+    return range(int(found[1]), int(found[2] or found[1]) + 1)
+
+
+def ports(entry: Any) -> list[Model]:
+    """`[ADDRESS:][PUBLISHED:]TARGET[/PROTOCOL]`; a range is one entry for each port."""
+    if isinstance(entry, dict):
+        if "target" not in entry:
+            raise ValueError("a port needs a target")
+        long = {"mode": "ingress", "protocol": "tcp", **entry, "target": port_range(str(entry["target"]))[0]}
+        return [long | ({"published": str(entry["published"])} if "published" in entry else {})]
+    text, _, protocol = str(entry).partition("/")
+    rest, _, target = text.rpartition(":")
+    address, _, published = rest.rpartition(":")
+    targets = port_range(target)
+    if len(targets) > _MAX_RANGE:
+        raise ValueError(f"a range has at most {_MAX_RANGE} ports; network_mode: host opens all")
+    common = {"mode": "ingress", "protocol": protocol.lower() or "tcp"}
+    if address:
+        common["host_ip"] = str(ipaddress.ip_address(address.strip("[]")))
+    if not published:
+        return [{**common, "target": number} for number in targets]
+    numbers = port_range(published)
+    if len(targets) == 1:
+        return [{**common, "target": targets[0], "published": published}]
+    if len(numbers) != len(targets):
+        raise ValueError(f"the ranges of {entry!r} differ in length")
+    return [{**common, "target": t, "published": str(p)} for p, t in zip(numbers, targets, strict=True)]
+
+
+def volume(text: str) -> Model:
+    """`[SOURCE:]TARGET[:OPTIONS]`."""
+    words = text.split(":")
+    if re.match(r"[a-zA-Z]:\\", text):
+        raise ValueError(f"{text!r} is a path of Windows, and nodes run Linux")
+    if len(words) > 3 or not all(words):
+        raise ValueError(f"{text!r} is not SOURCE:TARGET or SOURCE:TARGET:OPTIONS")
+    if len(words) == 1:
+        return {"type": "volume", "target": text}
+    kind = "bind" if words[0][0] in "./~" else "volume"
+    long: Model = {"type": kind, "source": words[0], "target": words[1]}
+    for option in words[2].split(",") if len(words) == 3 else ():
+        if option not in _VOLUME_OPTIONS:
+            raise ValueError(f"unknown option {option!r}{suggestion(option, _VOLUME_OPTIONS)}")
+        if option == "ro":
+            long["read_only"] = True
+        elif option == "nocopy":
+            long["volume"] = {"nocopy": True}
+        elif option in ("z", "Z", *_PROPAGATIONS):
+            long.setdefault("bind", {})["propagation" if option in _PROPAGATIONS else "selinux"] = option
+    return long
+
+
+def device(text: str) -> Model:
+    """`SOURCE[:TARGET[:PERMISSIONS]]`."""
+    source, target, permissions = [*text.split(":"), "", ""][:3]
+    return {"source": source, "target": target or source, "permissions": permissions or "rwm"}
+
+
+def command(value: Any) -> Any:
+    """The words of a command."""
+    try:
+        return shlex.split(value) if isinstance(value, str) else value
+    except ValueError:
+        raise ValueError("a quote is not closed, or it ends with a backslash") from None
+
+
+def text_of(value: Any) -> str:
+    """A scalar as Compose writes it into a variable or label."""
+    if isinstance(value, bool):
+        return str(value).lower()
+    return str(int(value) if isinstance(value, float) and value.is_integer() else value)
+
+
+def mapping(value: Any) -> dict[str, str | None]:
+    """Of a mapping, or a list of `NAME=value`. A name alone has None."""
+    if isinstance(value, dict):
+        return {name: None if item is None else text_of(item) for name, item in value.items()}
+    return {name: item if equals else None for name, equals, item in (e.partition("=") for e in value)}
+
+
+def hosts(value: Any) -> list[str]:
+    """`extra_hosts` as `NAME=ADDRESS`."""
+    if isinstance(value, dict):
+        value = [f"{name}={one}" for name, item in value.items() for one in listed(item)]
+    found = []
+    for entry in value:
+        name, separator, addresses = entry.partition("=" if "=" in entry else ":")
+        if not separator:
+            raise ValueError(f"{entry!r} is not NAME=ADDRESS")
+        found += [f"{name}={address.strip('[]')}" for address in addresses.split(",")]
+    return found
+
+
+def listed(value: Any) -> list[Any]:
+    """A list as it is, anything else as a list of one."""
+    return value if isinstance(value, list) else [value]
