@@ -235,10 +235,14 @@ def _other_ports() -> Iterator[Entry]:
         forms = {"": YES, ", with a wrong token": UNAUTHENTICATED} if has_token else {"": YES}
         for form, outcome in forms.items():
             yield Entry(Call(page.JOIN_PORT, "Join", method.name + form), "", (outcome,) * len(page.CALLERS))
-    for method in methods_of("h9s.v1.Pods", "h9s.v1.Metrics"):
+    for method in methods_of("h9s.v1.Pods", "h9s.v1.Metrics", "h9s.v1.Images"):
         # Only replicas and administrators, who may also report heartbeats.
         outcomes = (TLS, TLS, TLS, FORBIDDEN, *_decide(authorization.authorize_heartbeat_report))
         yield Entry(Call(page.HOWBELET, method.containing_service.name, method.name), "", outcomes)
+    for_nodes = (YES if caller.role == ROLE_NODE else FORBIDDEN for caller in _IDENTITIES)
+    yield Entry(
+        Call(page.HOWBELET, "ImageArchives", "FetchArchive"), "", (TLS, TLS, TLS, FORBIDDEN, *for_nodes)
+    )
 
 
 def _paths(authorizer: Authorizer) -> Iterator[Entry]:

@@ -18,6 +18,7 @@ from h9s._pb import (
     coordination_pb2,
     core_pb2,
     extensions_pb2,
+    images_pb2,
     network_pb2,
     networking_pb2,
     pod_classes_pb2,
@@ -78,6 +79,7 @@ ApiObject: TypeAlias = (
     | admission_policies_pb2.ValidatingAdmissionPolicy
     | admission_policies_pb2.ValidatingAdmissionPolicyBinding
     | access_pb2.User
+    | images_pb2.LoadedImage
     | cluster_pb2.JoinToken
     | network_pb2.ClusterNetwork
     | network_pb2.Allocation
@@ -329,6 +331,7 @@ _FEATURE_LEVELS = dict.fromkeys(
     ),
     EXTENSIONS_LEVEL,
 )
+_FEATURE_LEVELS["LoadedImage"] = APPLICATIONS_LEVEL
 #: The feature level from which on all kinds of this version are known.
 ALL_KINDS_LEVEL = max(_FEATURE_LEVELS.values())
 
@@ -411,6 +414,7 @@ for _group, _kind, _plural, _short_names, _namespaced, _message in (
         )
     ),
     ("h9s.io", "User", "users", (), False, access_pb2.User),
+    ("h9s.io", "LoadedImage", "loadedimages", (), False, images_pb2.LoadedImage),
     ("h9s.io", "JoinToken", "jointokens", (), False, cluster_pb2.JoinToken),
     ("h9s.io", "ClusterNetwork", "clusternetworks", (), False, network_pb2.ClusterNetwork),
     ("h9s.io", "Allocation", "allocations", (), False, network_pb2.Allocation),

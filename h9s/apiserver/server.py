@@ -28,6 +28,8 @@ from h9s._pb import (
     extensions_pb2_grpc,
     history_pb2,
     history_pb2_grpc,
+    images_pb2,
+    images_pb2_grpc,
     network_pb2,
     network_pb2_grpc,
 )
@@ -54,6 +56,7 @@ from h9s.apiserver.rpc.calls import CommonArguments
 from h9s.apiserver.rpc.cluster import ClusterService
 from h9s.apiserver.rpc.custom_resources import CustomResourcesService
 from h9s.apiserver.rpc.history import HistoryService
+from h9s.apiserver.rpc.images import ImagesService
 from h9s.apiserver.rpc.join import JoinService
 from h9s.apiserver.rpc.listeners import Listeners
 from h9s.apiserver.rpc.members import MemberAdministration, MembersService
@@ -108,6 +111,7 @@ SERVICES = (
     *(service.full_name for service in (*_API.values(), *_HISTORY.values(), *_NETWORK.values())),
     *(_CLUSTER[name].full_name for name in ("Cluster", "Members")),
     extensions_pb2.DESCRIPTOR.services_by_name["CustomResources"].full_name,
+    images_pb2.DESCRIPTOR.services_by_name["Images"].full_name,
 )
 _REFLECTED = (
     *SERVICES,
@@ -305,6 +309,7 @@ class ApiServer:
             **common,
         )
         pods = PodsService(self._store, channels=self._channels, admission=self._admission, **common)
+        images = ImagesService(self._store, channels=self._channels, **common)
         usage = MetricsService(self._store, channels=self._channels, **common)
         custom_resources = CustomResourcesService(self._store, converter=self._converter, **common)
         history = HistoryService(self._store, encryption=self._encryption, **common)
@@ -338,6 +343,7 @@ class ApiServer:
             (api_pb2_grpc.add_NodesServicer_to_server, nodes),
             (api_pb2_grpc.add_PodsServicer_to_server, pods),
             (api_pb2_grpc.add_MetricsServicer_to_server, usage),
+            (images_pb2_grpc.add_ImagesServicer_to_server, images),
             (api_pb2_grpc.add_EvictionsServicer_to_server, EvictionsService(self._committer, **common)),
             (network_pb2_grpc.add_ProxiesServicer_to_server, ProxiesService(self.proxies, **common)),
             (extensions_pb2_grpc.add_CustomResourcesServicer_to_server, custom_resources),

@@ -38,6 +38,7 @@ _SECTIONS: dict[str, dict[str, str]] = {
         "wait": "Wait until objects meet a condition or are deleted",
     },
     "Manage workloads": {
+        "image": "Put images on all nodes, without a registry",
         "expose": "Create a Service for the pods of an object",
         "scale": "Set the number of replicas",
         "autoscale": "Scale automatically, by the resources that pods use",

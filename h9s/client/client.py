@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Iterable, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
-from h9s._pb import access_pb2, api_pb2, cluster_pb2, extensions_pb2
+from h9s._pb import access_pb2, api_pb2, cluster_pb2, extensions_pb2, images_pb2
 from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, ClassOrKind, M, class_of, kind_of
 from h9s.client import operations as ops
 from h9s.client import transport as methods
@@ -426,6 +426,10 @@ class Client:
         call = self._transport.duplex(await self._live_server(), methods.PORT_FORWARD)
         await call.write(api_pb2.PortForwardRequest(start=start))
         return call
+
+    async def upload_image(self) -> Duplex[images_pb2.UploadImageRequest, images_pb2.UploadImageResponse]:
+        """Begin the upload of an image archive, through any replica. See `images.load_archive`."""
+        return self._transport.duplex(await self._live_server(), methods.UPLOAD_IMAGE)
 
     async def cluster_status(
         self, server: str = "", *, timeout: float | None = None, recent_seconds: int = 0

@@ -12,7 +12,7 @@ from typing import Generic, Protocol, TypeVar
 
 from google.protobuf.message import Message
 
-from h9s._pb import access_pb2, api_pb2, cluster_pb2, extensions_pb2, history_pb2, network_pb2
+from h9s._pb import access_pb2, api_pb2, cluster_pb2, extensions_pb2, history_pb2, images_pb2, network_pb2
 from h9s.errors import UnavailableError
 
 Q = TypeVar("Q", bound=Message)
@@ -60,6 +60,9 @@ INSPECT_NODE = Method("/h9s.v1.Pods/InspectNode", api_pb2.InspectNodeRequest, ap
 USAGE = Method("/h9s.v1.Metrics/Usage", api_pb2.UsageRequest, api_pb2.UsageResponse)
 USAGE_HISTORY = Method(
     "/h9s.v1.Metrics/UsageHistory", api_pb2.UsageHistoryRequest, api_pb2.UsageHistoryResponse
+)
+UPLOAD_IMAGE = Method(
+    "/h9s.v1.Images/UploadImage", images_pb2.UploadImageRequest, images_pb2.UploadImageResponse
 )
 EVICT = Method("/h9s.v1.Evictions/Evict", api_pb2.EvictRequest, api_pb2.EvictResponse)
 #: The server answers once, at the end.

@@ -14,6 +14,7 @@ from h9s._pb import (
     config_pb2,
     core_pb2,
     extensions_pb2,
+    images_pb2,
     network_pb2,
     networking_pb2,
     pod_classes_pb2,
@@ -78,6 +79,7 @@ CLASSES = (
     admission_policies_pb2.ValidatingAdmissionPolicy,
     admission_policies_pb2.ValidatingAdmissionPolicyBinding,
     access_pb2.User,
+    images_pb2.LoadedImage,
 )
 
 #: The label of a Node's zone.

@@ -38,6 +38,7 @@ from h9s.kubelet.node.labels_and_taints import parse_node_labels, parse_node_tai
 from h9s.kubelet.node.reset import remove_all_pods, remove_all_volumes
 from h9s.kubelet.pods.backoff import BackoffPolicy
 from h9s.kubelet.runtime_choice import RUNTIMES, ChosenRuntime, open_runtime
+from h9s.kubelet.server.images import ImagesServer
 from h9s.kubelet.server.server import MetricsServer, PodsServer, serve, stop
 from h9s.kubelet.settings import HowbeletSettings, WorkerSettings
 from h9s.kubelet.volumes import linux_mounts
@@ -290,8 +291,15 @@ async def _serve(
         service = PodsServer(howbelet.desired, prepared.runtime, clock=clock, is_secure=bool(config.ca))
         host = f"[{address}]" if ":" in address else address
         metrics = MetricsServer(howbelet.usage, howbelet.usage_history, is_secure=bool(config.ca))
+        images = ImagesServer(
+            howbelet.loaded_images.store, on_upload=howbelet.loaded_images.uploaded, is_secure=bool(config.ca)
+        )
         server = await serve(
-            service, metrics, address=f"{host}:{arguments.port}", config=lambda: client.config
+            service,
+            metrics,
+            address=f"{host}:{arguments.port}",
+            config=lambda: client.config,
+            others=[images.add_to],
         )
         renewal = CertificateRenewal(
             arguments.client_config or config_path(arguments.data_dir),

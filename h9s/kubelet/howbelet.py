@@ -27,6 +27,8 @@ from h9s.kubelet.containers.cluster_dns import ClusterNamesWatch
 from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.containers.run_options_generator import RunOptionsGenerator
 from h9s.kubelet.containers.service_lister import ServiceLister
+from h9s.kubelet.images.loaded_images import LoadedImages
+from h9s.kubelet.images.store import ArchiveStore
 from h9s.kubelet.network.network_syncer import NETWORK_FILE, NetworkFile, NetworkSyncer
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.node.cluster_network import ClusterNetworkWatch
@@ -134,6 +136,13 @@ class Howbelet:
             if network is not None
             else None
         )
+        self.loaded_images = LoadedImages(
+            client,
+            ArchiveStore(data_dir / "images", clock=clock),
+            runtime.image_loader,
+            node_name=settings.node_name,
+            away_seconds=settings.away_seconds,
+        )
         self._workers: dict[str, PodWorker] = {}
         #: The usage of the node's containers.
         self.usage = UsageMeter(runtime, self._observed, node_name=settings.node_name, clock=clock)
@@ -165,6 +174,8 @@ class Howbelet:
             group.create_task(self._statuses.run(), name="statuses")
             group.create_task(self._recorder.run(), name="events")
             group.create_task(self._node.run(info), name="node")
+            platform = f"{info.operating_system}/{info.architecture}"
+            group.create_task(self.loaded_images.run(platform), name="loaded images")
             if self._pod_network is not None:
                 group.create_task(self._pod_network.run(), name="the pods' network")
             if self._local_paths is not None:
@@ -296,6 +307,7 @@ class Howbelet:
             withdrawals=self._withdrawals,
             clock=self._clock,
             settings=self._settings.worker,
+            resolve_image=self.loaded_images.resolve,
         )
         if self._is_shutting_down:
             worker.shut_down(self._clock.wall())

@@ -8,7 +8,7 @@ never reports anything of another howbelet on the same machine.
 from __future__ import annotations
 
 import socket
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterable, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -86,12 +86,14 @@ class RuntimeInfo:
 @dataclass(frozen=True)
 class Image:
     """A local image. `pulled`: it was just pulled. `warning`: what the user should know about it, "" if
-    nothing. `user`: the user of its programs, "" for root."""
+    nothing. `user`: the user of its programs, "" for root. `is_loaded`: it is a LoadedImage of the
+    cluster."""
 
     id: str
     user: str = ""
     pulled: bool = False
     warning: str = ""
+    is_loaded: bool = False
 
 
 @dataclass(frozen=True)
@@ -263,6 +265,30 @@ class ExecSession(Protocol):
         ...
 
 
+class ImageLoader(Protocol):
+    """Changes the images of a runtime without a registry. Every method may raise RuntimeFailureError."""
+
+    async def find(self, image: str) -> str | None:
+        """The id of the image with this name or id; None if there is none."""
+        ...
+
+    async def load(self, archive: AsyncIterable[bytes]) -> str:
+        """Load an archive of `docker save` that has one image without a name. Returns its id."""
+        ...
+
+    async def tag(self, image_id: str, name: str) -> None:
+        """Give the image this name, which another one may have had."""
+        ...
+
+    async def untag(self, name: str) -> None:
+        """Remove a name, and its image unless that has another name or a running container."""
+        ...
+
+    async def remove_if_unused(self, image_id: str) -> None:
+        """Remove an image unless it has a name or a container."""
+        ...
+
+
 class Runtime(Protocol):
     """A driver. Every method may raise RuntimeUnavailableError; those that take an id, GoneError.
 
@@ -276,6 +302,8 @@ class Runtime(Protocol):
     has_own_files: bool
     #: Whether pods have ports of their own, or share the machine's.
     has_own_network: bool
+    #: None if it has no images.
+    image_loader: ImageLoader | None
 
     async def prepare(self) -> RuntimeInfo:
         """Connect to the runtime and prepare it for the first pod. Returns its properties."""

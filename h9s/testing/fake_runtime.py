@@ -34,6 +34,7 @@ from h9s.kubelet.runtime import (
     ExecSession,
     GoneError,
     Image,
+    ImageLoader,
     ImagePullError,
     LogOptions,
     RuntimeFailureError,
@@ -52,6 +53,7 @@ class FakeRuntime:
     name = "fake"
     has_own_files = True
     has_own_network = True
+    image_loader: ImageLoader | None = None
 
     def __init__(self, *, clock: Clock) -> None:
         self._clock = clock

@@ -11,6 +11,7 @@ from h9s.api.columns import (
     custom_resources,
     events,
     extensions,
+    loaded_images,
     networking,
     nodes,
     pods,
@@ -32,6 +33,7 @@ _COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     **storage.COLUMNS,
     **networking.COLUMNS,
     **extensions.COLUMNS,
+    **loaded_images.COLUMNS,
 }
 #: For every other kind.
 _DEFAULT_COLUMNS = (NAME, AGE)

@@ -22,6 +22,7 @@ from h9s._pb import (
     coordination_pb2,
     core_pb2,
     extensions_pb2,
+    images_pb2,
     network_pb2,
     networking_pb2,
     pod_classes_pb2,
@@ -41,6 +42,7 @@ from h9s.api.validation import (
     definitions,
     ephemeral_containers,
     jobs,
+    loaded_images,
     networking,
     pod_classes,
     rbac,
@@ -337,6 +339,7 @@ _RULES: dict[type[ApiObject], Rules] = {
         spec=admission_policies.validating_binding_faults
     ),
     extensions_pb2.APIService: Rules(spec=api_services.api_service_faults, status=_status_condition_faults),
+    images_pb2.LoadedImage: Rules(spec=loaded_images.spec_faults, status=loaded_images.status_faults),
     access_pb2.User: Rules(spec=users.user_faults),
     cluster_pb2.JoinToken: Rules(spec=_join_token_faults),
     network_pb2.ClusterNetwork: Rules(

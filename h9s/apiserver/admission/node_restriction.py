@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from h9s._pb import core_pb2
+from h9s._pb import core_pb2, images_pb2
 from h9s.api.kinds import ApiObject
 from h9s.api.node_labels import may_node_set
 from h9s.errors import ForbiddenError
@@ -28,6 +28,17 @@ def restrict_node(caller: Identity, new: ApiObject, old: ApiObject | None) -> No
         raise ForbiddenError(f"node {caller.name!r} may not change its taints")
     if list(new.metadata.owner_references) != list(before.metadata.owner_references):
         raise ForbiddenError(f"node {caller.name!r} may not change its ownerReferences")
+
+
+def restrict_image_reports(caller: Identity, new: ApiObject | None, old: ApiObject | None) -> None:
+    """Raise ForbiddenError if a node changes what other nodes report about a LoadedImage."""
+    if not isinstance(new, images_pb2.LoadedImage) or not isinstance(old, images_pb2.LoadedImage):
+        return
+    after, before = (
+        [each for each in image.status.nodes if each.name != caller.name] for image in (new, old)
+    )
+    if {each.name: each for each in after} != {each.name: each for each in before}:
+        raise ForbiddenError(f"node {caller.name!r} may not change what other nodes report about an image")
 
 
 def _changed(new: Mapping[str, str], old: Mapping[str, str]) -> set[str]:

@@ -10,8 +10,9 @@ them: `authorizer` decides about those.
   tokens, and of ConfigMaps and Secrets only those, by name, that a pod bound to it refers to, Secrets that
   an Ingress takes its certificates from, and orders to upgrade machines; writes its own Node, Events, and
   the status of pods bound to it, which it may also delete; volumes of its own that are being deleted; and
-  the status of Ingresses. Of Leases, only those of virtual addresses and upgrades: who holds others runs the
-  scheduler and the controllers. It reads no users or custom objects.
+  the status of Ingresses, and its own entry in that of LoadedImages. Of Leases, only those of virtual
+  addresses and upgrades: who holds others runs the scheduler and the controllers. It reads no users or
+  custom objects.
 - replica: reads, but no join tokens, ConfigMaps, Secrets, users or custom objects.
 - gateway: by itself, it only reads CustomResourceDefinitions and APIServices. What it asks for a user is
   authorized as that user's call.
@@ -29,6 +30,7 @@ from h9s._pb import (
     coordination_pb2,
     core_pb2,
     extensions_pb2,
+    images_pb2,
     network_pb2,
     networking_pb2,
     volumes_pb2,
@@ -64,9 +66,15 @@ _WRITERS = frozenset({*_UNRESTRICTED, ROLE_COMPONENT})
 _ADMINISTRATORS = frozenset({*_UNRESTRICTED, ROLE_USER})
 _USER_KIND = kind_of(access_pb2.User)
 _API_KINDS = (kind_of(extensions_pb2.CustomResourceDefinition), kind_of(extensions_pb2.APIService))
-#: Kinds that give permissions, or send the requests of others to a service.
+_IMAGE_KIND = kind_of(images_pb2.LoadedImage)
+#: Kinds that give permissions, send the requests of others to a service, or decide what their pods run.
 _PRIVILEGED_KINDS = frozenset(
-    {_USER_KIND, *_API_KINDS, *(kind for kind in KINDS if kind.group in (RBAC_GROUP, ADMISSION_GROUP))}
+    {
+        _USER_KIND,
+        _IMAGE_KIND,
+        *_API_KINDS,
+        *(kind for kind in KINDS if kind.group in (RBAC_GROUP, ADMISSION_GROUP)),
+    }
 )
 
 
@@ -249,6 +257,12 @@ def authorize_join_tokens(caller: Identity) -> None:
         raise forbidden(caller, "create join tokens")
 
 
+def authorize_image_upload(caller: Identity) -> None:
+    """UploadImage: it takes room on the disks of nodes."""
+    if caller.role not in _ADMINISTRATORS:
+        raise forbidden(caller, "upload images")
+
+
 def may_see_certificates(caller: Identity) -> bool:
     """Whether the caller may read when the certificates of others expire."""
     return caller.role in _UNRESTRICTED
@@ -299,7 +313,7 @@ def _node_may_write(
     if kind is _POD_KIND and verb in (api_pb2.Operation.UPDATE_STATUS, api_pb2.Operation.DELETE):
         # If the pod does not exist, the caller gets NotFoundError instead.
         return not isinstance(current, core_pb2.Pod) or current.spec.node_name == caller.name
-    return kind is _INGRESS_KIND and verb == api_pb2.Operation.UPDATE_STATUS
+    return kind in (_INGRESS_KIND, _IMAGE_KIND) and verb == api_pb2.Operation.UPDATE_STATUS
 
 
 def _is_certificate(namespace: str, name: str, view: View) -> bool:

@@ -49,6 +49,7 @@ METHODS = {
     **dict.fromkeys(("SignIn", "SignOut"), Method(for_gateways=True, through_gateways=False)),
     "Status": Method(_own("get", "clusterstatus"), for_gateways=True),
     "Backup": Method(_own("create", "backups"), through_gateways=False),
+    "UploadImage": Method(_own("create", "loadedimages"), through_gateways=False),
     "CreateJoinToken": Method(_own("create", "jointokens"), through_gateways=False),
     "AddReplica": Method(_own("create", "replicas"), through_gateways=False),
     "PromoteReplica": Method(_own("update", "replicas"), through_gateways=False),

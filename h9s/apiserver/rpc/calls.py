@@ -12,7 +12,7 @@ from typing import Any, Concatenate, Protocol, TypedDict, TypeVar, Unpack
 
 import grpc.aio
 
-from h9s._pb import api_pb2, cluster_pb2
+from h9s._pb import api_pb2, cluster_pb2, images_pb2
 from h9s.apiserver import metrics
 from h9s.apiserver.audit.log import AuditLog
 from h9s.apiserver.auth.attributes import Attributes
@@ -31,7 +31,7 @@ _COMMITTING = frozenset({"Commit", "Evict"})
 #: These end when their user is revoked. A CommitStream authenticates each Commit instead.
 _STREAMS = frozenset(
     method.name
-    for file in (api_pb2, cluster_pb2)
+    for file in (api_pb2, cluster_pb2, images_pb2)
     for service in file.DESCRIPTOR.services_by_name.values()
     for method in service.methods
     if method.server_streaming

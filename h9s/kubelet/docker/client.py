@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import json
 import select
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 from urllib.parse import quote, urlencode, urlsplit
@@ -275,14 +275,15 @@ class DockerClient:
         path: str,
         *,
         query: Mapping[str, Any] | None = None,
-        body: Mapping[str, Any] | bytes = b"",
+        body: Mapping[str, Any] | bytes | AsyncIterable[bytes] = b"",
         headers: Mapping[str, str] | None = None,
         upgrade: bool = False,
     ) -> AsyncIterator[Response]:
         """Send a request and wait for the headers of a successful answer. The connection closes with the
         block.
 
-        `upgrade`: take the connection over as a raw stream in both directions.
+        `upgrade`: take the connection over as a raw stream in both directions. `body`: may be the
+        chunks of a tar archive, none of them empty.
         """
         target = self._target(path, query)
         connection = {"Connection": "Upgrade", "Upgrade": "tcp"} if upgrade else {"Connection": "close"}
@@ -372,20 +373,31 @@ def says_not_running(error: RuntimeFailureError) -> bool:
 
 
 async def _send(
-    streams: _Streams, method: str, target: str, body: Mapping[str, Any] | bytes, headers: Mapping[str, str]
+    streams: _Streams,
+    method: str,
+    target: str,
+    body: Mapping[str, Any] | bytes | AsyncIterable[bytes],
+    headers: Mapping[str, str],
 ) -> Response:
     """Send a request and wait for the headers of its answer."""
-    content = body if isinstance(body, bytes) else json.dumps(body).encode()
+    if isinstance(body, AsyncIterable):
+        content, framing = b"", {"Transfer-Encoding": "chunked"}
+    else:
+        content = body if isinstance(body, bytes) else json.dumps(body).encode()
+        framing = {"Content-Length": str(len(content))}
+    is_archive = bool(body) and not isinstance(body, Mapping)
     sent = {
         "Host": "docker",
-        "Content-Type": "application/x-tar" if body and isinstance(body, bytes) else "application/json",
-        "Content-Length": str(len(content)),
+        "Content-Type": "application/x-tar" if is_archive else "application/json",
+        **framing,
         **headers,
     }
     lines = [f"{method} {target} HTTP/1.1", *(f"{name}: {value}" for name, value in sent.items()), "", ""]
     reader, writer = streams
     try:
         writer.write("\r\n".join(lines).encode() + content)
+        if isinstance(body, AsyncIterable):
+            await _send_chunks(writer, body)
         await writer.drain()
         first, *others = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").strip().split("\r\n")
         fields = (line.partition(":") for line in others)
@@ -395,6 +407,18 @@ async def _send(
         raise RuntimeUnavailableError("the Docker Engine closed the connection") from None
     except (OSError, ValueError, IndexError, asyncio.LimitOverrunError) as error:
         raise RuntimeUnavailableError(f"the Docker Engine does not answer: {error}") from error
+
+
+async def _send_chunks(writer: asyncio.StreamWriter, chunks: AsyncIterable[bytes]) -> None:
+    async for chunk in chunks:
+        writer.write(b"%x\r\n%b\r\n" % (len(chunk), chunk))
+        try:
+            await writer.drain()
+        except ConnectionError as error:
+            # It unpacks the archive while it arrives. Its reason is lost with the connection.
+            message = "the Docker Engine stopped reading the archive: it has ended, or its disk is full"
+            raise RuntimeUnavailableError(message) from error
+    writer.write(b"0\r\n\r\n")
 
 
 def _is_refusal(response: Response) -> bool:

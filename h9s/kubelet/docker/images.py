@@ -17,6 +17,7 @@ from typing import Any
 import docker.auth
 import docker.errors
 
+from h9s.api.image_names import DEFAULT_REGISTRY, is_reference, parse_reference
 from h9s.clock import Clock
 from h9s.kubelet.containers.pull_credentials import Login, matching
 from h9s.kubelet.docker.client import DockerClient
@@ -39,7 +40,6 @@ _PATIENCE_SECONDS = 15.0
 _AVOID_TIMES, _AVOID_SECONDS = 4.0, 60.0
 #: A pull without any progress for this long has failed.
 _STALL_SECONDS = 300.0
-_DEFAULT_REGISTRY = "docker.io"
 #: The engine's messages if no registry has answered: errors of Go's net and net/http packages.
 _UNREACHABLE = re.compile(
     r"dial (?:tcp|udp)|no such host|server misbehaving|name resolution|i/o timeout|connection refused"
@@ -50,29 +50,6 @@ _UNREACHABLE = re.compile(
 )
 #: The registry knows no such image, or not for this user.
 _REFUSED = re.compile(r"not found|denied|unauthorized|manifest unknown|does not exist", re.IGNORECASE)
-_COMPONENT = r"[a-z0-9]+(?:(?:\.|__?|-+)[a-z0-9]+)*"
-_REGISTRY = r"(?:[a-zA-Z0-9](?:[a-zA-Z0-9.-]*[a-zA-Z0-9])?|\[[0-9a-fA-F:]+\])(?::[0-9]+)?"
-_REFERENCE = re.compile(
-    rf"(?:{_REGISTRY}/)?{_COMPONENT}(?:/{_COMPONENT})*"
-    r"(?::[a-zA-Z0-9_][a-zA-Z0-9_.-]{0,127})?(?:@[a-zA-Z][a-zA-Z0-9+._-]*:[0-9a-fA-F]{32,})?"
-)
-
-
-def is_reference(image: str) -> bool:
-    """Whether it is a valid image name. Others must not be sent: the engine would read them as part of a
-    path."""
-    return _REFERENCE.fullmatch(image) is not None
-
-
-def parse_reference(image: str) -> tuple[str, str, str]:
-    """(registry, repository with its registry if it names one, tag or digest)."""
-    repository, _, digest = image.partition("@")
-    head, slash, tail = repository.rpartition("/")
-    name, _, tag = tail.partition(":")
-    first = repository.partition("/")[0]
-    is_registry = "/" in repository and ("." in first or ":" in first or first == "localhost")
-    registry = first if is_registry else _DEFAULT_REGISTRY
-    return registry, head + slash + name, digest or tag or "latest"
 
 
 class RegistryUnreachableError(RuntimeFailureError):
@@ -200,7 +177,7 @@ class Images:
                 request = self._engine.stream("POST", "/images/create", query=query, headers=headers)
                 async with request as response, aclosing(response.json_lines()) as lines:
                     async for line in lines:
-                        _raise_if_failed(line)
+                        raise_if_failed(line)
                         has_answered = True
                         limit.reschedule(asyncio.get_running_loop().time() + _STALL_SECONDS)
         except TimeoutError:
@@ -222,7 +199,7 @@ def _pull_error(image: str, error: RuntimeFailureError, *, is_here: bool) -> Ima
     return ImagePullError("ErrImagePull", message)
 
 
-def _raise_if_failed(line: dict[str, Any]) -> None:
+def raise_if_failed(line: dict[str, Any]) -> None:
     """`error` is an older form of `errorDetail`; newer engines may omit it."""
     detail = line.get("errorDetail") or {}
     if message := detail.get("message") or line.get("error"):
@@ -232,7 +209,7 @@ def _raise_if_failed(line: dict[str, Any]) -> None:
 def credentials(registry: str) -> dict[str, str]:
     """The registry's entry in this user's Docker configuration, as a header for the engine. Raises
     RuntimeFailureError if it cannot be read."""
-    name = docker.auth.INDEX_NAME if registry == _DEFAULT_REGISTRY else registry
+    name = docker.auth.INDEX_NAME if registry == DEFAULT_REGISTRY else registry
     try:
         found = docker.auth.load_config().resolve_authconfig(name)
     except (docker.errors.DockerException, OSError, ValueError) as error:

@@ -14,6 +14,7 @@ import struct
 import tarfile
 from collections.abc import Mapping
 
+from h9s.api.image_names import SANDBOX_REPOSITORY
 from h9s.errors import UnsupportedError
 
 _BASE_ADDRESS = 0x400000
@@ -61,7 +62,7 @@ def executable(architecture: str, code: Mapping[str, bytes]) -> bytes:
     return header + segment + instructions
 
 
-REPOSITORY = "h9s/pause"
+REPOSITORY = SANDBOX_REPOSITORY
 TAG = "1"
 IMAGE = f"{REPOSITORY}:{TAG}"
 DIGEST_LABEL = "h9s.pause"

@@ -15,6 +15,7 @@ from h9s.kubelet.docker.cgroups import CgroupReader
 from h9s.kubelet.docker.client import DockerClient, says_not_running
 from h9s.kubelet.docker.container_cache import ContainerCache
 from h9s.kubelet.docker.exec_attach import DockerAttach, DockerExec
+from h9s.kubelet.docker.image_loader import DockerImageLoader
 from h9s.kubelet.docker.images import Images
 from h9s.kubelet.docker.logs import read_log
 from h9s.kubelet.docker.oom_events import OomEvents
@@ -31,6 +32,7 @@ from h9s.kubelet.runtime import (
     ExecSession,
     GoneError,
     Image,
+    ImageLoader,
     LogOptions,
     RuntimeFailureError,
     RuntimeInfo,
@@ -68,6 +70,7 @@ class DockerRuntime:
         self._control_groups = CgroupReader()
         self._owner = owner
         self._images = Images(engine, clock=clock, allow_cached=allow_cached_images)
+        self.image_loader: ImageLoader | None = DockerImageLoader(engine)
         self._oom_events = OomEvents()
         self._cache = ContainerCache(
             engine, owner=owner, remove=self.remove_container, oom_events=self._oom_events, network=network

@@ -14,7 +14,7 @@ from typing import NoReturn
 
 import h9s
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import conditions, quantity, storage, token_volume
+from h9s.api import conditions, loaded_images, quantity, storage, token_volume
 from h9s.client.client import Client
 from h9s.client.retry import is_retriable
 from h9s.clock import Clock
@@ -53,7 +53,7 @@ def node_status(info: RuntimeInfo, settings: HowbeletSettings, *, machine_id: st
     status = core_pb2.NodeStatus(
         capacity=capacity,
         allocatable=capacity,
-        declared_features=[token_volume.NODE_FEATURE],
+        declared_features=[token_volume.NODE_FEATURE, loaded_images.NODE_FEATURE],
         addresses=[
             core_pb2.NodeAddress(type="InternalIP", address=settings.address),
             core_pb2.NodeAddress(type="Hostname", address=settings.node_name),

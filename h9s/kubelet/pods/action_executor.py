@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import replace
 from typing import Any, TypeAlias
 
@@ -11,6 +11,7 @@ from h9s._pb import core_pb2
 from h9s.clock import Clock
 from h9s.kubelet import metrics
 from h9s.kubelet.containers.container_config import container_config, sandbox_config, spec_hash
+from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.containers.run_options import RunOptionsProvider
 from h9s.kubelet.pods import container_roles
 from h9s.kubelet.pods.actions import (
@@ -53,6 +54,8 @@ _IMAGE_SECONDS, _LOOK_SECONDS = 1.0, 10.0
 
 #: How an action changes the pod's sync state.
 Outcome: TypeAlias = Callable[[PodSyncState], PodSyncState]
+#: The runtime's id for the name of a loaded image, once the node has it; None for other images.
+ResolveImage: TypeAlias = Callable[[str], Awaitable[str | None]]
 
 
 class ActionExecutor:
@@ -69,9 +72,11 @@ class ActionExecutor:
         clock: Clock,
         settings: WorkerSettings,
         news: asyncio.Event,
+        resolve_image: ResolveImage | None,
     ) -> None:
         """`news`: set if the pod should be looked at again."""
         self._runtime = runtime
+        self._resolve_image = resolve_image
         self._recorder = recorder
         self._run_options = run_options
         self._probe_manager = probe_manager
@@ -206,14 +211,7 @@ class ActionExecutor:
         logins, warnings = await self._run_options.pull_logins(pod)
         for warning in warnings:
             self._recorder.record(pod, "Warning", warning.reason, warning.message)
-        image = await self._before_news(
-            self._runtime.ensure_image(
-                container.image,
-                container.image_pull_policy,
-                has_command=bool(container.command),
-                logins=logins,
-            )
-        )
+        image = await self._before_news(self._get_image(container, logins))
         if image is None:
             return None
         if image.warning:
@@ -221,6 +219,15 @@ class ActionExecutor:
         how = "was pulled" if image.pulled else "is on this machine already"
         self._recorder.record(pod, "Normal", "Pulled", f"Image {container.image} {how}")
         return image
+
+    async def _get_image(self, container: core_pb2.Container, logins: Sequence[Login]) -> Image:
+        has_command = bool(container.command)
+        if self._resolve_image is not None and (loaded := await self._resolve_image(container.image)):
+            image = await self._runtime.ensure_image(loaded, "Never", has_command=has_command)
+            return replace(image, is_loaded=True)
+        return await self._runtime.ensure_image(
+            container.image, container.image_pull_policy, has_command=has_command, logins=logins
+        )
 
     async def _before_news(self, getting: Coroutine[Any, Any, Image]) -> Image | None:
         """The image; None where the pull takes long and the pod should be looked at first, since it may
@@ -256,6 +263,9 @@ class ActionExecutor:
             mounts=(*options.mounts, *self._messages.mounts(container, action.attempt)),
             domain=self._run_options.domain,
         )
+        if image.is_loaded:
+            # On a machine that builds images, the name may mean a newer one already.
+            config = replace(config, image=image.id)
         for caveat in self._runtime.unsupported(self._sandbox_config(pod, action.sandbox.attempt), config):
             self._recorder.record(pod, "Warning", "NotEnforced", f"container {container.name}: {caveat}")
         container_id = await self._runtime.create_container(config)

@@ -15,7 +15,7 @@ from h9s.api import pods
 from h9s.clock import Clock
 from h9s.kubelet import metrics
 from h9s.kubelet.containers.run_options import REFERENCE_FAILURES, RunOptionsProvider
-from h9s.kubelet.pods.action_executor import ActionExecutor
+from h9s.kubelet.pods.action_executor import ActionExecutor, ResolveImage
 from h9s.kubelet.pods.actions import PodActions
 from h9s.kubelet.pods.desired_pods import DesiredPods
 from h9s.kubelet.pods.endpoint_withdrawal import LONGEST_SECONDS, EndpointWithdrawals
@@ -67,6 +67,7 @@ class PodWorker:
         withdrawals: EndpointWithdrawals,
         clock: Clock,
         settings: WorkerSettings,
+        resolve_image: ResolveImage | None = None,
     ) -> None:
         self.uid = uid
         #: The last observation.
@@ -90,6 +91,7 @@ class PodWorker:
             clock=clock,
             settings=settings,
             news=self._wakeup,
+            resolve_image=resolve_image,
         )
         self._clock = clock
         self._settings = settings

@@ -48,6 +48,7 @@ from h9s.kubelet.runtime import (
     ExecSession,
     GoneError,
     Image,
+    ImageLoader,
     ImagePullError,
     LogOptions,
     RuntimeFailureError,
@@ -67,6 +68,7 @@ class ProcessRuntime:
     name = "process"
     has_own_files = False
     has_own_network = False
+    image_loader: ImageLoader | None = None
 
     def __init__(self, root: Path, *, addresses: Path, clock: Clock) -> None:
         """`root`: this node's directory; `addresses`: the directory that all howbelets of the machine

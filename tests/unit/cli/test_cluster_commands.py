@@ -313,6 +313,7 @@ def test_api_resources(howbectl: Howbectl) -> None:
         "validatingadmissionpolicies.admissionregistration.k8s.io",
         "validatingadmissionpolicybindings.admissionregistration.k8s.io",
         "users.h9s.io",
+        "loadedimages.h9s.io",
         "clusternetworks.h9s.io",
         "allocations.h9s.io",
     ]

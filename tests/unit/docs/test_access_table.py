@@ -97,24 +97,31 @@ def test_only_an_administrator_kills_the_leader():
     assert [caller for caller, outcome in outcomes.items() if outcome == "yes"] == ["admin"]
 
 
-def test_a_node_gets_no_resource_from_a_gateway_and_nothing_from_a_howbelet():
-    assert not {call.table for call in allowed("node")} & {page.NAMESPACED, page.CLUSTER_WIDE, page.HOWBELET}
+def test_a_node_gets_no_resource_from_a_gateway_and_only_archives_from_a_howbelet():
+    assert not {call.table for call in allowed("node")} & {page.NAMESPACED, page.CLUSTER_WIDE}
+    assert {call.action for call in allowed("node") if call.table == page.HOWBELET} == {"FetchArchive"}
 
 
 def test_a_node_writes_only_events_of_others_and_reads_no_credentials():
     calls = {call for call in allowed("node") if call.table == page.OBJECTS}
     writes = {call[1:] for call in calls if call.action not in READS}
-    assert writes == {("Event", "CREATE"), ("Event", "UPDATE"), ("Ingress", "UPDATE_STATUS")}
+    assert writes == {
+        ("Event", "CREATE"),
+        ("Event", "UPDATE"),
+        ("Ingress", "UPDATE_STATUS"),
+        ("LoadedImage", "UPDATE_STATUS"),
+    }
     assert not {call.target for call in calls} & {"Secret", "ConfigMap", "JoinToken", "User"}
     methods = {call.action for call in beyond_every_user("node") if call.table == page.API_PORT}
     assert methods == {"Heartbeat", "HeartbeatStream", "Report", "AwaitWithdrawal"}
 
 
-def test_an_administrator_is_refused_only_what_belongs_to_gateways_and_apiservers():
+def test_an_administrator_is_refused_only_what_belongs_to_daemons():
     refused = {call for call in TABLE.keys() - allowed("admin") if call.table != page.JOIN_PORT}
     assert {call[1:] for call in refused if call.target not in ("Allocation", "allocations.h9s.io")} == {
         ("Cluster", "AnnounceGateway"),
         ("Access", "IssueFrontProxyCertificate"),
+        ("ImageArchives", "FetchArchive"),
         ("Sessions", "SignIn"),
         ("Sessions", "SignOut"),
         ("/ui/session", "create"),

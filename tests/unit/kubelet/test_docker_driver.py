@@ -13,10 +13,11 @@ from pathlib import Path
 
 import pytest
 
+from h9s.api.image_names import parse_reference
 from h9s.clock import SystemClock
 from h9s.errors import UnsupportedError
 from h9s.kubelet.docker import engine_answers, engine_requests, labels, pause_image
-from h9s.kubelet.docker.images import Images, credentials, parse_reference
+from h9s.kubelet.docker.images import Images, credentials
 from h9s.kubelet.pods.observed import PodIdentity, State
 from h9s.kubelet.runtime import (
     ContainerConfig,

@@ -30,6 +30,7 @@ kinds:
   Lease: A lock that expires unless its holder renews it. Used for heartbeats and to elect leaders.
   LimitRange: Defaults and bounds for the resources of each container, pod or claim in a namespace.
   LocalSubjectAccessReview: Asks whether a user may do one thing in this namespace.
+  LoadedImage: An image that every node has without a registry. `howbectl image load` makes it.
   MutatingAdmissionPolicy: Changes objects before they are stored, by CEL expressions. It acts only with a binding.
   MutatingAdmissionPolicyBinding: Says where a MutatingAdmissionPolicy acts, and with which parameters.
   MutatingWebhookConfiguration: Names HTTPS servers that may change or refuse objects before they are stored.

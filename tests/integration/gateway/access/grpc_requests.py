@@ -52,6 +52,7 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "CreateToken, for a User": {"name": NAME},
     "Evict": _POD,
     "Exec": {"start": {**_POD, "command": ["true"]}},
+    "FetchArchive": {"digest": "sha256:" + 64 * "0"},
     "Heartbeat": {"node_name": NODE},
     "HeartbeatStream": {"node_name": NODE},
     "InspectNode": {"node_name": NAME},
@@ -81,6 +82,7 @@ _FAILURES = {
     **{(page.API_PORT, name): _Code.INVALID_ARGUMENT for name in _STREAMS},
     **{(page.HOWBELET, name): _Code.NOT_FOUND for name in _STREAMS},
     (page.API_PORT, "InspectNode"): _Code.FAILED_PRECONDITION,
+    (page.HOWBELET, "FetchArchive"): _Code.NOT_FOUND,
     # Of the service Health: gRPC's library only declares it.
     (page.API_PORT, "List"): _Code.UNIMPLEMENTED,
 }

@@ -6,6 +6,7 @@ from typing import Any
 
 from docs.access_table.cluster import NAME, NAMESPACE, NODE, OTHER_NAMESPACE
 from h9s.api.kinds import KINDS, Kind
+from h9s.api.loaded_images import object_name
 from tests.integration.gateway.custom.widgets import define, widget
 from tests.integration.gateway.objects import DEPLOYMENT, POD_SPEC, created
 from tests.integration.gateway.serving import Https
@@ -13,7 +14,7 @@ from tests.integration.gateway.serving import Https
 #: The apiservers create these, or `create_examples` does under another name.
 _NAMED_OTHERWISE = ("Allocation", "APIService", "ClusterNetwork", "CustomResourceDefinition", "JoinToken")
 #: The name of these follows from their content. So their copy has it too, and exists already.
-FIXED_NAMES = ("APIService", "ClusterNetwork", "CustomResourceDefinition")
+FIXED_NAMES = ("APIService", "ClusterNetwork", "CustomResourceDefinition", "LoadedImage")
 
 _WORKLOAD: Any = DEPLOYMENT["spec"]
 _TEMPLATE, _SELECTOR = _WORKLOAD["template"], _WORKLOAD["selector"]
@@ -28,6 +29,7 @@ _NOTHING = {
 }
 _POLICY = {"matchConstraints": {"resourceRules": [_NOTHING]}}
 _MUTATION = {"patchType": "JSONPatch", "jsonPatch": {"expression": "[]"}}
+_DIGEST = "sha256:" + 64 * "0"
 _SPECS = {
     "CronJob": {"schedule": "@daily", "jobTemplate": {"spec": _JOB}},
     "DaemonSet": {"selector": _SELECTOR, "template": _TEMPLATE},
@@ -64,6 +66,15 @@ _FIELDS: dict[str, dict[str, Any]] = {
         "eventTime": "2026-01-01T00:00:00.000000Z",
         **dict.fromkeys(("reason", "action", "reportingComponent", "reportingInstance"), "test"),
         "type": "Normal",
+    },
+    "LoadedImage": {
+        "metadata": {"name": object_name("shop:1")},
+        "spec": {
+            "image": "shop:1",
+            "archive": _DIGEST,
+            "sizeBytes": 1,
+            "platforms": [{"platform": "linux/amd64", "id": _DIGEST}],
+        },
     },
     "PodTemplate": {"template": _TEMPLATE},
     "RoleBinding": _BINDING,

@@ -30,8 +30,10 @@ from h9s.config import ClientConfig
 from h9s.gateway.aggregation import availability
 from h9s.gateway.objects import watches
 from h9s.gateway.own_api import raft
+from h9s.kubelet.images.store import ArchiveStore
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
 from h9s.kubelet.server import server as howbelet
+from h9s.kubelet.server.images import ImagesServer
 from tests.integration.apiserver import serving
 from tests.integration.apiserver.serving import CA, CLOCK
 from tests.integration.apiserver.users import create_user, named
@@ -127,11 +129,15 @@ async def howbelet_address(tmp_path):
     config = ClientConfig((address,), CA.certificate, own.certificate, own.key)
     meter = AsyncMock(**{"usage.return_value": api_pb2.UsageResponse()})
     history = AsyncMock(**{"read.return_value": api_pb2.UsageHistoryResponse()})
+    images = ImagesServer(
+        ArchiveStore(tmp_path / "images", clock=CLOCK), on_upload=lambda: None, is_secure=True
+    )
     server = await howbelet.serve(
         howbelet.PodsServer(desired, AsyncMock(), clock=CLOCK, is_secure=True),
         howbelet.MetricsServer(meter, history, is_secure=True),
         address=address,
         config=lambda: config,
+        others=[images.add_to],
     )
     yield address
     await howbelet.stop(server)
@@ -197,7 +203,9 @@ async def test_every_grpc_method(apiserver, served, members, client, callers, ho
         ],
         (apiserver.join_address, pki.APISERVER_NAME): list(method_requests(page.JOIN_PORT, [join])),
         (howbelet_address, pki.HOWBELET_NAME): list(
-            method_requests(page.HOWBELET, ["h9s.v1.Pods", "h9s.v1.Metrics"])
+            method_requests(
+                page.HOWBELET, ["h9s.v1.Pods", "h9s.v1.Metrics", "h9s.v1.Images", "h9s.v1.ImageArchives"]
+            )
         ),
     }
     require_complete("gRPC", [request for requests in ports.values() for request in requests])

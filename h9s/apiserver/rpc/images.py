@@ -1,0 +1,150 @@
+"""The Images service: passes an uploaded archive on to howbelets, a chunk at a time. It stores nothing."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import ExitStack
+from typing import Unpack
+
+import grpc.aio
+
+from h9s._pb import core_pb2, images_pb2_grpc
+from h9s._pb.images_pb2 import UploadImageRequest, UploadImageResponse
+from h9s.api import loaded_images
+from h9s.api.node_addresses import address_of
+from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
+from h9s.apiserver.auth.authorization import authorize_image_upload
+from h9s.apiserver.commit.object_metadata import NODE
+from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels
+from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
+from h9s.client.grpc_errors import howbelet_error
+from h9s.errors import H9sError, InvalidError, RefusedError, UnavailableError
+from h9s.pki import Identity
+from h9s.store.protocol import Store
+from h9s.time_limit import time_limit
+
+#: How long a howbelet may take to write a chunk, and to check the whole archive.
+_CHUNK_SECONDS, _CHECK_SECONDS = 60.0, 3600.0
+
+
+class _Receiver:
+    """The upload to one howbelet."""
+
+    def __init__(self, node: core_pb2.Node, channels: HowbeletChannels) -> None:
+        self.node = node
+        self._address = address_of(node)
+        self._call = images_pb2_grpc.ImagesStub(channels.to(self._address)).UploadImage()
+
+    async def exchange(self, request: UploadImageRequest | None) -> UploadImageResponse | H9sError:
+        """The answer to a request; to None, the first one."""
+        try:
+            async with time_limit(_CHECK_SECONDS if request and request.end else _CHUNK_SECONDS):
+                if request is not None:
+                    await self._call.write(request)
+                response = await self._call.read()
+        except TimeoutError:
+            return UnavailableError("its howbelet does not answer")
+        except asyncio.InvalidStateError:
+            return UnavailableError("the connection to its howbelet broke")
+        except grpc.aio.AioRpcError as error:
+            return howbelet_error(error, self.node, self._address)
+        return response if isinstance(response, UploadImageResponse) else UnavailableError("it has hung up")
+
+    def cancel(self) -> None:
+        self._call.cancel()
+
+
+class _Upload:
+    """An upload to several nodes at once. It goes on while one of them is left."""
+
+    def __init__(self, channels: HowbeletChannels, calls: ExitStack) -> None:
+        self._channels = channels
+        self._calls = calls
+        self._receivers: list[_Receiver] = []
+        self._failures: list[str] = []
+
+    async def begin(self, nodes: Sequence[core_pb2.Node], start: UploadImageRequest) -> None:
+        """Begin with the first nodes that agree."""
+        for node in nodes:
+            if len(self._receivers) < loaded_images.COPIES:
+                receiver = _Receiver(node, self._channels)
+                self._calls.callback(receiver.cancel)
+                answer = await receiver.exchange(None)
+                self._receivers.append(receiver)
+                self._note(
+                    receiver, answer if isinstance(answer, H9sError) else await receiver.exchange(start)
+                )
+        self._require_receivers()
+
+    async def send(self, request: UploadImageRequest) -> UploadImageResponse:
+        """Raises InvalidError for a bad archive, and RefusedError when no node is left."""
+        receivers = list(self._receivers)
+        answers = await asyncio.gather(*(receiver.exchange(request) for receiver in receivers))
+        for receiver, answer in zip(receivers, answers, strict=True):
+            self._note(receiver, answer)
+        self._require_receivers()
+        return next(answer for answer in answers if isinstance(answer, UploadImageResponse))
+
+    def _note(self, receiver: _Receiver, answer: UploadImageResponse | H9sError) -> None:
+        if isinstance(answer, InvalidError):
+            raise answer
+        if isinstance(answer, H9sError):
+            receiver.cancel()
+            self._receivers.remove(receiver)
+            self._failures.append(f"{receiver.node.metadata.name}: {answer.message}")
+
+    def _require_receivers(self) -> None:
+        if not self._receivers:
+            raise RefusedError(f"no node takes the archive. {'; '.join(self._failures[-3:])}")
+
+
+class ImagesService(Service, images_pb2_grpc.ImagesServicer):
+    """Any replica serves it."""
+
+    def __init__(
+        self, store: Store, *, channels: HowbeletChannels, **common: Unpack[CommonArguments]
+    ) -> None:
+        super().__init__(**common)
+        self._store = store
+        self._channels = channels
+
+    @grpc_method
+    async def UploadImage(  # type: ignore[override]  # grpc.aio also takes coroutines that write
+        self, requests: AsyncIterator[UploadImageRequest], caller: Identity, context: ServicerContext
+    ) -> None:
+        """Store an archive on two nodes, so that it outlives the loss of one before others have it."""
+        authorize_image_upload(caller)
+        self.audit.record(caller, Attributes("create", OWN_GROUP, "loadedimages", "archive"))
+        await context.write(UploadImageResponse())
+        start = await anext(aiter(requests), None)
+        if start is None or not start.HasField("start"):
+            raise InvalidError("the first message of an upload must have start")
+        nodes = await self._nodes(context)
+        start.start.platforms[:] = sorted({loaded_images.platform_of(node) for node in nodes})
+        with ExitStack() as calls:
+            upload = _Upload(self._channels, calls)
+            await upload.begin(_receiving_nodes(nodes), start)
+            await context.write(UploadImageResponse())
+            async for request in requests:
+                if len(request.data) > loaded_images.CHUNK_BYTES:
+                    raise InvalidError(
+                        f"a message of an upload has at most {loaded_images.CHUNK_BYTES} bytes"
+                    )
+                await context.write(await upload.send(request))
+                if request.end:
+                    return
+
+    async def _nodes(self, context: ServicerContext) -> list[core_pb2.Node]:
+        await self._store.read_barrier(timeout=min(self.request_timeout, self.timeout(context)))
+        stored = self._store.view().siblings(f"{NODE.key_prefix}/")
+        return [core_pb2.Node.FromString(found.value) for found in stored]
+
+
+def _receiving_nodes(nodes: Sequence[core_pb2.Node]) -> list[core_pb2.Node]:
+    ready = loaded_images.ready_nodes(nodes)
+    if not ready:
+        raise RefusedError("no node is ready to take the archive")
+    if able := [node for node in ready if loaded_images.takes_images(node)]:
+        return able
+    raise RefusedError("the howbelets of all ready nodes are too old for loaded images: upgrade them")

@@ -1,0 +1,156 @@
+"""Loads images into the cluster, and tells how far they have spread."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterable, Iterable, Sequence
+from dataclasses import dataclass, field
+
+from h9s._pb import api_pb2, core_pb2
+from h9s._pb.images_pb2 import LoadedImage, LoadedImageSpec, UploadImageRequest, UploadImageResponse
+from h9s.api import loaded_images
+from h9s.api.loaded_images import CHUNK_BYTES, FAILED, KEPT, LOADED
+from h9s.client import operations as ops
+from h9s.client.client import Client
+from h9s.errors import AlreadyExistsError, ConflictError, NotFoundError, UnavailableError
+
+#: Chunks shrink and grow so that each takes between these times. A ping waits behind a chunk, and the
+#: connection counts as lost if that takes 0.7 s.
+_FAST_SECONDS, _SLOW_SECONDS = 0.2, 0.4
+_SMALLEST_CHUNK_BYTES = 16 * 1024
+_POLL_SECONDS = 0.25
+
+
+class UploadBrokenError(UnavailableError):
+    """The apiserver was lost during an upload. Nothing was loaded."""
+
+
+async def load_archive(
+    client: Client, chunks: AsyncIterable[bytes], *, name: str = "", size_bytes: int = 0
+) -> list[LoadedImage]:
+    """Upload an archive, and write a LoadedImage for each of its names, all or none.
+
+    `name`: replaces the archive's own. `size_bytes`: the length of `chunks`, if known. Raises InvalidError
+    for a bad archive, RefusedError if no node takes it, and UploadBrokenError.
+    """
+    specs = await _upload(client, chunks, UploadImageRequest.Start(name=name, size_bytes=size_bytes))
+    for spec in specs:
+        spec.load_time.FromSeconds(int(client.clock.wall()))
+    while True:
+        try:
+            await client.commit([await _write(client, spec) for spec in specs])
+        except (AlreadyExistsError, ConflictError, NotFoundError):
+            # Somebody else has loaded or removed one of the names meanwhile.
+            await asyncio.sleep(_POLL_SECONDS * client.rng.random())
+        else:
+            return [await client.get(LoadedImage, loaded_images.object_name(spec.image)) for spec in specs]
+
+
+async def _write(client: Client, spec: LoadedImageSpec) -> api_pb2.Operation:
+    name = loaded_images.object_name(spec.image)
+    old, _ = await client.look_up(LoadedImage, name)
+    image = LoadedImage(spec=spec)
+    if old is None:
+        image.metadata.name = name
+        return ops.create(image)
+    image.metadata.CopyFrom(old.metadata)
+    # Nodes write the status all the time.
+    image.metadata.ClearField("resource_version")
+    return ops.update(image)
+
+
+async def _upload(
+    client: Client, chunks: AsyncIterable[bytes], start: UploadImageRequest.Start
+) -> list[LoadedImageSpec]:
+    call = await client.upload_image()
+
+    async def exchange(request: UploadImageRequest | None) -> UploadImageResponse:
+        try:
+            if request is not None:
+                await call.write(request)
+            response = await call.read()
+        except UnavailableError as error:
+            raise UploadBrokenError(error.message) from error
+        if response is None:
+            raise UploadBrokenError("the apiserver has ended the call")
+        return response
+
+    try:
+        await exchange(None)
+        await exchange(UploadImageRequest(start=start))
+        waiting, limit = bytearray(), _SMALLEST_CHUNK_BYTES
+        async for chunk in chunks:
+            waiting += chunk
+            while len(waiting) >= limit:
+                began = client.clock.monotonic()
+                await exchange(UploadImageRequest(data=bytes(waiting[:limit])))
+                del waiting[:limit]
+                limit = _next_limit(limit, client.clock.monotonic() - began)
+        await exchange(UploadImageRequest(data=bytes(waiting)))
+        return list((await exchange(UploadImageRequest(end=True))).images)
+    finally:
+        call.cancel()
+
+
+def _next_limit(limit: int, seconds: float) -> int:
+    if seconds > _SLOW_SECONDS:
+        return max(limit // 2, _SMALLEST_CHUNK_BYTES)
+    return min(limit * 2, CHUNK_BYTES) if seconds < _FAST_SECONDS else limit
+
+
+async def remove_images(client: Client, names: Iterable[str]) -> None:
+    """Remove loaded images by the names that pods use, all or none. Raises NotFoundError."""
+    objects = dict.fromkeys(map(loaded_images.object_name, names))
+    await client.commit([ops.delete(LoadedImage, name) for name in objects])
+
+
+@dataclass
+class Distribution:
+    """Which nodes have an image. Each node is in one of the first five; values say why."""
+
+    loaded: list[str] = field(default_factory=list)
+    #: These have the archive, but cannot run the image.
+    kept: dict[str, str] = field(default_factory=dict)
+    failed: dict[str, str] = field(default_factory=dict)
+    pending: dict[str, str] = field(default_factory=dict)
+    #: These are not ready, and get the image when they are.
+    away: list[str] = field(default_factory=list)
+    #: Whether the loss of one machine would leave the archive on another, if the cluster has another.
+    is_redundant: bool = False
+
+
+def distribution(image: LoadedImage, nodes: Sequence[core_pb2.Node]) -> Distribution:
+    """What the nodes' reports add up to. Pure."""
+    found = Distribution()
+    ready = {node.metadata.name for node in loaded_images.ready_nodes(nodes)}
+    for node in sorted(nodes, key=lambda node: node.metadata.name):
+        name = node.metadata.name
+        report = loaded_images.report_of(image, name)
+        if report is not None and report.state == LOADED:
+            found.loaded.append(name)
+        elif report is not None and report.state == KEPT:
+            found.kept[name] = report.message
+        elif name not in ready:
+            found.away.append(name)
+        elif not loaded_images.takes_images(node):
+            found.failed[name] = "its howbelet is too old for loaded images: upgrade it"
+        elif report is not None and report.state == FAILED:
+            found.failed[name] = report.message
+        else:
+            found.pending[name] = f"it is still {report.state.lower()}" if report else "it has not answered"
+    copies = {*loaded_images.holders(image)} & {node.metadata.name for node in nodes}
+    found.is_redundant = len(copies) >= min(loaded_images.COPIES, len(nodes))
+    return found
+
+
+async def wait_for_nodes(client: Client, image: LoadedImage, *, deadline: float) -> Distribution:
+    """Wait until every ready node has the image or has failed, or until the client's monotonic clock shows
+    `deadline`. Raises ConflictError if somebody removes or replaces the image meanwhile."""
+    while True:
+        current, _ = await client.look_up(LoadedImage, image.metadata.name)
+        if current is None or current.spec.archive != image.spec.archive:
+            raise ConflictError(f"somebody has removed or replaced {image.spec.image} meanwhile")
+        found = distribution(current, (await client.list(core_pb2.Node)).items)
+        if not found.pending or client.clock.monotonic() >= deadline:
+            return found
+        await asyncio.sleep(_POLL_SECONDS)

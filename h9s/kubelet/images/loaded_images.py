@@ -1,0 +1,258 @@
+"""Makes this node have exactly the cluster's LoadedImages: their archives, and their images in the engine.
+
+Every node keeps every archive, also one that it cannot run, so that any node can give it to a new one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import NoReturn
+from weakref import WeakValueDictionary
+
+from h9s._pb.images_pb2 import LoadedImage, LoadedImageReport
+from h9s.api import loaded_images
+from h9s.api.image_names import short_name
+from h9s.api.kinds import is_unknown_kind
+from h9s.api.loaded_images import FAILED, FETCHING, KEPT, LOADED, LOADING
+from h9s.client.client import Client
+from h9s.client.informer import Informer
+from h9s.errors import DamagedError, H9sError, InvalidError
+from h9s.kubelet.images import fetch
+from h9s.kubelet.images.engine_images import EngineImages
+from h9s.kubelet.images.reports import Reports
+from h9s.kubelet.images.store import ArchiveStore, disk_error
+from h9s.kubelet.images.threads import in_thread
+from h9s.kubelet.pods.backoff import BackoffPolicy
+from h9s.kubelet.runtime import ImageLoader, ImagePullError, RuntimeFailureError, RuntimeUnavailableError
+from h9s.time_limit import time_limit
+
+logger = logging.getLogger(__name__)
+
+_BACKOFF = BackoffPolicy(5.0, 300.0)
+#: How soon to clean up again while something is left, and to ask again an apiserver that is too old.
+_AGAIN_SECONDS = 10.0
+_NEEDS_DOCKER = "its runtime has no images: running them needs Docker"
+
+
+@dataclass
+class _Worker:
+    """The task for one spec of one image."""
+
+    image: LoadedImage
+    task: asyncio.Task[NoReturn] = field(init=False)
+    #: Makes it look at the image again.
+    wakeup: asyncio.Event = field(default_factory=asyncio.Event)
+
+
+class LoadedImages:
+    """The loaded images of one node."""
+
+    def __init__(
+        self,
+        client: Client,
+        store: ArchiveStore,
+        loader: ImageLoader | None,
+        *,
+        node_name: str,
+        away_seconds: float,
+        download: fetch.Download | None = None,
+    ) -> None:
+        """`loader`: None if the runtime has no images. `away_seconds`: how long pods wait for the first list
+        of images; after that, those of the last run count."""
+        self.store = store
+        self._node_name = node_name
+        self._away_seconds = away_seconds
+        self._platform = ""
+        self._informer = Informer(client, LoadedImage)
+        self._informer.add_handler(self._on_change)
+        self._reports = Reports(client, self._informer)
+        self._fetcher = fetch.Fetcher(client, store, download or partial(fetch.download, client))
+        self._engine = None if loader is None else EngineImages(loader, store.folder / "engine.json")
+        #: By the names of the images.
+        self._workers: dict[str, _Worker] = {}
+        #: By digest: names may share an archive.
+        self._fetching: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._changed = asyncio.Event()
+        #: Set from when pods may ask for images.
+        self._known = asyncio.Event()
+        #: Set, and replaced, when waiting pods should look again.
+        self._news = asyncio.Event()
+
+    def engine_ids(self) -> frozenset[str]:
+        """The engine's ids of the loaded images."""
+        return (
+            frozenset(each.engine_id for each in self._engine.records.values())
+            if self._engine
+            else frozenset()
+        )
+
+    def uploaded(self) -> None:
+        """The store has a new archive."""
+        self._changed.set()
+
+    async def resolve(self, reference: str) -> str | None:
+        """The engine's id of the image with this name; None if it is not a loaded one. Waits while the node
+        fetches it. Raises ImagePullError if that has failed."""
+        if self._engine is None:
+            return None
+        await self._known.wait()
+        name = short_name(reference)
+        if not self._informer.has_synced:
+            record = self._engine.records.get(name)
+            return None if record is None else record.engine_id
+        while (image := self._informer.get("", loaded_images.object_name(name))) is not None:
+            news = self._news
+            if found := await self._engine.find(name, self._own_id(image)):
+                return found
+            report, worker = self._reports.get(image), self._workers.get(name)
+            if worker is not None and report is not None and report.state in (LOADED, FAILED):
+                # If it is Loaded, somebody has removed it from the engine.
+                worker.wakeup.set()
+            if report is not None and report.state in (KEPT, FAILED):
+                message = f"the loaded image {name} is not on this node: {report.message}"
+                raise ImagePullError("ErrImagePull", message)
+            await news.wait()
+        return None
+
+    async def run(self, platform: str) -> NoReturn:
+        """Run until cancelled. `platform`: the engine's, as `linux/amd64`."""
+        self._platform = platform
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._watch(), name="list of loaded images")
+            group.create_task(self._reports.run(), name="reports on loaded images")
+            await _wait(self._informer.synced, self._away_seconds)
+            self._known.set()
+            await self._informer.synced.wait()
+            while True:
+                self._changed.clear()
+                await self._replace_workers(group)
+                await _wait(self._changed, None if await self._clean_up() else _AGAIN_SECONDS)
+
+    async def _watch(self) -> NoReturn:
+        while True:
+            try:
+                await self._informer.run()
+            except InvalidError as error:
+                if not is_unknown_kind(error):
+                    raise
+            # The apiserver is of an earlier version, so nothing is loaded yet.
+            self._known.set()
+            await asyncio.sleep(_AGAIN_SECONDS)
+
+    def _on_change(self, old: LoadedImage | None, new: LoadedImage | None) -> None:
+        if _version(old) != _version(new):
+            self._changed.set()
+            self._announce()
+
+    def _announce(self) -> None:
+        self._news.set()
+        self._news = asyncio.Event()
+
+    async def _replace_workers(self, group: asyncio.TaskGroup) -> None:
+        wanted = {image.spec.image: image for image in self._informer.items()}
+        for name, worker in list(self._workers.items()):
+            if _version(worker.image) != _version(wanted.get(name)):
+                del self._workers[name]
+                worker.task.cancel()
+                await asyncio.wait([worker.task])
+        for name in sorted(wanted.keys() - self._workers.keys()):
+            worker = self._workers[name] = _Worker(wanted[name])
+            worker.task = group.create_task(self._work(worker), name=f"image {name}")
+
+    async def _clean_up(self) -> bool:
+        """Remove the archives and names that no LoadedImage has. Returns whether nothing is left to do."""
+        try:
+            needed = {image.spec.archive for image in self._informer.items()}
+            discarded, is_waiting = self.store.discard_unneeded(needed)
+            for path in discarded:
+                await in_thread(path.unlink)
+            if self._engine is not None:
+                for name in sorted(self._engine.records.keys() - self._workers.keys()):
+                    await self._engine.remove(name)
+        except (OSError, RuntimeFailureError) as error:
+            logger.warning("cannot remove an image that is no longer loaded: %s", error)
+            return False
+        return not is_waiting
+
+    async def _work(self, worker: _Worker) -> NoReturn:
+        image, failures = worker.image, 0
+        while True:
+            worker.wakeup.clear()
+            try:
+                await self._provide(image, is_retry=failures > 0)
+                failures = 0
+            except (H9sError, OSError) as error:
+                message = (disk_error(error) if isinstance(error, OSError) else error).message
+                logger.warning("cannot load image %s: %s", image.spec.image, message)
+                self._report(image, FAILED, message)
+                failures += 1
+            await _wait(worker.wakeup, _BACKOFF.delay(failures) if failures else None)
+
+    async def _provide(self, image: LoadedImage, *, is_retry: bool) -> None:
+        """A retry reports only its outcome, so that a lasting failure causes no writes."""
+        spec, own_id = image.spec, self._own_id(image)
+        if not self.store.has(spec.archive):
+            if not is_retry:
+                self._report(image, FETCHING)
+            async with self._fetching.setdefault(spec.archive, asyncio.Lock()):
+                if not self.store.has(spec.archive):
+                    await self._fetcher.fetch(spec, partial(self._holders, image.metadata.name))
+        if self._engine is None:
+            self._report(image, KEPT, _NEEDS_DOCKER)
+        elif not own_id:
+            platforms = loaded_images.platforms_text(spec)
+            self._report(image, KEPT, f"the image is for {platforms}, and the node is {self._platform}")
+        else:
+            if not await self._engine.has(spec.image, own_id):
+                if not is_retry:
+                    self._report(image, LOADING)
+                await self._load(self._engine, image)
+            self._report(image, LOADED)
+
+    async def _load(self, engine: EngineImages, image: LoadedImage) -> None:
+        spec = image.spec
+        try:
+            await engine.load(spec.image, self._own_id(image), self.store.path(spec.archive))
+        except RuntimeUnavailableError:
+            raise
+        except H9sError as error:
+            if await in_thread(self.store.discard_if_damaged, spec.archive):
+                raise DamagedError("the archive on its disk was damaged, and is fetched again") from error
+            raise
+        logger.info("loaded image %s", spec.image)
+
+    def _own_id(self, image: LoadedImage) -> str:
+        return next((each.id for each in image.spec.platforms if each.platform == self._platform), "")
+
+    def _holders(self, name: str) -> list[str]:
+        image = self._informer.get("", name)
+        return (
+            []
+            if image is None
+            else [each for each in loaded_images.holders(image) if each != self._node_name]
+        )
+
+    def _report(self, image: LoadedImage, state: str, message: str = "") -> None:
+        report = LoadedImageReport(
+            name=self._node_name,
+            observed_generation=image.metadata.generation,
+            state=state,
+            message=message[:500],
+            archive=image.spec.archive if self.store.has(image.spec.archive) else "",
+        )
+        self._reports.set(image, report)
+        self._announce()
+
+
+def _version(image: LoadedImage | None) -> tuple[str, int] | None:
+    return None if image is None else (image.metadata.uid, image.metadata.generation)
+
+
+async def _wait(event: asyncio.Event, seconds: float | None) -> None:
+    with suppress(TimeoutError):
+        async with time_limit(seconds):
+            await event.wait()

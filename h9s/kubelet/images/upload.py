@@ -1,0 +1,83 @@
+"""Takes an uploaded archive: decompresses it, checks that it is whole, and keeps it."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterable, Sequence
+from contextlib import AsyncExitStack, aclosing
+
+from h9s._pb import images_pb2
+from h9s.api import loaded_images
+from h9s.api.image_names import short_name
+from h9s.errors import InvalidError
+from h9s.kubelet.images.archive import ArchivedImage, read_images, verify_layers
+from h9s.kubelet.images.formats import HEAD_BYTES, compression_of, decompressed
+from h9s.kubelet.images.store import ArchiveStore
+from h9s.kubelet.images.threads import in_thread, steps_in_thread
+
+#: All names of an archive are written in one transaction.
+MAX_NAMES = 100
+
+
+async def receive(
+    store: ArchiveStore, start: images_pb2.UploadImageRequest.Start, chunks: AsyncIterable[bytes]
+) -> list[images_pb2.LoadedImageSpec]:
+    """Keep the archive, and return a spec for each of its names. Raises InvalidError, DiskFullError and
+    OSError, and then leaves no file."""
+    async with AsyncExitStack() as files:
+        archive, head = await files.enter_async_context(store.receiving(start.size_bytes)), b""
+        async for chunk in chunks:
+            if len(head) < HEAD_BYTES and len(head := head + chunk[:HEAD_BYTES]) >= HEAD_BYTES:
+                # Refuses a wrong file before all of it has come.
+                compression_of(head)
+            await archive.write(chunk)
+        if compression := compression_of(head):
+            compressed, archive = archive, await files.enter_async_context(store.receiving())
+            async with aclosing(steps_in_thread(decompressed(compressed.path, compression))) as plain:
+                async for chunk in plain:
+                    await archive.write(chunk)
+        images = await in_thread(read_images, archive.path)
+        specs = specs_of(images, name=start.name, platforms=start.platforms)
+        async for _ in steps_in_thread(verify_layers(archive.path, images)):
+            pass
+        await store.keep(archive, is_upload=True)
+    for spec in specs:
+        spec.archive, spec.size_bytes = archive.digest, archive.size
+    return specs
+
+
+def specs_of(
+    images: Sequence[ArchivedImage], *, name: str, platforms: Sequence[str]
+) -> list[images_pb2.LoadedImageSpec]:
+    """The names and their images. `name`: replaces the archive's own. `platforms`: those of the nodes.
+    Raises InvalidError. Pure."""
+    if name and len({(image.platform, image.id) for image in images}) > len({i.platform for i in images}):
+        raise InvalidError("the archive has several images, and --name is for one")
+    ids: dict[str, dict[str, str]] = {}
+    named = {image.id for image in images if image.names}
+    for image in images:
+        if not name and image.id not in named:
+            raise InvalidError(
+                f"the image {image.id[7:19]} has no name: save it by its name (docker save shop:1.4), or"
+                " give it one with --name"
+            )
+        for each in (name,) if name else image.names:
+            if fault := loaded_images.name_fault(each):
+                raise InvalidError(fault)
+            ids.setdefault(short_name(each), {}).setdefault(image.platform, image.id)
+    if len(ids) > MAX_NAMES:
+        raise InvalidError(f"the archive has {len(ids)} names, and at most {MAX_NAMES} are loaded at once")
+    for each, by_platform in ids.items():
+        if platforms and not by_platform.keys() & {*platforms}:
+            raise InvalidError(
+                f"{each} is for {', '.join(by_platform)}, and the nodes are {', '.join(platforms)}: build it"
+                f" with --platform {platforms[0]}"
+            )
+    return [
+        images_pb2.LoadedImageSpec(
+            image=each,
+            platforms=[
+                images_pb2.PlatformImage(platform=key, id=value) for key, value in by_platform.items()
+            ],
+        )
+        for each, by_platform in sorted(ids.items())
+    ]
