@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import os
 import stat
-from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Iterable
+from functools import partial
 from typing import IO, TYPE_CHECKING
 
 import click
@@ -18,18 +19,13 @@ from h9s.api.image_names import short_name
 from h9s.api.suggestions import suggestion
 from h9s.cli.errors import CommandError
 from h9s.cli.options import DURATION, HowbectlGroup, pass_session
-from h9s.cli.printers.tables import align, printable
+from h9s.cli.printers.tables import align
+from h9s.cli.resources.images import WAIT_SECONDS, by_cause, load_and_wait, some
 from h9s.cli.session import Session
-from h9s.errors import ForbiddenError, InvalidError, NotFoundError, UsageError
+from h9s.errors import ForbiddenError, NotFoundError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
-    from h9s.client.images import Distribution
-
-_WAIT_SECONDS = 600.0
-#: How often a file is sent if apiservers are lost meanwhile.
-_ATTEMPTS = 3
-_NAMES_SHOWN = 5
 
 
 @click.group("image", cls=HowbectlGroup)
@@ -43,7 +39,7 @@ def COMMAND() -> None:
 @click.option(
     "--timeout",
     type=DURATION,
-    default=_WAIT_SECONDS,
+    default=WAIT_SECONDS,
     metavar="DURATION",
     help="How long to wait for the nodes after the upload; default 10m.",
 )
@@ -63,61 +59,19 @@ def _load(session: Session, file: IO[bytes], name: str, timeout: float) -> None:
         raise UsageError("the input is a terminal: use `docker save IMAGE | howbectl image load -`")
     source = "standard input" if file.fileno() == 0 else file.name
 
-    async def work(client: Client) -> None:
-        await _wait_and_report(client, await _send_file(client, file, source=source, name=name), timeout)
-
-    session.run(work)
-
-
-async def load_and_wait(client: Client, chunks: AsyncIterable[bytes], *, source: str) -> list[LoadedImage]:
-    """Load an archive as `image load` does, and print the outcome. `source`: its name in messages. Raises
-    CommandError unless all ready nodes have its images."""
-    images = await _send(client, lambda: chunks, source=source)
-    await _wait_and_report(client, images, _WAIT_SECONDS)
-    return images
-
-
-async def _send_file(client: Client, file: IO[bytes], *, source: str, name: str) -> list[LoadedImage]:
-    descriptor = file.fileno()
-    status = os.fstat(descriptor)
-    if stat.S_ISFIFO(status.st_mode) or stat.S_ISSOCK(status.st_mode):
-        return await _send(client, lambda: _pipe_chunks(descriptor), source=source, name=name)
-    return await _send(
-        client,
-        lambda: _file_chunks(descriptor),
-        source=source,
-        name=name,
-        size=status.st_size,
-        attempts=_ATTEMPTS,
+    status = os.fstat(file.fileno())
+    is_pipe = stat.S_ISFIFO(status.st_mode) or stat.S_ISSOCK(status.st_mode)
+    session.run(
+        partial(
+            load_and_wait,
+            read=partial(_pipe_chunks if is_pipe else _file_chunks, file.fileno()),
+            source=source,
+            name=name,
+            size_bytes=0 if is_pipe else status.st_size,
+            can_repeat=not is_pipe,
+            timeout=timeout,
+        )
     )
-
-
-async def _send(
-    client: Client,
-    read: Callable[[], AsyncIterable[bytes]],
-    *,
-    source: str,
-    name: str = "",
-    size: int = 0,
-    attempts: int = 1,
-) -> list[LoadedImage]:
-    from h9s.client.images import UploadBrokenError, load_archive
-
-    while True:
-        try:
-            return await load_archive(client, read(), name=name, size_bytes=size)
-        except OSError as error:
-            raise CommandError(f"cannot read {source}: {error.strerror}") from error
-        except InvalidError as error:
-            raise CommandError(f"cannot load {source}: {printable(error.message)}") from error
-        except UploadBrokenError as error:
-            attempts -= 1
-            if not attempts:
-                raise CommandError(
-                    f"the apiserver was lost during the upload ({error.message}). Nothing was loaded: run the"
-                    " command again"
-                ) from error
-            click.echo("The apiserver was lost during the upload; starting again.", err=True)
 
 
 async def _file_chunks(descriptor: int) -> AsyncGenerator[bytes, None]:
@@ -140,43 +94,6 @@ async def _pipe_chunks(descriptor: int) -> AsyncGenerator[bytes, None]:
         if not (chunk := os.read(descriptor, loaded_images.CHUNK_BYTES)):
             return
         yield chunk
-
-
-async def _wait_and_report(client: Client, images: Sequence[LoadedImage], timeout: float) -> None:
-    from h9s.client.images import wait_for_nodes
-
-    deadline, faults = client.clock.monotonic() + timeout, []
-    for image in images:
-        name, found = image.spec.image, await wait_for_nodes(client, image, deadline=deadline)
-        count = len(found.loaded)
-        click.echo(f"{name} loaded on {count} node{'' if count == 1 else 's'}")
-        for line in _by_cause(found.kept):
-            click.echo(f"warning: {name} cannot run on {line}", err=True)
-        if found.away:
-            click.echo(f"warning: {name} goes to {_some(found.away)} later: not ready now", err=True)
-        faults += _faults(name, found)
-    if faults:
-        raise CommandError(f"{'; '.join(faults)}. The nodes keep trying: see `howbectl image ls`")
-
-
-def _faults(name: str, found: Distribution) -> list[str]:
-    faults = [f"{name} is not on {line}" for line in _by_cause(found.failed | found.pending)]
-    if not faults and not found.is_redundant:
-        return [f"no second node has {name} yet, so it would be lost with one machine"]
-    return faults
-
-
-def _by_cause(causes: Mapping[str, str]) -> list[str]:
-    """`n1, n2: the cause`, for each cause."""
-    nodes: dict[str, list[str]] = {}
-    for node, cause in causes.items():
-        nodes.setdefault(cause, []).append(node)
-    return [f"{_some(names)}: {printable(cause)}" for cause, names in nodes.items()]
-
-
-def _some(names: Sequence[str]) -> str:
-    more = len(names) - _NAMES_SHOWN
-    return ", ".join(names[:_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
 
 
 @COMMAND.command("ls")
@@ -207,7 +124,7 @@ def _list(session: Session) -> None:
                 loaded_images.size_text(spec.size_bytes),
                 f"{len(found.loaded)}/{len(nodes)}",
                 age(spec.load_time, session.now),
-                "; ".join(_by_cause(missing)) or "<none>",
+                "; ".join(by_cause(missing)) or "<none>",
             ]
         )
     click.echo(align(rows), nl=False)
@@ -253,7 +170,7 @@ async def _require_unused(client: Client, names: Iterable[str]) -> None:
         ]
         if users:
             raise CommandError(
-                f"pods use {name}: {_some(users)}. Without it they may not start again; --force removes it"
+                f"pods use {name}: {some(users)}. Without it they may not start again; --force removes it"
                 " all the same"
             )
 

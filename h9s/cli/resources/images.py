@@ -1,0 +1,104 @@
+"""Loads an image archive into the cluster, and tells the user how that went."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from contextlib import aclosing
+from typing import TYPE_CHECKING
+
+import click
+
+from h9s._pb.images_pb2 import LoadedImage
+from h9s.cli.errors import CommandError
+from h9s.cli.printers.tables import printable
+from h9s.errors import InvalidError
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+    from h9s.client.images import Distribution
+
+WAIT_SECONDS = 600.0
+#: How often an archive is sent if apiservers are lost meanwhile.
+_ATTEMPTS = 3
+_NAMES_SHOWN = 5
+
+
+async def load_and_wait(
+    client: Client,
+    read: Callable[[], AsyncGenerator[bytes, None]],
+    *,
+    source: str,
+    name: str = "",
+    size_bytes: int = 0,
+    can_repeat: bool = True,
+    timeout: float = WAIT_SECONDS,
+    quiet: bool = False,
+) -> list[LoadedImage]:
+    """Load an archive, and wait for the nodes. Raises CommandError unless all ready ones have its images.
+
+    `read` gives the archive; with `can_repeat` it is called again if an apiserver is lost. `source`: what
+    messages call it. `name`, `size_bytes`: see `load_archive`. `quiet`: print only warnings.
+    """
+    from h9s.client.images import UploadBrokenError, load_archive
+
+    attempts = _ATTEMPTS if can_repeat else 1
+    while True:
+        try:
+            async with aclosing(read()) as chunks:
+                images = await load_archive(client, chunks, name=name, size_bytes=size_bytes)
+        except OSError as error:
+            raise CommandError(f"cannot read {source}: {error.strerror}") from error
+        except InvalidError as error:
+            raise CommandError(f"cannot load {source}: {printable(error.message)}") from error
+        except UploadBrokenError as error:
+            attempts -= 1
+            if not attempts:
+                raise CommandError(
+                    f"the apiserver was lost during the upload ({error.message}). Nothing was loaded: run the"
+                    " command again"
+                ) from error
+            click.echo("warning: the apiserver was lost during the upload; starting again", err=True)
+        else:
+            await _wait_and_report(client, images, timeout, quiet=quiet)
+            return images
+
+
+async def _wait_and_report(
+    client: Client, images: Sequence[LoadedImage], timeout: float, *, quiet: bool
+) -> None:
+    from h9s.client.images import wait_for_nodes
+
+    deadline, faults = client.clock.monotonic() + timeout, []
+    for image in images:
+        name, found = image.spec.image, await wait_for_nodes(client, image, deadline=deadline)
+        count = len(found.loaded)
+        if not quiet:
+            click.echo(f"{name} loaded on {count} node{'' if count == 1 else 's'}")
+        for line in by_cause(found.kept):
+            click.echo(f"warning: {name} cannot run on {line}", err=True)
+        if found.away:
+            click.echo(f"warning: {name} goes to {some(found.away)} later: not ready now", err=True)
+        faults += _faults(name, found)
+    if faults:
+        raise CommandError(f"{'; '.join(faults)}. The nodes keep trying: see `howbectl image ls`")
+
+
+def _faults(name: str, found: Distribution) -> list[str]:
+    faults = [f"{name} is not on {line}" for line in by_cause(found.failed | found.pending)]
+    if not faults and not found.is_redundant:
+        return [f"no second node has {name} yet, so it would be lost with one machine"]
+    return faults
+
+
+def by_cause(causes: Mapping[str, str]) -> list[str]:
+    """`n1, n2: the cause`, for each cause."""
+    nodes: dict[str, list[str]] = {}
+    for node, cause in causes.items():
+        nodes.setdefault(cause, []).append(node)
+    return [f"{some(names)}: {printable(cause)}" for cause, names in nodes.items()]
+
+
+def some(names: Sequence[str]) -> str:
+    """The first few, and how many others there are."""
+    more = len(names) - _NAMES_SHOWN
+    return ", ".join(names[:_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
