@@ -167,7 +167,7 @@ def _lost_leases(layout: Layout) -> int:
     """Return how often scheduler and controller manager have lost their leases."""
     lost = 0
     for port in (layout.scheduler_metrics_port, layout.controller_manager_metrics_port):
-        with urllib.request.urlopen(f"http://{HOST}:{port}/metrics", timeout=10.0) as answer:
+        with urllib.request.urlopen(f"http://{HOST}:{port}/metrics?states=false", timeout=10.0) as answer:
             lost += sum(int(float(count)) for count in _LOST_LEASES.findall(answer.read()))
     return lost
 

@@ -27,6 +27,8 @@ def pytest_configure() -> None:
     """Prepare what the processes that tests start inherit."""
     # A shell starts its background jobs deaf to SIGINT, and so would be all that the tests start.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    # Howbelets link logs in their data directories, not in this machine's /var/log.
+    os.environ["H9S_LOG_DIR"] = "log"
     # Tests that run at the same time take no port that another has found free.
     if worker := os.environ.get("PYTEST_XDIST_WORKER"):
         share = len(PORTS) // int(os.environ["PYTEST_XDIST_WORKER_COUNT"])

@@ -30,6 +30,14 @@ CONTROLLER_MANAGER = "controller-manager"
 HOWBELET = "howbelet"
 PROXY = "proxy"
 
+_METRICS_PORTS = {
+    APISERVER: APISERVER_METRICS_PORT,
+    GATEWAY: GATEWAY_METRICS_PORT,
+    SCHEDULER: SCHEDULER_METRICS_PORT,
+    CONTROLLER_MANAGER: CONTROLLER_MANAGER_METRICS_PORT,
+    PROXY: PROXY_METRICS_PORT,
+}
+
 
 def process_name(host: Host, component: str) -> str:
     """Return the name of a component in records and logs."""
@@ -61,12 +69,15 @@ def commands(host: Host, layout: LabLayout, *, programs: Path) -> dict[str, list
                 f"--identity={process_name(host, component)}",
                 f"--metrics-address={host.address}:{port}",
             ]
+        found[CONTROLLER_MANAGER].append("--state-metrics=all")
+    others = {name: port for name, port in _METRICS_PORTS.items() if name in (*found, PROXY)}
     found[HOWBELET] = [
         str(programs / "howbelet"),
         f"--client-config={layout.client_config(host.name)}",
         f"--node-name={host.name}",
         f"--data-dir={layout.howbelet_dir(host.name)}",
         "--runtime=docker",
+        "--log-dir=/var/log",
         # Hosts have no registry, but their engines have all images.
         "--allow-cached-images",
         # Pods that started before the DNS of their host would never use it.
@@ -74,6 +85,7 @@ def commands(host: Host, layout: LabLayout, *, programs: Path) -> dict[str, list
         f"--address={host.address}",
         f"--port={HOWBELET_PORT}",
         f"--metrics-address={host.address}:{HOWBELET_METRICS_PORT}",
+        *(f"--component-metrics={name}={host.address}:{port}" for name, port in others.items()),
     ]
     found[PROXY] = [
         str(programs / "howbe-proxy"),

@@ -38,6 +38,7 @@ mount --move "$hold" /sys/fs/cgroup
 rmdir "$hold"
 mount -t tmpfs -o mode=755 tmpfs /run
 mkdir -p /run/lock
+mount -t tmpfs -o mode=755 tmpfs /var/log
 for file in hosts resolv.conf; do
   place=$(readlink -m /etc/$file)
   mkdir -p "${{place%/*}}"

@@ -1202,20 +1202,24 @@ class InspectNodeRequest(_message.Message):
     NODE_NAME_FIELD_NUMBER: _builtins.int
     METRICS_FIELD_NUMBER: _builtins.int
     PODS_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
     node_name: _builtins.str
     metrics: _builtins.bool
-    """What to answer with. Neither: only show that the howbelet answers."""
+    """What to answer with. None: only show that the howbelet answers."""
     pods: _builtins.bool
+    path: _builtins.str
+    """A path of the node proxy, such as metrics/cadvisor or stats/summary."""
     def __init__(
         self,
         *,
         node_name: _builtins.str = ...,
         metrics: _builtins.bool = ...,
         pods: _builtins.bool = ...,
+        path: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["metrics", b"metrics", "node_name", b"node_name", "pods", b"pods"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["metrics", b"metrics", "node_name", b"node_name", "path", b"path", "pods", b"pods"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1227,8 +1231,11 @@ class InspectNodeResponse(_message.Message):
 
     METRICS_FIELD_NUMBER: _builtins.int
     PODS_FIELD_NUMBER: _builtins.int
+    GZIPPED_BODY_FIELD_NUMBER: _builtins.int
     metrics: _builtins.str
     """In Prometheus' text format."""
+    gzipped_body: _builtins.bytes
+    """The answer for the path. Empty from a howbelet that is too old to know paths."""
     @_builtins.property
     def pods(self) -> _containers.RepeatedCompositeFieldContainer[_any_pb2.Any]:
         """The pods that the howbelet knows to be its own."""
@@ -1238,10 +1245,11 @@ class InspectNodeResponse(_message.Message):
         *,
         metrics: _builtins.str = ...,
         pods: _abc.Iterable[_any_pb2.Any] | None = ...,
+        gzipped_body: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["metrics", b"metrics", "pods", b"pods"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["gzipped_body", b"gzipped_body", "metrics", b"metrics", "pods", b"pods"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -63,6 +63,8 @@ class MachineConfiguration(_message.Message):
     NETWORK_FIELD_NUMBER: _builtins.int
     BACKUPS_FIELD_NUMBER: _builtins.int
     LOG_LEVEL_FIELD_NUMBER: _builtins.int
+    STATE_METRICS_FIELD_NUMBER: _builtins.int
+    LOG_DIR_FIELD_NUMBER: _builtins.int
     node_name: _builtins.str
     """Default: the machine's name."""
     address: _builtins.str
@@ -89,6 +91,10 @@ class MachineConfiguration(_message.Message):
     """The address at which metrics are served. Default: 127.0.0.1."""
     log_level: _builtins.str
     """debug, info (default), warning or error."""
+    state_metrics: _builtins.str
+    """Who gets the states of objects from the controller manager's metrics port: local (default), all or none."""
+    log_dir: _builtins.str
+    """Where containers/ and pods/ have links to the logs of containers, or none. Default: /var/log."""
     @_builtins.property
     def join(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Servers of the cluster to join, as "host" or "host:port". Without any, a server founds a cluster."""
@@ -126,10 +132,12 @@ class MachineConfiguration(_message.Message):
         network: _network_pb2.ClusterNetworkSpec | None = ...,
         backups: Global___BackupConfiguration | None = ...,
         log_level: _builtins.str | None = ...,
+        state_metrics: _builtins.str | None = ...,
+        log_dir: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_ingress", b"_ingress", "_interface", b"_interface", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "ingress", b"ingress", "interface", b"interface", "log_level", b"log_level", "metrics_host", b"metrics_host", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "ingress", b"ingress", "interface", b"interface", "log_dir", b"log_dir", "log_level", b"log_level", "metrics_host", b"metrics_host", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_ingress", b"_ingress", "_interface", b"_interface", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "ingress", b"ingress", "interface", b"interface", "join", b"join", "log_level", b"log_level", "metrics_host", b"metrics_host", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "ingress", b"ingress", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "metrics_host", b"metrics_host", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__address: _TypeAlias = _typing.Literal["address"]  # noqa: Y015
     _WhichOneofArgType__address: _TypeAlias = _typing.Literal["_address", b"_address"]  # noqa: Y015
@@ -141,6 +149,8 @@ class MachineConfiguration(_message.Message):
     _WhichOneofArgType__ingress: _TypeAlias = _typing.Literal["_ingress", b"_ingress"]  # noqa: Y015
     _WhichOneofReturnType__interface: _TypeAlias = _typing.Literal["interface"]  # noqa: Y015
     _WhichOneofArgType__interface: _TypeAlias = _typing.Literal["_interface", b"_interface"]  # noqa: Y015
+    _WhichOneofReturnType__log_dir: _TypeAlias = _typing.Literal["log_dir"]  # noqa: Y015
+    _WhichOneofArgType__log_dir: _TypeAlias = _typing.Literal["_log_dir", b"_log_dir"]  # noqa: Y015
     _WhichOneofReturnType__log_level: _TypeAlias = _typing.Literal["log_level"]  # noqa: Y015
     _WhichOneofArgType__log_level: _TypeAlias = _typing.Literal["_log_level", b"_log_level"]  # noqa: Y015
     _WhichOneofReturnType__metrics_host: _TypeAlias = _typing.Literal["metrics_host"]  # noqa: Y015
@@ -151,6 +161,8 @@ class MachineConfiguration(_message.Message):
     _WhichOneofArgType__pod_network: _TypeAlias = _typing.Literal["_pod_network", b"_pod_network"]  # noqa: Y015
     _WhichOneofReturnType__runtime: _TypeAlias = _typing.Literal["runtime"]  # noqa: Y015
     _WhichOneofArgType__runtime: _TypeAlias = _typing.Literal["_runtime", b"_runtime"]  # noqa: Y015
+    _WhichOneofReturnType__state_metrics: _TypeAlias = _typing.Literal["state_metrics"]  # noqa: Y015
+    _WhichOneofArgType__state_metrics: _TypeAlias = _typing.Literal["_state_metrics", b"_state_metrics"]  # noqa: Y015
     _WhichOneofReturnType__token_file: _TypeAlias = _typing.Literal["token_file"]  # noqa: Y015
     _WhichOneofArgType__token_file: _TypeAlias = _typing.Literal["_token_file", b"_token_file"]  # noqa: Y015
     _WhichOneofReturnType__vip: _TypeAlias = _typing.Literal["vip"]  # noqa: Y015
@@ -168,6 +180,8 @@ class MachineConfiguration(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__interface) -> _WhichOneofReturnType__interface | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__log_dir) -> _WhichOneofReturnType__log_dir | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__log_level) -> _WhichOneofReturnType__log_level | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__metrics_host) -> _WhichOneofReturnType__metrics_host | None: ...
@@ -177,6 +191,8 @@ class MachineConfiguration(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__pod_network) -> _WhichOneofReturnType__pod_network | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__runtime) -> _WhichOneofReturnType__runtime | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__state_metrics) -> _WhichOneofReturnType__state_metrics | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__token_file) -> _WhichOneofReturnType__token_file | None: ...
     @_typing.overload

@@ -378,11 +378,12 @@ class Client:
         return await self._calls.call_any(methods.USAGE_HISTORY, request)
 
     async def inspect_node(
-        self, name: str, *, metrics: bool = False, pods: bool = False
+        self, name: str, *, metrics: bool = False, pods: bool = False, path: str = ""
     ) -> api_pb2.InspectNodeResponse:
         """What a node's howbelet says about itself. Raises RefusedError if it does not answer."""
-        request = api_pb2.InspectNodeRequest(node_name=name, metrics=metrics, pods=pods)
-        return await self._calls.call_any(methods.INSPECT_NODE, request)
+        request = api_pb2.InspectNodeRequest(node_name=name, metrics=metrics, pods=pods, path=path)
+        # Measuring may take seconds, and asking another apiserver would only begin it again.
+        return await self._calls.call_any(methods.INSPECT_NODE, request, patient=bool(path))
 
     async def logs(self, request: api_pb2.LogsRequest) -> AsyncGenerator[api_pb2.LogsResponse, None]:
         """A container's output, through any replica. Ends if the connection breaks."""

@@ -18,6 +18,7 @@ from h9s.client.identity_lease import IdentityLease
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.controllers.manager import COMPONENT, ControllerManager, Settings, parse_seconds
+from h9s.controllers.state_metrics.exporter import AUDIENCES
 from h9s.daemon import CONTROL_LOOP_NICE, NICE_HELP, renice, run_daemon
 from h9s.errors import H9sError
 from h9s.metrics import measure_turns, serve_metrics
@@ -45,6 +46,14 @@ _DEFAULTS = Settings()
 @click.option("--client-config", required=True, help="The client configuration file (YAML).")
 @click.option("--identity", required=True, help="The name of this process in the leader election.")
 @click.option("--metrics-address", default="", help="HOST:PORT for /metrics.")
+@click.option(
+    "--state-metrics",
+    type=click.Choice(AUDIENCES),
+    default=_DEFAULTS.state_metrics,
+    show_default=True,
+    help="Who gets the states of objects (kube_*) with /metrics, which has no authentication: clients on this"
+    " machine, all who reach the port, or nobody.",
+)
 @click.option(
     "--pod-eviction-timeout",
     type=_Seconds(),
@@ -80,6 +89,7 @@ def main(
     client_config: str,
     identity: str,
     metrics_address: str,
+    state_metrics: str,
     pod_eviction_timeout: float,
     event_ttl: float,
     terminated_pod_threshold: int,
@@ -91,7 +101,9 @@ def main(
         config = load_checked(client_config)
     except H9sError as error:
         raise click.ClickException(error.message) from error
-    settings = Settings(pod_eviction_timeout, event_ttl, terminated_pod_threshold, autoscaler_interval)
+    settings = Settings(
+        pod_eviction_timeout, event_ttl, terminated_pod_threshold, autoscaler_interval, state_metrics
+    )
     renice(nice)
     run_daemon(
         partial(_serve, Path(client_config), config, identity, metrics_address, settings), name=COMPONENT
@@ -101,8 +113,6 @@ def main(
 async def _serve(
     path: Path, config: ClientConfig, identity: str, metrics_address: str, settings: Settings
 ) -> None:
-    if metrics_address:
-        serve_metrics(metrics_address)
     clock, rng = SystemClock(), system_random()
     async with (
         BatchingClient(config, clock=clock, rng=rng, name=COMPONENT) as client,
@@ -110,6 +120,8 @@ async def _serve(
         Client(config, clock=clock, rng=rng, name=f"{COMPONENT}-election") as election_client,
     ):
         manager = ControllerManager(client, settings)
+        if metrics_address:
+            serve_metrics(metrics_address, more=manager.states.scrape)
         election = LeaderElection(election_client, COMPONENT, identity, timings=CONTROL_LOOP_TIMINGS)
         async with asyncio.TaskGroup() as group:
             group.create_task(measure_turns(clock), name="event-loop")

@@ -33,6 +33,7 @@ from h9s.controllers.replica_set.controller import ReplicaSetController, Replica
 from h9s.controllers.resource_quota import ResourceQuotaController
 from h9s.controllers.root_ca import RootCaPublisher
 from h9s.controllers.service_account import ServiceAccountController
+from h9s.controllers.state_metrics.exporter import StateExporter
 from h9s.controllers.stateful_set.controller import StatefulSetController
 from h9s.controllers.storage.claims import ClaimController
 from h9s.controllers.storage.classes import StorageClassController
@@ -49,6 +50,7 @@ class ControllerManager:
     def __init__(self, client: Client, settings: Settings) -> None:
         self._cluster = Cluster(client)
         self._recorder = EventRecorder(client, COMPONENT)
+        self.states = StateExporter(self._cluster.cache, audience=settings.state_metrics)
         self._loops: list[ControlLoop[Any]] = [
             ControlLoop(controller, client=client, cache=self._cluster.cache, recorder=self._recorder)
             for controller in _controllers(self._cluster, client, settings)
@@ -64,9 +66,13 @@ class ControllerManager:
     async def lead(self) -> None:
         """Run all controllers until cancelled. `watch` must be running."""
         await self._cluster.cache.synced.wait()
-        async with asyncio.TaskGroup() as group:
-            for loop in self._loops:
-                group.create_task(loop.run(), name=loop.name)
+        self.states.is_active = True
+        try:
+            async with asyncio.TaskGroup() as group:
+                for loop in self._loops:
+                    group.create_task(loop.run(), name=loop.name)
+        finally:
+            self.states.is_active = False
 
 
 def _controllers(cluster: Cluster, client: Client, settings: Settings) -> Sequence[Controller[Any]]:
@@ -117,6 +123,8 @@ class Settings:
     terminated_pod_threshold: int = 1000
     #: How often autoscalers read the resource usage of pods.
     autoscaler_interval: float = 15.0
+    #: Who gets the states of objects as metrics: one of the exporter's `AUDIENCES`.
+    state_metrics: str = "local"
 
 
 def parse_seconds(text: str) -> float:

@@ -30,7 +30,13 @@ from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.daemon import run_daemon
 from h9s.errors import UsageError
-from h9s.kubelet.arguments import DEFAULT_PORT, Arguments, default_data_dir, default_node_name
+from h9s.kubelet.arguments import (
+    DEFAULT_PORT,
+    Arguments,
+    default_data_dir,
+    default_log_dir,
+    default_node_name,
+)
 from h9s.kubelet.howbelet import Howbelet
 from h9s.kubelet.network.network_syncer import clean_up
 from h9s.kubelet.node.join import config_path, join, read_token
@@ -41,6 +47,9 @@ from h9s.kubelet.runtime_choice import RUNTIMES, ChosenRuntime, open_runtime
 from h9s.kubelet.server.images import ImagesServer
 from h9s.kubelet.server.server import MetricsServer, PodsServer, serve, stop
 from h9s.kubelet.settings import HowbeletSettings, WorkerSettings
+from h9s.kubelet.stats.components import parse_components
+from h9s.kubelet.stats.link_files import LinkFiles
+from h9s.kubelet.stats.reports import NodeReports
 from h9s.kubelet.volumes import linux_mounts
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from h9s.metrics import serve_metrics
@@ -116,6 +125,21 @@ _ENGINE_PATIENCE_SECONDS = 60.0
     help="The port for logs, exec and port-forward.",
 )
 @click.option("--metrics-address", default="", help="HOST:PORT. Default: 127.0.0.1 and the next port.")
+@click.option(
+    "--component-metrics",
+    multiple=True,
+    metavar="JOB[/NAME]=HOST:PORT",
+    help="The metrics address of another component of this machine, which the node proxy then serves too; may"
+    " be repeated.",
+)
+@click.option(
+    "--log-dir",
+    envvar="H9S_LOG_DIR",
+    default=default_log_dir,
+    metavar="DIRECTORY|none",
+    help="Where containers/ and pods/ have links to the logs of containers; a relative path is in the data"
+    " directory. Default: $H9S_LOG_DIR, else /var/log for root and log for others.",
+)
 @click.option(
     "--resync-seconds",
     type=float,
@@ -200,6 +224,7 @@ def main(**options: Any) -> None:
 async def _run(arguments: Arguments) -> None:
     # Bad values are refused before anything is done.
     labels, taints = parse_node_labels(arguments.node_label), parse_node_taints(arguments.node_taint)
+    parse_components(arguments.component_metrics)
     machine_shuts_down = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, machine_shuts_down.set)
     # A supervisor may have blocked it until here, so that it is not lost.
@@ -230,6 +255,7 @@ async def _run(arguments: Arguments) -> None:
                 await remove_all_volumes(
                     VolumeManager(arguments.data_dir, may_mount=linux_mounts.may_mount())
                 )
+                _remove_log_links(arguments.data_dir)
                 logger.info("removed %d pods", count)
             else:
                 await _serve(
@@ -271,6 +297,7 @@ async def _serve(
         resync_seconds=arguments.resync_seconds,
         dns_patience_seconds=arguments.dns_patience,
         local_path_directory=str(arguments.data_dir.absolute() / "local-path"),
+        log_dir=arguments.effective_log_dir(),
         shutdown_grace_seconds=arguments.shutdown_grace_period,
         shutdown_grace_critical_seconds=arguments.shutdown_grace_period_critical_pods,
         node_labels=labels,
@@ -288,7 +315,21 @@ async def _serve(
             settings=settings,
             network=prepared.network,
         )
-        service = PodsServer(howbelet.desired, prepared.runtime, clock=clock, is_secure=bool(config.ca))
+        reports = NodeReports(
+            client,
+            prepared.runtime,
+            info=prepared.info,
+            node_name=arguments.node_name,
+            data_dir=arguments.data_dir,
+            observed=howbelet.known_pods,
+            find=howbelet.desired.get,
+            usage=howbelet.usage,
+            others=parse_components(arguments.component_metrics),
+            clock=clock,
+        )
+        service = PodsServer(
+            howbelet.desired, prepared.runtime, clock=clock, is_secure=bool(config.ca), reports=reports
+        )
         host = f"[{address}]" if ":" in address else address
         metrics = MetricsServer(howbelet.usage, howbelet.usage_history, is_secure=bool(config.ca))
         images = ImagesServer(
@@ -318,6 +359,13 @@ async def _serve(
                     task.cancel()
         finally:
             await stop(server)
+
+
+def _remove_log_links(data_dir: Path) -> None:
+    try:
+        LinkFiles(data_dir).update({})
+    except OSError as error:
+        logger.warning("links to the logs of removed containers stay: %s", error)
 
 
 def _label(config: ClientConfig, arguments: Arguments) -> str:

@@ -33,6 +33,8 @@ class Arguments:
     external_address: str
     port: int
     metrics_address: str
+    component_metrics: tuple[str, ...]
+    log_dir: str
     resync_seconds: float
     restart_backoff: tuple[float, float]
     pull_backoff: tuple[float, float]
@@ -51,6 +53,10 @@ class Arguments:
         address."""
         return self.metrics_address or f"127.0.0.1:{self.port + 1}"
 
+    def effective_log_dir(self) -> Path | None:
+        """The absolute path under which the logs of containers are linked; None: nowhere."""
+        return None if self.log_dir == "none" else self.data_dir.absolute() / self.log_dir
+
     def effective_address(self, config: ClientConfig) -> str:
         """The address at which others reach this node; by default its address on the route to the
         apiservers."""
@@ -65,6 +71,11 @@ def default_node_name() -> str:
 def default_data_dir() -> str:
     """The howbelet's data directory: the system's for root, else one in the user's home."""
     return "/var/lib/h9s/howbelet" if os.geteuid() == 0 else str(Path.home() / ".h9s" / "howbelet")
+
+
+def default_log_dir() -> str:
+    """Where collectors look for logs, if this process may write there; else in the data directory."""
+    return "/var/log" if os.geteuid() == 0 and os.access("/var/log", os.W_OK) else "log"
 
 
 def _own_address_towards(server: str) -> str:

@@ -42,6 +42,7 @@ from h9s.kubelet.pods.pod_worker import PodWorker
 from h9s.kubelet.probes.manager import PodProbeManager
 from h9s.kubelet.runtime import Runtime, RuntimeFailureError, RuntimeInfo
 from h9s.kubelet.settings import HowbeletSettings
+from h9s.kubelet.stats.log_links import LogLinks
 from h9s.kubelet.status.status_manager import StatusManager
 from h9s.kubelet.status.termination_messages import TerminationMessages
 from h9s.kubelet.status.termination_messages import sweep as sweep_messages
@@ -144,6 +145,7 @@ class Howbelet:
             away_seconds=settings.away_seconds,
         )
         self._workers: dict[str, PodWorker] = {}
+        self._log_links = LogLinks(runtime, log_dir=settings.log_dir, data_dir=data_dir)
         #: The usage of the node's containers.
         self.usage = UsageMeter(runtime, self._observed, node_name=settings.node_name, clock=clock)
         self.usage_history = UsageHistory(runtime, self._observed, clock=clock)
@@ -151,6 +153,7 @@ class Howbelet:
         #: Set from when workers may run.
         self._loaded = asyncio.Event()
         self._is_shutting_down = False
+        self._has_compared = False
         self._sweep: asyncio.Task[None] | None = None
         self._last_answer = clock.monotonic()
 
@@ -190,6 +193,7 @@ class Howbelet:
             group.create_task(self._follow_runtime(), name="runtime events")
             group.create_task(self._resync(), name="resync")
             group.create_task(self.usage_history.run(), name="usage history")
+            group.create_task(self._log_links.run(), name="links to logs")
         raise AssertionError("a howbelet does not end")
 
     async def _load_desired_pods(self, group: asyncio.TaskGroup) -> None:
@@ -308,6 +312,7 @@ class Howbelet:
             clock=self._clock,
             settings=self._settings.worker,
             resolve_image=self.loaded_images.resolve,
+            on_observed=self._log_links.follow,
         )
         if self._is_shutting_down:
             worker.shut_down(self._clock.wall())
@@ -359,10 +364,16 @@ class Howbelet:
             worker, there = self._workers.get(uid), everything.get(uid)
             if worker is None or there is None or there != worker.observed:
                 self._wake(uid)
+        self._log_links.resync(everything, self._workers.keys())
+        self._has_compared = True
         running = [pod.running for pod in everything.values() if pod.running]
         metrics.PODS.set(len(self._workers))
         metrics.RUNNING_PODS.set(len(running))
         metrics.RUNNING_CONTAINERS.set(sum(len(containers) for containers in running))
+
+    def known_pods(self) -> list[ObservedPod] | None:
+        """The last observed state of each pod; None until the runtime has listed them."""
+        return self._observed() if self._has_compared else None
 
     def _observed(self) -> list[ObservedPod]:
         return [worker.observed for worker in self._workers.values()]

@@ -10,12 +10,14 @@ from __future__ import annotations
 import socket
 from collections.abc import AsyncGenerator, AsyncIterable, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Protocol
 
 from h9s.errors import H9sError
 from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.containers.security_context import Security
 from h9s.kubelet.pods.observed import ObservedPod, PodIdentity
+from h9s.kubelet.stats.model import ContainerStats, Interface
 
 
 class RuntimeFailureError(H9sError):
@@ -367,6 +369,19 @@ class Runtime(Protocol):
 
     async def sample(self, container_ids: Sequence[str]) -> dict[str, ContainerSample]:
         """The usage of running containers, by id. Containers whose usage is unknown are left out."""
+        ...
+
+    async def stats(self, container_ids: Sequence[str]) -> dict[str, ContainerStats]:
+        """As `sample`, with all that the driver can measure."""
+        ...
+
+    async def interfaces(self, sandbox_ids: Sequence[str]) -> dict[str, tuple[Interface, ...]]:
+        """The network interfaces of running sandboxes, by id. Those that are unknown are left out."""
+        ...
+
+    async def log_file(self, container_id: str) -> Path | None:
+        """The newest file of a started container's log, in CRI's or Docker's format; None if it has none,
+        or is gone."""
         ...
 
     def events(self) -> AsyncGenerator[str, None]:

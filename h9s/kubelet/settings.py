@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Literal, Protocol
 
 from h9s._pb import core_pb2, placement_pb2
@@ -84,6 +85,8 @@ class HowbeletSettings:
     unhealthy_seconds: float = 20.0
     node_refresh_seconds: float = 60.0
     local_path_directory: str = ""
+    #: The absolute path under which the logs of containers are linked; None: nowhere.
+    log_dir: Path | None = None
     #: How long all pods together may take to end when the machine shuts down, and how much of that is for
     #: critical pods alone.
     shutdown_grace_seconds: float = 30.0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from h9s.local.layout import (
@@ -45,7 +45,19 @@ def components(layout: Layout, settings: Settings, *, programs: Path) -> dict[st
         *(_howbelet(layout, name, settings.runtime, programs) for name in node_names(settings.workers)),
         *([_ingress(layout, node_names(settings.workers)[0], programs)] if settings.ingress else []),
     ]
-    return {component.name: component for component in everything}
+    found = {component.name: component for component in everything}
+    # The first node passes on the metrics of all that is not a node.
+    nodes = node_names(settings.workers)
+    others = [_passed_on(component) for component in everything if component.name not in nodes]
+    found[nodes[0]] = replace(found[nodes[0]], command=(*found[nodes[0]].command, *others))
+    return found
+
+
+def _passed_on(component: Component) -> str:
+    name = component.name
+    job = "apiserver/" if name in REPLICA_IDS else "gateway/" if name in GATEWAYS else ""
+    port = next(port for port, purpose in component.ports.items() if purpose == "metrics")
+    return f"--component-metrics={job}{name}={HOST}:{port}"
 
 
 def restart_command(layout: Layout, programs: Path) -> tuple[str, ...]:

@@ -43,6 +43,11 @@ _SHARED = (
         "--ingress/--no-ingress", default=None, help="Whether howbe-ingress runs here.  [default: no]"
     ),
     click.option("--interface", help="The network interface for virtual addresses.  [default: found]"),
+    click.option(
+        "--log-dir",
+        metavar="DIRECTORY|none",
+        help="Where logs of containers are linked.  [default: /var/log]",
+    ),
     click.option("--base-port", type=int, help="The lowest port.  [default: 7400]"),
     click.option(
         "--install",
@@ -71,7 +76,7 @@ def configuration_of(options: dict[str, Any]) -> machine_pb2.MachineConfiguratio
                 if not key or not equals:
                     raise click.UsageError(f"--node-label: {label!r} is not of the form KEY=VALUE")
                 configuration.node_labels[key] = text
-        elif name in _FILES and value not in ("", "-"):
+        elif (name in _FILES and value not in ("", "-")) or (name == "log_dir" and value not in ("", "none")):
             # In the configuration file, paths are relative to that.
             setattr(configuration, name, str(Path(value).expanduser().absolute()))
         elif isinstance(value, tuple):

@@ -21,6 +21,7 @@ from h9s.yaml_files import read_yaml
 
 RUNTIMES = ("docker", "process")
 POD_NETWORKS = ("cluster", "engine")
+STATE_METRICS = ("local", "all", "none")
 LOG_LEVELS = ("debug", "info", "warning", "error")
 
 
@@ -52,6 +53,9 @@ class MachineSettings:
     interface: str = ""
     ports: Ports = field(default_factory=Ports)
     metrics_host: str = "127.0.0.1"
+    #: These two: "" is the default of the component.
+    state_metrics: str = ""
+    log_dir: str = ""
     network: network_pb2.ClusterNetworkSpec = field(default_factory=network_pb2.ClusterNetworkSpec)
     backups: BackupSettings = BackupSettings()
     log_level: str = "info"
@@ -100,6 +104,8 @@ def _settings(found: machine_pb2.MachineConfiguration, *, folder: Path) -> Machi
         interface=found.interface,
         ports=ports,
         metrics_host=found.metrics_host or default.metrics_host,
+        state_metrics=found.state_metrics,
+        log_dir=found.log_dir if found.log_dir == "none" else _path(folder, found.log_dir),
         network=found.network,
         backups=BackupSettings(
             every_hours=(
@@ -121,7 +127,12 @@ def _faults(found: machine_pb2.MachineConfiguration) -> Iterator[str]:
     for descriptor, value in [*found.ListFields(), *found.backups.ListFields()]:
         if value == "":
             yield f"{descriptor.json_name}: is empty"
-    for name, choices in (("runtime", RUNTIMES), ("pod_network", POD_NETWORKS), ("log_level", LOG_LEVELS)):
+    for name, choices in (
+        ("runtime", RUNTIMES),
+        ("pod_network", POD_NETWORKS),
+        ("log_level", LOG_LEVELS),
+        ("state_metrics", STATE_METRICS),
+    ):
         value = getattr(found, name)
         if value and value not in choices:
             yield f"{_json(name)}: there is no {value!r}; there are {', '.join(choices)}"

@@ -11,6 +11,7 @@ import asyncio
 import socket
 from collections.abc import AsyncGenerator, Callable, Sequence
 from dataclasses import replace
+from pathlib import Path
 
 from h9s.clock import Clock
 from h9s.kubelet.containers.pull_credentials import Login
@@ -43,6 +44,7 @@ from h9s.kubelet.runtime import (
     SandboxConfig,
     StartContainerError,
 )
+from h9s.kubelet.stats.model import ContainerStats, Interface
 
 _TERMINATED = 143
 
@@ -190,6 +192,19 @@ class FakeRuntime:
         """Returns what a test has put into `samples`."""
         self._begin("sample")
         return {each: self.samples[each] for each in container_ids if each in self.samples}
+
+    async def stats(self, container_ids: Sequence[str]) -> dict[str, ContainerStats]:
+        samples = await self.sample(container_ids)
+        return {each: ContainerStats(found.cpu_nanos, found.memory_bytes) for each, found in samples.items()}
+
+    async def interfaces(self, sandbox_ids: Sequence[str]) -> dict[str, tuple[Interface, ...]]:
+        """Pods have none of their own."""
+        del sandbox_ids
+        return {}
+
+    async def log_file(self, container_id: str) -> Path | None:
+        """There is no such file."""
+        return Path("/nonexistent", container_id)
 
     async def events(self) -> AsyncGenerator[str, None]:
         queue: asyncio.Queue[str] = asyncio.Queue()

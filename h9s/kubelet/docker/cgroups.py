@@ -36,19 +36,25 @@ class CgroupReader:
     def sample(self, container_id: str, process_id: int) -> ContainerSample | None:
         """The usage of the container that has this main process; None where it cannot be read."""
         try:
-            groups = {
-                controller: found
-                for controller, path in self._groups(process_id).items()
-                if (found := _group_of(container_id, path))
-            }
-            if not groups:
-                return None
-            if "cpuacct" in groups:
-                return self._version_1(groups)
-            return self._version_2(groups[""])
+            folders = self.folders(container_id, process_id)
+            if "cpuacct" in folders:
+                return self._version_1(folders)
+            return self._version_2(folders[""])
         except (OSError, KeyError, ValueError):
             # The pid belongs to another process now, or cgroups are mounted elsewhere.
             return None
+
+    def folders(self, container_id: str, process_id: int) -> dict[str, Path]:
+        """The container's cgroup of each controller; "" is version 2's. None where it cannot be found."""
+        try:
+            groups = self._groups(process_id)
+        except (OSError, ValueError):
+            return {}
+        return {
+            controller: self.mount / controller / found.lstrip("/")
+            for controller, path in groups.items()
+            if (found := _group_of(container_id, path))
+        }
 
     def _groups(self, process_id: int) -> dict[str, str]:
         """The path of the process's cgroup, by controller; "" is version 2's."""
@@ -59,14 +65,12 @@ class CgroupReader:
                 found[controller] = path
         return found
 
-    def _version_1(self, groups: Mapping[str, str]) -> ContainerSample:
-        cpu = self.mount / "cpuacct" / groups["cpuacct"].lstrip("/") / "cpuacct.usage"
-        memory = self.mount / "memory" / groups["memory"].lstrip("/")
+    def _version_1(self, folders: Mapping[str, Path]) -> ContainerSample:
+        cpu, memory = folders["cpuacct"] / "cpuacct.usage", folders["memory"]
         used, details = _number(memory / "memory.usage_in_bytes"), _figures(memory / "memory.stat")
         return ContainerSample(_number(cpu), max(0, used - details["total_inactive_file"]))
 
-    def _version_2(self, path: str) -> ContainerSample:
-        group = self.mount / path.lstrip("/")
+    def _version_2(self, group: Path) -> ContainerSample:
         used, details = _number(group / "memory.current"), _figures(group / "memory.stat")
         spent = _figures(group / "cpu.stat")["usage_usec"] * 1000
         return ContainerSample(spent, max(0, used - details["inactive_file"]))

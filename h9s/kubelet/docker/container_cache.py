@@ -49,6 +49,8 @@ class InspectedContainer:
     number: int
     #: Why a running sandbox is not connected; "" for all others.
     fault: str = ""
+    #: Where the engine writes its log; "" before its start.
+    log_path: str = ""
 
     @property
     def is_running(self) -> bool:
@@ -187,6 +189,7 @@ class ContainerCache:
             process_id=int(state["Pid"]),
             number=number,
             fault=fault,
+            log_path=str(inspected.get("LogPath") or ""),
         )
         return inspection
 

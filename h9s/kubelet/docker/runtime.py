@@ -7,10 +7,11 @@ import logging
 import socket
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
+from pathlib import Path
 
 from h9s.clock import Clock
 from h9s.kubelet.containers.pull_credentials import Login
-from h9s.kubelet.docker import engine_answers, engine_requests, labels, legacy_sandboxes
+from h9s.kubelet.docker import cgroup_stats, engine_answers, engine_requests, labels, legacy_sandboxes
 from h9s.kubelet.docker.cgroups import CgroupReader
 from h9s.kubelet.docker.client import DockerClient, says_not_running
 from h9s.kubelet.docker.container_cache import ContainerCache
@@ -40,6 +41,7 @@ from h9s.kubelet.runtime import (
     SandboxConfig,
     StartContainerError,
 )
+from h9s.kubelet.stats.model import ContainerStats, Interface
 from h9s.network.namespaces import namespace_of
 
 logger = logging.getLogger(__name__)
@@ -168,16 +170,36 @@ class DockerRuntime:
     async def sample(self, container_ids: Sequence[str]) -> dict[str, ContainerSample]:
         """Read usage from the kernel's cgroup files where they are accessible, else ask the engine. It
         is asked for all containers at once, since each answer waits a second for its next measurement."""
-        process_ids = {
-            container_id: inspection.process_id
-            for container_id in container_ids
-            if (inspection := self._cache.get(container_id)) is not None
-        }
-        found = await asyncio.to_thread(self._control_groups.samples, process_ids)
+        found = await asyncio.to_thread(self._control_groups.samples, self._process_ids(container_ids))
         rest = [container_id for container_id in container_ids if container_id not in found]
         answers = await asyncio.gather(*map(self._ask_for_sample, rest))
         return found | {
             each: sample for each, sample in zip(rest, answers, strict=True) if sample is not None
+        }
+
+    async def stats(self, container_ids: Sequence[str]) -> dict[str, ContainerStats]:
+        """Only CPU time and memory where the kernel's cgroup files are not accessible."""
+        process_ids = self._process_ids(container_ids)
+        found = await asyncio.to_thread(cgroup_stats.container_stats, self._control_groups, process_ids)
+        rest = await self.sample([each for each in container_ids if each not in found])
+        return found | {each: ContainerStats(one.cpu_nanos, one.memory_bytes) for each, one in rest.items()}
+
+    async def interfaces(self, sandbox_ids: Sequence[str]) -> dict[str, tuple[Interface, ...]]:
+        process_ids = self._process_ids(sandbox_ids)
+        return await asyncio.to_thread(cgroup_stats.sandbox_interfaces, self._control_groups, process_ids)
+
+    async def log_file(self, container_id: str) -> Path | None:
+        try:
+            path = (await self._cache.get_or_inspect(container_id)).log_path
+        except GoneError:
+            return None
+        return Path(path) if path else None
+
+    def _process_ids(self, container_ids: Sequence[str]) -> dict[str, int]:
+        return {
+            container_id: inspection.process_id
+            for container_id in container_ids
+            if (inspection := self._cache.get(container_id)) is not None
         }
 
     async def _ask_for_sample(self, container_id: str) -> ContainerSample | None:

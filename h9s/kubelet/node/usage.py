@@ -39,11 +39,23 @@ def choose_base(earlier: Iterable[UsageSnapshot], now: float) -> UsageSnapshot |
     return min(fit, key=lambda moment: abs(now - moment.at - BEST_WINDOW), default=None)
 
 
-def cpu_millis(before_nanos: int, after_nanos: int, seconds: float) -> int:
-    """The average usage between two moments, in thousandths of a core. A counter that went back has
-    started again at 0."""
+class CpuRates(NamedTuple):
+    """The average usage of the machine, and of containers by id, in billionths of a core."""
+
+    node: int
+    containers: Mapping[str, int]
+
+
+def nano_cores(before_nanos: int, after_nanos: int, seconds: float) -> int:
+    """The average usage between two moments, in billionths of a core. A counter that went back has started
+    again at 0."""
     spent = after_nanos - before_nanos if after_nanos >= before_nanos else after_nanos
-    return round(spent / seconds / 1e6)
+    return round(spent / seconds)
+
+
+def cpu_millis(before_nanos: int, after_nanos: int, seconds: float) -> int:
+    """The same in thousandths of a core."""
+    return round(nano_cores(before_nanos, after_nanos, seconds) / 1e6)
 
 
 @dataclass(frozen=True)
@@ -88,14 +100,27 @@ class UsageMeter:
 
     async def usage(self, namespace: str = "") -> api_pb2.UsageResponse:
         """The usage of the node, and of the running containers of all pods, or of one namespace's."""
+        return self._response(*await self._window(), namespace)
+
+    async def cpu_rates(self) -> CpuRates:
+        """The usage of the node, and of the containers that ran for the whole measurement."""
+        base, latest = await self._window()
+        seconds = latest.at - base.at
+        containers = {
+            each: nano_cores(base.containers[each].cpu_nanos, after.cpu_nanos, seconds)
+            for each, after in latest.containers.items()
+            if each in base.containers
+        }
+        return CpuRates(nano_cores(base.node_cpu_nanos, latest.node_cpu_nanos, seconds), containers)
+
+    async def _window(self) -> tuple[UsageSnapshot, UsageSnapshot]:
         async with self._turn:
             # Concurrent callers share the snapshots.
             base = choose_base(self._earlier, self._clock.monotonic())
             if base is None:
                 base = await self._measure()
                 await asyncio.sleep(MIN_WINDOW)
-            latest = await self._measure()
-        return self._response(base, latest, namespace)
+            return base, await self._measure()
 
     async def _measure(self) -> UsageSnapshot:
         running = [container.id for pod in self._observed() for container in pod.running]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from h9s._pb import core_pb2
@@ -68,8 +69,10 @@ class PodWorker:
         clock: Clock,
         settings: WorkerSettings,
         resolve_image: ResolveImage | None = None,
+        on_observed: Callable[[ObservedPod], None] = lambda _: None,
     ) -> None:
         self.uid = uid
+        self._on_observed = on_observed
         #: The last observation.
         self.observed = ObservedPod(PodIdentity(uid, "", ""))
         self._desired = desired
@@ -162,6 +165,7 @@ class PodWorker:
         """Observe the pod once, and execute the actions that it needs. Raises RuntimeFailureError where
         the runtime fails for a reason that is not the pod's configuration."""
         self.observed = await self._runtime.observe(self.uid)
+        self._on_observed(self.observed)
         self._sync_state = replace(self._sync_state, shutdown_at=self._shutdown_at)
         now = self._clock.wall()
         pod = self._desired.get(self.uid)

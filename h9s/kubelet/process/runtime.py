@@ -57,6 +57,7 @@ from h9s.kubelet.runtime import (
     SandboxError,
     StartContainerError,
 )
+from h9s.kubelet.stats.model import ContainerStats, Interface
 from h9s.kubelet.volumes import linux_mounts
 from h9s.kubelet.volumes.remove_tree import remove_tree
 
@@ -262,6 +263,21 @@ class ProcessRuntime:
             if started is not None and records.is_alive(started):
                 mains[container_id] = int(started["pid"])
         return await asyncio.to_thread(lambda: usage.samples(mains, usage.processes()))
+
+    async def stats(self, container_ids: Sequence[str]) -> dict[str, ContainerStats]:
+        samples = await self.sample(container_ids)
+        return {each: ContainerStats(found.cpu_nanos, found.memory_bytes) for each, found in samples.items()}
+
+    async def interfaces(self, sandbox_ids: Sequence[str]) -> dict[str, tuple[Interface, ...]]:
+        """Pods have none of their own."""
+        del sandbox_ids
+        return {}
+
+    async def log_file(self, container_id: str) -> Path | None:
+        try:
+            return self._directory(container_id) / "log"
+        except GoneError:
+            return None
 
     async def events(self) -> AsyncGenerator[str, None]:
         while True:

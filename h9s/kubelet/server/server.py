@@ -44,6 +44,7 @@ from h9s.kubelet.runtime import (
 )
 from h9s.kubelet.server.calls import Context, abort, require_replica
 from h9s.kubelet.server.streaming import drain_requests, relay, relay_exec
+from h9s.kubelet.stats.reports import NodeReports
 from h9s.metrics import REGISTRY
 
 logger = logging.getLogger(__name__)
@@ -55,9 +56,18 @@ _STOP_GRACE_SECONDS = 0.2
 class PodsServer(api_pb2_grpc.PodsServicer):
     """The Pods service of one node."""
 
-    def __init__(self, desired: DesiredPods, runtime: Runtime, *, clock: Clock, is_secure: bool) -> None:
+    def __init__(
+        self,
+        desired: DesiredPods,
+        runtime: Runtime,
+        *,
+        clock: Clock,
+        is_secure: bool,
+        reports: NodeReports | None = None,
+    ) -> None:
         """`is_secure`: the port has TLS, and callers need a client certificate."""
         self._desired = desired
+        self._reports = reports
         self._runtime = runtime
         self._clock = clock
         self._is_secure = is_secure
@@ -139,14 +149,17 @@ class PodsServer(api_pb2_grpc.PodsServicer):
     async def InspectNode(
         self, request: api_pb2.InspectNodeRequest, context: Context
     ) -> api_pb2.InspectNodeResponse:
-        """This process's metrics, and the pods that it knows."""
+        """This process's metrics, the pods that it knows, and what collectors ask for."""
+        response = api_pb2.InspectNodeResponse()
         try:
             self._authorize(context)
+            if request.path and self._reports is not None:
+                response.gzipped_body = await self._reports.gzipped(request.path)
         except H9sError as error:
             await abort(context, error)
-        response = api_pb2.InspectNodeResponse()
         if request.metrics:
-            response.metrics = generate_latest(REGISTRY).decode()
+            more = await self._reports.kubelet_metrics() if self._reports is not None else ""
+            response.metrics = generate_latest(REGISTRY).decode() + more
         if request.pods:
             for pod in filter(None, map(self._desired.get, sorted(self._desired.uids()))):
                 response.pods.add().Pack(pod)

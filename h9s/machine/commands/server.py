@@ -9,6 +9,7 @@ import click
 
 from h9s.machine.identity import SERVER
 from h9s.machine.options import configuration_of, shared_options
+from h9s.machine.settings import STATE_METRICS
 from h9s.machine.start import start
 
 
@@ -21,6 +22,11 @@ from h9s.machine.start import start
 )
 @click.option("--worker/--no-worker", default=None, help="Whether pods run here too.  [default: yes]")
 @click.option("--vip", metavar="ADDRESS", help="An IP address that one healthy server holds.")
+@click.option(
+    "--state-metrics",
+    type=click.Choice(STATE_METRICS),
+    help="Who gets the states of objects from the controller manager's metrics port.  [default: local]",
+)
 @click.option(
     "--kubeconfig/--no-kubeconfig",
     default=None,

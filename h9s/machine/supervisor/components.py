@@ -50,7 +50,9 @@ def components(
     # The proxy starts first, so that pods can resolve names from the beginning.
     common = ("--client-config", str(layout.client_config(PROXY)), "--node-name", identity.node_name)
     found.append(Component(PROXY, "h9s.proxy.__main__", (*common, *_metrics(PROXY, settings))))
-    found.append(Component(HOWBELET, "h9s.kubelet.__main__", _howbelet(identity, settings, address)))
+    others = [*(component.name for component in found), *([INGRESS] if settings.ingress else [])]
+    howbelet = (*_howbelet(identity, settings, address), *(_passed_on(name, settings) for name in others))
+    found.append(Component(HOWBELET, "h9s.kubelet.__main__", howbelet))
     if settings.ingress:
         ingress = (*common, *_metrics(INGRESS, settings))
         found.append(Component(INGRESS, "h9s.ingress.__main__", ingress))
@@ -73,7 +75,9 @@ def _control_loop(
 ) -> Component:
     client_config = ("--client-config", str(layout.client_config(name)))
     own_name = ("--identity", f"{identity.node_name}.{name}")
-    return Component(name, module, (*client_config, *own_name, *_metrics(name, settings)))
+    states = settings.state_metrics if name == CONTROLLER_MANAGER else ""
+    audience = ("--state-metrics", states) if states else ()
+    return Component(name, module, (*client_config, *own_name, *_metrics(name, settings), *audience))
 
 
 def _howbelet(identity: MachineIdentity, settings: MachineSettings, address: str) -> tuple[str, ...]:
@@ -92,8 +96,14 @@ def _howbelet(identity: MachineIdentity, settings: MachineSettings, address: str
         *("--pod-network", settings.pod_network),
         *(f"--node-label={name}={value}" for name, value in sorted(settings.node_labels.items())),
         *(f"--node-taint={taint}" for taint in settings.node_taints),
+        *(("--log-dir", settings.log_dir) if settings.log_dir else ()),
         *_metrics(HOWBELET, settings),
     )
+
+
+def _passed_on(name: str, settings: MachineSettings) -> str:
+    host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(settings.metrics_host, settings.metrics_host)
+    return f"--component-metrics={name}={format_address(host, settings.ports.metrics(name))}"
 
 
 def _metrics(name: str, settings: MachineSettings) -> tuple[str, str]:

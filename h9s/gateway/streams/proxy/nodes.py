@@ -2,19 +2,34 @@
 
 from __future__ import annotations
 
+import gzip
+import io
+
 import orjson
 from aiohttp import web
 
 from h9s._pb import core_pb2
 from h9s.api.kubernetes.documents import to_document
 from h9s.errors import RefusedError
+from h9s.exposition import CONTENT_TYPE
+from h9s.gateway.negotiation import accepts_gzip
 from h9s.gateway.request import ApiRequest
+from h9s.gateway.responses import ChunkedResponse
 from h9s.gateway.status import StatusError
 from h9s.gateway.streams.proxy.targets import split_name, unavailable
 
 #: Tools name it without looking at the node.
 _KUBELET_PORT = "10250"
-_PATHS = ("healthz", "metrics", "pods")
+#: The paths whose body the howbelet makes, with its content type.
+_REPORTS = {
+    "metrics/cadvisor": CONTENT_TYPE,
+    "metrics/components": CONTENT_TYPE,
+    "metrics/resource": CONTENT_TYPE,
+    "metrics/state": CONTENT_TYPE,
+    "stats/summary": "application/json",
+}
+_PATHS = ("healthz", "metrics", "pods", *_REPORTS)
+_BLOCK_BYTES = 256 * 1024
 
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
@@ -29,6 +44,8 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
     if request.http.method not in ("GET", "HEAD"):
         raise StatusError(405, "MethodNotAllowed", f"a howbelet's /{path} can only be read")
     try:
+        if path in _REPORTS:
+            return await _report(request, name, path)
         answer = await request.client.inspect_node(name, metrics=path == "metrics", pods=path == "pods")
     except RefusedError as error:
         raise unavailable(error.message) from error
@@ -37,3 +54,19 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
         document = {"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items}
         return web.Response(body=orjson.dumps(document), content_type="application/json")
     return web.Response(text=answer.metrics if path == "metrics" else "ok")
+
+
+async def _report(request: ApiRequest, name: str, path: str) -> web.StreamResponse:
+    body = (await request.client.inspect_node(name, path=path)).gzipped_body
+    if not body:
+        raise unavailable(f'the howbelet of node "{name}" is too old to have /{path}: upgrade it')
+    headers = {"Content-Type": _REPORTS[path], "Vary": "Accept-Encoding"}
+    if accepts_gzip(request.http.headers.get("Accept-Encoding", "")):
+        return web.Response(body=body, headers={**headers, "Content-Encoding": "gzip"})
+    if request.http.method == "HEAD":
+        return web.Response(headers=headers)
+    # It may have tens of megabytes.
+    response = ChunkedResponse(request, media_type=_REPORTS[path])
+    with gzip.GzipFile(fileobj=io.BytesIO(body)) as file:
+        await response.write(iter(lambda: file.read(_BLOCK_BYTES), b""))
+    return await response.finish()

@@ -1,0 +1,85 @@
+"""What the metrics of several kinds have in common. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from functools import lru_cache
+from typing import Any
+
+from h9s._pb import meta_pb2
+from h9s.api import quantity
+from h9s.exposition import Exposition, Samples
+
+STATUSES = ("true", "false", "unknown")
+
+
+def begin(out: Exposition, kind: str, metadata: meta_pb2.ObjectMeta, *, label: str = "") -> Samples:
+    """Add the metrics that each object has, and return what takes its others. `kind`: as in the names of
+    the metrics. `label`: has the object's name; by default it is called as the kind."""
+    namespace = {"namespace": metadata.namespace} if metadata.namespace else {}
+    samples = out.of(**namespace, **{label or kind: metadata.name})
+    add_existence(samples, kind, metadata)
+    return samples
+
+
+def add_existence(samples: Samples, kind: str, metadata: meta_pb2.ObjectMeta) -> None:
+    """When the object was created, and the metric by which dashboards count objects."""
+    samples.add(f"kube_{kind}_created", "When it was created.", moment(metadata, "creation_timestamp"))
+    samples.add(f"kube_{kind}_labels", "Always 1; the object's own labels are left out.", 1)
+
+
+def add_owners(samples: Samples, name: str, metadata: meta_pb2.ObjectMeta) -> None:
+    """One sample for each owner; one with empty labels if there is none."""
+    owners = {(each.kind, each.name): flag(each.controller) for each in metadata.owner_references}
+    for (kind, owner), controls in (owners or {("", ""): ""}).items():
+        samples.add(name, "Its owners.", 1, owner_kind=kind, owner_name=owner, owner_is_controller=controls)
+
+
+def add_conditions(samples: Samples, name: str, conditions: Iterable[meta_pb2.Condition]) -> None:
+    """Three samples for each condition."""
+    for kind, status in statuses(conditions).items():
+        samples.of(condition=kind).add_choice(name, "Its conditions.", "status", STATUSES, status)
+
+
+def statuses(conditions: Iterable[meta_pb2.Condition]) -> dict[str, str]:
+    """One of `STATUSES` for each type of condition."""
+    return {condition.type: condition.status.lower() for condition in conditions}
+
+
+def add_resources(samples: Samples, name: str, description: str, resources: Mapping[str, str]) -> None:
+    """One sample for each resource, in cores, bytes or pieces."""
+    for resource, text in resources.items():
+        label, unit = _resource_and_unit(resource)
+        samples.add(name, description, amount(text), resource=label, unit=unit)
+
+
+@lru_cache(maxsize=64)
+def _resource_and_unit(resource: str) -> tuple[str, str]:
+    is_bytes = resource in ("memory", "storage", "ephemeral-storage") or resource.startswith("hugepages-")
+    unit = "core" if resource == "cpu" else "byte" if is_bytes else "integer"
+    return re.sub(r"[^a-zA-Z0-9_]", "_", resource), unit
+
+
+@lru_cache(maxsize=256)
+def amount(text: str) -> float | None:
+    """The value of a quantity; None for "". Raises InvalidError."""
+    if not text:
+        return None
+    exact = quantity.parse(text)
+    return exact.numerator if exact.denominator == 1 else float(exact)
+
+
+def moment(message: Any, field: str) -> int | None:
+    """A time stamp in seconds since 1970; None if it is not set."""
+    return getattr(message, field).seconds if message.HasField(field) else None
+
+
+def optional(message: Any, field: str) -> int | None:
+    """An optional number; None if it is not set."""
+    return getattr(message, field) if message.HasField(field) else None
+
+
+def flag(value: bool) -> str:
+    """A truth value in a label."""
+    return "true" if value else "false"

@@ -1,0 +1,139 @@
+"""The metrics of workloads, and of their autoscalers and disruption budgets. Pure."""
+
+from __future__ import annotations
+
+from h9s._pb import apps_pb2, autoscaling_pb2, policy_pb2
+from h9s.api import int_or_string
+from h9s.controllers.state_metrics.common import add_conditions, add_owners, amount, begin, optional
+from h9s.exposition import Exposition, Samples
+
+_WANTED = "How many pods it should have."
+_PRESENT = "How many pods it has."
+_READY = "How many of its pods are ready."
+_AVAILABLE = "How many of its pods are available."
+_UNAVAILABLE = "How many available pods it lacks."
+_UPDATED = "How many of its pods have the newest template."
+
+
+def _add_generations(samples: Samples, kind: str, generation: int, observed: int) -> None:
+    samples.add(f"kube_{kind}_metadata_generation", "The generation of its spec.", generation)
+    samples.add(f"kube_{kind}_status_observed_generation", "The generation of its status.", observed)
+
+
+def add_deployment(out: Exposition, deployment: apps_pb2.Deployment) -> None:
+    """Add all metrics of a Deployment."""
+    spec, status = deployment.spec, deployment.status
+    samples = begin(out, "deployment", deployment.metadata)
+    _add_generations(samples, "deployment", deployment.metadata.generation, status.observed_generation)
+    add_conditions(samples, "kube_deployment_status_condition", status.conditions)
+    samples.add("kube_deployment_spec_replicas", _WANTED, spec.replicas)
+    samples.add("kube_deployment_spec_paused", "Whether it is paused.", spec.paused)
+    samples.add("kube_deployment_status_replicas", _PRESENT, status.replicas)
+    samples.add("kube_deployment_status_replicas_ready", _READY, status.ready_replicas)
+    samples.add("kube_deployment_status_replicas_available", _AVAILABLE, status.available_replicas)
+    samples.add("kube_deployment_status_replicas_unavailable", _UNAVAILABLE, status.unavailable_replicas)
+    samples.add("kube_deployment_status_replicas_updated", _UPDATED, status.updated_replicas)
+    if spec.strategy.HasField("rolling_update"):
+        rolling, prefix = spec.strategy.rolling_update, "kube_deployment_spec_strategy_rollingupdate"
+        fewer = int_or_string.resolve(rolling.max_unavailable, spec.replicas, round_up=False)
+        more = int_or_string.resolve(rolling.max_surge, spec.replicas, round_up=True)
+        samples.add(f"{prefix}_max_unavailable", "How many pods may be missing during an update.", fewer)
+        samples.add(f"{prefix}_max_surge", "How many more pods there may be during an update.", more)
+
+
+def add_replica_set(out: Exposition, owner: apps_pb2.ReplicaSet | apps_pb2.ReplicationController) -> None:
+    """Add all metrics of a ReplicaSet or a ReplicationController."""
+    kind = "replicaset" if isinstance(owner, apps_pb2.ReplicaSet) else "replicationcontroller"
+    status = owner.status
+    samples = begin(out, kind, owner.metadata)
+    _add_generations(samples, kind, owner.metadata.generation, status.observed_generation)
+    add_owners(samples, f"kube_{kind}_owner", owner.metadata)
+    samples.add(f"kube_{kind}_spec_replicas", _WANTED, owner.spec.replicas)
+    samples.add(f"kube_{kind}_status_replicas", _PRESENT, status.replicas)
+    samples.add(f"kube_{kind}_status_ready_replicas", _READY, status.ready_replicas)
+    samples.add(
+        f"kube_{kind}_status_fully_labeled_replicas",
+        "How many of its pods have all labels of its template.",
+        status.fully_labeled_replicas,
+    )
+    if kind == "replicationcontroller":
+        samples.add(f"kube_{kind}_status_available_replicas", _AVAILABLE, status.available_replicas)
+
+
+def add_stateful_set(out: Exposition, stateful_set: apps_pb2.StatefulSet) -> None:
+    """Add all metrics of a StatefulSet."""
+    spec, status, prefix = stateful_set.spec, stateful_set.status, "kube_statefulset_status"
+    samples = begin(out, "statefulset", stateful_set.metadata)
+    _add_generations(samples, "statefulset", stateful_set.metadata.generation, status.observed_generation)
+    samples.add("kube_statefulset_replicas", _WANTED, spec.replicas)
+    samples.add("kube_statefulset_ordinals_start", "Its first ordinal.", optional(spec.ordinals, "start"))
+    samples.add(f"{prefix}_replicas", _PRESENT, status.replicas)
+    samples.add(f"{prefix}_replicas_ready", _READY, status.ready_replicas)
+    samples.add(f"{prefix}_replicas_available", _AVAILABLE, status.available_replicas)
+    samples.add(f"{prefix}_replicas_updated", _UPDATED, status.updated_replicas)
+    samples.add(f"{prefix}_replicas_current", "Its pods of the current revision.", status.current_replicas)
+    samples.add(
+        f"{prefix}_current_revision", "The revision before an update.", 1, revision=status.current_revision
+    )
+    samples.add(
+        f"{prefix}_update_revision", "The revision after an update.", 1, revision=status.update_revision
+    )
+
+
+def add_daemon_set(out: Exposition, daemon_set: apps_pb2.DaemonSet) -> None:
+    """Add all metrics of a DaemonSet."""
+    status, prefix = daemon_set.status, "kube_daemonset_status"
+    samples = begin(out, "daemonset", daemon_set.metadata)
+    _add_generations(samples, "daemonset", daemon_set.metadata.generation, status.observed_generation)
+    samples.add(f"{prefix}_desired_number_scheduled", _WANTED, status.desired_number_scheduled)
+    samples.add(f"{prefix}_current_number_scheduled", _PRESENT, status.current_number_scheduled)
+    samples.add(f"{prefix}_updated_number_scheduled", _UPDATED, status.updated_number_scheduled)
+    samples.add(f"{prefix}_number_ready", _READY, status.number_ready)
+    samples.add(f"{prefix}_number_available", _AVAILABLE, status.number_available)
+    samples.add(f"{prefix}_number_unavailable", _UNAVAILABLE, status.number_unavailable)
+    samples.add(f"{prefix}_number_misscheduled", "Its pods on wrong nodes.", status.number_misscheduled)
+
+
+def add_autoscaler(out: Exposition, autoscaler: autoscaling_pb2.HorizontalPodAutoscaler) -> None:
+    """Add all metrics of a HorizontalPodAutoscaler."""
+    spec, status, prefix = autoscaler.spec, autoscaler.status, "kube_horizontalpodautoscaler"
+    samples = begin(out, "horizontalpodautoscaler", autoscaler.metadata)
+    add_conditions(samples, f"{prefix}_status_condition", status.conditions)
+    samples.add(
+        f"{prefix}_info",
+        "What it scales.",
+        1,
+        scaletargetref_api_version=spec.scale_target_ref.api_version,
+        scaletargetref_kind=spec.scale_target_ref.kind,
+        scaletargetref_name=spec.scale_target_ref.name,
+    )
+    samples.add(
+        f"{prefix}_metadata_generation", "The generation of its spec.", autoscaler.metadata.generation
+    )
+    samples.add(f"{prefix}_spec_min_replicas", "The lower limit of pods.", optional(spec, "min_replicas"))
+    samples.add(f"{prefix}_spec_max_replicas", "The upper limit of pods.", spec.max_replicas)
+    samples.add(f"{prefix}_status_current_replicas", _PRESENT, status.current_replicas)
+    samples.add(f"{prefix}_status_desired_replicas", _WANTED, status.desired_replicas)
+    # By labels: a resource may be named twice, and a series must not be.
+    targets: dict[tuple[str, str], float | None] = {}
+    for metric in spec.metrics:
+        source = metric.resource if metric.HasField("resource") else metric.container_resource
+        if source.target.HasField("average_utilization"):
+            targets[source.name, "utilization"] = source.target.average_utilization
+        else:
+            targets[source.name, "average"] = amount(source.target.average_value)
+    for (name, kind), value in targets.items():
+        samples.add(
+            f"{prefix}_spec_target_metric", "Its targets.", value, metric_name=name, metric_target_type=kind
+        )
+
+
+def add_disruption_budget(out: Exposition, budget: policy_pb2.PodDisruptionBudget) -> None:
+    """Add all metrics of a PodDisruptionBudget."""
+    status, prefix = budget.status, "kube_poddisruptionbudget_status"
+    samples = begin(out, "poddisruptionbudget", budget.metadata)
+    samples.add(f"{prefix}_observed_generation", "The generation of its status.", status.observed_generation)
+    samples.add(f"{prefix}_expected_pods", "How many pods it covers.", status.expected_pods)
+    samples.add(f"{prefix}_current_healthy", _READY, status.current_healthy)
+    samples.add(f"{prefix}_desired_healthy", "How many of its pods must be ready.", status.desired_healthy)
+    samples.add(f"{prefix}_pod_disruptions_allowed", "How many may be evicted.", status.disruptions_allowed)

@@ -1,0 +1,105 @@
+"""Passes on the metrics of the machine's other components, whose ports are closed to other machines."""
+
+from __future__ import annotations
+
+import asyncio
+import gzip
+import http.client
+import logging
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import closing
+from typing import NamedTuple
+
+from h9s.config import is_address
+from h9s.errors import RefusedError, UsageError
+from h9s.exposition import Exposition, label_text
+
+logger = logging.getLogger(__name__)
+
+_CONTROLLER_MANAGER = "controller-manager"
+_SPEC = re.compile(r"(?P<job>[\w.-]+)(?:/(?P<name>[\w.-]+))?=(?P<address>.+)", re.ASCII)
+_SAMPLE = re.compile(r"(?P<name>[^{ ]+)(?:\{(?P<labels>.*)\})? (?P<value>[^{}]+)")
+#: How long a component may be silent, in seconds: for its own metrics, and for the states of all objects.
+_PATIENCE, _STATES_PATIENCE = 2.0, 25.0
+
+
+class Component(NamedTuple):
+    """A process that serves metrics at "host:port". `name` tells those of one job apart."""
+
+    job: str
+    name: str
+    address: str
+
+
+def parse_components(texts: Iterable[str]) -> tuple[Component, ...]:
+    """From JOB[/NAME]=HOST:PORT. Raises UsageError."""
+    found: dict[tuple[str, str], Component] = {}
+    for text in texts:
+        match = _SPEC.fullmatch(text)
+        if match is None or not is_address(match["address"]):
+            raise UsageError(f"--component-metrics: {text!r} is not of the form JOB[/NAME]=HOST:PORT")
+        job, name = match["job"], match["name"] or match["job"]
+        if (job, name) in found:
+            raise UsageError(f"--component-metrics: {job}/{name} is named twice")
+        found[job, name] = Component(job, name, match["address"])
+    return tuple(found.values())
+
+
+async def all_metrics(node_name: str, own: str, components: Sequence[Component]) -> str:
+    """The howbelet's `own` metrics and those of the components, as one text."""
+    answers = await asyncio.gather(*(asyncio.to_thread(_metrics_of, each) for each in components))
+    texts = {
+        (each.job, f"{node_name}/{each.name}"): text for each, text in zip(components, answers, strict=True)
+    }
+    return await asyncio.to_thread(merged, {("howbelet", f"{node_name}/howbelet"): own, **texts})
+
+
+def merged(texts: Mapping[tuple[str, str], str | None]) -> str:
+    """One text of several, whose samples get the labels `job` and `instance` from their keys. None: that
+    component did not answer."""
+    up = Exposition()
+    heads: dict[str, dict[str, str]] = {}
+    samples: dict[str, list[str]] = {}
+    for (job, instance), text in texts.items():
+        up.of(job=job, instance=instance).add("h9s_component_up", "Whether it answers.", text is not None)
+        target, family = label_text({"job": job, "instance": instance})[1:], ""
+        for line in (text or "").split("\n"):
+            if line.startswith(("# HELP ", "# TYPE ")):
+                _, kind, family, *_ = line.split(" ", 3)
+                heads.setdefault(family, {}).setdefault(kind, f"{line}\n")
+            elif not line.startswith("#") and (sample := _SAMPLE.fullmatch(line)):
+                labels = f"{target},{sample['labels']}" if sample["labels"] else target
+                samples.setdefault(family, []).append(f"{sample['name']}{{{labels}}} {sample['value']}\n")
+    families = ("".join([*heads.get(family, {}).values(), *lines]) for family, lines in samples.items())
+    return up.text() + "".join(families)
+
+
+async def object_states(components: Sequence[Component]) -> bytes:
+    """What the machine's controller manager has of them, gzipped. Raises RefusedError."""
+    manager = next((each for each in components if each.job == _CONTROLLER_MANAGER), None)
+    if manager is None:
+        return gzip.compress(b"")
+    return await asyncio.to_thread(_get, manager, "/metrics?states=only", "gzip", _STATES_PATIENCE)
+
+
+def _metrics_of(component: Component) -> str | None:
+    try:
+        return _get(component, "/metrics?states=false", "identity", _PATIENCE).decode(errors="replace")
+    except RefusedError as error:
+        logger.debug("%s", error.message)
+        return None
+
+
+def _get(component: Component, path: str, encoding: str, seconds: float) -> bytes:
+    """The body, in this content encoding. Blocks. Raises RefusedError."""
+    subject = f"the {component.job} at {component.address}"
+    try:
+        with closing(http.client.HTTPConnection(component.address, timeout=seconds)) as connection:
+            connection.request("GET", path, headers={"Accept-Encoding": encoding})
+            with connection.getresponse() as response:
+                if response.status != 200 or response.getheader("Content-Encoding", "identity") != encoding:
+                    raise RefusedError(f"{subject} gives no metrics: {response.status} {response.reason}")
+                return response.read()
+    except (OSError, http.client.HTTPException) as error:
+        raise RefusedError(f"{subject} does not answer: {error}") from error

@@ -1,0 +1,116 @@
+"""The symbolic links through which collectors find the logs of containers, named as a kubelet names them.
+
+    containers/POD_NAMESPACE_CONTAINER-ID.log -> pods/NAMESPACE_POD_UID/CONTAINER/ATTEMPT.log -> the log
+
+Other nodes and clusters may use the same directory. So a node records its links before it makes them, and
+removes only those that still lead where it made them lead.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import logging
+import os
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from h9s.kubelet.pods.observed import ObservedContainer, PodIdentity
+
+logger = logging.getLogger(__name__)
+
+_NAME_MAX = 255
+_ID = re.compile(r"[0-9a-f]{64}")
+
+
+def links_of(log_dir: Path, pod: PodIdentity, container: ObservedContainer, log: Path) -> dict[str, str]:
+    """The targets of a container's two links, by their paths. Pure."""
+    # Collectors accept only 64 hexadecimal digits, which the ids of the process runtime are not.
+    digits = (
+        container.id if _ID.fullmatch(container.id) else hashlib.sha256(container.id.encode()).hexdigest()
+    )
+    folder = _fitted(f"{pod.namespace}_", pod.name, f"_{pod.uid}")
+    by_pod = log_dir / "pods" / folder / container.name / f"{container.attempt}.log"
+    flat = log_dir / "containers" / _fitted("", pod.name, f"_{pod.namespace}_{container.name}-{digits}.log")
+    return {str(by_pod): str(log), str(flat): str(by_pod)}
+
+
+def _fitted(before: str, pod_name: str, after: str) -> str:
+    """A file name. Only the pod's name is cut, so that the rest stays unique and can be parsed."""
+    return before + pod_name[: _NAME_MAX - len(before) - len(after)].rstrip("-.") + after
+
+
+class LinkFiles:
+    """The links of one node. Blocks; for one thread at a time."""
+
+    def __init__(self, data_dir: Path) -> None:
+        self._record = data_dir / "log-links.json"
+        self._recorded = self._read()
+        self._made: dict[str, str] = {}
+
+    @property
+    def has_links(self) -> bool:
+        """Whether any are recorded."""
+        return bool(self._recorded)
+
+    def update(self, wanted: Mapping[str, str], *, mend: bool = False) -> None:
+        """Have these links and no others. `mend`: also check those that were made before. Raises the first
+        OSError, after it has done all that it can."""
+        faults = []
+        recorded = dict(wanted)
+        for link, target in self._recorded.items():
+            if wanted.get(link) != target:
+                self._made.pop(link, None)
+                try:
+                    _remove(Path(link), target)
+                except OSError as error:
+                    faults.append(error)
+                    recorded.setdefault(link, target)
+        if recorded != self._recorded:
+            self._write(recorded)
+        for link, target in wanted.items():
+            if mend or link not in self._made:
+                try:
+                    _make(Path(link), target)
+                    self._made[link] = target
+                except OSError as error:
+                    faults.append(error)
+        if faults:
+            raise faults[0]
+
+    def _read(self) -> dict[str, str]:
+        try:
+            return dict(json.loads(self._record.read_bytes()))
+        except FileNotFoundError:
+            return {}
+        except (OSError, ValueError, TypeError) as error:
+            logger.warning(
+                "links to the logs of former pods may stay: cannot read %s: %s", self._record, error
+            )
+            return {}
+
+    def _write(self, links: dict[str, str]) -> None:
+        temporary = self._record.with_suffix(".new")
+        temporary.write_text(json.dumps(links), encoding="ascii")
+        temporary.replace(self._record)
+        self._recorded = links
+
+
+def _make(link: Path, target: str) -> None:
+    """Leaves whatever has this name already."""
+    if not os.path.lexists(link):
+        link.parent.mkdir(parents=True, exist_ok=True)
+        link.symlink_to(target)
+
+
+def _remove(link: Path, target: str) -> None:
+    if link.is_symlink() and str(link.readlink()) == target:
+        link.unlink(missing_ok=True)
+    # Only the link in `pods` has folders of its own, and only its name has no underscore.
+    if "_" not in link.name:
+        # They stay while they have other links.
+        with suppress(OSError):
+            link.parent.rmdir()
+            link.parent.parent.rmdir()

@@ -1,0 +1,116 @@
+"""Measures and formats what collectors ask a node for, by a kubelet's paths."""
+
+from __future__ import annotations
+
+import asyncio
+import gzip
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import orjson
+from prometheus_client import generate_latest
+
+from h9s._pb import core_pb2
+from h9s.client.client import Client
+from h9s.clock import Clock
+from h9s.errors import NotFoundError, UnavailableError
+from h9s.kubelet.node.usage import HostCounters, UsageMeter
+from h9s.kubelet.pods.observed import ObservedPod
+from h9s.kubelet.runtime import Runtime, RuntimeInfo
+from h9s.kubelet.stats import components, kernel, prometheus
+from h9s.kubelet.stats.model import ClaimedVolume, NodeStats
+from h9s.kubelet.stats.summary import summary
+from h9s.kubelet.stats.volumes import VolumeMeter
+from h9s.metrics import REGISTRY
+
+
+class NodeReports:
+    """The answers of one node. Files are read and texts are made in threads."""
+
+    def __init__(
+        self,
+        client: Client,
+        runtime: Runtime,
+        *,
+        info: RuntimeInfo,
+        node_name: str,
+        data_dir: Path,
+        observed: Callable[[], Sequence[ObservedPod] | None],
+        find: Callable[[str], core_pb2.Pod | None],
+        usage: UsageMeter,
+        others: Sequence[components.Component],
+        clock: Clock,
+    ) -> None:
+        """`observed`: the last observed state of each pod; None while that is not known. `find`: returns a
+        pod by its uid. `others`: the machine's other components."""
+        self._runtime = runtime
+        self._info = info
+        self._node_name = node_name
+        self._data_dir = data_dir
+        self._observed = observed
+        self._find = find
+        self._usage = usage
+        self._others = others
+        self._clock = clock
+        self._host = HostCounters()
+        self._volumes = VolumeMeter(client)
+
+    async def gzipped(self, path: str) -> bytes:
+        """The body for a path without its first slash. Raises H9sError."""
+        if path == "metrics/state":
+            return await components.object_states(self._others)
+        return await asyncio.to_thread(gzip.compress, await self._body(path), compresslevel=1)
+
+    async def kubelet_metrics(self) -> str:
+        """What /metrics has beside the process's own metrics; nothing while the pods are not known."""
+        pods = self._observed()
+        return "" if pods is None else prometheus.kubelet(self._node_name, pods, await self._claimed(pods))
+
+    async def _body(self, path: str) -> bytes:
+        if path == "metrics/components":
+            own = generate_latest(REGISTRY).decode()
+            return (await components.all_metrics(self._node_name, own, self._others)).encode()
+        if path == "metrics/cadvisor":
+            return (await asyncio.to_thread(prometheus.cadvisor, await self._measure())).encode()
+        if path == "metrics/resource":
+            return (await asyncio.to_thread(prometheus.resource, await self._measure())).encode()
+        if path == "stats/summary":
+            rates = await self._usage.cpu_rates()
+            node = await self._measure()
+            return orjson.dumps(await asyncio.to_thread(summary, node, rates, await self._claimed(node.pods)))
+        raise NotFoundError(f"this howbelet has no /{path}")
+
+    async def _claimed(self, pods: Sequence[ObservedPod]) -> dict[str, list[ClaimedVolume]]:
+        specs = (self._find(pod.identity.uid) for pod in pods if pod.running)
+        return await self._volumes.measure([spec for spec in specs if spec is not None])
+
+    async def _measure(self) -> NodeStats:
+        observed = self._observed()
+        if observed is None:
+            raise UnavailableError("this node has just started and does not know its pods yet")
+        # A pod that was deleted by force may still run beside its successor of the same name.
+        by_age = sorted(observed, key=lambda pod: pod.sandbox.created_at if pod.sandbox else 0.0)
+        pods = tuple({(pod.identity.namespace, pod.identity.name): pod for pod in by_age}.values())
+        sandboxes = {
+            pod.sandbox.id: pod.identity.uid
+            for pod in pods
+            if pod.sandbox and (spec := self._find(pod.identity.uid)) and not spec.spec.host_network
+        }
+        containers = await self._runtime.stats([container.id for pod in pods for container in pod.running])
+        interfaces = await self._runtime.interfaces(list(sandboxes))
+        return await asyncio.to_thread(
+            lambda: NodeStats(
+                name=self._node_name,
+                at=self._clock.wall(),
+                booted_at=kernel.booted_at(self._host.proc),
+                cpu_cores=self._info.cpu_millis / 1000,
+                memory_capacity_bytes=self._info.memory_bytes,
+                cpu_nanos=self._host.cpu_nanos(),
+                working_set_bytes=self._host.memory_bytes(),
+                interface=kernel.default_interface(self._host.proc / "self"),
+                file_system=kernel.file_system(self._data_dir),
+                pods=pods,
+                containers=containers,
+                pod_interfaces={sandboxes[sandbox]: found for sandbox, found in interfaces.items()},
+            )
+        )

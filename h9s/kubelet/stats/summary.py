@@ -1,0 +1,138 @@
+"""A measurement as Kubernetes' Summary API has it (/stats/summary). Pure."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from h9s.kubelet.node.usage import CpuRates
+from h9s.kubelet.pods.observed import ObservedPod
+from h9s.kubelet.stats.model import ClaimedVolume, ContainerStats, FileSystem, Interface, NodeStats
+from h9s.kubelet.stats.prometheus import measured
+
+_Document = dict[str, Any]
+
+
+def summary(node: NodeStats, rates: CpuRates, volumes: Mapping[str, Sequence[ClaimedVolume]]) -> _Document:
+    """The document. `volumes`: by pod uid."""
+    time = _time(node.at)
+    whole = ContainerStats(
+        node.cpu_nanos, node.working_set_bytes, memory_limit_bytes=node.memory_capacity_bytes
+    )
+    return {
+        "node": _known(
+            nodeName=node.name,
+            startTime=_time(node.booted_at),
+            **_usage(time, [whole], [rates.node]),
+            network=_network(time, [node.interface] if node.interface else []),
+            fs=_file_system(time, node.file_system) if node.file_system else None,
+        ),
+        "pods": [
+            _pod(node, pod, rates, volumes.get(pod.identity.uid, ()))
+            for pod in node.pods
+            if any(measured(node, pod))
+        ],
+    }
+
+
+def _pod(node: NodeStats, pod: ObservedPod, rates: CpuRates, volumes: Sequence[ClaimedVolume]) -> _Document:
+    time, identity, containers = _time(node.at), pod.identity, list(measured(node, pod))
+    return _known(
+        podRef={"name": identity.name, "namespace": identity.namespace, "uid": identity.uid},
+        startTime=_time(pod.sandbox.created_at if pod.sandbox else None),
+        containers=[
+            _known(
+                name=container.name,
+                startTime=_time(container.started_at),
+                **_usage(time, [stats], [rates.containers.get(container.id)]),
+            )
+            for container, stats in containers
+        ],
+        **_usage(
+            time,
+            [stats for _, stats in containers],
+            [rates.containers.get(container.id) for container, _ in containers],
+        ),
+        network=_network(time, node.pod_interfaces.get(identity.uid, ())),
+        volume=[
+            {
+                **_file_system(time, volume.file_system),
+                "name": volume.name,
+                "pvcRef": {"name": volume.claim, "namespace": identity.namespace},
+            }
+            for volume in volumes
+        ]
+        or None,
+    )
+
+
+def _usage(time: str | None, parts: Sequence[ContainerStats], nano_cores: Iterable[int | None]) -> _Document:
+    """CPU and memory of these together."""
+    working_set = sum(part.working_set_bytes for part in parts)
+    limit = _sum(part.memory_limit_bytes for part in parts)
+    return {
+        "cpu": _known(
+            time=time,
+            usageNanoCores=_sum(nano_cores),
+            usageCoreNanoSeconds=sum(part.cpu_nanos for part in parts),
+        ),
+        "memory": _known(
+            time=time,
+            availableBytes=None if limit is None else max(0, limit - working_set),
+            usageBytes=_sum(part.memory_bytes for part in parts),
+            workingSetBytes=working_set,
+            rssBytes=_sum(part.rss_bytes for part in parts),
+            pageFaults=_sum(part.page_faults for part in parts),
+            majorPageFaults=_sum(part.major_page_faults for part in parts),
+        ),
+    }
+
+
+def _network(time: str | None, interfaces: Sequence[Interface]) -> _Document | None:
+    entries = [
+        {
+            "name": each.name,
+            "rxBytes": each.received.bytes,
+            "rxErrors": each.received.errors,
+            "txBytes": each.transmitted.bytes,
+            "txErrors": each.transmitted.errors,
+        }
+        for each in interfaces
+    ]
+    if not entries:
+        return None
+    main = next((entry for entry in entries if entry["name"] == "eth0"), entries[0])
+    return {"time": time, **main, "interfaces": entries}
+
+
+def _file_system(time: str | None, found: FileSystem) -> _Document:
+    return _known(
+        time=time,
+        availableBytes=found.available_bytes,
+        capacityBytes=found.capacity_bytes,
+        usedBytes=found.used_bytes,
+        inodesFree=found.inodes_free,
+        inodes=found.inodes,
+        inodesUsed=found.inodes_used,
+    )
+
+
+def _sum(values: Iterable[int | None]) -> int | None:
+    """None unless all are known."""
+    total = 0
+    for value in values:
+        if value is None:
+            return None
+        total += value
+    return total
+
+
+def _known(**fields: Any) -> _Document:
+    return {name: value for name, value in fields.items() if value is not None}
+
+
+def _time(seconds: float | None) -> str | None:
+    if seconds is None:
+        return None
+    return datetime.datetime.fromtimestamp(seconds, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

@@ -1,0 +1,66 @@
+"""Measures the file systems behind the claims of running pods, for `local` and `hostPath` volumes."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Sequence
+
+from h9s._pb import core_pb2, volumes_pb2
+from h9s.client.client import Client
+from h9s.errors import H9sError
+from h9s.kubelet.stats import kernel
+from h9s.kubelet.stats.model import ClaimedVolume
+from h9s.kubelet.volumes.claims import claim_name
+
+logger = logging.getLogger(__name__)
+
+#: How long a scrape waits for the apiservers and the disks, in seconds.
+_PATIENCE = 2.0
+
+
+class VolumeMeter:
+    """At most one measurement runs, so a file system that hangs takes one thread and fails no scrape."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        #: By pod uid and claim; "" for other kinds of volumes. A claim that is in use keeps its volume.
+        self._paths: dict[tuple[str, str], str] = {}
+        self._measuring: asyncio.Task[dict[str, list[ClaimedVolume]]] | None = None
+
+    async def measure(self, pods: Sequence[core_pb2.Pod]) -> dict[str, list[ClaimedVolume]]:
+        """The volumes by pod uid; none if they cannot be measured in time."""
+        if self._measuring is None or self._measuring.done():
+            self._measuring = asyncio.create_task(self._measure(pods), name="volume stats")
+        done, _ = await asyncio.wait([self._measuring], timeout=_PATIENCE)
+        return done.pop().result() if done else {}
+
+    async def _measure(self, pods: Sequence[core_pb2.Pod]) -> dict[str, list[ClaimedVolume]]:
+        found: dict[str, list[ClaimedVolume]] = {}
+        uids = {pod.metadata.uid for pod in pods}
+        self._paths = {key: path for key, path in self._paths.items() if key[0] in uids}
+        for pod in pods:
+            for volume in pod.spec.volumes:
+                claim = claim_name(pod, volume)
+                path = await self._path(pod, claim) if claim else ""
+                if path and (file_system := await asyncio.to_thread(kernel.file_system, path)) is not None:
+                    found.setdefault(pod.metadata.uid, []).append(
+                        ClaimedVolume(volume.name, claim, file_system)
+                    )
+        return found
+
+    async def _path(self, pod: core_pb2.Pod, name: str) -> str:
+        key = (pod.metadata.uid, name)
+        if key not in self._paths:
+            try:
+                claim = await self._client.get(
+                    volumes_pb2.PersistentVolumeClaim, name, namespace=pod.metadata.namespace
+                )
+                if not claim.spec.volume_name:
+                    return ""
+                volume = await self._client.get(volumes_pb2.PersistentVolume, claim.spec.volume_name)
+            except H9sError as error:
+                logger.warning("cannot measure claim %s/%s: %s", pod.metadata.namespace, name, error.message)
+                return ""
+            self._paths[key] = volume.spec.local.path or volume.spec.host_path.path
+        return self._paths[key]
