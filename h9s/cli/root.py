@@ -44,6 +44,7 @@ _SECTIONS: dict[str, dict[str, str]] = {
         "autoscale": "Scale automatically, by the resources that pods use",
         "set": "Set images, variables and resources of containers",
         "rollout": "Follow, undo, restart, pause or resume rollouts",
+        "stack": "Run Compose files: deploy, list and remove stacks",
         "logs": "Print the logs of containers",
         "exec": "Run a command in a container",
         "cp": "Copy files and folders to and from containers",

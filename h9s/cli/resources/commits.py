@@ -35,17 +35,22 @@ class Batch(NamedTuple):
 
 
 async def commit(
-    client: Client, operations: Sequence[api_pb2.Operation], *, dry_run: bool = False, strict: bool = False
+    client: Client,
+    operations: Sequence[api_pb2.Operation],
+    *,
+    dry_run: bool = False,
+    strict: bool = False,
+    warn: bool = True,
 ) -> api_pb2.CommitResponse:
-    """Commit one atomic transaction and print its warnings. After a timeout, the error says that the
-    change may have been made."""
+    """Commit one atomic transaction and, if `warn`, print its warnings. After a timeout, the error says
+    that the change may have been made."""
     try:
         response = await client.commit(operations, dry_run=dry_run, strict=strict)
     except TimeoutExpiredError as error:
         raise TimeoutExpiredError(
             f"{error.message}; the change may have been made: check before you repeat it"
         ) from error
-    for warning in response.warnings:
+    for warning in response.warnings if warn else ():
         operation = operations[warning.operation]
         about = (
             object_name(from_any(operation.object))
@@ -68,6 +73,7 @@ async def commit_in_batches(
     dry_run: bool = False,
     strict: bool = False,
     quiet: bool = False,
+    warn: bool = True,
 ) -> AsyncGenerator[Batch, None]:
     """Commit all operations in order, in as few transactions as possible; yield each result at once.
 
@@ -85,7 +91,7 @@ async def commit_in_batches(
         # A dry run stores nothing, so later batches need some of the earlier operations again.
         needed = _prerequisites(operations[:done], part) if dry_run and done else []
         try:
-            response = await commit(client, [*needed, *part], dry_run=dry_run, strict=strict)
+            response = await commit(client, [*needed, *part], dry_run=dry_run, strict=strict, warn=warn)
         except TooLargeError:
             half = len(part) // 2
             if not half:

@@ -1,0 +1,287 @@
+"""`howbectl stack deploy|ls|services|ps|rm`."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from h9s._pb.core_pb2 import Pod
+from h9s._pb.services_pb2 import Service
+from h9s.api.stacks import STACK_LABEL
+from h9s.cli.completion import complete_files
+from h9s.cli.options import DURATION, group, pass_session
+from h9s.cli.printers.objects import print_document, print_reports, print_warning
+from h9s.cli.printers.tables import align
+from h9s.cli.session import Session
+from h9s.cli.stacks import tables
+from h9s.cli.stacks.members import (
+    WORKLOAD_KINDS,
+    Stack,
+    list_labelled,
+    no_such_stack,
+    plain_name,
+    read_members,
+    was_deployed,
+)
+from h9s.cli.stacks.waiting import read_pods, wait_for_services
+from h9s.errors import ForbiddenError, UsageError
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+    from h9s.compose import Project
+
+_FIVE_MINUTES = 300.0
+
+_timeout_option = click.option(
+    "--timeout",
+    type=DURATION,
+    default=_FIVE_MINUTES,
+    metavar="DURATION",
+    help="How long to wait; default 5m, 0 means no limit.",
+)
+_detach_option = click.option("-d", "--detach", is_flag=True, help="Do not wait.")
+
+
+def _table_options(function: Callable[..., Any]) -> Callable[..., Any]:
+    function = click.option(
+        "-o",
+        "--output",
+        "--format",
+        type=click.Choice(["table", "json", "yaml"]),
+        default="table",
+        help="The output format.",
+    )(function)
+    return click.option("-q", "--quiet", is_flag=True, help="Print only the names.")(function)
+
+
+@group("stack")
+def COMMAND() -> None:
+    """Run Compose files, as `docker stack` does.
+
+    A stack runs in the namespace of its name, unless -n names another.
+    """
+
+
+def _stack(session: Session, name: str) -> Stack:
+    return Stack(name, session.explicit_namespace or plain_name(name))
+
+
+@COMMAND.command("deploy")
+@click.argument("name", required=False, metavar="[STACK]")
+@click.option(
+    "-c",
+    "--compose-file",
+    "-f",
+    "--file",
+    "files",
+    multiple=True,
+    metavar="FILE",
+    shell_complete=complete_files,
+    help="A Compose file, or - for standard input; later ones override earlier ones. Default: compose.yaml"
+    " and compose.override.yaml, or docker-compose.yml.",
+)
+@click.option(
+    "--profile", "profiles", multiple=True, metavar="NAME", help="Also run this profile's services."
+)
+@click.option(
+    "--env-file",
+    "env_files",
+    multiple=True,
+    metavar="FILE",
+    shell_complete=complete_files,
+    help="Values for ${VARIABLES}, instead of .env.",
+)
+@click.option("--prune", "--remove-orphans", is_flag=True, help="Remove services that the files do not have.")
+@click.option("--build/--no-build", default=True, help="--no-build runs each service's `image` as it is.")
+@click.option("--print", "only_print", is_flag=True, help="Print the manifests; needs no cluster.")
+@click.option(
+    "--dry-run", is_flag=True, help="Check with the cluster and say what would change; builds nothing."
+)
+@_detach_option
+@_timeout_option
+@click.option("-q", "--quiet", is_flag=True, help="Print only warnings and errors.")
+@pass_session
+def _deploy(
+    session: Session,
+    name: str | None,
+    files: tuple[str, ...],
+    profiles: tuple[str, ...],
+    env_files: tuple[str, ...],
+    prune: bool,
+    build: bool,
+    only_print: bool,
+    dry_run: bool,
+    detach: bool,
+    timeout: float,
+    quiet: bool,
+) -> None:
+    """Create or update a stack, all of it or nothing, and wait until its services are up.
+
+    Without STACK, the name is the file's `name`, or that of its folder.
+
+    \b
+    howbectl stack deploy -c compose.yaml shop
+    howbectl stack deploy -c compose.yaml -c production.yaml --prune shop
+    howbectl stack deploy --print shop | kubectl apply -f -
+    """
+    from h9s import compose
+    from h9s.cli.stacks.deployment import StackDeployment, namespace_of
+    from h9s.cli.stacks.plan import verb_of
+
+    project = _read_project(name, files, profiles, env_files)
+    stack = _stack(session, project.name if name is None else name)
+    conversion = compose.convert(project, stack=stack.name, namespace=stack.namespace)
+    builds = compose.builds(project, stack=stack.name) if build else []
+    for warning in conversion.warnings:
+        print_warning(warning)
+    if only_print:
+        from h9s.api.manifests.codec import to_yaml
+
+        for each in builds:
+            print_warning(f"--print builds nothing: service {each.service} needs the image {each.image}")
+        own = [] if session.explicit_namespace else [namespace_of(stack)]
+        click.echo("---\n".join(to_yaml(each) for each in (*own, *conversion.objects)), nl=False)
+        return
+
+    async def work(client: Client) -> None:
+        deployment = StackDeployment(client, stack, project, builds, prune=prune, quiet=quiet)
+        done = await (deployment.check() if dry_run else deployment.run())
+        if not quiet:
+            reports = [(step.message, verb_of(step)) for step in done.steps]
+            print_reports(reports, dry_run="server" if dry_run else "none")
+        if done.orphans:
+            print_warning(
+                f"services that the files do not have stay without --prune: {', '.join(done.orphans)}"
+            )
+        if not (dry_run or detach):
+            await wait_for_services(
+                client, stack, conversion.order, timeout=timeout, has_changed=done.has_changes, quiet=quiet
+            )
+
+    session.run(work)
+
+
+def _read_project(
+    name: str | None, files: Sequence[str], profiles: Sequence[str], env_files: Sequence[str]
+) -> Project:
+    from h9s import compose
+
+    if files.count("-") > 1:
+        raise UsageError("standard input can be read only once")
+    if "" in files:
+        raise UsageError("-c names no file")
+    return compose.read_project(
+        files or compose.default_files(Path.cwd(), os.environ),
+        environment=os.environ,
+        env_files=env_files,
+        profiles=profiles,
+        name=name or "",
+        stdin=sys.stdin.buffer.read() if "-" in files else b"",
+    )
+
+
+@COMMAND.command("ls")
+@_table_options
+@pass_session
+def _list(session: Session, quiet: bool, output: str) -> None:
+    """List the stacks of all namespaces, or of the one that -n names."""
+
+    async def read(client: Client, namespace: str) -> list[list[str]]:
+        workloads = await list_labelled(client, WORKLOAD_KINDS, namespace, STACK_LABEL)
+        pods = await client.list(Pod, namespace, label_selector=STACK_LABEL)
+        return tables.stack_rows(list(filter(was_deployed, workloads)), pods.items, session.now)
+
+    async def work(client: Client) -> list[list[str]]:
+        try:
+            return await read(client, session.explicit_namespace or "")
+        except ForbiddenError:
+            if session.explicit_namespace:
+                raise
+        rows = await read(client, session.namespace)
+        print_warning(f"you may not list all namespaces: these are the stacks in {session.namespace}")
+        return rows
+
+    _print_rows(session.run(work), quiet=quiet, output=output)
+
+
+@COMMAND.command("services")
+@click.argument("name", metavar="STACK")
+@_table_options
+@pass_session
+def _services(session: Session, name: str, quiet: bool, output: str) -> None:
+    """List the services of a stack, with their published ports."""
+    stack = _stack(session, name)
+
+    async def work(client: Client) -> list[list[str]]:
+        members = await read_members(client, stack, (*WORKLOAD_KINDS, Service))
+        if not members:
+            raise await no_such_stack(client, stack)
+        return tables.service_rows(members)
+
+    _print_rows(session.run(work), quiet=quiet, output=output)
+
+
+@COMMAND.command("ps")
+@click.argument("name", metavar="STACK")
+@_table_options
+@pass_session
+def _ps(session: Session, name: str, quiet: bool, output: str) -> None:
+    """List the pods of a stack, and what keeps them from being ready."""
+    stack = _stack(session, name)
+
+    async def work(client: Client) -> list[list[str]]:
+        pods, events = await read_pods(client, stack)
+        if not pods and not await read_members(client, stack, WORKLOAD_KINDS):
+            raise await no_such_stack(client, stack)
+        return tables.pod_rows(pods, events, session.now)
+
+    _print_rows(session.run(work), quiet=quiet, output=output)
+
+
+def _print_rows(table: Sequence[Sequence[str]], *, quiet: bool, output: str) -> None:
+    titles, *rows = table
+    if quiet:
+        click.echo("".join(f"{row[0]}\n" for row in rows), nl=False)
+    elif output == "table":
+        click.echo(align(table), nl=False)
+    else:
+        print_document([dict(zip(map(str.lower, titles), row, strict=True)) for row in rows], output)
+
+
+@COMMAND.command("rm")
+@click.argument("names", nargs=-1, required=True, metavar="STACK...")
+@click.option("-v", "--volumes", is_flag=True, help="Also delete its volumes, with their data.")
+@_detach_option
+@_timeout_option
+@pass_session
+def _remove(session: Session, names: tuple[str, ...], volumes: bool, detach: bool, timeout: float) -> None:
+    """Remove stacks, and wait until their pods are gone. Volumes stay for the next deploy."""
+    from h9s.cli.stacks.removal import remove_stack, wait_until_removed
+
+    stacks = [_stack(session, name) for name in dict.fromkeys(names)]
+    custom_kinds = session.kinds.custom_kinds()
+
+    async def work(client: Client) -> None:
+        for stack in stacks:
+            if not await read_members(client, stack):
+                raise await no_such_stack(client, stack)
+        removals = []
+        for stack in stacks:
+            removal = await remove_stack(client, stack, volumes=volumes, custom_kinds=custom_kinds)
+            removals.append((stack, removal))
+            print_reports([(each, "deleted") for each in removal.deleted])
+            if removal.kept_volumes:
+                click.echo(
+                    f"These volumes stay: {', '.join(removal.kept_volumes)}."
+                    f" `howbectl stack rm --volumes {stack.arguments}` deletes them.",
+                    err=True,
+                )
+        for stack, removal in () if detach else removals:
+            await wait_until_removed(client, stack, removal, timeout=timeout)
+
+    session.run(work)

@@ -1,0 +1,1 @@
+"""Stacks: the objects that a Compose file became, as `howbectl stack` deploys, shows and removes them."""

@@ -1,0 +1,101 @@
+"""Which objects belong to a stack. Nothing else is stored about it: a stack is the objects with its label."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, TypeAlias
+
+from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
+from h9s._pb.batch_pb2 import Job
+from h9s._pb.config_pb2 import ConfigMap, Secret
+from h9s._pb.networking_pb2 import NetworkPolicy
+from h9s._pb.services_pb2 import Service
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api.kinds import ApiObject
+from h9s.api.managed_fields.ownership import DEFAULT_MANAGER, was_applied
+from h9s.api.names import label_value_fault
+from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
+from h9s.cli.concurrency import gather_bounded
+from h9s.cli.errors import CommandError
+from h9s.errors import ForbiddenError, UsageError
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+Workload: TypeAlias = Deployment | StatefulSet | DaemonSet | Job
+WORKLOAD_KINDS: tuple[type[ApiObject], ...] = (Deployment, StatefulSet, DaemonSet, Job)
+#: All that a Compose file can become in its namespace.
+MEMBER_KINDS = (*WORKLOAD_KINDS, Service, NetworkPolicy, ConfigMap, Secret, PersistentVolumeClaim)
+
+
+@dataclass(frozen=True)
+class Stack:
+    """The name of a stack, and where it runs."""
+
+    name: str
+    namespace: str
+
+    def __post_init__(self) -> None:
+        if fault := label_value_fault(self.name) if self.name else "it is empty":
+            raise UsageError(f"{self.name!r} cannot be the name of a stack: {fault}")
+
+    @property
+    def selector(self) -> str:
+        """Selects its objects."""
+        return f"{STACK_LABEL}={self.name}"
+
+    @property
+    def arguments(self) -> str:
+        """How a command line names it."""
+        return self.name if self.namespace == plain_name(self.name) else f"{self.name} -n {self.namespace}"
+
+
+def plain_name(name: str) -> str:
+    """Return a name as namespaces and images may have it: `My_Shop` becomes `my-shop`."""
+    return re.sub(r"[^a-z0-9]", "-", name.lower()).strip("-")
+
+
+def stack_of(message: ApiObject) -> str:
+    """Return the name of an object's stack; "" if it has none."""
+    return message.metadata.labels.get(STACK_LABEL) or ""
+
+
+def service_of(message: ApiObject) -> str:
+    """Return the service that an object was made for; "" if it is for the whole stack."""
+    return message.metadata.labels.get(SERVICE_LABEL) or ""
+
+
+def was_deployed(message: ApiObject) -> bool:
+    """Whether an object is from a deploy, or from applying what `--print` wrote. Others may have the label
+    too: `howbectl expose` copies it."""
+    return was_applied(message, DEFAULT_MANAGER) or was_applied(message, "kubectl")
+
+
+async def list_labelled(
+    client: Client, kinds: Sequence[type[ApiObject]], namespace: str, selector: str
+) -> list[ApiObject]:
+    """Return the objects of several kinds that are not being deleted. An empty namespace means all."""
+    listings = await gather_bounded(client.list(kind, namespace, label_selector=selector) for kind in kinds)
+    found = (each for listing in listings for each in listing.items)
+    return [each for each in found if not each.metadata.HasField("deletion_timestamp")]
+
+
+async def read_members(
+    client: Client, stack: Stack, kinds: Sequence[type[ApiObject]] = MEMBER_KINDS
+) -> list[ApiObject]:
+    """Return the objects of a stack."""
+    found = await list_labelled(client, kinds, stack.namespace, stack.selector)
+    return [each for each in found if was_deployed(each)]
+
+
+async def no_such_stack(client: Client, stack: Stack) -> CommandError:
+    """Return the error for a stack without objects. It names other namespaces that have such a stack."""
+    try:
+        elsewhere = await list_labelled(client, WORKLOAD_KINDS, "", stack.selector)
+    except ForbiddenError:
+        elsewhere = []
+    others = sorted({each.metadata.namespace for each in elsewhere} - {stack.namespace})
+    hint = f"; name its namespace with -n: {', '.join(others)}" if others else ""
+    return CommandError(f"there is no stack {stack.name} in namespace {stack.namespace}{hint}")

@@ -1,0 +1,177 @@
+"""What a deploy creates, changes and deletes. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+from h9s._pb import api_pb2
+from h9s._pb.apps_pb2 import Deployment, ReplicaSet
+from h9s._pb.batch_pb2 import Job
+from h9s._pb.config_pb2 import ConfigMap, Secret
+from h9s._pb.core_pb2 import Namespace, Pod
+from h9s._pb.networking_pb2 import NetworkPolicy
+from h9s._pb.services_pb2 import Service
+from h9s.api import conditions, pods
+from h9s.api.kinds import ApiObject
+from h9s.api.managed_fields.ownership import ApplyOptions
+from h9s.api.services import is_headless
+from h9s.cli.errors import CommandError
+from h9s.cli.history.rollouts import own_replica_sets
+from h9s.cli.printers.objects import object_name
+from h9s.cli.resources.apply import Action, Step, plan
+from h9s.cli.resources.manifests import Manifest
+from h9s.cli.stacks.members import Stack, Workload, service_of, stack_of
+from h9s.client import operations
+
+
+@dataclass(frozen=True)
+class Plan:
+    """The steps of a deploy. A step that creates an object although it has `before` replaces that one.
+
+    `orphans`: services that stay although the files do not have them.
+    """
+
+    steps: Sequence[Step]
+    orphans: Sequence[str]
+
+    def operations(self) -> list[api_pb2.Operation]:
+        """Return the operations. Deletions come first, so that their ports and quota are free."""
+        ordered = sorted(
+            self.steps,
+            key=lambda step: (step.action is not Action.PRUNE, operations.creation_order(step.message)),
+        )
+        return [operation for step in ordered for operation in _operations(step)]
+
+    def touched(self) -> set[str]:
+        """Return the names of the objects that are written or deleted."""
+        return {object_name(step.message) for step in self.steps if step.action is not Action.UNCHANGED}
+
+    def written_services(self, stored: Sequence[ApiObject]) -> list[Service]:
+        """Return the Services that are written, from the answer to the operations."""
+        written = {object_name(step.message) for step in self.steps if step.action is not Action.PRUNE}
+        latest = {object_name(each): each for each in stored if isinstance(each, Service)}
+        return [service for name, service in latest.items() if name in written]
+
+    @property
+    def has_changes(self) -> bool:
+        """Whether anything is written."""
+        return bool(self.touched())
+
+
+@dataclass(frozen=True)
+class Present:
+    """What a deploy finds in the cluster.
+
+    `named`: for each manifest, the object of its name if there is one. `members`: the stack's objects.
+    `in_use`: pods that run, or that `rollout undo` would start.
+    """
+
+    named: Sequence[ApiObject | None]
+    members: Sequence[ApiObject]
+    in_use: Sequence[Pod]
+
+
+def plan_deploy(
+    stack: Stack,
+    manifests: Sequence[Manifest],
+    present: Present,
+    *,
+    inactive: Collection[str],
+    prune: bool,
+    now: float,
+) -> Plan:
+    """Plan a deploy. Raises CommandError if it would touch an object that is not the stack's.
+
+    `inactive`: services whose profiles are not chosen. They stay as they are, also with `prune`.
+    """
+    steps = []
+    for manifest, current in zip(manifests, present.named, strict=True):
+        if current is not None:
+            _require_own(stack, current)
+        if not isinstance(current, Namespace):
+            steps.append(_step(manifest, current, ApplyOptions(now)))
+    named = {object_name(manifest.message) for manifest in manifests}
+    left = [each for each in present.members if object_name(each) not in named]
+    services = {service_of(manifest.message) for manifest in manifests}
+    others = {service_of(each) for each in left if isinstance(each, Workload | Service)} - services - {""}
+    staying = others & set(inactive) if prune else others
+    # Services that stay may need the networks of the stack.
+    kept = staying | {""} if staying else staying
+    doomed = [
+        each
+        for each in left
+        if isinstance(each, Workload | Service | NetworkPolicy) and service_of(each) not in kept
+    ]
+    steps += [Step(Action.PRUNE, each, before=each) for each in doomed]
+    if prune or any(step.action is not Action.UNCHANGED for step in steps):
+        steps += [Step(Action.PRUNE, each, before=each) for each in _unused(left, present.in_use)]
+    return Plan(steps, orphans=sorted(staying - set(inactive)))
+
+
+def _unused(left: Sequence[ApiObject], in_use: Sequence[Pod]) -> list[ApiObject]:
+    """Return the configs and secrets that no pod needs. Each content has an object of its own."""
+    configs = {name for pod in in_use for name in pods.referenced_config_maps(pod)}
+    secrets = {name for pod in in_use for name in pods.referenced_secrets(pod)}
+    return [
+        each
+        for each in left
+        if (isinstance(each, ConfigMap) and each.metadata.name not in configs)
+        or (isinstance(each, Secret) and each.metadata.name not in secrets)
+    ]
+
+
+def pods_in_use(members: Sequence[ApiObject], replica_sets: Sequence[ReplicaSet]) -> list[Pod]:
+    """Return a pod for the template of each workload, and for the revision before it."""
+    templates = [each.spec.template for each in members if isinstance(each, Workload)]
+    for deployment in (each for each in members if isinstance(each, Deployment)):
+        revisions = list(own_replica_sets(deployment, replica_sets).values())
+        templates += [
+            each.spec.template for each in revisions if each in revisions[-2:] or each.spec.replicas
+        ]
+    return [Pod(spec=template.spec) for template in templates]
+
+
+def _require_own(stack: Stack, current: ApiObject) -> None:
+    name = object_name(current)
+    if current.metadata.HasField("deletion_timestamp"):
+        raise CommandError(f"{name} is being deleted: deploy again when it is gone")
+    if not isinstance(current, Namespace) and stack_of(current) != stack.name:
+        whose = f"belongs to stack {stack_of(current)}" if stack_of(current) else "is not part of a stack"
+        raise CommandError(
+            f"{name} exists in namespace {stack.namespace} and {whose}: delete it, or choose another"
+            " namespace with -n"
+        )
+
+
+def _step(manifest: Manifest, current: ApiObject | None, options: ApplyOptions) -> Step:
+    if current is not None and _needs_replacing(current, manifest.message):
+        return Step(Action.CREATE, plan(manifest, None, options).message, before=current)
+    return plan(manifest, current, options)
+
+
+def _needs_replacing(current: ApiObject, wanted: ApiObject) -> bool:
+    """Whether no update can do it: a failed Job does not run again, and a Service keeps its address."""
+    if isinstance(current, Job):
+        return conditions.is_true(current.status.conditions, "Failed")
+    if isinstance(current, Service) and isinstance(wanted, Service):
+        return is_headless(current) != is_headless(wanted)
+    return False
+
+
+def _operations(step: Step) -> list[api_pb2.Operation]:
+    if step.action is Action.UNCHANGED:
+        return []
+    if step.action is Action.UPDATE:
+        update = operations.update(step.message)
+        update.patch = True
+        return [update]
+    deletions = (
+        [] if step.before is None else [operations.delete(step.before, propagation_policy="Background")]
+    )
+    return deletions if step.action is Action.PRUNE else [*deletions, operations.create(step.message)]
+
+
+def verb_of(step: Step) -> str:
+    """Return what a step does, in the word that the user reads."""
+    return "replaced" if step.action is Action.CREATE and step.before is not None else step.action.value

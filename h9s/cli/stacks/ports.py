@@ -1,0 +1,50 @@
+"""The ports that stacks publish. The cluster accepts two Services with the same port at the nodes' addresses,
+and only the older one gets connections; so a deploy looks for such a Service first. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from h9s._pb.services_pb2 import Service
+from h9s.api import int_or_string
+from h9s.api.services import uses_builtin_load_balancer
+from h9s.cli.stacks.members import service_of, stack_of
+
+
+def published_ports(service: Service) -> list[str]:
+    """Return `8080->80/tcp` for each port that is reached from outside."""
+    texts = []
+    for port in service.spec.ports:
+        outside = port.node_port if service.spec.type == "NodePort" else port.port
+        target = int_or_string.text(port.target_port)
+        texts.append(f"{outside}->{target}/{(port.protocol or 'TCP').lower()}")
+    is_published = service.spec.type in ("LoadBalancer", "NodePort") or service.spec.external_ips
+    return texts if is_published else []
+
+
+def port_conflict(wanted: Sequence[Service], others: Iterable[Service]) -> str:
+    """Name the first port that a wanted Service shares with another one; "" if there is none.
+
+    The wanted ones must be as the cluster would store them: an address from a pool has all ports to itself.
+    """
+    owners = {claim: service for service in others for claim in claims(service)}
+    for service in wanted:
+        for claim in claims(service):
+            if (owner := owners.setdefault(claim, service)) is not service:
+                return f"service {service_of(service)} cannot publish port {claim}: {_title(owner)} has it"
+    return ""
+
+
+def claims(service: Service) -> list[str]:
+    """Return the ports that a Service takes at addresses that it shares with others: `8080/tcp`."""
+    spec = service.spec
+    places = [f" at {address}" for address in spec.external_ips]
+    if uses_builtin_load_balancer(spec) and not spec.load_balancer_ip:
+        places.append("")
+    return [f"{port.port}/{(port.protocol or 'TCP').lower()}{at}" for at in places for port in spec.ports]
+
+
+def _title(service: Service) -> str:
+    if stack_of(service) and service_of(service):
+        return f"service {service_of(service)} of stack {stack_of(service)}"
+    return f"Service {service.metadata.name} in namespace {service.metadata.namespace}"

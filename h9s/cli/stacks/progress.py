@@ -1,0 +1,144 @@
+"""How far the services of a stack are, and why one is not up. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from h9s._pb.apps_pb2 import DaemonSet, Deployment
+from h9s._pb.batch_pb2 import Job
+from h9s._pb.core_pb2 import ContainerStateTerminated, ContainerStatus, Event, Pod
+from h9s.api import conditions, pods
+from h9s.api.columns.events import event_order
+from h9s.api.columns.pods import pod_status
+from h9s.api.stacks import MODE, dependencies
+from h9s.cli.errors import CommandError
+from h9s.cli.history import rollouts
+from h9s.cli.stacks.members import Workload, service_of
+
+#: Reasons of containers that wait although nothing is wrong.
+_STARTING = ("", "ContainerCreating", "PodInitializing")
+
+
+@dataclass(frozen=True)
+class Problem:
+    """Why a pod is not ready. With `pod` and `container`, that container's log may say more."""
+
+    text: str
+    pod: str = ""
+    container: str = ""
+    #: The log of the container's run before the present one.
+    previous: bool = False
+
+
+@dataclass(frozen=True)
+class ServiceState:
+    """One service. `has_failed`: waiting will not help."""
+
+    name: str
+    replicas: str
+    is_up: bool
+    has_failed: bool = False
+    problem: Problem | None = None
+    restarts: int = 0
+
+
+def mode_of(workload: Workload) -> str:
+    """Return `replicated`, `global`, `replicated-job` or `one-off`."""
+    return workload.metadata.annotations.get(MODE) or "replicated"
+
+
+def replicas_of(workload: Workload) -> str:
+    """Return `2/3`: ready pods of those that are wanted; of a Job, completed ones."""
+    if isinstance(workload, Job):
+        return f"{workload.status.succeeded}/{workload.spec.completions or 1} completed"
+    if isinstance(workload, DaemonSet):
+        return f"{workload.status.number_ready}/{workload.status.desired_number_scheduled}"
+    return f"{workload.status.ready_replicas}/{workload.spec.replicas}"
+
+
+def service_state(workload: Workload, all_pods: Iterable[Pod], warnings: Sequence[Event]) -> ServiceState:
+    """Judge a service by its workload, the pods of its stack, and the warnings of its namespace."""
+    name = service_of(workload)
+    own = [pod for pod in all_pods if _runs_for(pod, workload)]
+    own.sort(key=lambda pod: (-pod.metadata.creation_timestamp.seconds, pod.metadata.name))
+    is_up, failure = _outcome(workload)
+    if mode_of(workload) == "one-off" and not failure:  # it may be a server, which never completes
+        is_up = is_up or any(pods.is_ready(pod) for pod in own)
+    restarts = sum(each.restart_count for pod in own for each in pod.status.container_statuses)
+    problems = (pod_problem(pod, warnings) for pod in own)
+    problem = (
+        None if is_up else next(filter(None, problems), None) or _own_problem(workload, warnings, failure)
+    )
+    return ServiceState(name, replicas_of(workload), is_up, bool(failure), problem, restarts)
+
+
+def _runs_for(pod: Pod, workload: Workload) -> bool:
+    if pod.metadata.HasField("deletion_timestamp") or service_of(pod) != service_of(workload):
+        return False
+    if isinstance(workload, Job):  # not the pods of the Job that it has replaced
+        return any(owner.uid == workload.metadata.uid for owner in pod.metadata.owner_references)
+    return not pods.is_terminal(pod)
+
+
+def _outcome(workload: Workload) -> tuple[bool, str]:
+    """Return whether it is up, and why it never will be."""
+    if isinstance(workload, Job):
+        failed = conditions.get(workload.status.conditions, "Failed")
+        failure = failed.message or failed.reason if failed is not None and failed.status == "True" else ""
+        return conditions.is_true(workload.status.conditions, "Complete"), failure
+    try:
+        return rollouts.progress(workload).done, ""
+    except CommandError as error:
+        return False, error.message
+
+
+def _own_problem(workload: Workload, warnings: Sequence[Event], failure: str) -> Problem | None:
+    """What keeps pods from being created, such as a quota."""
+    if isinstance(workload, Deployment):
+        refused = conditions.get(workload.status.conditions, "ReplicaFailure")
+        if refused is not None and refused.status == "True":
+            return Problem(refused.message)
+        if workload.spec.paused:
+            return Problem("its rollout is paused")
+    text = failure or _last_warning(workload.metadata.uid, warnings)
+    return Problem(text) if text else None
+
+
+def pod_problem(pod: Pod, warnings: Sequence[Event]) -> Problem | None:
+    """Return what keeps a pod from being ready; None if nothing does, or it is just starting."""
+    if pods.is_ready(pod) or pod.status.phase == "Succeeded" or pod.metadata.HasField("deletion_timestamp"):
+        return None
+    if needed := dependencies(pod):
+        return Problem(f"it depends on {', '.join(needed)}")
+    scheduled = conditions.get(pod.status.conditions, "PodScheduled")
+    if scheduled is not None and scheduled.status == "False":
+        return Problem(scheduled.message or scheduled.reason)
+    for status in (*pod.status.init_container_statuses, *pod.status.container_statuses):
+        if problem := _container_problem(pod, status):
+            return problem
+    text = pod.status.message or _last_warning(pod.metadata.uid, warnings)
+    return Problem(text) if text else None
+
+
+def _container_problem(pod: Pod, status: ContainerStatus) -> Problem | None:
+    state, name = status.state, pod.metadata.name
+    if state.HasField("terminated"):
+        is_done = state.terminated.exit_code == 0 and status in pod.status.init_container_statuses
+        return None if is_done else Problem(_ending(state.terminated), name, status.name)
+    if state.waiting.reason == "CrashLoopBackOff" and status.last_state.HasField("terminated"):
+        return Problem(_ending(status.last_state.terminated), name, status.name, previous=True)
+    if state.waiting.reason not in _STARTING:
+        return Problem(state.waiting.message or pod_status(pod))
+    return None
+
+
+def _ending(ended: ContainerStateTerminated) -> str:
+    if ended.reason == "OOMKilled":
+        return "it was killed for using too much memory"
+    return f"it exited with code {ended.exit_code}" + (f": {ended.message.strip()}" if ended.message else "")
+
+
+def _last_warning(uid: str, warnings: Sequence[Event]) -> str:
+    about = [event for event in warnings if event.involved_object.uid == uid]
+    return max(about, key=event_order).message.strip() if about else ""

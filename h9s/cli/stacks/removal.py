@@ -1,0 +1,114 @@
+"""Removes a stack."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import aclosing
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from h9s._pb.core_pb2 import Event, Namespace, Pod
+from h9s._pb.services_pb2 import Endpoints
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
+from h9s.api.kinds import KINDS, ApiObject, Kind
+from h9s.api.token_volume import ROOT_CA_CONFIG_MAP
+from h9s.cli.concurrency import gather_bounded
+from h9s.cli.errors import CommandError
+from h9s.cli.printers.objects import object_name
+from h9s.cli.resources.commits import commit_in_batches
+from h9s.cli.resources.delete import wait_until_deleted
+from h9s.cli.resources.read import watch_selected
+from h9s.cli.stacks.images import remove_unused_images
+from h9s.cli.stacks.members import Stack, list_labelled, read_members, stack_of, was_deployed
+from h9s.client import operations
+from h9s.errors import ForbiddenError, InvalidError, NotFoundError
+from h9s.time_limit import time_limit
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+#: The cluster puts these into every namespace.
+_IN_EVERY_NAMESPACE = ("serviceaccount/default", f"configmap/{ROOT_CA_CONFIG_MAP}")
+
+
+@dataclass(frozen=True)
+class Removal:
+    """The objects that were deleted, and the names of the volumes that stay."""
+
+    deleted: Sequence[ApiObject]
+    kept_volumes: Sequence[str]
+
+
+async def remove_stack(
+    client: Client, stack: Stack, *, volumes: bool, custom_kinds: Sequence[Kind]
+) -> Removal:
+    """Delete the objects of a stack in one transaction; its claims only if `volumes`. Its namespace goes
+    too if the stack has created it and nothing else is in it. Its built images go as well."""
+    members = await read_members(client, stack)
+    kept = [] if volumes else [each for each in members if isinstance(each, PersistentVolumeClaim)]
+    doomed = [each for each in members if each not in kept]
+    doomed += await _own_volumes(client, stack, doomed)
+    if not kept and (namespace := await _unused_namespace(client, stack, doomed, custom_kinds)):
+        doomed.append(namespace)
+    deletions = [operations.delete(each, propagation_policy="Background") for each in doomed]
+    async for _ in commit_in_batches(client, deletions):
+        pass
+    await remove_unused_images(client, stack, in_use=())
+    return Removal(doomed, [each.metadata.name for each in kept])
+
+
+async def _own_volumes(client: Client, stack: Stack, doomed: Sequence[ApiObject]) -> list[ApiObject]:
+    """Return the PersistentVolumes that the stack has brought for these claims, as for NFS."""
+    names = {each.spec.volume_name for each in doomed if isinstance(each, PersistentVolumeClaim)} - {""}
+    try:
+        found = await list_labelled(client, [PersistentVolume], "", stack.selector) if names else []
+    except ForbiddenError:  # such a user cannot have created any
+        return []
+    return [each for each in found if each.metadata.name in names and was_deployed(each)]
+
+
+async def _unused_namespace(
+    client: Client, stack: Stack, doomed: Sequence[ApiObject], custom_kinds: Sequence[Kind]
+) -> Namespace | None:
+    kinds = [kind for kind in (*KINDS, *custom_kinds) if kind.namespaced and kind.message is not Event]
+    try:
+        namespace = await client.get(Namespace, stack.namespace)
+        if stack_of(namespace) != stack.name:
+            return None
+        await client.commit([operations.delete(namespace)], dry_run=True)
+        listings = await gather_bounded(client.list(kind, stack.namespace) for kind in kinds)
+    except (ForbiddenError, InvalidError, NotFoundError):
+        # Whoever cannot see all that is in it must leave it. An older apiserver does not know all kinds.
+        return None
+    going = {each.metadata.uid for each in doomed}
+    present = (each for listing in listings for each in listing.items)
+    return (
+        namespace if all(each.metadata.uid in going or _is_derived(each, stack) for each in present) else None
+    )
+
+
+def _is_derived(message: ApiObject, stack: Stack) -> bool:
+    """Whether the cluster has made it, and not a user."""
+    if stack_of(message) == stack.name and (
+        message.metadata.owner_references or isinstance(message, Endpoints)
+    ):
+        return True
+    return object_name(message) in _IN_EVERY_NAMESPACE
+
+
+async def wait_until_removed(client: Client, stack: Stack, removal: Removal, *, timeout: float) -> None:
+    """Wait until the deleted objects and the stack's pods are gone. Raises CommandError after `timeout`
+    seconds (0: no limit)."""
+    left: list[str] = []
+    try:
+        async with time_limit(timeout or None):
+            async with aclosing(watch_selected(client, Pod, stack.namespace, stack.selector)) as states:
+                async for pods in states:
+                    left = [object_name(pod) for pod in pods if pod.metadata.owner_references]
+                    if not left:
+                        break
+            for message in removal.deleted:
+                left = [object_name(message)]
+                await wait_until_deleted(client, [message], timeout=0)
+    except TimeoutError:
+        raise CommandError(f"timed out waiting for the deletion of {', '.join(left)}") from None

@@ -1,0 +1,112 @@
+"""Waits until the services of a stack are up, and says what holds them back."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import aclosing
+from typing import TYPE_CHECKING
+
+import click
+
+from h9s._pb import api_pb2
+from h9s._pb.core_pb2 import Event, Pod
+from h9s.cli.errors import CommandError
+from h9s.cli.printers.tables import printable
+from h9s.cli.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
+from h9s.cli.stacks.progress import Problem, ServiceState, service_state
+from h9s.errors import ForbiddenError, H9sError
+from h9s.time_limit import time_limit
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+#: Seconds between two looks at the stack.
+INTERVAL = 0.5
+#: A container without a health check is ready when it starts. It must stay so for this many seconds, so
+#: that one which exits at once does not count as up.
+SETTLE_SECONDS = 2.0
+_LOG_LINES, _LOG_BYTES, _LOG_SECONDS = 5, 2000, 3.0
+
+
+async def read_pods(client: Client, stack: Stack) -> tuple[list[Pod], list[Event]]:
+    """Return the pods of a stack, and the warnings of its namespace if the user may read them."""
+    pods = (await client.list(Pod, stack.namespace, label_selector=stack.selector)).items
+    try:
+        return pods, (await client.list(Event, stack.namespace, field_selector="type=Warning")).items
+    except ForbiddenError:
+        return pods, []
+
+
+async def wait_for_services(
+    client: Client, stack: Stack, services: Sequence[str], *, timeout: float, has_changed: bool, quiet: bool
+) -> None:
+    """Wait until these services are up; print each change unless `quiet`. Raises CommandError with the
+    causes if one has failed, or after `timeout` seconds (0: no limit)."""
+    began = steady_since = client.clock.monotonic()
+    settle = SETTLE_SECONDS if has_changed else 0.0
+    before: list[ServiceState] = []
+    said: dict[str, str] = {}
+    while True:
+        states = await _read_states(client, stack, services)
+        now = client.clock.monotonic()
+        if states != before:
+            before, steady_since = states, now
+        for state in () if quiet else states:
+            if said.get(state.name) != (line := _line(state)):
+                said[state.name] = line
+                click.echo(printable(line))
+        is_late = bool(timeout) and now - began >= timeout
+        if all(state.is_up for state in states):
+            if now - steady_since >= settle or is_late:
+                return
+        elif is_late or any(state.has_failed for state in states):
+            raise CommandError(await _explain(client, stack, states))
+        await asyncio.sleep(INTERVAL)
+
+
+async def _read_states(client: Client, stack: Stack, services: Sequence[str]) -> list[ServiceState]:
+    members = await read_members(client, stack, WORKLOAD_KINDS)
+    workloads = {service_of(each): each for each in members if isinstance(each, Workload)}
+    if gone := [name for name in services if name not in workloads]:
+        raise CommandError(f"service {gone[0]} of stack {stack.name} was deleted meanwhile")
+    pods, warnings = await read_pods(client, stack)
+    return [service_state(workloads[name], pods, warnings) for name in services]
+
+
+def _line(state: ServiceState) -> str:
+    if state.is_up:
+        return f"{state.name}: {state.replicas}, up"
+    word = "failed" if state.has_failed else "waiting"
+    return f"{state.name}: {state.replicas}, {word}" + (f": {state.problem.text}" if state.problem else "")
+
+
+async def _explain(client: Client, stack: Stack, states: Sequence[ServiceState]) -> str:
+    lines = [f"stack {stack.name} is deployed, but not all of its services are up"]
+    for state in states:
+        if not state.is_up:
+            lines.append(f"  {_line(state)}")
+            lines += [f"    | {line}" for line in await _end_of_log(client, stack, state.problem)]
+    return "\n".join([*lines, f"`howbectl stack ps {stack.arguments}` shows its pods."])
+
+
+async def _end_of_log(client: Client, stack: Stack, problem: Problem | None) -> list[str]:
+    if problem is None or not problem.container:
+        return []
+    request = api_pb2.LogsRequest(
+        namespace=stack.namespace,
+        pod=problem.pod,
+        container=problem.container,
+        previous=problem.previous,
+        tail_lines=_LOG_LINES,
+    )
+    data = b""
+    try:
+        async with time_limit(_LOG_SECONDS), aclosing(client.logs(request)) as chunks:
+            async for chunk in chunks:
+                data = (data + chunk.data)[-_LOG_BYTES:]
+    except H9sError as error:
+        return [f"(its log cannot be read: {error.message})"]
+    except TimeoutError:
+        return ["(its log cannot be read: the node does not answer)"]
+    return data.decode(errors="replace").splitlines()

@@ -1,0 +1,139 @@
+"""What `stack deploy` and `stack ps` say about services that do not come up."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from h9s._pb import cluster_pb2, core_pb2
+from h9s._pb.apps_pb2 import Deployment
+from h9s._pb.batch_pb2 import Job
+from h9s.api.kinds import APPLICATIONS_LEVEL
+from h9s.cli.stacks import waiting
+from h9s.cli.stacks.members import Stack
+from h9s.client.client import Client
+from tests.unit.cli.conftest import Howbectl
+from tests.unit.cli.fake_cluster import FakeCluster
+from tests.unit.cli.objects import pod
+
+WEB = "services: {web: {image: 'web:1'}}"
+JOB = "services: {web: {image: 'web:1', restart: 'no'}}"
+DEPLOY = "stack deploy -c - shop"
+
+
+@pytest.fixture(autouse=True)
+def _quick_and_new(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waiting, "INTERVAL", 0.001)
+    set_level(cluster, APPLICATIONS_LEVEL)
+
+
+def set_level(cluster: FakeCluster, level: int) -> None:
+    for server in cluster.servers:
+        cluster.statuses[server] = cluster_pb2.ClusterStatusResponse(feature_level=level)
+
+
+def web_pod() -> core_pb2.Pod:
+    labels = {"h9s.io/stack": "shop", "h9s.io/service": "web"}
+    return pod("web-1", namespace="shop", ready=False, labels=labels, containers=("web",))
+
+
+def set_ready(cluster: FakeCluster, count: int) -> None:
+    web = cluster.stored(Deployment, "web", "shop")
+    web.status.observed_generation = web.metadata.generation
+    web.status.replicas = web.status.updated_replicas = 1
+    web.status.ready_replicas = web.status.available_replicas = count
+    cluster.put(web)
+
+
+def crashes(_: FakeCluster, found: core_pb2.Pod) -> None:
+    status = found.status.container_statuses[0]
+    status.state.waiting.reason = "CrashLoopBackOff"
+    status.last_state.terminated.exit_code = 3
+
+
+def lacks_image(_: FakeCluster, found: core_pb2.Pod) -> None:
+    state = found.status.container_statuses[0].state.waiting
+    state.reason, state.message = "ErrImagePull", "no such image"
+
+
+def fits_nowhere(_: FakeCluster, found: core_pb2.Pod) -> None:
+    found.status.conditions.add(type="PodScheduled", status="False", message="no node has the memory")
+
+
+def is_unhealthy(cluster: FakeCluster, found: core_pb2.Pod) -> None:
+    event = core_pb2.Event(type="Warning", message="Readiness probe failed")
+    event.metadata.name, event.metadata.namespace = "probe", "shop"
+    event.involved_object.uid = found.metadata.uid
+    cluster.put(event)
+
+
+@pytest.mark.parametrize(
+    ("harm", "cause"),
+    [
+        (crashes, "it exited with code 3"),
+        (lacks_image, "no such image"),
+        (fits_nowhere, "no node has the memory"),
+        (is_unhealthy, "Readiness probe failed"),
+    ],
+)
+def test_the_cause_is_named(
+    howbectl: Howbectl, cluster: FakeCluster, harm: Callable[[FakeCluster, core_pb2.Pod], None], cause: str
+) -> None:
+    found = web_pod()
+    harm(cluster, found)
+    cluster.put(found)
+    cluster.logs["web-1", "web"] = [[b"no \x1b[2Jdatabase\n"]]
+    result = howbectl(f"{DEPLOY} --timeout=1ms", stdin=WEB)
+    assert result.exit_code == 1
+    assert f"web: 0/1, waiting: {cause}" in result.stderr
+    assert ("| no \\x1b[2Jdatabase" in result.stderr) == (harm is crashes)
+    assert howbectl("stack ps shop").lines[1].endswith(cause)
+
+
+def test_a_service_that_is_up_ends_the_waiting(howbectl: Howbectl, cluster: FakeCluster) -> None:
+    howbectl(f"{DEPLOY} -d", stdin=WEB)
+    set_ready(cluster, 1)
+    result = howbectl(DEPLOY, stdin=WEB)
+    assert (result.exit_code, result.lines[-1]) == (0, "web: 1/1, up")
+
+
+def test_a_service_that_is_ready_only_for_a_moment_is_not_up(
+    howbectl: Howbectl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    howbectl(f"{DEPLOY} -d", stdin=WEB)
+    monkeypatch.setattr(waiting, "SETTLE_SECONDS", 3600)
+    happenings = iter([lambda: set_ready(cluster, 1), lambda: None, lambda: set_ready(cluster, 0)])
+    read_pods = waiting.read_pods
+
+    async def look(client: Client, stack: Stack) -> object:
+        next(happenings, lambda: cluster.remove(cluster.stored(Deployment, "web", "shop")))()
+        return await read_pods(client, stack)
+
+    monkeypatch.setattr(waiting, "read_pods", look)
+    result = howbectl(DEPLOY, stdin=WEB.replace("web:1", "web:2"))
+    assert result.lines[-2:] == ["web: 1/1, up", "web: 0/1, waiting"]
+    assert "service web of stack shop was deleted meanwhile" in result.stderr
+
+
+def test_a_failed_job_ends_the_waiting(
+    howbectl: Howbectl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    created = howbectl(f"{DEPLOY} -d", stdin=JOB).lines
+    [name] = [line.split()[0].removeprefix("job.batch/") for line in created if line.startswith("job")]
+    read_pods = waiting.read_pods
+
+    async def look(client: Client, stack: Stack) -> object:
+        job = cluster.stored(Job, name, "shop")
+        job.status.conditions.add(type="Failed", status="True", message="too many failures")
+        cluster.put(job)
+        return await read_pods(client, stack)
+
+    monkeypatch.setattr(waiting, "read_pods", look)
+    assert "web: 0/1 completed, failed: too many failures" in howbectl(DEPLOY, stdin=JOB).stderr
+
+
+def test_an_older_cluster_is_named(howbectl: Howbectl, cluster: FakeCluster) -> None:
+    set_level(cluster, APPLICATIONS_LEVEL - 1)
+    assert "the cluster is too old for stacks" in howbectl(DEPLOY, stdin=WEB).stderr
+    assert cluster.stored(Deployment, "web", "shop") is None
