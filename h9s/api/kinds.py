@@ -25,6 +25,7 @@ from h9s._pb import (
     policy_pb2,
     rbac_pb2,
     services_pb2,
+    snapshots_pb2,
     volumes_pb2,
     webhooks_pb2,
 )
@@ -50,6 +51,8 @@ ApiObject: TypeAlias = (
     | volumes_pb2.PersistentVolume
     | volumes_pb2.PersistentVolumeClaim
     | volumes_pb2.StorageClass
+    | snapshots_pb2.ClaimSnapshot
+    | snapshots_pb2.ClaimRestore
     | apps_pb2.ReplicationController
     | apps_pb2.StatefulSet
     | apps_pb2.DaemonSet
@@ -331,7 +334,7 @@ _FEATURE_LEVELS = dict.fromkeys(
     ),
     EXTENSIONS_LEVEL,
 )
-_FEATURE_LEVELS["LoadedImage"] = APPLICATIONS_LEVEL
+_FEATURE_LEVELS |= dict.fromkeys(("ClaimRestore", "ClaimSnapshot", "LoadedImage"), APPLICATIONS_LEVEL)
 #: The feature level from which on all kinds of this version are known.
 ALL_KINDS_LEVEL = max(_FEATURE_LEVELS.values())
 
@@ -413,6 +416,8 @@ for _group, _kind, _plural, _short_names, _namespaced, _message in (
             ("validatingadmissionpolicybindings", admission_policies_pb2.ValidatingAdmissionPolicyBinding),
         )
     ),
+    ("h9s.io", "ClaimSnapshot", "claimsnapshots", (), True, snapshots_pb2.ClaimSnapshot),
+    ("h9s.io", "ClaimRestore", "claimrestores", (), True, snapshots_pb2.ClaimRestore),
     ("h9s.io", "User", "users", (), False, access_pb2.User),
     ("h9s.io", "LoadedImage", "loadedimages", (), False, images_pb2.LoadedImage),
     ("h9s.io", "JoinToken", "jointokens", (), False, cluster_pb2.JoinToken),

@@ -18,6 +18,8 @@ LOCAL_PATH_CLASS = "local-path"
 LOCAL_PATH_DIRECTORY = "h9s.io/local-path"
 #: On a volume of the built-in provisioner, until its howbelet has removed the directory.
 LOCAL_PATH_FINALIZER = "h9s.io/local-path"
+#: On a claim that a restore has moved to another node: the name of its new volume.
+RESTORED_VOLUME = "h9s.io/restored-volume"
 
 PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
@@ -99,6 +101,12 @@ def refers_to(volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.Persisten
         and ref.name == claim.metadata.name
         and ref.uid in ("", claim.metadata.uid)
     )
+
+
+def is_moved_to(claim: volumes_pb2.PersistentVolumeClaim, volume: volumes_pb2.PersistentVolume) -> bool:
+    """Whether a restore has given the claim this volume instead of an earlier one."""
+    is_named = claim.metadata.annotations.get(RESTORED_VOLUME) == volume.metadata.name
+    return is_named and is_local_path(volume) and refers_to(volume, claim)
 
 
 def with_claim_ref(

@@ -21,6 +21,7 @@ from h9s._pb import (
     policy_pb2,
     rbac_pb2,
     services_pb2,
+    snapshots_pb2,
     volumes_pb2,
     webhooks_pb2,
 )
@@ -49,6 +50,8 @@ CLASSES = (
     volumes_pb2.PersistentVolumeClaim,
     volumes_pb2.PersistentVolume,
     volumes_pb2.StorageClass,
+    snapshots_pb2.ClaimSnapshot,
+    snapshots_pb2.ClaimRestore,
     batch_pb2.Job,
     batch_pb2.CronJob,
     policy_pb2.PodDisruptionBudget,

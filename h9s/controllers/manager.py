@@ -38,6 +38,9 @@ from h9s.controllers.stateful_set.controller import StatefulSetController
 from h9s.controllers.storage.claims import ClaimController
 from h9s.controllers.storage.classes import StorageClassController
 from h9s.controllers.storage.ephemeral import EphemeralVolumeController
+from h9s.controllers.storage.moved_claims import MovedClaimController
+from h9s.controllers.storage.restores import RestoreController
+from h9s.controllers.storage.snapshots import SnapshotController
 from h9s.controllers.storage.volumes import VolumeController
 
 COMPONENT = "howbe-controller-manager"
@@ -88,6 +91,9 @@ def _controllers(cluster: Cluster, client: Client, settings: Settings) -> Sequen
         VolumeController(cluster, clock=clock),
         EphemeralVolumeController(cluster),
         StorageClassController(cluster),
+        SnapshotController(cluster),
+        RestoreController(cluster),
+        MovedClaimController(cluster),
         DisruptionController(cluster, clock=clock),
         AutoscalerController(cluster, client, interval_seconds=settings.autoscaler_interval),
         DaemonSetController(cluster, clock=clock),

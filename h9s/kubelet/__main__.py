@@ -47,6 +47,8 @@ from h9s.kubelet.runtime_choice import RUNTIMES, ChosenRuntime, open_runtime
 from h9s.kubelet.server.images import ImagesServer
 from h9s.kubelet.server.server import MetricsServer, PodsServer, serve, stop
 from h9s.kubelet.settings import HowbeletSettings, WorkerSettings
+from h9s.kubelet.snapshots.store import SnapshotStore
+from h9s.kubelet.snapshots.transfer import SnapshotsServer
 from h9s.kubelet.stats.components import parse_components
 from h9s.kubelet.stats.link_files import LinkFiles
 from h9s.kubelet.stats.reports import NodeReports
@@ -335,12 +337,14 @@ async def _serve(
         images = ImagesServer(
             howbelet.loaded_images.store, on_upload=howbelet.loaded_images.uploaded, is_secure=bool(config.ca)
         )
+        store = SnapshotStore(Path(settings.local_path_directory))
+        snapshots = SnapshotsServer(client, store, node_name=settings.node_name, is_secure=bool(config.ca))
         server = await serve(
             service,
             metrics,
             address=f"{host}:{arguments.port}",
             config=lambda: client.config,
-            others=[images.add_to],
+            others=[images.add_to, snapshots.add_to],
         )
         renewal = CertificateRenewal(
             arguments.client_config or config_path(arguments.data_dir),

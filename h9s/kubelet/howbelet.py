@@ -42,6 +42,10 @@ from h9s.kubelet.pods.pod_worker import PodWorker
 from h9s.kubelet.probes.manager import PodProbeManager
 from h9s.kubelet.runtime import Runtime, RuntimeFailureError, RuntimeInfo
 from h9s.kubelet.settings import HowbeletSettings
+from h9s.kubelet.snapshots.claim_users import ClaimUsers
+from h9s.kubelet.snapshots.jobs import Jobs
+from h9s.kubelet.snapshots.manager import SnapshotManager
+from h9s.kubelet.snapshots.store import SnapshotStore
 from h9s.kubelet.stats.log_links import LogLinks
 from h9s.kubelet.status.status_manager import StatusManager
 from h9s.kubelet.status.termination_messages import TerminationMessages
@@ -146,6 +150,14 @@ class Howbelet:
         )
         self._workers: dict[str, PodWorker] = {}
         self._log_links = LogLinks(runtime, log_dir=settings.log_dir, data_dir=data_dir)
+        self._claim_users = ClaimUsers(
+            runtime, data_dir / "paused", workers=self._workers.values, find=self.desired.get
+        )
+        self._snapshots: SnapshotManager | None = None
+        if directory:
+            store = SnapshotStore(Path(directory))
+            jobs = Jobs(client, store, self._claim_users, node_name=settings.node_name, clock=clock)
+            self._snapshots = SnapshotManager(client, store, jobs, node_name=settings.node_name)
         #: The usage of the node's containers.
         self.usage = UsageMeter(runtime, self._observed, node_name=settings.node_name, clock=clock)
         self.usage_history = UsageHistory(runtime, self._observed, clock=clock)
@@ -185,6 +197,8 @@ class Howbelet:
                 group.create_task(self._local_paths.run(), name="directories of volumes")
             group.create_task(self._network.run(), name="the cluster's network")
             group.create_task(self._names.run(), name="the cluster's names")
+            await self._claim_users.recover()
+            group.create_task(self._claim_users.run(), name="frozen containers")
             await self._load_desired_pods(group)
             # From now on, workers may run.
             self._group = group
@@ -192,6 +206,8 @@ class Howbelet:
             group.create_task(self._run_options.run(), name="volumes")
             group.create_task(self._follow_runtime(), name="runtime events")
             group.create_task(self._resync(), name="resync")
+            if self._snapshots is not None:
+                group.create_task(self._run_snapshots(self._snapshots), name="snapshots")
             group.create_task(self.usage_history.run(), name="usage history")
             group.create_task(self._log_links.run(), name="links to logs")
         raise AssertionError("a howbelet does not end")
@@ -215,6 +231,12 @@ class Howbelet:
         self.desired.finish_list({pod.metadata.uid for pod in self._informer.items()})
         self._wake_all(self._workers)
 
+    async def _run_snapshots(self, manager: SnapshotManager) -> NoReturn:
+        """Only pods that have a worker are frozen or stopped, so all of them get one first."""
+        await self._informer.synced.wait()
+        self._wake_all(self.desired.uids())
+        await manager.run()
+
     # -- shutdown of the machine
 
     async def shut_down(self) -> None:
@@ -225,6 +247,8 @@ class Howbelet:
         message = "the machine shuts down: all pods end"
         self._recorder.record(self._node_reference(), "Normal", "NodeShutdown", message)
         self._node.shut_down()
+        if self._snapshots is not None:
+            self._snapshots.shut_down()
         await self._loaded.wait()
         # Each pod has a worker now; those that come later are refused.
         self._wake_all(self.desired.uids())
@@ -313,6 +337,7 @@ class Howbelet:
             settings=self._settings.worker,
             resolve_image=self.loaded_images.resolve,
             on_observed=self._log_links.follow,
+            holds=self._claim_users.holds,
         )
         if self._is_shutting_down:
             worker.shut_down(self._clock.wall())

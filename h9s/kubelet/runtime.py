@@ -355,6 +355,15 @@ class Runtime(Protocol):
         """Send SIGKILL. Does not wait."""
         ...
 
+    async def pause_container(self, container_id: str) -> None:
+        """Freeze all its processes, and wait for that. It is still observed as running. Does nothing if it
+        is paused or has ended."""
+        ...
+
+    async def unpause_container(self, container_id: str) -> None:
+        """Let a paused container continue. Does nothing if it is not paused."""
+        ...
+
     async def remove_container(self, container_id: str) -> None:
         """Remove a container with its log; kill it if it runs. Does nothing if it is gone."""
         ...

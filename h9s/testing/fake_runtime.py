@@ -60,6 +60,8 @@ class FakeRuntime:
     def __init__(self, *, clock: Clock) -> None:
         self._clock = clock
         self._sandboxes: dict[str, tuple[PodIdentity, ObservedSandbox]] = {}
+        #: The ids of paused containers.
+        self.paused: set[str] = set()
         self._containers: dict[str, tuple[PodIdentity, ObservedContainer]] = {}
         self._output: dict[str, list[bytes]] = {}
         self._listeners: list[asyncio.Queue[str]] = []
@@ -173,6 +175,14 @@ class FakeRuntime:
     async def kill_container(self, container_id: str) -> None:
         self._begin("kill_container")
         self._end(container_id, EXIT_KILLED)
+
+    async def pause_container(self, container_id: str) -> None:
+        self._begin("pause_container")
+        self.paused.add(container_id)
+
+    async def unpause_container(self, container_id: str) -> None:
+        self._begin("unpause_container")
+        self.paused.discard(container_id)
 
     async def remove_container(self, container_id: str) -> None:
         self._begin("remove_container")

@@ -16,6 +16,7 @@ from h9s.api.columns import (
     nodes,
     pods,
     rbac,
+    snapshots,
     storage,
     workloads,
 )
@@ -29,6 +30,7 @@ _COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     **config.COLUMNS,
     **workloads.COLUMNS,
     **rbac.COLUMNS,
+    **snapshots.COLUMNS,
     **batch.COLUMNS,
     **storage.COLUMNS,
     **networking.COLUMNS,

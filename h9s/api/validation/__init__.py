@@ -29,6 +29,7 @@ from h9s._pb import (
     policy_pb2,
     rbac_pb2,
     services_pb2,
+    snapshots_pb2,
     volumes_pb2,
     webhooks_pb2,
 )
@@ -48,6 +49,7 @@ from h9s.api.validation import (
     rbac,
     scaling,
     services,
+    snapshots,
     storage,
     users,
     webhooks,
@@ -341,6 +343,12 @@ _RULES: dict[type[ApiObject], Rules] = {
     extensions_pb2.APIService: Rules(spec=api_services.api_service_faults, status=_status_condition_faults),
     images_pb2.LoadedImage: Rules(spec=loaded_images.spec_faults, status=loaded_images.status_faults),
     access_pb2.User: Rules(spec=users.user_faults),
+    snapshots_pb2.ClaimSnapshot: Rules(
+        spec=snapshots.snapshot_faults, status=snapshots.status_faults, update=snapshots.update_faults
+    ),
+    snapshots_pb2.ClaimRestore: Rules(
+        spec=snapshots.restore_faults, status=snapshots.status_faults, update=snapshots.update_faults
+    ),
     cluster_pb2.JoinToken: Rules(spec=_join_token_faults),
     network_pb2.ClusterNetwork: Rules(
         spec=cluster_network.cluster_network_faults,

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from h9s._pb import volumes_pb2
 from h9s.api import quantity
+from h9s.api.storage import RESTORED_VOLUME
 from h9s.api.validation.fields import (
     amounts,
     enum,
@@ -81,10 +82,12 @@ def claim_status_faults(claim: volumes_pb2.PersistentVolumeClaim) -> Faults:
 def claim_update_faults(
     new: volumes_pb2.PersistentVolumeClaim, old: volumes_pb2.PersistentVolumeClaim
 ) -> Faults:
-    """A claim's spec is immutable, except that its size may grow and empty fields may be set once."""
+    """A claim's spec is immutable, except that its size may grow and empty fields may be set once. A
+    restore on another node gives it another volume, and says so in an annotation."""
     expected = volumes_pb2.PersistentVolumeClaimSpec()
     expected.CopyFrom(old.spec)
-    if not old.spec.volume_name:
+    restored = new.metadata.annotations.get(RESTORED_VOLUME)
+    if not old.spec.volume_name or (restored and restored == new.spec.volume_name):
         expected.volume_name = new.spec.volume_name
     if not old.spec.HasField("storage_class_name") and new.spec.HasField("storage_class_name"):
         expected.storage_class_name = new.spec.storage_class_name

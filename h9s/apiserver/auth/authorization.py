@@ -12,7 +12,7 @@ them: `authorizer` decides about those.
   the status of pods bound to it, which it may also delete; volumes of its own that are being deleted; and
   the status of Ingresses, and its own entry in that of LoadedImages. Of Leases, only those of virtual
   addresses and upgrades: who holds others runs the scheduler and the controllers. It reads no users or
-  custom objects.
+  custom objects. It writes the status of a ClaimSnapshot or ClaimRestore while it has to act on it.
 - replica: reads, but no join tokens, ConfigMaps, Secrets, users or custom objects.
 - gateway: by itself, it only reads CustomResourceDefinitions and APIServices. What it asks for a user is
   authorized as that user's call.
@@ -33,9 +33,10 @@ from h9s._pb import (
     images_pb2,
     network_pb2,
     networking_pb2,
+    snapshots_pb2,
     volumes_pb2,
 )
-from h9s.api import storage
+from h9s.api import snapshots, storage
 from h9s.api.cluster_network import CLUSTER_NETWORK
 from h9s.api.kinds import ADMISSION_GROUP, KINDS, RBAC_GROUP, ApiObject, CustomKind, Kind, kind_of
 from h9s.api.pods import referenced_config_maps, referenced_secrets
@@ -53,6 +54,7 @@ JOIN_TOKEN_KIND = "JoinToken"
 _NODE_KIND = kind_of(core_pb2.Node)
 _POD_KIND = kind_of(core_pb2.Pod)
 _VOLUME_KIND = kind_of(volumes_pb2.PersistentVolume)
+_SNAPSHOT_KINDS = (kind_of(snapshots_pb2.ClaimSnapshot), kind_of(snapshots_pb2.ClaimRestore))
 _TOKEN_KIND = kind_of(cluster_pb2.JoinToken)
 _SECRET_KIND = kind_of(config_pb2.Secret)
 _INGRESS_KIND = kind_of(networking_pb2.Ingress)
@@ -313,6 +315,8 @@ def _node_may_write(
     if kind is _POD_KIND and verb in (api_pb2.Operation.UPDATE_STATUS, api_pb2.Operation.DELETE):
         # If the pod does not exist, the caller gets NotFoundError instead.
         return not isinstance(current, core_pb2.Pod) or current.spec.node_name == caller.name
+    if kind in _SNAPSHOT_KINDS and verb == api_pb2.Operation.UPDATE_STATUS:
+        return not isinstance(current, snapshots.Order) or snapshots.acting_node(current) == caller.name
     return kind in (_INGRESS_KIND, _IMAGE_KIND) and verb == api_pb2.Operation.UPDATE_STATUS
 
 

@@ -30,6 +30,7 @@ _WORKLOADS = {
     "batch": "cronjobs jobs",
     "events.k8s.io": "events",
     "extensions": "ingresses",
+    OWN_GROUP: "claimrestores claimsnapshots",
     "networking.k8s.io": "ingresses networkpolicies",
     "policy": "poddisruptionbudgets",
 }
@@ -42,6 +43,7 @@ _READ_ONLY = {
     "batch": "cronjobs/status jobs/status",
     "discovery.k8s.io": "endpointslices",
     "extensions": "ingresses/status",
+    OWN_GROUP: "claimrestores/status claimsnapshots/status",
     "networking.k8s.io": "ingresses/status",
     "policy": "poddisruptionbudgets/status",
 }

@@ -47,7 +47,8 @@ def provision(
     directory = node.metadata.annotations.get(storage.LOCAL_PATH_DIRECTORY) or ""
     if not directory:
         return ProvisioningError(f"node {node.metadata.name!r} has no directory for volumes", elsewhere=True)
-    return ProvisionedVolume(_volume(claim, storage_class, node, directory), node)
+    name = f"pvc-{claim.metadata.uid}"
+    return ProvisionedVolume(new_volume(name, claim, storage_class, node, directory), node)
 
 
 def can_provision(node: core_pb2.Node) -> bool:
@@ -79,13 +80,14 @@ def _node(
     return nodes[candidates[sum(claim.metadata.uid.encode()) % len(candidates)]]
 
 
-def _volume(
+def new_volume(
+    name: str,
     claim: volumes_pb2.PersistentVolumeClaim,
     storage_class: volumes_pb2.StorageClass,
     node: core_pb2.Node,
     directory: str,
 ) -> volumes_pb2.PersistentVolume:
-    name = f"pvc-{claim.metadata.uid}"
+    """A volume for the claim, below the node's `directory`."""
     hostname = node.metadata.labels.get(storage.HOSTNAME_LABEL) or node.metadata.name
     volume = volumes_pb2.PersistentVolume(
         metadata=meta_pb2.ObjectMeta(

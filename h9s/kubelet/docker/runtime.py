@@ -156,6 +156,19 @@ class DockerRuntime:
             if not says_not_running(error):
                 raise
 
+    async def pause_container(self, container_id: str) -> None:
+        await self._change_pause(container_id, "pause", unless="is already paused")
+
+    async def unpause_container(self, container_id: str) -> None:
+        await self._change_pause(container_id, "unpause", unless="is not paused")
+
+    async def _change_pause(self, container_id: str, action: str, *, unless: str) -> None:
+        try:
+            await self._engine.call(action, "POST", f"/containers/{container_id}/{action}")
+        except RuntimeFailureError as error:
+            if not (says_not_running(error) or unless in error.message):
+                raise
+
     async def remove_container(self, container_id: str) -> None:
         await force_remove(self._engine, container_id)
 

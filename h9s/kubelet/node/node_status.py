@@ -14,7 +14,7 @@ from typing import NoReturn
 
 import h9s
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import conditions, loaded_images, quantity, storage, token_volume
+from h9s.api import conditions, loaded_images, quantity, snapshots, storage, token_volume
 from h9s.client.client import Client
 from h9s.client.retry import is_retriable
 from h9s.clock import Clock
@@ -100,7 +100,7 @@ def network_condition(fault: str) -> meta_pb2.Condition:
 def node_annotations(settings: HowbeletSettings) -> dict[str, str]:
     """The node's annotations."""
     directory = settings.local_path_directory
-    return {storage.LOCAL_PATH_DIRECTORY: directory} if directory else {}
+    return {storage.LOCAL_PATH_DIRECTORY: directory, snapshots.NODE_SUPPORT: "true"} if directory else {}
 
 
 class NodeStatusManager:

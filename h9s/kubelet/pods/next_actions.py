@@ -51,6 +51,8 @@ def compute_pod_actions(
         return _after_the_restart(pod, observed, sync_state, now)
     if is_finished(pod, sync_state, now):
         return _after_the_end(pod, observed, sync_state, now, why="the pod is over")
+    if sync_state.is_restoring:
+        return _during_a_restore(pod, observed, sync_state, now)
     computer = _ActionComputer(pod, observed, sync_state, now, policy)
     return merge([computer.pod_actions(), PodActions(wake_at=deadline(pod))])
 
@@ -67,6 +69,16 @@ def _after_the_end(
     grace = node_shutdown.remaining_grace(pod, sync_state)
     stops = stop_all(pod, observed, sync_state, now, grace=grace, why=why)
     return stops or PodActions(tuple(RemoveSandbox(box.id) for box in observed.sandboxes))
+
+
+def _during_a_restore(
+    pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float
+) -> PodActions:
+    """The sandbox goes too, so that init containers run again on the restored content."""
+    why = "one of its volumes is being restored"
+    stops = _after_the_end(pod, observed, sync_state, now, why=why)
+    names = (container.name for container in pod.spec.containers)
+    return replace(stops, waiting=dict.fromkeys(names, Waiting("RestoringVolume", why)))
 
 
 def _after_the_restart(

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from types import MappingProxyType
 
 from h9s._pb import core_pb2
 from h9s.api import pods
@@ -18,6 +19,7 @@ from h9s.kubelet import metrics
 from h9s.kubelet.containers.run_options import REFERENCE_FAILURES, RunOptionsProvider
 from h9s.kubelet.pods.action_executor import ActionExecutor, ResolveImage
 from h9s.kubelet.pods.actions import PodActions
+from h9s.kubelet.pods.claim_holds import ClaimKey, Hold, claims_of, hold_on
 from h9s.kubelet.pods.desired_pods import DesiredPods
 from h9s.kubelet.pods.endpoint_withdrawal import LONGEST_SECONDS, EndpointWithdrawals
 from h9s.kubelet.pods.next_actions import compute_pod_actions
@@ -70,9 +72,15 @@ class PodWorker:
         settings: WorkerSettings,
         resolve_image: ResolveImage | None = None,
         on_observed: Callable[[ObservedPod], None] = lambda _: None,
+        holds: Mapping[ClaimKey, Hold] = MappingProxyType({}),
     ) -> None:
+        """`holds`: the claims that are held at any time."""
         self.uid = uid
         self._on_observed = on_observed
+        self._holds = holds
+        self._claims: frozenset[ClaimKey] = frozenset()
+        #: Set at the end of the next reconciliation that begins.
+        self._next_round = asyncio.Event()
         #: The last observation.
         self.observed = ObservedPod(PodIdentity(uid, "", ""))
         self._desired = desired
@@ -121,16 +129,30 @@ class PodWorker:
         """Reconcile again: something may have changed."""
         self._wakeup.set()
 
+    @property
+    def claims(self) -> frozenset[ClaimKey]:
+        """The claims of the pod. Its containers may still use them when the API has dropped the pod."""
+        if not self._claims and (pod := self._desired.get(self.uid)) is not None:
+            self._claims = claims_of(pod)
+        return self._claims
+
+    async def next_round(self) -> None:
+        """Wait until a reconciliation that begins after this call has ended, or the worker has."""
+        self.wake()
+        await self._next_round.wait()
+
     async def run(self) -> None:
         """Work until the pod is gone from the API and from the runtime."""
         async with self._probe_manager:
             await self._work()
+        self._next_round.set()
         self.ended.set()
 
     async def _work(self) -> None:
         rounds = failures = 0
         while True:
             self._wakeup.clear()
+            this_round, self._next_round = self._next_round, asyncio.Event()
             try:
                 result = await self.reconcile()
                 failures = 0
@@ -142,6 +164,7 @@ class PodWorker:
                 failures += 1
                 result = SyncResult(wake_in=self._settings.runtime_retry.delay(failures))
                 self._report_own_error(error)
+            this_round.set()
             if result.finished:
                 return
             if self._sync_state.shutdown_at is not None and not result.acted and not self.observed.running:
@@ -166,9 +189,15 @@ class PodWorker:
         the runtime fails for a reason that is not the pod's configuration."""
         self.observed = await self._runtime.observe(self.uid)
         self._on_observed(self.observed)
-        self._sync_state = replace(self._sync_state, shutdown_at=self._shutdown_at)
         now = self._clock.wall()
         pod = self._desired.get(self.uid)
+        hold = hold_on(self.claims, self._holds)
+        if hold is Hold.FROZEN:
+            self._probe_manager.follow(pod or core_pb2.Pod(), {})
+            return SyncResult()
+        self._sync_state = replace(
+            self._sync_state, shutdown_at=self._shutdown_at, is_restoring=hold is Hold.STOPPED
+        )
         if pod is not None and pod.spec.host_network:
             self.observed = self.observed.at_address(self._settings.host_ip)
         if pod is None:

@@ -124,6 +124,8 @@ class PodSyncState:
     traffic_until: float | None = None
     #: By when the pod has to have ended, because the machine shuts down; None: it does not.
     shutdown_at: float | None = None
+    #: Whether the pod has to stay stopped, because the content of one of its volumes is replaced.
+    is_restoring: bool = False
 
     def of(self, name: str) -> ContainerSyncState:
         """The sync state of the container of that name."""

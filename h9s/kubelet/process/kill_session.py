@@ -29,7 +29,7 @@ def kill_session(leader: int, *, is_meant: Callable[[int], bool]) -> bool:
     may be killed. Raises PermissionError.
     """
     for number in range(_ROUNDS):
-        members = [pid for pid in _members(leader) if is_meant(pid)]
+        members = [pid for pid in session_members(leader) if is_meant(pid)]
         if not members:
             return True
         # First kill the leader's descendants, so that it can still reap them: a container's main process
@@ -44,7 +44,7 @@ def kill_session(leader: int, *, is_meant: Callable[[int], bool]) -> bool:
     return False
 
 
-def _members(leader: int) -> list[int]:
+def session_members(leader: int) -> list[int]:
     """The running processes of the session, and their descendants in other sessions."""
     processes = {
         int(name): found for name in os.listdir("/proc") if name.isdecimal() and (found := _read(name))

@@ -24,7 +24,7 @@ from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.containers.security_context import Security
 from h9s.kubelet.network import pod_connections
 from h9s.kubelet.pods.observed import CANNOT_RUN, ObservedContainer, ObservedPod, ObservedSandbox
-from h9s.kubelet.process import images, mounting, records, usage
+from h9s.kubelet.process import images, mounting, pausing, records, usage
 from h9s.kubelet.process.addresses import Addresses
 from h9s.kubelet.process.exec_attach import ProcessAttach, ProcessExec
 from h9s.kubelet.process.logs import read_log
@@ -216,6 +216,25 @@ class ProcessRuntime:
 
     async def kill_container(self, container_id: str) -> None:
         self._signal(self._directory(container_id), signal.SIGKILL, signal_group)
+
+    async def pause_container(self, container_id: str) -> None:
+        pids = self._main_and_shim(container_id)
+        with _as_failure(RuntimeFailureError, f"cannot pause container {container_id}"):
+            if pids is not None and not await asyncio.to_thread(pausing.pause, *pids):
+                raise RuntimeFailureError(f"the processes of container {container_id} do not pause")
+
+    async def unpause_container(self, container_id: str) -> None:
+        if (pids := self._main_and_shim(container_id)) is not None:
+            with _as_failure(RuntimeFailureError, f"cannot unpause container {container_id}"):
+                await asyncio.to_thread(pausing.resume, *pids)
+
+    def _main_and_shim(self, container_id: str) -> tuple[int, int] | None:
+        """Their pids; None if the container does not run."""
+        directory = self._directory(container_id)
+        main, shim = read_json(directory / "start.json"), read_json(directory / "shim.json")
+        if main is None or shim is None or not records.is_alive(main):
+            return None
+        return int(main["pid"]), int(shim["pid"])
 
     async def remove_container(self, container_id: str) -> None:
         parsed = ContainerId.parse(container_id)

@@ -7,6 +7,7 @@ import os
 from dataclasses import dataclass
 
 from h9s._pb import core_pb2, volumes_pb2
+from h9s.api import storage
 from h9s.api.kinds import M
 from h9s.api.objects import controller_of
 from h9s.client.object_watches import ObjectReader
@@ -46,6 +47,9 @@ async def claimed_path(objects: ObjectReader, pod: core_pb2.Pod, volume: volumes
     found = await _read(objects, volumes_pb2.PersistentVolume, "", claim.spec.volume_name, pod)
     if found.spec.claim_ref.uid != claim.metadata.uid:
         raise VolumeError(f"persistentvolume {found.metadata.name!r} is bound to another claim than {name!r}")
+    node = found.metadata.labels.get(storage.HOSTNAME_LABEL)
+    if storage.is_moved_to(claim, found) and node != pod.spec.node_name:
+        raise VolumeError(f"persistentvolumeclaim {name!r} was moved to node {node!r}")
     if found.spec.volume_mode == "Block":
         raise VolumeError(f"persistentvolume {found.metadata.name!r} is a block device, which is not mounted")
     return await asyncio.to_thread(_path_of, found)

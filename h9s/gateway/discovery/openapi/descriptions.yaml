@@ -6,6 +6,8 @@ kinds:
   Allocation: An address, port or range that the cluster has given to one owner.
   Binding: A request to put a pod on a node.
   Change: One line of the stream with the objects and changes of many resources. Read it with kubectl get --raw.
+  ClaimRestore: An order to give a claim the content of a ClaimSnapshot or of another claim.
+  ClaimSnapshot: The content of a local-path volume at one moment. Deleting it frees the disk.
   ClusterNetwork: The address ranges and DNS settings of the cluster. There is one, named "cluster".
   ClusterRole: A set of permissions that belongs to no namespace.
   ClusterRoleBinding: Names who has a ClusterRole in the whole cluster.
@@ -170,6 +172,20 @@ common:
   window: The time over which CPU usage is averaged.
 
 fields:
+  ClaimRestoreSpec:
+    claimName: The claim that gets the content. It is created if it does not exist.
+    createOnly: If true, the restore fails if the claim exists.
+    nodeName: Where the claim's volume is to be. By default where it is, or on a node that has the snapshot.
+    snapshotName: The ClaimSnapshot with the content.
+    sourceClaimName: The claim with the content, instead of a snapshot.
+  ClaimRestoreStatus:
+    phase: Empty at first, then Unpacking, Replacing or Binding, and Succeeded or Failed.
+  ClaimSnapshotSpec:
+    claimName: The claim whose volume is saved.
+    nodeName: A node that keeps the snapshot besides the volume's own.
+  ClaimSnapshotStatus:
+    frozenMilliseconds: How long the volume's pods were frozen.
+    phase: Empty at first, then Taking, Copying, and Ready or Failed.
   APIServiceSpec:
     group: The API group that is served.
     groupPriorityMinimum: Groups with higher numbers come first in discovery.

@@ -31,6 +31,8 @@ _POLICY = {"matchConstraints": {"resourceRules": [_NOTHING]}}
 _MUTATION = {"patchType": "JSONPatch", "jsonPatch": {"expression": "[]"}}
 _DIGEST = "sha256:" + 64 * "0"
 _SPECS = {
+    "ClaimRestore": {"snapshotName": NAME, "claimName": NAME},
+    "ClaimSnapshot": {"claimName": NAME},
     "CronJob": {"schedule": "@daily", "jobTemplate": {"spec": _JOB}},
     "DaemonSet": {"selector": _SELECTOR, "template": _TEMPLATE},
     "Deployment": _WORKLOAD,

@@ -1,0 +1,133 @@
+"""Checks new ClaimSnapshots and hands them to their volume's node; fails those whose node is lost.
+
+Nothing waits for a node when a snapshot is deleted: a howbelet removes the archives that have no object.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, ClassVar
+
+from h9s._pb import core_pb2, volumes_pb2
+from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
+from h9s.api import conditions, snapshots, storage
+from h9s.client import operations
+from h9s.client.informer import Collection, Key, key_of
+from h9s.controllers.cluster import Cluster
+from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
+from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
+from h9s.controllers.storage.changes import BOUND
+from h9s.errors import RefusedError
+
+
+@dataclass(frozen=True)
+class Surroundings:
+    """The claim of a snapshot or restore and its volume, if they exist, and all nodes by name."""
+
+    claim: volumes_pb2.PersistentVolumeClaim | None
+    volume: volumes_pb2.PersistentVolume | None
+    nodes: Mapping[str, core_pb2.Node]
+
+    @classmethod
+    def of(cls, obj: ClaimSnapshot | ClaimRestore, cluster: Cluster) -> Surroundings:
+        """As the cache has them."""
+        claim = cluster.claims.get(obj.metadata.namespace, obj.spec.claim_name)
+        volume = cluster.volumes.get("", claim.spec.volume_name) if claim is not None else None
+        return cls(claim, volume, {node.metadata.name: node for node in cluster.nodes.items()})
+
+    def node_fault(self, name: str) -> str:
+        """Why the node cannot work with snapshots now; "" if it can."""
+        node = self.nodes.get(name)
+        if node is None:
+            return f"there is no node {name!r}"
+        if not conditions.is_true(node.status.conditions, "Ready"):
+            return f"node {name!r} is not ready"
+        if snapshots.NODE_SUPPORT not in node.metadata.annotations:
+            return f"node {name!r} runs a version of h9s without snapshots: upgrade it"
+        return ""
+
+    def require_nodes(self, *names: str) -> None:
+        """Raises RefusedError with the first `node_fault`."""
+        for fault in filter(None, map(self.node_fault, names)):
+            raise RefusedError(fault)
+
+    def volume_node(self, claim_name: str) -> str:
+        """The node of the claim's volume. Raises RefusedError unless the built-in provisioner has made it."""
+        claim, volume = self.claim, self.volume
+        if claim is None:
+            raise RefusedError(f"there is no claim {claim_name!r}")
+        if claim.metadata.HasField("deletion_timestamp"):
+            raise RefusedError(f"claim {claim_name!r} is being deleted")
+        if claim.status.phase != BOUND or volume is None or not storage.refers_to(volume, claim):
+            raise RefusedError(f"claim {claim_name!r} is not bound to a volume")
+        if not storage.is_local_path(volume):
+            raise RefusedError(
+                f"volume {volume.metadata.name!r} of claim {claim_name!r} was not made by the local-path "
+                "provisioner: only those have snapshots"
+            )
+        return volume.metadata.labels.get(storage.HOSTNAME_LABEL, "")
+
+
+def decide(snapshot: ClaimSnapshot, around: Surroundings) -> Decision:
+    """One commit."""
+    if snapshots.is_over(snapshot):
+        return NOTHING_TO_DO
+    try:
+        if snapshot.status.phase == snapshots.PENDING:
+            return Decision((operations.update_status(_started(snapshot, around)),))
+        around.require_nodes(*snapshots.nodes_of(snapshot))
+    except RefusedError as error:
+        return failure(snapshot, error.message)
+    return NOTHING_TO_DO
+
+
+def _started(snapshot: ClaimSnapshot, around: Surroundings) -> ClaimSnapshot:
+    started = snapshots.with_phase(snapshot, snapshots.TAKING)
+    started.status.node_name = around.volume_node(snapshot.spec.claim_name)
+    around.require_nodes(*snapshots.nodes_of(started))
+    assert around.claim is not None
+    spec = around.claim.spec
+    started.status.volume_name = spec.volume_name
+    started.status.claim_spec.CopyFrom(
+        volumes_pb2.PersistentVolumeClaimSpec(
+            access_modes=spec.access_modes,
+            resources=spec.resources,
+            storage_class_name=storage.class_of(around.claim),
+        )
+    )
+    return started
+
+
+def failure(obj: snapshots.S, message: str) -> Decision:
+    """End a snapshot or restore as failed."""
+    failed = snapshots.with_phase(obj, snapshots.FAILED, message)
+    return Decision((operations.update_status(failed),), (EventNote(obj, "Warning", "Failed", message),))
+
+
+def unfinished(collection: Collection[Any]) -> Iterable[Key]:
+    """The keys of the snapshots or restores that are not over."""
+    return [key_of(each) for each in collection.items() if not snapshots.is_over(each)]
+
+
+class SnapshotController(Controller[Key]):
+    """Keys are those of snapshots."""
+
+    name: ClassVar[str] = "claimsnapshot"
+    workers: ClassVar[int] = 1
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._snapshots = cluster.cache.of(ClaimSnapshot)
+
+    def watches(self) -> Sequence[Watch[Key]]:
+        return (
+            Watch(self._snapshots, keys_of_old_and_new(lambda snapshot: (key_of(snapshot),))),
+            Watch(self._cluster.nodes, lambda _old, _new: unfinished(self._snapshots)),
+        )
+
+    async def decide(self, key: Key) -> Decision:
+        snapshot = self._snapshots.get(*key)
+        if snapshot is None:
+            return NOTHING_TO_DO
+        return decide(snapshot, Surroundings.of(snapshot, self._cluster))

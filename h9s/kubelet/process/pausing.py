@@ -1,0 +1,71 @@
+"""Pauses the processes of a container with SIGSTOP. Blocks: to be called in a thread."""
+
+from __future__ import annotations
+
+import os
+import signal
+import time
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+
+from h9s.kubelet.process.kill_session import session_members
+
+#: A process stops only when its system call is over: wait ten seconds at most.
+_ROUNDS, _ROUND_SECONDS = 1000, 0.01
+#: A parent waits in vfork(2), uninterruptibly, until its stopped child goes on. After a second it counts.
+_ROUNDS_FOR_WAITING = 100
+
+
+def pause(main: int, shim: int) -> bool:
+    """Stop all processes, also those that start meanwhile. Returns whether all have stopped."""
+    stopped: set[int] = set()
+    for number in range(_ROUNDS):
+        members = _processes(main, shim)
+        if members <= stopped:
+            return True
+        _signal(members - stopped, signal.SIGSTOP)
+        time.sleep(_ROUND_SECONDS)
+        states = b"TtZX" if number < _ROUNDS_FOR_WAITING else b"TtZXD"
+        stopped = {pid for pid in members if _is_in(pid, states)}
+    return False
+
+
+def resume(main: int, shim: int) -> None:
+    """Undo `pause`. Children go first, so that no shell finds them stopped."""
+    _signal(sorted(_processes(main, shim), reverse=True), signal.SIGCONT)
+
+
+def _processes(main: int, shim: int) -> set[int]:
+    """The main process, its session and its descendants. If the container has a mount namespace of its own,
+    all in it: that includes daemons and the commands of `exec`."""
+    found = set(session_members(main))
+    namespace = _mount_namespace(main)
+    others = {_mount_namespace(pid) for pid in (shim, os.getpid())}
+    if namespace and "" not in others and namespace not in others:
+        everyone = (int(name) for name in os.listdir("/proc") if name.isdecimal())
+        found |= {pid for pid in everyone if _mount_namespace(pid) == namespace}
+    return found
+
+
+def _mount_namespace(pid: int) -> str:
+    """Empty if the process has ended, or is another user's."""
+    try:
+        return os.readlink(f"/proc/{pid}/ns/mnt")
+    except (FileNotFoundError, ProcessLookupError, PermissionError):
+        return ""
+
+
+def _signal(pids: Iterable[int], number: signal.Signals) -> None:
+    for pid in pids:
+        with suppress(ProcessLookupError):
+            os.kill(pid, number)
+
+
+def _is_in(pid: int, states: bytes) -> bool:
+    """Whether all threads of the process are in one of these states of proc(5)."""
+    try:
+        stats = [(task / "stat").read_bytes() for task in Path(f"/proc/{pid}/task").iterdir()]
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+    return all(stat.rpartition(b")")[2].split()[0] in states for stat in stats)

@@ -1,0 +1,1 @@
+"""Takes, keeps and restores snapshots of the local-path provisioner's volumes."""

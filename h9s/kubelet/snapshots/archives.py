@@ -1,0 +1,152 @@
+"""Packs directories into tar archives and unpacks them, with GNU tar.
+
+A volume's content is untrusted. tar stores links and device nodes without following or opening them, and
+unpacks only into a new directory, where it makes links that could lead out of it last.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import fcntl
+import hashlib
+import os
+import re
+import shutil
+import tempfile
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from pathlib import Path
+
+from h9s.errors import DiskFullError, RefusedError, UnsupportedError
+
+#: ACLs are extended attributes too, and as such keep their numeric ids. Labels of SELinux belong to a node.
+_FAITHFUL = ("--numeric-owner", "--xattrs", "--xattrs-include=*", "--xattrs-exclude=security.selinux")
+#: Work stops before less than this is free, so that pods and a replica on the same disk can still write.
+_RESERVED_SHARE, _MOST_RESERVED_BYTES = 0.1, 2**30
+_SPACE_CHECK_SECONDS = 0.02
+_PIECE_BYTES = 2**20
+#: The kernel takes no longer path, so tar could pack it but not unpack it.
+_LONGEST_PATH_BYTES = 4095
+_ESCAPE = re.compile(rb"\\([0-7]{3}|.)")
+#: From linux/fs.h.
+_FICLONE = 0x40049409
+
+
+def require_space(directory: Path) -> None:
+    """Raises DiskFullError if only the reserve of the directory's disk is free."""
+    usage = shutil.disk_usage(directory)
+    if usage.free < min(usage.total * _RESERVED_SHARE, _MOST_RESERVED_BYTES):
+        raise _disk_full()
+
+
+def _disk_full() -> DiskFullError:
+    return DiskFullError("the disk is full")
+
+
+def has_reflinks(directory: Path) -> bool:
+    """Whether files in the directory can share their blocks, as on XFS and Btrfs."""
+    with tempfile.TemporaryFile(dir=directory) as one, tempfile.TemporaryFile(dir=directory) as other:
+        try:
+            fcntl.ioctl(other, _FICLONE, one.fileno())
+        except OSError:
+            return False
+    return True
+
+
+async def clone(directory: Path, target: Path) -> None:
+    """Copy a directory to `target`, which does not exist, with reflinks where they work."""
+    await _run("cp", "--archive", "--reflink=auto", "--", str(directory), str(target), beside=target)
+
+
+async def pack(directory: Path, archive: Path) -> None:
+    """Write the archive. Sockets are left out. Raises H9sError, also if a file changes meanwhile."""
+    await _run(
+        *("tar", "--create", "--format=posix", "--sparse", "--blocking-factor=512", *_FAITHFUL),
+        *("--warning=no-file-ignored", f"--file={archive}", f"--directory={directory}", "."),
+        beside=archive,
+    )
+
+
+async def check_paths(archive: Path) -> None:
+    """Raises RefusedError if the archive has a path that is too long to be unpacked."""
+    index = archive.with_suffix(".index")
+    await _run("tar", "--list", f"--file={archive}", f"--index-file={index}", beside=index)
+    await asyncio.to_thread(_check_index, index)
+
+
+def _check_index(index: Path) -> None:
+    with index.open("rb") as lines:
+        for line in lines:
+            if len(_ESCAPE.sub(b"?", line.rstrip(b"/\n"))) > _LONGEST_PATH_BYTES:
+                start = line[:40].decode(errors="replace")
+                raise RefusedError(f"the path {start}... is longer than {_LONGEST_PATH_BYTES} bytes")
+
+
+async def unpack(archive: Path, directory: Path) -> None:
+    """Make `directory`, which does not exist, from the archive, and write it to disk. Raises H9sError."""
+    await asyncio.to_thread(directory.mkdir, mode=0o700)
+    await _run(
+        *("tar", "--extract", "--same-owner", "--same-permissions", "--delay-directory-restore", *_FAITHFUL),
+        *("--warning=no-timestamp", f"--file={archive}", f"--directory={directory}"),
+        beside=directory,
+    )
+    await _run("sync", "--file-system", str(directory), beside=directory)
+
+
+async def read(file: Path) -> AsyncGenerator[bytes, None]:
+    """The file's content, read in a thread. Raises OSError."""
+    with file.open("rb") as opened:
+        while piece := await asyncio.to_thread(opened.read, _PIECE_BYTES):
+            yield piece
+
+
+async def sha256(file: Path) -> str:
+    """The file's checksum. Raises OSError."""
+    digest = hashlib.sha256()
+    async with aclosing(read(file)) as pieces:
+        async for piece in pieces:
+            await asyncio.to_thread(digest.update, piece)
+    return digest.hexdigest()
+
+
+async def _run(*command: str, beside: Path) -> None:
+    """Run a program that writes `beside`. Any complaint is a failure: tar only warns of an attribute that
+    it could not set. The program has ended when this returns or raises."""
+    require_space(beside.parent)
+    try:
+        process = await asyncio.create_subprocess_exec(
+            *command,
+            stdin=asyncio.subprocess.DEVNULL,
+            stdout=asyncio.subprocess.DEVNULL,
+            stderr=asyncio.subprocess.PIPE,
+            # Without the user's TAR_OPTIONS, and with English messages.
+            env={"PATH": os.environ.get("PATH", os.defpath), "LC_ALL": "C"},
+        )
+    except FileNotFoundError as error:
+        raise UnsupportedError(f"snapshots need GNU {command[0]}, which is not installed") from error
+    assert process.stderr is not None
+    # Only the first: a volume can cause a complaint for each of its files.
+    complaint = asyncio.create_task(process.stderr.readuntil(b"\n"))
+    try:
+        while not (await asyncio.wait([complaint], timeout=_SPACE_CHECK_SECONDS))[0]:
+            require_space(beside.parent)
+        if complaint.exception() is None:
+            require_space(beside.parent)
+            raise _failure(complaint.result().decode(errors="replace").strip())
+        if isinstance(complaint.exception(), asyncio.LimitOverrunError):
+            raise RefusedError(f"{command[0]} has failed at a path that is too long")
+        if code := await process.wait():
+            raise RefusedError(f"{command[0]} has ended with code {code}")
+    finally:
+        complaint.cancel()
+        if process.returncode is None:
+            process.kill()
+        await asyncio.gather(complaint, return_exceptions=True)
+        await process.communicate()
+
+
+def _failure(complaint: str) -> DiskFullError | RefusedError:
+    if complaint.endswith(os.strerror(errno.ENOSPC)):
+        return _disk_full()
+    return RefusedError(complaint if len(complaint) < 300 else f"{complaint[:150]}...{complaint[-150:]}")

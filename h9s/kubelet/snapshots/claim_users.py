@@ -1,0 +1,159 @@
+"""Freezes or stops the pods that use a claim, for as long as its volume is read or replaced.
+
+A container is noted on disk before it is paused, so that the next howbelet thaws what a crashed one froze.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Callable, Collection
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import NoReturn
+from urllib.parse import quote, unquote
+from weakref import WeakValueDictionary
+
+from h9s._pb import core_pb2
+from h9s.errors import RefusedError
+from h9s.kubelet.pods.claim_holds import ClaimKey, Hold
+from h9s.kubelet.pods.pod_worker import PodWorker
+from h9s.kubelet.pods.restart_policy import restart_policy
+from h9s.kubelet.runtime import GoneError, Runtime, RuntimeFailureError
+from h9s.tasks import shielded
+
+logger = logging.getLogger(__name__)
+
+_THAW_RETRY_SECONDS = 1.0
+_STOP_CHECK_SECONDS = 0.05
+
+
+class ClaimUsers:
+    """The pods of this node, by the claims that they use."""
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        notes: Path,
+        *,
+        workers: Callable[[], Collection[PodWorker]],
+        find: Callable[[str], core_pb2.Pod | None],
+    ) -> None:
+        """`notes`: a directory for the names of paused containers. `find`: a pod by its uid."""
+        #: Workers read this.
+        self.holds: dict[ClaimKey, Hold] = {}
+        self._runtime = runtime
+        self._notes = notes
+        self._workers = workers
+        self._find = find
+        #: One for a namespace: a pod with two claims must not be thawed for one while the other is read.
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._to_thaw: set[str] = set()
+        self._has_leftovers = asyncio.Event()
+
+    async def recover(self) -> None:
+        """Thaw what an earlier howbelet has left frozen. To be called before pods are probed."""
+        if self._notes.exists():
+            await self._thaw([unquote(note.name) for note in self._notes.iterdir()])
+
+    async def run(self) -> NoReturn:
+        """Until cancelled, try again to thaw the containers for which the runtime has failed."""
+        while True:
+            await self._has_leftovers.wait()
+            await asyncio.sleep(_THAW_RETRY_SECONDS)
+            self._has_leftovers.clear()
+            await self._thaw(list(self._to_thaw))
+
+    @asynccontextmanager
+    async def frozen(self, claim: ClaimKey) -> AsyncIterator[None]:
+        """Within the block, no container of the claim's pods runs. Raises RuntimeFailureError, OSError."""
+        async with self._held(claim, Hold.FROZEN):
+            ids = await self._running(claim)
+            if self._to_thaw.intersection(ids):
+                raise RuntimeFailureError("a pod could not be thawed yet after the last snapshot")
+            self._notes.mkdir(exist_ok=True)
+            for container_id in ids:
+                self._note(container_id).touch()
+            pausing = asyncio.gather(*map(self._pause, ids), return_exceptions=True)
+            try:
+                errors = await shielded(pausing)
+                for error in filter(None, errors):
+                    raise error
+                yield
+            finally:
+                # A pause that is still on its way must not arrive after the thaw.
+                await pausing
+                await self._thaw(ids)
+
+    @asynccontextmanager
+    async def stopped(self, claim: ClaimKey) -> AsyncIterator[None]:
+        """Within the block, the claim's pods have no container that runs, and no sandbox. Raises RefusedError
+        if that would end a pod for good, RuntimeFailureError."""
+        async with self._held(claim, Hold.STOPPED):
+            for worker in self._users(claim):
+                await self._wait_until_stopped(worker.uid)
+            yield
+
+    async def _wait_until_stopped(self, uid: str) -> None:
+        while True:
+            pod = await self._runtime.observe(uid)
+            if not (pod.sandboxes or pod.running):
+                return
+            await asyncio.sleep(_STOP_CHECK_SECONDS)
+
+    def require_restartable(self, claim: ClaimKey) -> None:
+        """Raises RefusedError if a pod runs on the claim that may not start again after a stop."""
+        for worker in self._users(claim):
+            pod = self._find(worker.uid)
+            if pod is None or pod.metadata.HasField("deletion_timestamp") or not worker.observed.running:
+                continue
+            for policy in {restart_policy(pod, each) for each in pod.spec.containers} - {"Always"}:
+                raise RefusedError(
+                    f"pod {pod.metadata.name!r} uses claim {claim[1]!r} and might not start again "
+                    f"(restartPolicy {policy}): wait until it has ended, or delete it"
+                )
+
+    @asynccontextmanager
+    async def _held(self, claim: ClaimKey, hold: Hold) -> AsyncIterator[None]:
+        """Within the block, all workers act on the hold: what they had begun before is done."""
+        async with self._locks.setdefault(claim[0], asyncio.Lock()):
+            if hold is Hold.STOPPED:
+                self.require_restartable(claim)
+            self.holds[claim] = hold
+            try:
+                await asyncio.gather(*(worker.next_round() for worker in self._users(claim)))
+                yield
+            finally:
+                del self.holds[claim]
+                for worker in self._users(claim):
+                    worker.wake()
+
+    def _users(self, claim: ClaimKey) -> list[PodWorker]:
+        return [worker for worker in self._workers() if claim in worker.claims]
+
+    async def _running(self, claim: ClaimKey) -> list[str]:
+        pods = [await self._runtime.observe(worker.uid) for worker in self._users(claim)]
+        return [container.id for pod in pods for container in pod.running]
+
+    async def _pause(self, container_id: str) -> None:
+        with suppress(GoneError):
+            await self._runtime.pause_container(container_id)
+
+    async def _thaw(self, ids: Collection[str]) -> None:
+        await asyncio.gather(*map(self._unpause, ids))
+
+    async def _unpause(self, container_id: str) -> None:
+        try:
+            with suppress(GoneError):
+                await self._runtime.unpause_container(container_id)
+            self._note(container_id).unlink(missing_ok=True)
+        except (RuntimeFailureError, OSError) as error:
+            if container_id not in self._to_thaw:
+                logger.warning("container %s cannot be thawed yet: %s", container_id, error)
+            self._to_thaw.add(container_id)
+            self._has_leftovers.set()
+        else:
+            self._to_thaw.discard(container_id)
+
+    def _note(self, container_id: str) -> Path:
+        return self._notes / quote(container_id, safe="")

@@ -1,0 +1,138 @@
+"""Follows ClaimSnapshots and ClaimRestores: runs a job for each that waits for this node, and removes the
+files that no object needs."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import Any, NoReturn
+
+from h9s._pb import volumes_pb2
+from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
+from h9s.api import snapshots
+from h9s.api.kinds import is_unknown_kind
+from h9s.client.client import Client
+from h9s.client.informer import Informer
+from h9s.errors import H9sError, InvalidError, NotFoundError
+from h9s.kubelet.snapshots.jobs import Jobs, job_of
+from h9s.kubelet.snapshots.store import SnapshotStore
+from h9s.kubelet.volumes.remove_tree import remove_tree
+
+logger = logging.getLogger(__name__)
+
+_RETRY_SECONDS = 10.0
+
+
+class SnapshotManager:
+    """The snapshots of one node."""
+
+    def __init__(self, client: Client, store: SnapshotStore, jobs: Jobs, *, node_name: str) -> None:
+        self._client = client
+        self._store = store
+        self._jobs = jobs
+        self._node_name = node_name
+        self._snapshots = Informer(client, ClaimSnapshot)
+        self._restores = Informer(client, ClaimRestore)
+        #: By `job_of`. A job that is done stays until its object shows that.
+        self._tasks: dict[tuple[str, bool], asyncio.Task[None]] = {}
+        self._changed = asyncio.Event()
+        self._may_have_garbage = asyncio.Event()
+        self._is_shutting_down = False
+
+    def shut_down(self) -> None:
+        """Cancel all jobs, so that pods are thawed and can end."""
+        self._is_shutting_down = True
+        self._changed.set()
+
+    async def run(self) -> NoReturn:
+        """Run until cancelled."""
+        informers: tuple[Informer[Any], ...] = (self._snapshots, self._restores)
+        async with asyncio.TaskGroup() as group:
+            for informer in informers:
+                informer.add_handler(lambda _old, _new: self._changed.set())
+                group.create_task(_follow(informer), name=informer.cls.__name__)
+            # Before that, every archive would look like garbage.
+            for informer in informers:
+                await informer.synced.wait()
+            group.create_task(self._collect_garbage(), name="garbage of snapshots")
+            while True:
+                self._changed.clear()
+                self._start_and_cancel(group)
+                self._may_have_garbage.set()
+                await self._changed.wait()
+
+    def _start_and_cancel(self, group: asyncio.TaskGroup) -> None:
+        orders: list[snapshots.Order] = [*self._snapshots.items(), *self._restores.items()]
+        wanted = {
+            job_of(order): order
+            for order in orders
+            if snapshots.acting_node(order) == self._node_name and not self._is_shutting_down
+        }
+        for key in self._tasks.keys() - wanted.keys():
+            task = self._tasks[key]
+            if task.done():
+                del self._tasks[key]
+            elif not task.cancelling():
+                # Only once: a second time would interrupt the thaw.
+                task.cancel()
+        for key in wanted.keys() - self._tasks.keys():
+            self._tasks[key] = group.create_task(self._jobs.run(wanted[key]), name=f"snapshot job {key[0]}")
+            self._tasks[key].add_done_callback(lambda _: self._changed.set())
+
+    async def _collect_garbage(self) -> NoReturn:
+        while True:
+            await self._may_have_garbage.wait()
+            self._may_have_garbage.clear()
+            results = await asyncio.gather(
+                self._remove_archives(), self._remove_work(), self._settle_volumes(), return_exceptions=True
+            )
+            for error in filter(None, results):
+                if not isinstance(error, OSError | H9sError):
+                    raise error
+                logger.warning("files of snapshots cannot be removed yet: %s", error)
+            if any(results):
+                await asyncio.sleep(_RETRY_SECONDS)
+                self._may_have_garbage.set()
+
+    async def _remove_archives(self) -> None:
+        found = self._store.archives()
+        for snapshot in self._snapshots.items():
+            if self._node_name in snapshots.nodes_of(snapshot):
+                found.pop(snapshot.metadata.uid, None)
+        for archive in found.values():
+            await asyncio.to_thread(archive.unlink)
+            logger.info("removed %s: its snapshot is gone", archive)
+
+    async def _remove_work(self) -> None:
+        """What a crash has left. That of a job which has begun again goes when the job ends."""
+        busy = {uid for (uid, _), task in self._tasks.items() if not task.done()}
+        for directory, uid in self._store.work_directories().items():
+            if uid not in busy:
+                await asyncio.to_thread(remove_tree, directory)
+
+    async def _settle_volumes(self) -> None:
+        """A volume is created only in the commit that ends its restore: if not by then, never."""
+        open_restores = (each for each in self._restores.items() if not snapshots.is_over(each))
+        expected = set(map(snapshots.new_volume_name, open_restores))
+        busy = {uid for (uid, _), task in self._tasks.items() if not task.done()}
+        for name in self._store.unbound_volumes():
+            if name in expected or any(name.endswith(uid) for uid in busy):
+                continue
+            try:
+                await self._client.get(volumes_pb2.PersistentVolume, name)
+                exists = True
+            except NotFoundError:
+                exists = False
+            await asyncio.to_thread(self._store.settle_volume, name, keep=exists)
+
+
+async def _follow(informer: Informer[Any]) -> NoReturn:
+    """Run the informer, also while apiservers of an earlier version do not know its kind."""
+    while True:
+        try:
+            await informer.run()
+        except InvalidError as error:
+            if not is_unknown_kind(error):
+                raise
+            logger.debug("the apiservers do not know %s yet", informer.cls.__name__)
+        await asyncio.sleep(_RETRY_SECONDS)

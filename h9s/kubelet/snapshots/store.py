@@ -1,0 +1,102 @@
+"""The files of snapshots on one node. They are beside the volumes, so that a rename moves content into one.
+
+    .snapshots/archives/UID.tar    complete snapshots
+    .snapshots/work/UID.RANDOM/    what is being written for the snapshot or restore with this uid
+    .snapshots/unbound/VOLUME      marks a restored directory whose PersistentVolume may never be created
+
+Only the howbelet's user can enter `.snapshots`: unpacked content may have setuid programs and device nodes.
+All methods block, and raise OSError.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import tempfile
+from pathlib import Path
+
+from h9s.kubelet.volumes.remove_tree import remove_tree
+
+#: From linux/fcntl.h and linux/fs.h.
+_AT_FDCWD, _RENAME_EXCHANGE = -100, 2
+
+
+class SnapshotStore:
+    """`root`: the directory of the node's volumes. Nothing is created before it is needed."""
+
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self._own = root / ".snapshots"
+
+    def archive(self, uid: str) -> Path:
+        """Where the archive of this snapshot is, if the node has it."""
+        return self._own / "archives" / f"{uid}.tar"
+
+    def archives(self) -> dict[str, Path]:
+        """All archives, by the uids of their snapshots."""
+        return {path.stem: path for path in self._list("archives")}
+
+    def keep(self, file: Path, uid: str) -> None:
+        """Make a complete file the archive of this snapshot, durably."""
+        _sync(file)
+        folder = self._folder("archives")
+        file.replace(self.archive(uid))
+        _sync(folder, self._own, self.root)
+
+    def new_work_directory(self, uid: str) -> Path:
+        """An empty directory. A tar that has outlived its howbelet may still write to an earlier one."""
+        return Path(tempfile.mkdtemp(prefix=f"{uid}.", dir=self._folder("work")))
+
+    def work_directories(self) -> dict[Path, str]:
+        """All of them, each with its uid."""
+        return {path: path.stem for path in self._list("work")}
+
+    def exchange(self, content: Path, volume: Path) -> None:
+        """Swap two directories in one step, durably."""
+        renameat2 = ctypes.CDLL(None, use_errno=True).renameat2
+        if renameat2(_AT_FDCWD, bytes(content), _AT_FDCWD, bytes(volume), _RENAME_EXCHANGE):
+            number = ctypes.get_errno()
+            raise OSError(number, os.strerror(number), str(volume))
+        _sync(self.root)
+
+    def add_volume(self, content: Path, name: str) -> None:
+        """Make `content` the directory of a volume that has no object yet, durably."""
+        marks = self._folder("unbound")
+        (marks / name).touch()
+        _sync(marks, self._own)
+        self._remove_volume(name)
+        content.rename(self.root / name)
+        _sync(self.root)
+
+    def unbound_volumes(self) -> list[str]:
+        """The volumes that were added, and not settled yet."""
+        return [path.name for path in self._list("unbound")]
+
+    def settle_volume(self, name: str, *, keep: bool) -> None:
+        """Leave an added volume to the provisioner, or remove it."""
+        if not keep:
+            self._remove_volume(name)
+        (self._own / "unbound" / name).unlink()
+
+    def _remove_volume(self, name: str) -> None:
+        if (self.root / name).exists():
+            remove_tree(self.root / name)
+
+    def _folder(self, name: str) -> Path:
+        self.root.mkdir(parents=True, exist_ok=True, mode=0o711)
+        self._own.mkdir(exist_ok=True, mode=0o700)
+        (self._own / name).mkdir(exist_ok=True)
+        return self._own / name
+
+    def _list(self, name: str) -> list[Path]:
+        folder = self._own / name
+        return list(folder.iterdir()) if folder.exists() else []
+
+
+def _sync(*paths: Path) -> None:
+    for path in paths:
+        descriptor = os.open(path, os.O_RDONLY)
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)

@@ -1,0 +1,43 @@
+"""Both runtimes pause a container with all its processes."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from h9s.kubelet.pods.observed import State
+from h9s.kubelet.runtime import Mount, Runtime
+from tests.integration.kubelet.drivers import Bench, until
+
+COUNTER = "(while :; do echo >> {0}/count; done) & wait"
+
+
+async def test_a_paused_container_writes_nothing_until_it_is_unpaused(
+    bench: Bench, runtime: Runtime, tmp_path: Path
+):
+    folder = tmp_path / "volume"
+    folder.mkdir()
+    count = folder / "count"
+    count.touch()
+    inside = "/data" if runtime.has_own_files else str(folder)
+    mounts = (Mount(str(folder), inside),) if runtime.has_own_files else ()
+    container_id = await bench.run("sh", "-c", COUNTER.format(inside), mounts=mounts)
+
+    async def grows_beyond(size: int) -> None:
+        async def has_grown() -> bool:
+            return count.stat().st_size > size
+
+        await until(has_grown)
+
+    await grows_beyond(0)
+    await runtime.pause_container(container_id)
+    size = count.stat().st_size
+    await runtime.pause_container(container_id)
+    assert (await bench.look(container_id)).state is State.RUNNING
+    assert count.stat().st_size == size
+    for _ in range(2):
+        await runtime.unpause_container(container_id)
+    await grows_beyond(size)
+    await runtime.kill_container(container_id)
+    await bench.ended(container_id)
+    await runtime.pause_container(container_id)
+    await runtime.unpause_container(container_id)

@@ -1,0 +1,307 @@
+"""Snapshots and restores with a real apiserver, controllers, howbelets and tar. Containers are fakes."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AsyncExitStack, contextmanager
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from h9s import pki
+from h9s._pb import core_pb2, meta_pb2, volumes_pb2
+from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec, ClaimSnapshot, ClaimSnapshotSpec
+from h9s.api import pods, snapshots
+from h9s.client.batching import BatchingClient
+from h9s.clock import SystemClock
+from h9s.errors import ForbiddenError
+from h9s.kubelet.howbelet import Howbelet
+from h9s.kubelet.runtime import RuntimeUnavailableError
+from h9s.kubelet.server.server import MetricsServer, PodsServer, serve, stop
+from h9s.kubelet.settings import HowbeletSettings, WorkerSettings
+from h9s.kubelet.snapshots import archives, transfer
+from h9s.kubelet.snapshots.store import SnapshotStore
+from h9s.kubelet.volumes import linux_mounts
+from h9s.testing.fake_runtime import FakeRuntime
+from tests.integration.apiserver.serving import CA
+from tests.integration.controllers.control_plane import ControlPlane, control_plane
+from tests.integration.ports import free_ports
+
+Claim = volumes_pb2.PersistentVolumeClaim
+CLAIM = """
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data, namespace: default, annotations: {volume.kubernetes.io/selected-node: n1}}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+"""
+POD = """
+apiVersion: v1
+kind: Pod
+metadata: {name: %s, namespace: default}
+spec:
+  restartPolicy: %s
+  automountServiceAccountToken: false
+  containers: [{name: main, image: "app:v1", volumeMounts: [{name: data, mountPath: /data}]}]
+  volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+"""
+
+
+class Node:
+    """A howbelet in this process, with its port."""
+
+    def __init__(self, plane: ControlPlane, name: str, folder: Path) -> None:
+        self.plane, self.name, self.folder = plane, name, folder
+        self.runtime = FakeRuntime(clock=SystemClock())
+        self.store = SnapshotStore(folder / "local-path")
+        credential = pki.issue(
+            CA, common_name=name, organization=pki.ROLE_NODE, dns_names=[pki.HOWBELET_NAME], server=True
+        )
+        self.client = plane.server.client(name, pki.ROLE_NODE, cls=BatchingClient)
+        self.config = replace(self.client.config, certificate=credential.certificate, key=credential.key)
+        self.settings = HowbeletSettings(
+            node_name=name,
+            address="127.0.0.1",
+            port=free_ports(1)[0],
+            worker=WorkerSettings(host_ip="127.0.0.1"),
+            local_path_directory=str(self.store.root),
+            dns_patience_seconds=0,
+        )
+
+    async def open(self, stack: AsyncExitStack) -> None:
+        self.folder.mkdir()
+        await stack.enter_async_context(self.client)
+        howbelet = await self.start()
+        service = transfer.SnapshotsServer(self.client, self.store, node_name=self.name, is_secure=True)
+        server = await serve(
+            PodsServer(howbelet.desired, self.runtime, clock=SystemClock(), is_secure=True),
+            MetricsServer(howbelet.usage, howbelet.usage_history, is_secure=True),
+            address=f"127.0.0.1:{self.settings.port}",
+            config=lambda: self.config,
+            others=[service.add_to],
+        )
+        stack.push_async_callback(stop, server)
+        stack.push_async_callback(self.plane.stop, self.name)
+
+    async def start(self) -> Howbelet:
+        howbelet = Howbelet(
+            self.client, self.runtime, clock=SystemClock(), data_dir=self.folder, settings=self.settings
+        )
+        self.plane.start(self.name, howbelet.run(await self.runtime.prepare()))
+        return howbelet
+
+    def files(self) -> list[str]:
+        """All that snapshots have on its disk."""
+        return [path.name for path in self.store.root.glob(".snapshots/*/*")]
+
+    def running(self) -> set[str]:
+        return {run.id for run in self.runtime.running()}
+
+
+class World:
+    """Two nodes. On the first, the pod `db` runs on the claim `data`, which has the file `note`."""
+
+    def __init__(self, plane: ControlPlane, folder: Path) -> None:
+        self.plane, self.client, self.until = plane, plane.client, plane.until
+        self.n1, self.n2 = (Node(plane, name, folder / name) for name in ("n1", "n2"))
+
+    def note(self, claim: str = "data") -> Path:
+        name = self.plane.get(Claim, claim).spec.volume_name
+        return Path(self.plane.get(volumes_pb2.PersistentVolume, name, "").spec.local.path, "note")
+
+    async def run_pod(self, name: str, policy: str = "Always") -> None:
+        await self.plane.apply(POD % (name, policy))
+        await self.until(lambda: pods.is_ready(self.plane.get(core_pb2.Pod, name)))
+
+    async def order_snapshot(self, name: str = "s", **spec: Any) -> ClaimSnapshot:
+        metadata = meta_pb2.ObjectMeta(name=name, namespace="default")
+        return await self.client.create(
+            ClaimSnapshot(metadata=metadata, spec=ClaimSnapshotSpec(claim_name="data", **spec))
+        )
+
+    async def order_restore(self, **spec: Any) -> ClaimRestore:
+        metadata = meta_pb2.ObjectMeta(generate_name="r", namespace="default")
+        return await self.client.create(ClaimRestore(metadata=metadata, spec=ClaimRestoreSpec(**spec)))
+
+    async def end_of(self, order: snapshots.S) -> snapshots.S:
+        seen = partial(self.plane.cache.of(type(order)).get, "default", order.metadata.name)
+        await self.until(lambda: (found := seen()) is not None and snapshots.is_over(found))
+        return self.plane.get(type(order), order.metadata.name)
+
+    async def snapshot(self, name: str = "s", **spec: Any) -> ClaimSnapshot:
+        return await self.end_of(await self.order_snapshot(name, **spec))
+
+    async def restore(self, **spec: Any) -> str:
+        """Why restoring `s` to `data` has failed; "" if it has not."""
+        order = await self.order_restore(**{"snapshot_name": "s", "claim_name": "data", **spec})
+        return (await self.end_of(order)).status.message
+
+
+@pytest.fixture
+async def world(tmp_path: Path) -> AsyncIterator[World]:
+    async with control_plane(nodes=0) as plane, AsyncExitStack() as stack:
+        world = World(plane, tmp_path)
+        for node in (world.n1, world.n2):
+            await node.open(stack)
+        await plane.until(lambda: plane.is_ready("n1") and plane.is_ready("n2"))
+        await plane.apply(CLAIM)
+        await world.run_pod("db")
+        world.note().write_text("old")
+        yield world
+
+
+class Gate:
+    """Makes a function of `archives` wait before it works."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, *names: str) -> None:
+        self.reached, self.opened = asyncio.Event(), asyncio.Event()
+        for name in names:
+            monkeypatch.setattr(archives, name, partial(self._call, getattr(archives, name)))
+
+    async def _call(self, function: Any, *arguments: Path) -> None:
+        self.reached.set()
+        await self.opened.wait()
+        await function(*arguments)
+
+
+@contextmanager
+def small_disk(directory: Path) -> Iterator[None]:
+    """Put the directory, with its content, on a disk of 8 MiB."""
+    kept = directory.rename(directory.with_suffix(".kept"))
+    directory.mkdir()
+    linux_mounts.mount_tmpfs(directory, size_bytes=2**23)
+    try:
+        shutil.copytree(kept, directory, dirs_exist_ok=True)
+        yield
+    finally:
+        linux_mounts.unmount(directory)
+
+
+async def test_pods_are_frozen_and_none_starts_while_a_snapshot_is_taken(
+    world: World, monkeypatch: pytest.MonkeyPatch
+):
+    gate, node = Gate(monkeypatch, "pack", "clone"), world.n1
+    before = node.running()
+    order = await world.order_snapshot()
+    await world.until(gate.reached.is_set)
+    assert node.runtime.paused == before
+    await world.plane.apply(POD % ("second", "Never"))
+    await world.until(lambda: world.plane.get(core_pb2.Pod, "second").spec.node_name)
+    await world.plane.until_quiet(seconds=0.2)
+    assert node.running() == before
+    gate.opened.set()
+    assert (await world.end_of(order)).status.phase == "Ready"
+    assert not node.runtime.paused
+    await world.until(lambda: node.running() > before)
+    await world.until(lambda: pods.is_ready(world.plane.get(core_pb2.Pod, "second")))
+    assert "pod 'second' uses claim 'data' and might not start again" in await world.restore()
+
+
+async def test_a_deleted_snapshot_and_a_new_howbelet_thaw_the_pods(
+    world: World, monkeypatch: pytest.MonkeyPatch
+):
+    gate, node = Gate(monkeypatch, "pack", "clone"), world.n1
+    await world.order_snapshot("deleted")
+    await world.until(gate.reached.is_set)
+    await world.client.delete(ClaimSnapshot, "deleted", "default")
+    await world.until(lambda: not node.runtime.paused and not node.files())
+
+    def refuse_to_thaw(operation: str) -> None:
+        if operation == "unpause_container":
+            raise RuntimeUnavailableError("no answer")
+
+    gate.reached.clear()
+    order = await world.order_snapshot()
+    await world.until(gate.reached.is_set)
+    node.runtime.before = refuse_to_thaw
+    await world.plane.stop("n1")
+    await world.client.delete(ClaimSnapshot, order.metadata.name, "default")
+    assert node.runtime.paused
+    node.runtime.before = lambda _: None
+    await node.start()
+    await world.until(lambda: not node.runtime.paused and not node.files())
+
+
+async def test_a_restore_replaces_the_content_while_the_pods_are_stopped_and_only_once(
+    world: World, monkeypatch: pytest.MonkeyPatch
+):
+    await world.snapshot()
+    world.note().write_text("new")
+    world.note().with_name("later").touch()
+    exchange, running_then = SnapshotStore.exchange, []
+
+    def watched(store: SnapshotStore, content: Path, volume: Path) -> None:
+        running_then.append(world.n1.running())
+        exchange(store, content, volume)
+
+    monkeypatch.setattr(SnapshotStore, "exchange", watched)
+    done = await world.end_of(await world.order_restore(snapshot_name="s", claim_name="data"))
+    assert (done.status.phase, running_then) == ("Succeeded", [set()])
+    assert (os.listdir(world.note().parent), world.note().read_text()) == (["note"], "old")
+    await world.until(world.n1.running)
+    # As if the howbelet had crashed before it could report.
+    await world.plane.stop("n1")
+    world.note().write_text("written since")
+    await world.client.update_status(snapshots.with_phase(done, snapshots.REPLACING))
+    await world.until(lambda: not snapshots.is_over(world.plane.get(ClaimRestore, done.metadata.name)))
+    await world.n1.start()
+    assert (await world.end_of(done)).status.phase == "Succeeded"
+    assert world.note().read_text() == "written since"
+
+
+async def test_a_damaged_archive_is_replaced_by_the_other_or_changes_nothing(world: World):
+    snapshot = await world.snapshot(node_name="n2")
+    here, there = (node.store.archive(snapshot.metadata.uid) for node in (world.n1, world.n2))
+    with pytest.raises(ForbiddenError, match="no copy of snapshot 's' to node 'n2' was ordered"):
+        await transfer.fetch(world.n2.client, snapshot, "n1", world.n2.folder / "unordered")
+    with pytest.raises(ForbiddenError):
+        await world.n1.client.update_status(snapshots.with_phase(snapshot, snapshots.FAILED))
+    here.write_bytes(here.read_bytes().replace(b"old", b"odd"))
+    assert await world.restore() == ""
+    assert world.note().read_text() == "old"
+    world.note().write_text("new")
+    await world.until(world.n1.running)
+    running = world.n1.running()
+    there.unlink()
+    message = await world.restore()
+    assert "snapshot 's' is damaged on node 'n1': its checksum is wrong" in message
+    assert "damaged on node 'n2': its file cannot be read" in message
+    assert (world.note().read_text(), world.n1.running()) == ("new", running)
+    await world.client.delete(ClaimSnapshot, "s", "default")
+    await world.until(lambda: not world.n1.files())
+
+
+async def test_a_copy_on_another_node_is_whole_or_leaves_nothing(world: World):
+    copy = {"snapshot_name": "", "source_claim_name": "data", "node_name": "n2", "create_only": True}
+    assert await world.restore(**copy, claim_name="copy") == ""
+    assert world.note("copy").is_relative_to(world.n2.folder)
+    assert world.note("copy").read_text() == "old"
+    await world.until(lambda: world.plane.get(Claim, "copy").status.phase == "Bound")
+    await world.plane.apply(
+        "{apiVersion: v1, kind: ResourceQuota, metadata: {name: two, namespace: default},"
+        " spec: {hard: {persistentvolumeclaims: '2'}}}"
+    )
+    await world.plane.until_quiet(seconds=0.2)
+    assert "quota" in await world.restore(**copy, claim_name="third")
+    await world.until(lambda: not world.n1.files() and not world.n2.files())
+    assert sorted(os.listdir(world.n2.store.root)) == [".snapshots", world.note("copy").parent.name]
+    assert (len(world.plane.all(Claim)), world.plane.all(ClaimSnapshot)) == (2, [])
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a small disk")
+async def test_a_full_disk_leaves_the_volume_and_its_pods_as_they_were(world: World):
+    node, running = world.n1, world.n1.running()
+    with small_disk(node.store.root):
+        world.note().write_bytes(b"x" * 3 * 2**20)
+        assert (await world.snapshot()).status.phase == "Ready"
+        files = node.files()
+        assert (await world.snapshot("second")).status.message == "node 'n1': the disk is full"
+        world.note().write_bytes(b"y" * 3 * 2**20)
+        assert await world.restore() == "node 'n1': the disk is full"
+        assert world.note().read_bytes() == b"y" * 3 * 2**20
+        assert (node.files(), node.running(), node.runtime.paused) == (files, running, set())
