@@ -24,10 +24,12 @@ from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.daemon import run_daemon
 from h9s.errors import H9sError, UsageError
+from h9s.ingress.access_log import PIPE_VARIABLE, AccessLog
 from h9s.ingress.change_tracker import ChangeTracker
 from h9s.ingress.controller import COMPONENT, Controller
 from h9s.ingress.haproxy import Haproxy
 from h9s.ingress.haproxy_config import ListenOptions
+from h9s.ingress.password_server import DIRECTORY_VARIABLE, PasswordServer
 from h9s.ingress.rules import DEFAULT_CLASS
 from h9s.ingress.status import StatusSyncer
 from h9s.metrics import serve_metrics
@@ -61,6 +63,7 @@ class Arguments:
     haproxy: str
     data_dir: Path
     metrics_address: str
+    access_log: bool
 
 
 @click.command()
@@ -96,6 +99,12 @@ class Arguments:
     default=default_data_dir,
     help="For the last configuration, including certificates.",
 )
+@click.option(
+    "--access-log/--no-access-log",
+    default=True,
+    show_default=True,
+    help="Whether requests are logged to access.log in the data directory.",
+)
 @click.option("--metrics-address", default="", help="HOST:PORT for /metrics.")
 def main(**options: Any) -> None:
     """Forward HTTP requests to services."""
@@ -118,7 +127,15 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str) -> No
         hosts=arguments.bind or ("",),
         user=_user(),
     )
-    haproxy = Haproxy(arguments.data_dir, program=program)
+    try:
+        passwords = PasswordServer(arguments.data_dir / "passwords")
+    except OSError as error:
+        raise UsageError(f"cannot use the data directory {arguments.data_dir}: {error}") from error
+    descriptors = {DIRECTORY_VARIABLE: passwords.descriptor}
+    access_log = AccessLog(arguments.data_dir) if arguments.access_log else None
+    if access_log is not None:
+        descriptors[PIPE_VARIABLE] = access_log.descriptor
+    haproxy = Haproxy(arguments.data_dir, program=program, descriptors=descriptors)
     async with Client(config, clock=SystemClock(), rng=system_random(), name=COMPONENT) as client:
         tracker = ChangeTracker(client)
         recorder = EventRecorder(client, COMPONENT, host=arguments.node_name)
@@ -141,6 +158,10 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str) -> No
         async with asyncio.TaskGroup() as group:
             renewal = CertificateRenewal(arguments.client_config, client)
             group.create_task(renewal.run(), name="certificate")
+            group.create_task(passwords.run(), name="passwords")
+            if access_log is not None:
+                tracker.on_endpoints(access_log.note_pods)
+                group.create_task(access_log.run(), name="access log")
             group.create_task(haproxy.run(), name="haproxy")
             await haproxy.start_with_last()
             group.create_task(tracker.run(), name="informers")

@@ -75,6 +75,10 @@ class ChangeTracker:
         for informer in (self.ingresses, self.nodes):
             informer.add_handler(lambda _old, _new: handler())
 
+    def on_endpoints(self, handler: Callable[[services_pb2.EndpointSlice], None]) -> None:
+        """Call `handler` with each new or changed EndpointSlice."""
+        self._slices.add_handler(lambda _old, new: None if new is None else handler(new))
+
     def mark_rules_changed(self) -> None:
         """The rules must be recomputed for another reason, such as a changed Secret."""
         self._rules_changed = True

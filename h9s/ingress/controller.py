@@ -22,6 +22,7 @@ from h9s.ingress.certificates import CertificateReader
 from h9s.ingress.change_tracker import Changes, ChangeTracker
 from h9s.ingress.haproxy import HaproxyError
 from h9s.ingress.haproxy_config import Contents, ListenOptions, backend_name, render
+from h9s.ingress.htpasswd import PasswordReader, PasswordSource
 from h9s.ingress.rules import Fault, Rules, Target, rules_of
 from h9s.time_limit import time_limit
 
@@ -89,6 +90,7 @@ class Controller:
         )
         self._certificates = CertificateReader(self._secrets, balancer.check_certificate)
         self._challenges = ChallengeResponder(client, self._secrets, node_name=node_name)
+        self._passwords = PasswordReader(self._secrets)
         #: The next attempt to read certificates that could not be read.
         self._retry: asyncio.TimerHandle | None = None
         self._reported: set[Fault] = set()
@@ -251,7 +253,14 @@ class Controller:
 
     def _contents(self, rules: Rules) -> Contents:
         bundles, challenges = self._certificates.bundles, self._challenges.answers
-        return Contents(rules, self._backends, bundles, self._default_certificate, challenges=challenges)
+        return Contents(
+            rules,
+            self._backends,
+            bundles,
+            self._default_certificate,
+            challenges=challenges,
+            users=self._passwords.users,
+        )
 
     async def _update_rules(self) -> None:
         rules = rules_of(
@@ -260,7 +269,7 @@ class Controller:
             self._tracker.services.snapshot(),
             names=self._class_names,
         )
-        faults = [*rules.faults, *await self._read_certificates(rules)]
+        faults = [*rules.faults, *await self._read_certificates(rules), *await self._read_passwords(rules)]
         await self._challenges.read()
         self.rules = rules
         self._must_configure = True
@@ -282,6 +291,23 @@ class Controller:
             Fault(named[secret], "BadCertificate", f"secret {secret[1]!r}: {error}")
             for secret, error in errors.items()
         ]
+
+    async def _read_passwords(self, rules: Rules) -> list[Fault]:
+        """Read the passwords that the rules refer to. Returns their errors."""
+        named = {
+            origin.ingress: PasswordSource(origin.ingress[0], auth.secret, auth.is_map)
+            for origin in rules.origins.values()
+            if (auth := origin.annotations.backend.auth)
+        }
+        errors = await self._passwords.read(set(named.values()))
+        faults = []
+        for ingress, source in named.items():
+            if source in errors:
+                effect = "" if self._passwords.users.get(source) else "; all requests get 503"
+                faults.append(
+                    Fault(ingress, "BadAuthSecret", f"secret {source.name!r}: {errors[source]}{effect}")
+                )
+        return faults
 
     def _report(self, faults: Sequence[Fault]) -> None:
         for fault in faults:

@@ -29,6 +29,8 @@ _RELOAD_SECONDS = 30.0
 _ANSWER_SECONDS = 5.0
 _POLL_SECONDS = 0.02
 _RESTART_SECONDS = 1.0
+#: Old workers beyond this number end when they have had this time to finish their connections.
+_MAX_OLD_WORKERS, _OLD_WORKER_SECONDS = 20, 30 * 60.0
 #: The number of commands in one line: HAProxy reads at most 16 KiB.
 _BATCH = 50
 #: A socket's path may have 108 bytes; HAProxy temporarily appends some.
@@ -66,8 +68,16 @@ class Workers(NamedTuple):
 class Haproxy:
     """One HAProxy process. Only one task may call its methods at a time."""
 
-    def __init__(self, data_dir: Path, *, program: str, drain_seconds: float = 5.0) -> None:
-        """`drain_seconds`: how long connections may take to finish when HAProxy is stopped."""
+    def __init__(
+        self,
+        data_dir: Path,
+        *,
+        program: str,
+        drain_seconds: float = 5.0,
+        descriptors: Mapping[str, int] | None = None,
+    ) -> None:
+        """`drain_seconds`: how long connections may take to finish when HAProxy is stopped. `descriptors`:
+        file descriptors for HAProxy to inherit, by the environment variable that tells it their number."""
         #: Called when HAProxy was restarted after a crash.
         self.on_restart: Callable[[], None] = lambda: None
         self._data_dir = data_dir
@@ -77,6 +87,9 @@ class Haproxy:
         self._program = program
         self._drain_seconds = drain_seconds
         self._process: asyncio.subprocess.Process | None = None
+        self._descriptors = descriptors or {}
+        #: Since when each old worker is known to be old, in the time of the event loop.
+        self._old_since: dict[int, float] = {}
         self._lock = asyncio.Lock()
         self._started = asyncio.Event()
 
@@ -104,7 +117,8 @@ class Haproxy:
             if self._process is None or self._process.returncode is not None:
                 await self._start()
             else:
-                before = (await self._workers()).current
+                before, old = await self._workers()
+                self._end_surplus_workers(old)
                 self._process.send_signal(signal.SIGUSR2)
                 await self._wait_for_worker(before)
         metrics.RELOADS.labels("done").inc()
@@ -175,6 +189,8 @@ class Haproxy:
                 self._program,
                 *("-W", "-C", str(self._folder.current), "-f", MAIN),
                 *("-S", f"{self._socket},mode,600"),
+                env={**os.environ, **{name: str(number) for name, number in self._descriptors.items()}},
+                pass_fds=tuple(self._descriptors.values()),
                 stdin=asyncio.subprocess.DEVNULL,
             )
         except OSError as error:
@@ -187,6 +203,15 @@ class Haproxy:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(process, signal.SIGUSR1)
         self._write_pids(self._process.pid)
+
+    def _end_surplus_workers(self, old: Sequence[int]) -> None:
+        """One WebSocket keeps an old worker, and its memory, for a day."""
+        now = asyncio.get_running_loop().time()
+        self._old_since = {worker: self._old_since.get(worker, now) for worker in old}
+        for worker in surplus_workers(self._old_since, now):
+            logger.warning("too many old workers of HAProxy: ending process %d and its connections", worker)
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(worker, signal.SIGTERM)
 
     def _write_pids(self, *processes: int) -> None:
         """Store the process ids for the next howbe-ingress."""
@@ -299,6 +324,12 @@ def _is_ours(process: int, data_dir: Path) -> bool:
         # The process has ended.
         return False
     return str(ConfigFolder.current_of(data_dir.absolute() / _FOLDER)).encode() in command.split(b"\0")
+
+
+def surplus_workers(old_since: Mapping[int, float], now: float) -> list[int]:
+    """The old workers that must end now, although they have connections."""
+    oldest = sorted(old_since, key=lambda worker: old_since[worker])[:-_MAX_OLD_WORKERS]
+    return [worker for worker in oldest if now - old_since[worker] > _OLD_WORKER_SECONDS]
 
 
 def parse_workers(text: str) -> Workers:

@@ -1,16 +1,25 @@
 """Renders HAProxy's configuration files. No I/O.
 
-HAProxy looks hosts and paths up in maps, at a cost that does not grow with their number. Text from users
-(hosts, paths) appears only in these maps, where only white space has a meaning; and paths have none.
+HAProxy looks hosts and paths up in maps, at a cost that does not grow with their number. In these maps
+only white space has a meaning, and paths have none. Hosts with protected paths or regular expressions are
+routed by scripts.lua instead. Either way, the result is the variable txn.route: the backend, the Ingress,
+when to redirect to HTTPS, and which of the backend's paths it is, separated by `|`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from importlib.resources import files
 
+from h9s.ingress import access_log
+from h9s.ingress.annotation_config import annotation_lines, answer, route_id, with_lua
+from h9s.ingress.annotations import BackendOptions
 from h9s.ingress.backends import Backend, ServerSlots, server_name
 from h9s.ingress.certificates import names_of
+from h9s.ingress.htpasswd import PasswordSource, Users
+from h9s.ingress.lua_data import ANY_HOST, render_data, scripted_hosts
 from h9s.ingress.rules import Key, Match, Rules, Target
 
 MAIN = "haproxy.cfg"
@@ -20,8 +29,16 @@ CHALLENGES = "challenges.map"
 _UNAVAILABLE = "unavailable"
 #: HAProxy rejects a configuration with a line that is too long.
 _HOSTS_PER_LINE = 50
-#: In the maps: all hosts without a rule.
-_ANY_HOST = "_"
+_SECURE_HOSTS, _SCRIPTS, _SCRIPT_DATA = "secure.list", "scripts.lua", "data.lua"
+_SCRIPTS_TEXT = files(__package__).joinpath(_SCRIPTS).read_bytes()
+_SERVER_OPTIONS = {"h2": " proto h2", "https": " ssl verify none", "h2-tls": " ssl verify none alpn h2"}
+#: The backends that only answer.
+_FIXED_BACKENDS = {
+    _UNAVAILABLE: answer(503, "The service for this request does not exist."),
+    "closed": answer(503, "This Ingress is closed: see its events."),
+    "add-www": "http-request redirect code 308 location %[var(txn.scheme)]://www.%[req.hdr(host)]%[pathq]",
+    "remove-www": "http-request redirect code 308 location %[var(txn.scheme)]://%[req.hdr(host),bytes(4)]%[pathq]",
+}
 
 
 @dataclass(frozen=True)
@@ -46,33 +63,49 @@ class Contents:
     default_certificate: bytes
     #: The answers to pending ACME challenges, by path.
     challenges: Mapping[str, str] = field(default_factory=dict)
+    users: Mapping[PasswordSource, Users] = field(default_factory=dict)
 
 
 def backend_name(target: Target) -> str:
     """The name of the backend for a port of a Service."""
-    return f"{target.namespace}:{target.service}:{target.port}"
+    name = f"{target.namespace}:{target.service}:{target.port}"
+    return f"{name}:{target.ingress}" if target.ingress else name
 
 
 def render(contents: Contents, slots: Mapping[str, ServerSlots], listen: ListenOptions) -> dict[str, bytes]:
     """All files of a configuration, by name. HAProxy reads them from its working directory."""
+    rules = contents.rules
+    names = _certificate_names(contents)
+    secure = {name for _, some in names for name in some} if listen.https_port else set()
+    values = {match: _route_value(rules, match, secure) for match in rules.routes}
+    scripted = scripted_hosts(rules)
+    mapped = {match: value for match, value in values.items() if match.host not in scripted}
+    has_scripts = bool(scripted) or any(
+        one.annotations.backend.max_body_bytes for one in rules.origins.values()
+    )
     found = {
+        _SECURE_HOSTS: _text(sorted(secure)),
         HOSTS: _text(_host_lines(contents.rules)),
-        EXACT: _text(_route_lines(contents.rules, exact=True)),
-        PREFIX: _text(_route_lines(contents.rules, exact=False)),
+        EXACT: _text(_route_lines(mapped, exact=True)),
+        PREFIX: _text(_route_lines(mapped, exact=False)),
         CHALLENGES: _text([f"{path} {answer}" for path, answer in sorted(contents.challenges.items())]),
         MAIN: _text(
             [
-                *_global(listen),
+                *_global(listen, has_scripts=has_scripts),
                 *_frontend(listen),
-                *(line for target in sorted(contents.backends) for line in _backend(contents, slots, target)),
-                f"backend {_UNAVAILABLE}",
-                "    http-request return status 503 content-type text/plain "
-                'string "The service for this request does not exist.\\n"',
+                *_indented(_routing(has_scripts=has_scripts)),
+                *_indented(_https_redirect(listen)),
+                "    use_backend %[var(txn.route),field(1,|)]",
+                *_backends(contents, slots),
             ]
         ),
         certificate_file(None): contents.default_certificate,
-        CERTIFICATE_LIST: _text(_certificate_lines(contents)),
+        CERTIFICATE_LIST: _text(_certificate_lines(names)),
     }
+    if has_scripts:
+        found[_SCRIPTS] = _SCRIPTS_TEXT
+        unmapped = {match: value for match, value in values.items() if match not in mapped}
+        found[_SCRIPT_DATA] = render_data(rules, unmapped, contents.users)
     for secret, bundle in contents.bundles.items():
         found[certificate_file(secret)] = bundle
     return found
@@ -83,12 +116,14 @@ def certificate_file(secret: Key | None) -> str:
     return "fallback.pem" if secret is None else f"{secret[0]}:{secret[1]}.pem"
 
 
-def _global(listen: ListenOptions) -> list[str]:
+def _global(listen: ListenOptions, *, has_scripts: bool) -> list[str]:
     return [
         "global",
         "    log stderr format raw local0 notice",
         "    ssl-default-bind-options ssl-min-ver TLSv1.2 no-tls-tickets",
-        "    hard-stop-after 30m",
+        # For WebSockets. `Haproxy` ends old workers sooner if there are many.
+        "    hard-stop-after 24h",
+        *_indented(with_lua(f"lua-load-per-thread {_SCRIPTS}") if has_scripts else []),
         *([f"    user {listen.user}", f"    group {listen.user}"] if listen.user else []),
         "defaults",
         "    mode http",
@@ -122,40 +157,118 @@ def _frontend(listen: ListenOptions) -> list[str]:
     return [
         *lines,
         "    option forwardfor",
+        *_indented(access_log.CONFIGURATION),
+        "    http-request set-var(txn.host) req.hdr(host),host_only,lower,rtrim(.)",
+        "    http-request set-var(txn.path) path",
         # Before any redirect, authentication or rewrite.
         "    http-request return status 200 content-type text/plain "
         f'lf-string "%[path,map_str({CHALLENGES})]" if {{ path,map_str({CHALLENGES}) -m found }}',
+        # A proxy in front may have ended TLS. A client that only claims so harms nobody else.
+        "    acl is_https ssl_fc",
+        "    acl is_https req.hdr(X-Forwarded-Proto,1) -m str -i https wss",
+        "    acl is_https req.hdr(Forwarded,1) -m sub -i proto=https proto=\\x22https",
+        "    http-request set-var(txn.scheme) str(https) if is_https",
+        "    http-request set-var(txn.scheme,ifnotset) str(http)",
         "    http-request set-header X-Forwarded-Proto https if { ssl_fc }",
         "    http-request set-header X-Forwarded-Proto http if !{ ssl_fc }",
         "    http-request set-header X-Forwarded-Host %[req.hdr(host)]",
         # Do not repeat requests that may have had an effect.
         "    http-request disable-l7-retry if !{ method GET HEAD OPTIONS }",
-        "    http-request set-var(txn.host) req.hdr(host),host_only,lower",
-        f"    http-request set-var(txn.site) var(txn.host),map_str({HOSTS})",
-        f"    http-request set-var(txn.site) var(txn.host),regsub(^[^.]+,*),map_str({HOSTS})"
-        " if !{ var(txn.site) -m found }",
-        f"    http-request set-var(txn.site) str({_ANY_HOST}) if !{{ var(txn.site) -m found }}",
-        "    http-request set-var(txn.path) path",
-        "    http-request set-var(txn.key) var(txn.site),concat(,txn.path)",
-        f"    http-request set-var(txn.backend) var(txn.key),map_str({EXACT})",
-        f"    http-request set-var(txn.backend) var(txn.key),concat(/),map_beg({PREFIX})"
-        " if !{ var(txn.backend) -m found }",
-        "    http-request return status 404 content-type text/plain "
-        'string "There is nothing here.\\n" if !{ var(txn.backend) -m found }',
-        "    use_backend %[var(txn.backend)]",
     ]
 
 
-def _backend(contents: Contents, slots: Mapping[str, ServerSlots], target: Target) -> list[str]:
-    backend, name = contents.backends[target], backend_name(target)
-    options = {"h2": " proto h2", "https": " ssl verify none"}.get(backend.protocol, "")
-    lines = [f"backend {name}"]
-    lines += (
+def _routing(*, has_scripts: bool) -> list[str]:
+    no_site, no_route = "if !{ var(txn.site) -m found }", "if !{ var(txn.route) -m found }"
+    scripts = [
+        *with_lua(f"http-request lua.route {no_route}"),
+        f"{answer(400, 'This path is not allowed.')} if {{ var(txn.refusal) -m int 400 }}",
+        f"{answer(414, 'This path is too long.')} if {{ var(txn.refusal) -m int 414 }}",
+    ]
+    return [
+        f"http-request set-var(txn.site) var(txn.host),map_str({HOSTS})",
+        f"http-request set-var(txn.site) var(txn.host),regsub(^[^.]+,*),map_str({HOSTS}) {no_site}",
+        f"http-request set-var(txn.site) str({ANY_HOST}) {no_site}",
+        "http-request set-var(txn.key) var(txn.site),concat(,txn.path)",
+        f"http-request set-var(txn.route) var(txn.key),map_str({EXACT})",
+        f"http-request set-var(txn.route) var(txn.key),concat(/),map_beg({PREFIX}) {no_route}",
+        *(scripts if has_scripts else []),
+        f"{answer(404, 'There is nothing here.')} {no_route}",
+    ]
+
+
+def _https_redirect(listen: ListenOptions) -> list[str]:
+    port = "" if listen.https_port in (0, 443) else f":{listen.https_port}"
+    when = "{ var(txn.route),field(3,|) -m str %s }"
+    return [
+        f"acl has_certificate var(txn.host) -m str -f {_SECURE_HOSTS}",
+        f"acl has_certificate var(txn.host),regsub(^[^.]+,*) -m str -f {_SECURE_HOSTS}",
+        "acl is_http var(txn.scheme) -m str http",
+        "acl is_challenge path_beg /.well-known/acme-challenge/",
+        f"http-request redirect code 308 location https://%[var(txn.host)]{port}%[pathq]"
+        f" if {when % 'always'} is_http !is_challenge"
+        f" || {when % 'by-host'} is_http !is_challenge has_certificate",
+    ]
+
+
+def _route_value(rules: Rules, match: Match, secure: Collection[str]) -> str:
+    """`secure`: the names with a certificate."""
+    origin, host = rules.origins.get(match), match.host
+    if origin is None:
+        return _backend_of_route(rules, match)
+    annotations, redirect = origin.annotations, "never"
+    if annotations.force_ssl_redirect:
+        redirect = "always"
+    elif annotations.ssl_redirect and secure and not origin.www_of:
+        if _is_among(host, secure):
+            redirect = "always"
+        elif not host or host.startswith("*"):
+            redirect = "by-host"
+    path = route_id(match) if annotations.backend != BackendOptions() else ""
+    return "|".join([_backend_of_route(rules, match), "/".join(origin.ingress), redirect, path])
+
+
+def _backend_of_route(rules: Rules, match: Match) -> str:
+    target, origin = rules.routes[match], rules.origins.get(match)
+    if origin is not None:
+        if origin.www_of:
+            return "add-www" if origin.www_of == f"www.{match.host}" else "remove-www"
+        if origin.annotations.backend.is_closed:
+            return "closed"
+        if origin.annotations.backend.redirect:
+            return ":".join(["_redirect", *origin.ingress])
+    return backend_name(target) if target else _UNAVAILABLE
+
+
+def _backends(contents: Contents, slots: Mapping[str, ServerSlots]) -> list[str]:
+    rules = contents.rules
+    annotated: dict[str, list[Match]] = defaultdict(list)
+    for match, origin in rules.origins.items():
+        if origin.annotations.backend != BackendOptions():
+            annotated[_backend_of_route(rules, match)].append(match)
+    backends = {backend_name(target): backend for target, backend in contents.backends.items()}
+    lines = []
+    for name in sorted({*backends, *annotated} - _FIXED_BACKENDS.keys()):
+        lines.append(f"backend {name}")
+        options = BackendOptions()
+        if matches := annotated.get(name):
+            origin = rules.origins[matches[0]]
+            options = origin.annotations.backend
+            lines += _indented(annotation_lines(origin.ingress[0], options, matches, contents.users))
+        if name in backends:
+            lines += _servers(backends[name], slots[name], options.protocol)
+    for name, rule in _FIXED_BACKENDS.items():
+        lines += [f"backend {name}", f"    {rule}"]
+    return lines
+
+
+def _servers(backend: Backend, slots: ServerSlots, protocol: str) -> list[str]:
+    options = _SERVER_OPTIONS.get(protocol or backend.protocol, "")
+    lines = (
         ["    balance source", "    hash-type consistent"]
         if backend.is_sticky
         else ["    balance roundrobin"]
     )
-    for number, address in enumerate(slots[name].addresses):
+    for number, address in enumerate(slots.addresses):
         if address is None:
             lines.append(f"    server {server_name(number)} 127.0.0.1:1{options} disabled")
         else:
@@ -169,33 +282,52 @@ def _host_lines(rules: Rules) -> list[str]:
     return [f"{host} {host}" for host in hosts]
 
 
-def _route_lines(rules: Rules, *, exact: bool) -> list[str]:
-    found: list[tuple[Match, Target | None]] = [
-        (match, target) for match, target in rules.routes.items() if match.exact is exact
-    ]
+def _route_lines(values: Mapping[Match, str], *, exact: bool) -> list[str]:
     return [
-        f"{match.host or _ANY_HOST}{match.path} {backend_name(target) if target else _UNAVAILABLE}"
-        for match, target in sorted(found, key=lambda one: one[0])
+        f"{match.host or ANY_HOST}{match.path} {values[match]}"
+        for match in sorted(values)
+        if match.exact is exact
     ]
 
 
-def _certificate_lines(contents: Contents) -> list[str]:
-    lines = [certificate_file(None)]
+def _certificate_names(contents: Contents) -> list[tuple[Key, list[str]]]:
+    """Secrets, and the names for which their certificates are shown."""
+    redirected = {
+        origin.www_of: match.host for match, origin in contents.rules.origins.items() if origin.www_of
+    }
+    found = []
     taken: set[str] = set()
     for certificate in contents.rules.certificates:
-        if certificate.secret not in contents.bundles:
+        if (bundle := contents.bundles.get(certificate.secret)) is None:
             continue
         # The oldest Ingress gets the name. Always list the names: HAProxy would otherwise choose by the key
         # type.
-        named = certificate.hosts or names_of(contents.bundles[certificate.secret])
-        hosts = [host for host in named if host not in taken]
+        named = list(certificate.hosts or names_of(bundle))
+        others = [redirected[host] for host in named if host in redirected]
+        named += [host for host in others if _is_among(host, names_of(bundle))]
+        hosts = [host for host in dict.fromkeys(named) if host not in taken]
         taken.update(hosts)
-        file = certificate_file(certificate.secret)
-        lines += [
-            " ".join([file, *hosts[start : start + _HOSTS_PER_LINE]])
+        found.append((certificate.secret, hosts))
+    return found
+
+
+def _is_among(host: str, names: Collection[str]) -> bool:
+    return host in names or f"*.{host.partition('.')[2]}" in names
+
+
+def _certificate_lines(names: Iterable[tuple[Key, Sequence[str]]]) -> list[str]:
+    return [
+        certificate_file(None),
+        *(
+            " ".join([certificate_file(secret), *hosts[start : start + _HOSTS_PER_LINE]])
+            for secret, hosts in names
             for start in range(0, len(hosts), _HOSTS_PER_LINE)
-        ]
-    return lines
+        ),
+    ]
+
+
+def _indented(lines: Iterable[str]) -> list[str]:
+    return [f"    {line}" for line in lines]
 
 
 def _text(lines: Sequence[str]) -> bytes:

@@ -1,17 +1,21 @@
 """Combines all Ingresses into routing rules: which requests go to which port of which Service. No I/O.
 
 An invalid reference in one Ingress does not affect the others: it becomes a fault, and its requests get the
-status 503. If two Ingresses claim the same host and path, the older one gets it.
+status 503. If two Ingresses claim the same host and path, the older one gets it, unless that would
+open a Service that the younger one protects.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 from urllib.parse import quote
 
 from h9s._pb import networking_pb2, services_pb2
+from h9s.ingress.annotations import NO_ANNOTATIONS, Annotations, BackendOptions, annotations_of
+from h9s.ingress.path_patterns import PatternError, literal_of, pattern_of
 
 #: The controller in an IngressClass for howbe-ingress.
 CONTROLLER = "h9s.io/ingress"
@@ -24,26 +28,39 @@ DEFAULT_CLASS_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
 MAX_PATH_LENGTH = 4096
 #: All printable characters: only characters that are invalid in a request line are encoded.
 _PATH_CHARACTERS = "".join(map(chr, range(0x21, 0x7F)))
+#: A path that cert-manager adds to an Ingress. The authority has no password, and follows no rewrite.
+_CHALLENGE = re.compile(r"/\.well-known/acme-challenge/[\w-]+")
 
 #: (namespace, name).
 Key: TypeAlias = tuple[str, str]
 
 
 class Target(NamedTuple):
-    """A port of a Service."""
+    """A port of a Service. `ingress`: the name of an Ingress whose annotations need a backend of its own."""
 
     namespace: str
     service: str
     port: int
+    ingress: str = ""
 
 
 class Match(NamedTuple):
     """The requests that a rule matches. Host: an exact name, `*.` and a domain, or "" for all others. Path:
-    exact, or a prefix of whole path elements, which ends in "/"."""
+    exact, a regular expression, or a prefix of whole path elements, which ends in "/"."""
 
     host: str
     path: str
     exact: bool
+    regex: bool = False
+
+
+class Origin(NamedTuple):
+    """The Ingress that a route comes from. `www_of`: the route only redirects to this host, which has `www.`
+    more or less."""
+
+    ingress: Key
+    annotations: Annotations
+    www_of: str = ""
 
 
 class Fault(NamedTuple):
@@ -71,6 +88,7 @@ class Rules:
     faults: tuple[Fault, ...]
     #: The Ingresses that this controller serves.
     ingresses: tuple[Key, ...]
+    origins: Mapping[Match, Origin] = field(default_factory=dict)
 
     @property
     def targets(self) -> set[Target]:
@@ -103,16 +121,19 @@ def rules_of(
     """The rules of all Ingresses that this controller serves. `names`: see `our_classes`."""
     ours, classless = our_classes(classes, names)
     chosen = sorted((one for one in ingresses if _is_ours(one, ours, classless)), key=_age)
-    collected = _RuleCollector(services)
+    collected = _RuleCollector(services, {_key(one): annotations_of(one) for one in chosen})
     for ingress in chosen:
         collected.add(ingress)
     for ingress in chosen:
         collected.add_default(ingress)
+    collected.close_hosts_with_client_certificates(chosen)
+    collected.add_www_redirects()
     return Rules(
         routes=collected.routes,
         certificates=tuple(collected.certificates),
         faults=tuple(collected.faults),
         ingresses=tuple(_key(one) for one in chosen),
+        origins=collected.origins,
     )
 
 
@@ -131,43 +152,105 @@ def find_port(
 class _RuleCollector:
     """Collects the rules; the oldest Ingress must be added first."""
 
-    def __init__(self, services: Mapping[Key, services_pb2.Service]) -> None:
+    def __init__(
+        self, services: Mapping[Key, services_pb2.Service], annotations: Mapping[Key, Annotations]
+    ) -> None:
         self._services = services
+        self._annotations = annotations
+        self.origins: dict[Match, Origin] = {}
         self.routes: dict[Match, Target | None] = {}
         self.certificates: list[Certificate] = []
-        self.faults: list[Fault] = []
+        self.faults: dict[Fault, None] = {}
 
     def add(self, ingress: networking_pb2.Ingress) -> None:
         """Add an Ingress's certificates and rules."""
         key, spec = _key(ingress), ingress.spec
+        for reason, message in self._annotations[key].faults:
+            self._fault(key, reason, message)
         for tls in spec.tls:
             if tls.secret_name:
                 hosts = tuple(host.lower() for host in tls.hosts)
                 self.certificates.append(Certificate((key[0], tls.secret_name), hosts, key))
         for rule in spec.rules:
             for path in rule.http.paths:
-                match = match_of(rule.host, path.path, path.path_type)
-                if len(match.path) > MAX_PATH_LENGTH:
-                    message = f"a path has {len(match.path)} characters; the limit is {MAX_PATH_LENGTH}"
-                    self._fault(key, "BadPath", message)
-                    continue
-                self._claim(key, match, self._target(key, path.backend))
+                self._add_path(key, rule.host.lower(), path)
 
     def add_default(self, ingress: networking_pb2.Ingress) -> None:
         """Add an Ingress's default backend, for the other paths at its hosts and for hosts without an
         Ingress."""
-        spec = ingress.spec
+        key, spec = _key(ingress), ingress.spec
         if spec.HasField("default_backend"):
-            target = self._target(_key(ingress), spec.default_backend)
+            origin, target = Origin(key, self._annotations[key]), self._target(key, spec.default_backend)
             for host in dict.fromkeys([*(rule.host.lower() for rule in spec.rules), ""]):
-                self.routes.setdefault(Match(host, "/", exact=False), target)
+                self._claim(Match(host, "/", exact=False), origin, target, is_default=True)
 
-    def _claim(self, ingress: Key, match: Match, target: Target | None) -> None:
-        if match in self.routes:
-            where = f"{match.host or '*'}{match.path}"
-            self._fault(ingress, "DuplicatePath", f"{where} is already used by another Ingress or rule")
-        else:
-            self.routes[match] = target
+    def close_hosts_with_client_certificates(self, ingresses: Iterable[networking_pb2.Ingress]) -> None:
+        """Close the paths that another Ingress of their namespace wants client certificates for."""
+        asking = {
+            (one.metadata.namespace, rule.host.lower()): one.metadata.name
+            for one in ingresses
+            if self._annotations[_key(one)].wants_client_certificates
+            for rule in one.spec.rules
+        }
+        for match, origin in self.origins.items():
+            other = asking.get((origin.ingress[0], match.host))
+            if other and not origin.annotations.backend.is_closed and not _is_challenge(match.path):
+                message = f"requests for {match.host or '*'} get 503: ingress {other!r} has auth-tls-secret"
+                self._fault(origin.ingress, "ClosedHost", message)
+                self.origins[match] = origin._replace(annotations=origin.annotations.closed())
+                self.routes[match] = None
+
+    def add_www_redirects(self) -> None:
+        """Add routes for the hosts with or without `www.` that have no rule."""
+        hosts = {match.host for match in self.routes}
+        for match, origin in list(self.origins.items()):
+            host = match.host
+            other = host.removeprefix("www.") if host.startswith("www.") else f"www.{host}"
+            if origin.annotations.www_redirect and host and "*" not in host and other not in hosts:
+                redirected = Match(other, "/", exact=False)
+                self.routes[redirected] = None
+                self.origins[redirected] = Origin(origin.ingress, NO_ANNOTATIONS, www_of=host)
+
+    def _add_path(self, ingress: Key, host: str, path: networking_pb2.HTTPIngressPath) -> None:
+        annotations = NO_ANNOTATIONS if _is_challenge(path.path) else self._annotations[ingress]
+        match = match_of(host, path.path, path.path_type)
+        message = ""
+        if len(match.path) > MAX_PATH_LENGTH:
+            message = f"a path has {len(match.path)} characters; the limit is {MAX_PATH_LENGTH}"
+        elif annotations.has_regex_paths and not match.exact:
+            try:
+                match = Match(host, pattern_of(path.path).text, exact=False, regex=True)
+            except PatternError as error:
+                message = f"{path.path[:100]!r} is not accepted as a regular expression: {error}"
+        if not message:
+            # Pods get no request of an Ingress that redirects, so its Service need not exist.
+            target = None if annotations.backend.redirect else self._target(ingress, path.backend)
+            self._claim(match, Origin(ingress, annotations), target)
+            return
+        if annotations.backend.protects:
+            # Its requests must not go to a shorter path, which may be open.
+            start = literal_of(path.path)[:200]
+            message += f"; requests for {start or '/'}... get 503"
+            closed = Match(host, start.replace(".", r"\.") + ".*", exact=False, regex=True)
+            self._claim(closed, Origin(ingress, annotations.closed()), None)
+        self._fault(ingress, "BadPath", message)
+
+    def _claim(
+        self, match: Match, origin: Origin, target: Target | None, *, is_default: bool = False
+    ) -> None:
+        options = origin.annotations.backend
+        if holder := self.origins.get(match):
+            held = self.routes[match]
+            is_same_service = held is not None and target is not None and held[:2] == target[:2]
+            wins = is_same_service and options.protects and not holder.annotations.backend.protects
+            if wins or not is_default:
+                message = f"{match.host or '*'}{match.path} is already used by another Ingress or rule"
+                self._fault((holder if wins else origin).ingress, "DuplicatePath", message)
+            if not wins:
+                return
+        if target is not None and options != BackendOptions():
+            target = target._replace(ingress=origin.ingress[1])
+        self.routes[match], self.origins[match] = target, origin
 
     def _target(self, ingress: Key, backend: networking_pb2.IngressBackend) -> Target | None:
         if not backend.HasField("service"):
@@ -194,9 +277,7 @@ class _RuleCollector:
         return Target(ingress[0], wanted.name, port.port)
 
     def _fault(self, ingress: Key, reason: str, message: str) -> None:
-        fault = Fault(ingress, reason, message)
-        if fault not in self.faults:
-            self.faults.append(fault)
+        self.faults[Fault(ingress, reason, message)] = None
 
 
 def match_of(host: str, path: str, path_type: str) -> Match:
@@ -208,6 +289,10 @@ def match_of(host: str, path: str, path_type: str) -> Match:
     if path_type != "Prefix":
         text = text.rstrip("*")
     return Match(host.lower(), "/" + text.strip("/") + "/" if text.strip("/") else "/", exact=False)
+
+
+def _is_challenge(path: str) -> bool:
+    return _CHALLENGE.fullmatch(path.removesuffix("/")) is not None
 
 
 def _is_ours(ingress: networking_pb2.Ingress, ours: Collection[str], classless: bool) -> bool:

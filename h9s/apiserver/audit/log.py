@@ -15,11 +15,11 @@ from typing import NoReturn, Protocol
 
 import orjson
 from google.protobuf.any_pb2 import Any as PbAny
+from prometheus_client import Counter
 
 from h9s._pb import api_pb2, config_pb2
 from h9s.api.kinds import CustomKind, kind_of
 from h9s.api.objects import from_any
-from h9s.apiserver.audit.files import RotatingWriter
 from h9s.apiserver.auth.attributes import Attributes, MissingPermissionError
 from h9s.apiserver.auth.authentication import address_of_peer
 from h9s.apiserver.auth.authorizer import operation_attributes
@@ -28,7 +28,9 @@ from h9s.apiserver.definitions import Definitions
 from h9s.apiserver.settings import AuditSettings
 from h9s.clock import Clock
 from h9s.errors import ForbiddenError, H9sError, InvalidError, NotLeaderError, UnauthenticatedError
+from h9s.metrics import REGISTRY
 from h9s.pki import Identity
+from h9s.rotating_writer import RotatingWriter
 
 #: Of each text in a line: callers choose them.
 _MAX_LENGTH = 512
@@ -41,6 +43,12 @@ _CALLER_FIELDS = ("user", "role", "groups", "impersonator", "gateway", "source",
 _FIELDS = ("verb", "apiGroup", "resource", "subresource", "namespace", "name", "path")
 _SECRET = kind_of(config_pb2.Secret)
 _CHECK = api_pb2.Operation.CHECK
+
+LOST_LINES = Counter(
+    "h9s_apiserver_audit_lost_lines",
+    "Lines that the audit log has lost, because its disk was full or too slow.",
+    registry=REGISTRY,
+)
 
 
 class _Committed(Protocol):
@@ -62,7 +70,16 @@ class AuditLog:
         self._who = b""
         self._actions: dict[tuple[object, ...], bytes] = {}
         self._writer = (
-            None if settings is None else RotatingWriter(settings, describe_loss=self._describe_loss)
+            None
+            if settings is None
+            else RotatingWriter(
+                settings.path,
+                max_bytes=settings.max_bytes,
+                max_files=settings.max_files,
+                name="audit log",
+                lost_lines=LOST_LINES,
+                describe_loss=self._describe_loss,
+            )
         )
 
     async def run(self) -> NoReturn:

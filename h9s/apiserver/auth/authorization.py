@@ -8,7 +8,7 @@ them: `authorizer` decides about those.
   components have only the permissions that they need (`component_permissions`), and write no roles either.
 - node (a howbelet, and what serves beside it: howbe-proxy, howbe-ingress): reads everything but join
   tokens, and of ConfigMaps and Secrets only those, by name, that a pod bound to it refers to, Secrets that
-  an Ingress takes its certificates from, and orders to upgrade machines; writes its own Node, Events, and
+  an Ingress refers to, and orders to upgrade machines; writes its own Node, Events, and
   the status of pods bound to it, which it may also delete; volumes of its own that are being deleted; and
   the status of Ingresses, and its own entry in that of LoadedImages. Of Leases, only those of virtual
   addresses and upgrades: who holds others runs the scheduler and the controllers. It reads no users or
@@ -38,6 +38,7 @@ from h9s._pb import (
 )
 from h9s.api import snapshots, storage
 from h9s.api.cluster_network import CLUSTER_NETWORK
+from h9s.api.ingresses import secrets_of
 from h9s.api.kinds import ADMISSION_GROUP, KINDS, RBAC_GROUP, ApiObject, CustomKind, Kind, kind_of
 from h9s.api.pods import referenced_config_maps, referenced_secrets
 from h9s.api.upgrades import NAMESPACE, UPGRADE, is_upgrade_order
@@ -177,7 +178,7 @@ def authorize_history(caller: Identity, kind: Kind | None, *, asked: bool) -> No
 
 
 def authorize_reference(caller: Identity, kind: Kind, namespace: str, name: str, view: View) -> None:
-    """Reading an object that a pod on the caller's node, or an Ingress for its certificate, must refer to.
+    """Reading an object that a pod on the caller's node, or an Ingress, must refer to.
     Orders to upgrade machines are for all nodes."""
     if caller.role == ROLE_NODE:
         if namespace == NAMESPACE and is_upgrade_order(kind, name):
@@ -190,7 +191,7 @@ def authorize_reference(caller: Identity, kind: Kind, namespace: str, name: str,
                 pod = core_pb2.Pod.FromString(found.value)
                 if pod.spec.node_name == caller.name and name in names_of(pod):
                     return
-        if kind is _SECRET_KIND and _is_certificate(namespace, name, view):
+        if kind is _SECRET_KIND and _is_for_an_ingress(namespace, name, view):
             return
     raise forbidden(caller, f"read {kind.singular} {name!r}: no pod that is bound to it refers to that")
 
@@ -320,12 +321,11 @@ def _node_may_write(
     return kind in (_INGRESS_KIND, _IMAGE_KIND) and verb == api_pb2.Operation.UPDATE_STATUS
 
 
-def _is_certificate(namespace: str, name: str, view: View) -> bool:
-    """Whether an Ingress of the namespace has its certificate in this Secret."""
+def _is_for_an_ingress(namespace: str, name: str, view: View) -> bool:
+    """Whether an Ingress of the namespace has its certificate or its passwords in this Secret."""
     mention = name.encode()
     return any(
-        mention in found.value
-        and any(tls.secret_name == name for tls in networking_pb2.Ingress.FromString(found.value).spec.tls)
+        mention in found.value and name in secrets_of(networking_pb2.Ingress.FromString(found.value))
         for found in view.siblings(f"{_INGRESS_KIND.key_prefix}{namespace}/")
     )
 

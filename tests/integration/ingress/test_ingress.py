@@ -204,7 +204,7 @@ async def test_certificates_come_from_secrets_by_server_name(tmp_path, web):
             ingress("first", "first.example", "web", tls="first"),
             ingress("second", "second.example", "web", tls="second"),
         )
-        await world.until("first.example", "web")
+        await world.until("first.example", 308)
         for host in ("first.example", "second.example"):
             await until(partial(shows, world, host, host))
         assert await common_name(world, "other.example") == "ingress.invalid"

@@ -1,17 +1,25 @@
-"""The files of the audit log: rotation, and disks that are full or hang."""
+"""The files of a log: rotation, and disks that are full or hang."""
 
 from __future__ import annotations
 
 import os
 import threading
 
-from h9s.apiserver.audit import files
-from h9s.apiserver.audit.files import RotatingWriter
-from h9s.apiserver.settings import AuditSettings
+from prometheus_client import Counter
+
+from h9s import rotating_writer
+from h9s.rotating_writer import RotatingWriter
 
 
-def writer_of(path, **limits):
-    return RotatingWriter(AuditSettings(path, **limits), describe_loss=lambda count: b"lost %d\n" % count)
+def writer_of(path, max_bytes=1000, max_files=4):
+    return RotatingWriter(
+        path,
+        max_bytes=max_bytes,
+        max_files=max_files,
+        name="log",
+        lost_lines=Counter("lost", "", registry=None),
+        describe_loss=lambda count: b"lost %d\n" % count,
+    )
 
 
 def write(writer, *lines):
@@ -54,8 +62,8 @@ def test_a_disk_that_hangs_holds_up_nobody(tmp_path, monkeypatch):
         assert answers.wait(60)
         return real_open(*arguments)
 
-    monkeypatch.setattr(files, "_MAX_QUEUED_BYTES", 3)
-    monkeypatch.setattr(files, "_STOP_SECONDS", 60)
+    monkeypatch.setattr(rotating_writer, "_MAX_QUEUED_BYTES", 3)
+    monkeypatch.setattr(rotating_writer, "_STOP_SECONDS", 60)
     monkeypatch.setattr(os, "open", slow_open)
     writer = writer_of(path)
     writer.append(b"a\n")

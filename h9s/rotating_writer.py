@@ -11,11 +11,9 @@ import os
 import threading
 from collections import deque
 from collections.abc import Callable
+from pathlib import Path
 
 from prometheus_client import Counter
-
-from h9s.apiserver.settings import AuditSettings
-from h9s.metrics import REGISTRY
 
 logger = logging.getLogger(__name__)
 
@@ -24,24 +22,32 @@ _BATCH_SECONDS = 0.2
 _MAX_QUEUED_BYTES = 8 << 20
 _STOP_SECONDS = 1.0
 
-LOST_LINES = Counter(
-    "h9s_apiserver_audit_lost_lines",
-    "Lines that the audit log has lost, because its disk was full or too slow.",
-    registry=REGISTRY,
-)
-
 
 class RotatingWriter:
     """`append` is for one thread, between `start` and `stop`."""
 
-    def __init__(self, settings: AuditSettings, *, describe_loss: Callable[[int], bytes]) -> None:
-        """`describe_loss`: the line that tells readers of the file how many lines are missing."""
-        self._settings = settings
+    def __init__(
+        self,
+        path: Path,
+        *,
+        max_bytes: int,
+        max_files: int,
+        name: str,
+        lost_lines: Counter,
+        describe_loss: Callable[[int], bytes],
+    ) -> None:
+        """`max_bytes`: of one file. `max_files`: with the current one. `name`: for messages. `describe_loss`:
+        the line that tells readers of the file how many lines are missing."""
+        self._path = path
+        self._max_bytes = max_bytes
+        self._max_files = max_files
+        self._name = name
+        self._lost_lines = lost_lines
         self._describe_loss = describe_loss
         self._queue: deque[bytes] = deque()
         self._stopping = threading.Event()
         # A daemon, so that a disk that hangs does not keep the process from ending.
-        self._thread = threading.Thread(target=self._run, name="audit-log", daemon=True)
+        self._thread = threading.Thread(target=self._run, name=name, daemon=True)
         # Each counter only grows, and only one of the two threads changes it.
         self._appended_bytes = self._dropped = 0
         self._taken_bytes = self._failed = self._reported = 0
@@ -60,7 +66,7 @@ class RotatingWriter:
         """Queue a line, with its line feed. Never waits or fails."""
         if self._appended_bytes - self._taken_bytes > _MAX_QUEUED_BYTES:
             self._dropped += 1
-            LOST_LINES.inc()
+            self._lost_lines.inc()
         else:
             self._appended_bytes += len(line)
             self._queue.append(line)
@@ -81,22 +87,22 @@ class RotatingWriter:
             self._write(batch + self._describe_loss(lost) if lost else batch)
         except OSError as error:
             self._failed += len(lines)
-            LOST_LINES.inc(len(lines))
+            self._lost_lines.inc(len(lines))
             if str(error) != self._last_error:
                 self._last_error = str(error)
-                logger.error("cannot write the audit log %s, lines are lost: %s", self._settings.path, error)
+                logger.error("cannot write the %s %s, lines are lost: %s", self._name, self._path, error)
         else:
             self._reported += lost
             self._last_error = ""
             if lost:
-                logger.warning("the audit log %s has lost %d lines", self._settings.path, lost)
+                logger.warning("the %s %s has lost %d lines", self._name, self._path, lost)
         self._taken_bytes += len(batch)
 
     def _write(self, batch: bytes) -> None:
         """The file is opened for each batch, so others may move or delete it."""
-        path = self._settings.path
+        path = self._path
         path.parent.mkdir(mode=0o700, exist_ok=True)
-        if path.is_file() and 0 < path.stat().st_size > self._settings.max_bytes - len(batch):
+        if path.is_file() and 0 < path.stat().st_size > self._max_bytes - len(batch):
             self._rotate()
         descriptor = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
         try:
@@ -109,9 +115,9 @@ class RotatingWriter:
             os.close(descriptor)
 
     def _rotate(self) -> None:
-        """`audit.log` becomes `audit.log.1`, and so on; the oldest file goes."""
-        path = self._settings.path
-        files = [path, *(path.with_name(f"{path.name}.{n}") for n in range(1, self._settings.max_files))]
+        """`NAME` becomes `NAME.1`, and so on; the oldest file goes."""
+        path = self._path
+        files = [path, *(path.with_name(f"{path.name}.{n}") for n in range(1, self._max_files))]
         files[-1].unlink(missing_ok=True)
         for newer, older in reversed(list(itertools.pairwise(files))):
             if newer.exists():

@@ -1,0 +1,109 @@
+"""The access log: one line of JSON for each request, in files that are rotated by size.
+
+HAProxy writes to a pipe that it has inherited, and drops a line if the pipe is full: it never waits. It knows
+pods only by their addresses, so their names are added here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import os
+from collections import OrderedDict
+from pathlib import Path
+from typing import NoReturn
+
+import orjson
+
+from h9s._pb import services_pb2
+from h9s.ingress import metrics
+from h9s.rotating_writer import RotatingWriter
+
+#: The environment variable with the pipe's file descriptor.
+PIPE_VARIABLE = "H9S_ACCESS_LOG_FD"
+FILE = "access.log"
+_MAX_BYTES, _MAX_FILES = 32 << 20, 4
+_PIPE_BYTES = 1 << 20
+#: Lines that arrive within this time share one read.
+_BATCH_SECONDS = 0.05
+#: Pods stay known after they have left their Service: their last requests end later.
+_MAX_PODS = 50_000
+
+#: HAProxy puts the time in front. The limits keep a line within 4096 bytes, which a pipe never splits. The
+#: query is left out: it may have secrets.
+_FORMAT = (
+    '%si "client":"%ci","host":"%[var(txn.host),bytes(0,100),json]",'
+    '"method":"%[capture.req.method,bytes(0,20),json]","path":"%[var(txn.path),bytes(0,500),json]",'
+    '"status":%ST,"bytes":%B,"duration_ms":%Ta,"ingress":"%[var(txn.route),field(2,|)]"'
+)
+#: For HAProxy's frontend. A stored configuration works with the log and without.
+CONFIGURATION = (
+    f".if defined({PIPE_VARIABLE})",
+    f'log "fd@${{{PIPE_VARIABLE}}}" len 4096 format iso local0 info',
+    f"log-format '{_FORMAT}'",
+    "option dontlognull",
+    ".endif",
+)
+
+
+class AccessLog:
+    """`descriptor` is for HAProxy to inherit."""
+
+    def __init__(self, directory: Path) -> None:
+        self._pipe, self.descriptor = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        # A user's pipes may have reached their limit; a small one only loses lines sooner.
+        with contextlib.suppress(PermissionError):
+            fcntl.fcntl(self._pipe, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
+        self._writer = RotatingWriter(
+            directory / FILE,
+            max_bytes=_MAX_BYTES,
+            max_files=_MAX_FILES,
+            name="access log",
+            lost_lines=metrics.LOST_LINES,
+            describe_loss=lambda count: b'{"lost_lines":%d}\n' % count,
+        )
+        #: Names in JSON, by address; the oldest first.
+        self._pods: OrderedDict[bytes, bytes] = OrderedDict()
+        self._incomplete = b""
+
+    def note_pods(self, endpoint_slice: services_pb2.EndpointSlice) -> None:
+        """Learn the names of these endpoints."""
+        for endpoint in endpoint_slice.endpoints:
+            for address in endpoint.addresses[:1]:
+                self._pods[address.encode()] = orjson.dumps(endpoint.target_ref.name or address)
+                self._pods.move_to_end(address.encode())
+        while len(self._pods) > _MAX_PODS:
+            self._pods.popitem(last=False)
+
+    async def run(self) -> NoReturn:
+        """Write the log until cancelled."""
+        loop, readable = asyncio.get_running_loop(), asyncio.Event()
+        self._writer.start()
+        try:
+            while True:
+                readable.clear()
+                loop.add_reader(self._pipe, readable.set)
+                try:
+                    await readable.wait()
+                finally:
+                    loop.remove_reader(self._pipe)
+                self._read()
+                await asyncio.sleep(_BATCH_SECONDS)
+        finally:
+            self._read()
+            self._writer.stop()
+            os.close(self._pipe)
+            os.close(self.descriptor)
+
+    def _read(self) -> None:
+        try:
+            *lines, self._incomplete = (self._incomplete + os.read(self._pipe, _PIPE_BYTES)).split(b"\n")
+        except BlockingIOError:
+            return
+        for line in lines:
+            # HAProxy also sends its own notices, such as that it stops.
+            if b' "client":' in line:
+                time, address, fields = line.split(b" ", 2)
+                pod = self._pods.get(address) or b'"%s"' % address
+                self._writer.append(b'{"time":"%s",%s,"pod":%s}\n' % (time, fields, pod))

@@ -1,0 +1,217 @@
+"""Renders the lines of an HAProxy backend for the annotations of its Ingress. No I/O.
+
+Text from users gets there only through `_word`, so it stays one argument, and as a format it has no fields.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Mapping, Sequence
+
+from h9s.ingress.annotations import VARIABLE, BackendOptions, Cookie
+from h9s.ingress.htpasswd import PasswordSource, Users
+from h9s.ingress.lua_data import source_name
+from h9s.ingress.path_patterns import MATCH_LIMIT, pattern_of
+from h9s.ingress.rules import Match
+
+#: HAProxy accepts 64 words in a line.
+_RANGES_PER_LINE = 50
+_TO_ESCAPE = re.compile(rb"[^\w/.:;=,@%+*?()\[\]|^-]")
+_VARIABLES = {"request_uri": "%[pathq]", "host": "%[var(txn.host)]", "scheme": "%[var(txn.scheme)]"}
+#: Only in a header, HAProxy can take the groups of a regular expression that is a word of its own.
+_GROUPS_HEADER = "h9s-groups"
+#: ingress-nginx tries three times.
+_CONNECT_RETRIES = 2
+
+
+def route_id(match: Match) -> str:
+    """Tells the paths of one backend apart."""
+    return hashlib.sha256(repr(match[1:]).encode()).hexdigest()[:12]
+
+
+def answer(status: int, text: str) -> str:
+    """A rule that answers with a line of text."""
+    return f'http-request return status {status} content-type text/plain string "{text}\\n"'
+
+
+def with_lua(*lines: str) -> list[str]:
+    """Lines that an HAProxy without Lua skips."""
+    return [".if feature(LUA)", *lines, ".endif"]
+
+
+def annotation_lines(
+    namespace: str, options: BackendOptions, matches: Sequence[Match], users: Mapping[PasswordSource, Users]
+) -> list[str]:
+    """The lines for a backend that serves these paths."""
+    by_path = {route_id(match): match for match in sorted(matches)}
+    return [
+        *([] if options.is_logged else ["http-request set-log-level silent"]),
+        *_source_ranges(options),
+        *_groups(options, by_path),
+        *_redirects(options),
+        *_authentication(namespace, options, users),
+        *_body_limit(options.max_body_bytes),
+        *_rewrite(options, by_path),
+        *_timeouts(options),
+        *(_cookie(options.cookie, by_path) if options.cookie else []),
+    ]
+
+
+def _source_ranges(options: BackendOptions) -> list[str]:
+    lines = []
+    for name, ranges, verb in (("denied", options.denied, "if"), ("allowed", options.allowed, "unless")):
+        lines += [
+            f"acl {name} src {' '.join(ranges[start : start + _RANGES_PER_LINE])}"
+            for start in range(0, len(ranges), _RANGES_PER_LINE)
+        ]
+        if ranges:
+            lines.append(f"{answer(403, 'This address has no access.')} {verb} {name}")
+    return lines
+
+
+def _groups(options: BackendOptions, by_path: Mapping[str, Match]) -> list[str]:
+    """Sets txn.groups to the groups of the path's regular expression, each after a `|`. A canonical path has
+    this character only in encoded form."""
+    location = options.redirect.location if options.redirect else ""
+    if not re.search(r"\$\d", options.rewrite_target + options.forwarded_prefix + location):
+        return []
+    groups = _word("".join(f"|\\{number}" for number in range(1, 10)))
+    lines = [f"http-request set-header {_GROUPS_HEADER} %[var(txn.canonical)]"]
+    for name, match in by_path.items():
+        if match.regex:
+            pattern = _word(f"(*LIMIT_MATCH={2 * MATCH_LIMIT})(?i)^(?:{match.path})")
+            lines.append(f"http-request replace-header {_GROUPS_HEADER} {pattern} {groups} if {_is(name)}")
+    return [
+        *lines,
+        f"http-request set-var(txn.groups) req.fhdr({_GROUPS_HEADER})",
+        f"http-request del-header {_GROUPS_HEADER}",
+    ]
+
+
+def _redirects(options: BackendOptions) -> list[str]:
+    lines = []
+    if options.app_root:
+        lines.append(f"http-request redirect code 302 location {_format(options.app_root)} if {{ path / }}")
+    if options.redirect:
+        location, code = options.redirect
+        lines.append(f"http-request redirect code {code} location {_format(location)}")
+    return lines
+
+
+def _authentication(
+    namespace: str, options: BackendOptions, users: Mapping[PasswordSource, Users]
+) -> list[str]:
+    if options.auth is None:
+        return []
+    source = PasswordSource(namespace, options.auth.secret, options.auth.is_map)
+    unavailable = answer(503, "Passwords cannot be checked now.")
+    if not users.get(source):
+        return [unavailable]
+    realm = re.sub(r'["\\]', r"\\\g<0>", options.auth.realm).replace("%", "%%")
+    challenge = _word(f'Basic realm="{realm}"')
+    return [
+        *with_lua(f"http-request lua.authenticate {source_name(source)}"),
+        f"{answer(401, 'A user name and a password are needed.')} hdr WWW-Authenticate {challenge}"
+        " if { var(txn.authenticated) -m str no }",
+        f"{unavailable} unless {{ var(txn.authenticated) -m str yes }}",
+    ]
+
+
+def _body_limit(limit: int) -> list[str]:
+    if not limit:
+        return []
+    return [
+        f"{answer(413, 'The request is too large.')} if {{ req.hdr_val(content-length) gt {limit} }}",
+        *with_lua(f"filter lua.body-limit {limit}"),
+        'http-error status 400 content-type text/plain string "The request is too large or malformed.\\n"',
+        "http-after-response set-status 413 if { var(txn.too_large) -m found }",
+    ]
+
+
+def _rewrite(options: BackendOptions, by_path: Mapping[str, Match]) -> list[str]:
+    lines = []
+    if options.forwarded_prefix:
+        lines.append(f"http-request set-header X-Forwarded-Prefix {_format(options.forwarded_prefix)}")
+    target = options.rewrite_target
+    if not target:
+        return lines
+    if target.startswith(("http://", "https://", "$scheme")):
+        return [*lines, f"http-request redirect code 302 location {_format(target)}"]
+    path, mark, query = target.partition("?")
+    # As in ingress-nginx, a path is not rewritten to itself: "/" with the target "/" passes everything on.
+    rewritten = "".join(f" !{_is(name)}" for name, match in by_path.items() if match.path == target)
+    condition = f" if{rewritten}" if rewritten else ""
+    lines += [
+        f"http-request set-var-fmt(txn.target) /{_format(path)}{condition}",
+        # A group may begin in the middle of a path element: "/files(.*)" and "/files../secret".
+        answer(400, "This path is not allowed.")
+        + " if { var(txn.target),url_dec -m reg [/\\x5c\\x5c][.][.]?([/;\\x5c\\x5c]|\\x24) }",
+        "http-request set-path %[var(txn.target),regsub(^/+,/)] if { var(txn.target) -m found }",
+    ]
+    # As in nginx, the request's query follows that of the target, unless the target ends in "?".
+    if query and not query.endswith("?"):
+        lines += [
+            f"http-request set-query {_format(query)}&%[query] if {{ query -m found }}",
+            f"http-request set-pathq %[path]?{_format(query)} unless {{ query -m found }}",
+        ]
+    elif mark:
+        lines.append(f"http-request set-pathq %[path]{_format(f'?{query[:-1]}') if query[:-1] else ''}")
+    return lines
+
+
+def _timeouts(options: BackendOptions) -> list[str]:
+    lines = []
+    if options.connect_timeout:
+        lines += [f"timeout connect {options.connect_timeout}s", f"retries {_CONNECT_RETRIES}"]
+    if options.idle_timeout:
+        lines += [f"timeout server {options.idle_timeout}s", f"timeout tunnel {options.idle_timeout}s"]
+    return lines
+
+
+def _cookie(cookie: Cookie, by_path: Mapping[str, Match]) -> list[str]:
+    """The value is a hash of the pod's address, so it is the same on all machines."""
+    attributes = [
+        *([f"Domain={cookie.domain}"] if cookie.domain else []),
+        *([] if cookie.max_age is None else [f"Max-Age={cookie.max_age}"]),
+        *([] if cookie.expires is None else [f"Expires=%[date({cookie.expires}),http_date]"]),
+        *([f"SameSite={cookie.same_site}"] if cookie.same_site else []),
+        "HttpOnly",
+    ]
+    replace = "http-after-response replace-header Set-Cookie"
+    ours = f"{re.escape(cookie.name)}=[0-9a-f]{{16}}"
+    lines = [f"cookie {cookie.name} insert indirect nocache dynamic", "dynamic-cookie-key h9s"]
+    for name, match in by_path.items():
+        path = (cookie.path or _cookie_path(match)).replace("%", "%%").replace("\\", "\\\\")
+        new = _word("; ".join(["\\1", f"Path={path}", *attributes]))
+        lines.append(f"{replace} {_word(f'^({ours}); path=/$')} {new} if {_is(name)}")
+    condition = "" if cookie.is_secure else " if { ssl_fc }"
+    secure = _word("\\1; Secure")
+    return [*lines, f"{replace} {_word(f'^({ours}; .*)')} {secure}{condition}"]
+
+
+def _cookie_path(match: Match) -> str:
+    """A path under which browsers send the cookie with all requests of a rule."""
+    if match.regex:
+        # The literal is in lower case, but browsers compare the case.
+        written = match.path.replace("\\", "")[: len(pattern_of(match.path).literal)]
+        return written.rpartition("/")[0] or "/"
+    return "/" if ";" in match.path else match.path.rstrip("/") or "/"
+
+
+def _is(route: str) -> str:
+    return f"{{ var(txn.route),field(4,|) -m str {route} }}"
+
+
+def _format(template: str) -> str:
+    """An HAProxy format for a text with nginx's variables."""
+    parts = VARIABLE.split(template)
+    parts[::2] = [_word(text.replace("%", "%%")) for text in parts[::2]]
+    parts[1::2] = [
+        _VARIABLES.get(name) or f"%[var(txn.groups),field({int(name) + 1},|)]" for name in parts[1::2]
+    ]
+    return "".join(parts)
+
+
+def _word(text: str) -> str:
+    return _TO_ESCAPE.sub(lambda found: b"\\x%02x" % found[0][0], text.encode()).decode()

@@ -1,0 +1,311 @@
+"""Reads the annotations of ingress-nginx. No I/O.
+
+A bad value is reported and ignored. But if the Ingress would then be less protected than its owner wants, it
+is closed: its requests get the status 503.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import NamedTuple, TypeVar
+from urllib.parse import quote
+
+from h9s._pb import networking_pb2
+from h9s.api.ingresses import NGINX_PREFIX, auth_secret_of
+
+T = TypeVar("T")
+
+#: In a redirect, a rewrite or a prefix: a group of the path's regular expression, or a variable of nginx.
+VARIABLE = re.compile(r"\$([1-9]|request_uri\b|host\b|scheme\b)")
+_MAX_TEXT_LENGTH = 1024
+_MAX_RANGES = 10_000
+#: HAProxy counts milliseconds in 31 bits.
+_MAX_TIMEOUT_SECONDS = 24 * 86_400
+_UNITS = {"": 1, "k": 2**10, "m": 2**20, "g": 2**30}
+_PROTOCOLS = {"HTTP": "http", "AUTO_HTTP": "http", "HTTPS": "https", "GRPC": "h2", "GRPCS": "h2-tls"}
+#: As Go reads them.
+_BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
+#: The annotations of all ingress controllers that are widely used.
+_FOR_A_CONTROLLER = re.compile(r"(.*\.)?(ingress\.kubernetes\.io|nginx\.(org|com)|haproxy\.(org|com))/.*")
+_PROTECTS = re.compile(r"auth-.*|basic-auth.*|.*source-range.*|(allow|deny|white|black)-?list")
+_PROTECTING_SNIPPET = re.compile(r"\b(deny|internal|auth_\w+|ssl_verify_client|return\s+4\d\d)\b")
+
+
+class Redirect(NamedTuple):
+    """`location` may have a `VARIABLE`."""
+
+    location: str
+    code: int
+
+
+class BasicAuth(NamedTuple):
+    """`is_map`: each key of the Secret is a user; else its key `auth` is an htpasswd file."""
+
+    secret: str
+    is_map: bool
+    realm: str
+
+
+class Cookie(NamedTuple):
+    """The cookie that keeps a client with one pod. `path` "": that of the rule. Times are seconds."""
+
+    name: str
+    path: str
+    domain: str
+    same_site: str
+    is_secure: bool
+    max_age: int | None
+    expires: int | None
+
+
+@dataclass(frozen=True)
+class BackendOptions:
+    """What needs a backend of the Ingress's own in HAProxy. 0, "" and None: not set. Times are seconds."""
+
+    is_closed: bool = False
+    allowed: tuple[str, ...] = ()
+    denied: tuple[str, ...] = ()
+    auth: BasicAuth | None = None
+    redirect: Redirect | None = None
+    app_root: str = ""
+    rewrite_target: str = ""
+    forwarded_prefix: str = ""
+    max_body_bytes: int = 0
+    connect_timeout: int = 0
+    #: For a pod that neither sends nor reads.
+    idle_timeout: int = 0
+    cookie: Cookie | None = None
+    #: "http", "https", "h2" or "h2-tls".
+    protocol: str = ""
+    is_logged: bool = True
+
+    @property
+    def protects(self) -> bool:
+        """Whether some clients are refused."""
+        return bool(self.is_closed or self.allowed or self.denied or self.auth)
+
+
+@dataclass(frozen=True)
+class Annotations:
+    """What the annotations of one Ingress ask for. `faults`: reasons and messages for events."""
+
+    backend: BackendOptions = BackendOptions()
+    ssl_redirect: bool = True
+    force_ssl_redirect: bool = False
+    www_redirect: bool = False
+    has_regex_paths: bool = False
+    #: ingress-nginx asks for them at the whole host, not only at the paths of this Ingress.
+    wants_client_certificates: bool = False
+    faults: tuple[tuple[str, str], ...] = ()
+
+    def closed(self) -> Annotations:
+        """The same for an Ingress that refuses all requests."""
+        return replace(self, backend=BackendOptions(is_closed=True))
+
+
+NO_ANNOTATIONS = Annotations()
+
+
+def annotations_of(ingress: networking_pb2.Ingress) -> Annotations:
+    """Read an Ingress's annotations."""
+    values = {
+        key: text for key, text in ingress.metadata.annotations.items() if _FOR_A_CONTROLLER.fullmatch(key)
+    }
+    if not values:
+        return NO_ANNOTATIONS
+    reader = _Reader(values)
+    allowed: tuple[str, ...] = reader.get("whitelist-source-range", _ranges, (), closes=True)
+    read_timeout = reader.get("proxy-read-timeout", _timeout, 0)
+    send_timeout = reader.get("proxy-send-timeout", _timeout, 0)
+    permanent, temporal = _redirect(reader, "permanent", 301), _redirect(reader, "temporal", 302)
+    backend = BackendOptions(
+        allowed=reader.get("allowlist-source-range", _ranges, allowed, closes=True),
+        denied=reader.get("denylist-source-range", _ranges, (), closes=True),
+        auth=_auth(reader, auth_secret_of(ingress)),
+        redirect=temporal or permanent,
+        app_root=reader.get("app-root", _app_root, ""),
+        # Without the rewrite, clients would reach other paths of the pods.
+        rewrite_target=reader.get("rewrite-target", _template, "", closes=True),
+        forwarded_prefix=reader.get("x-forwarded-prefix", _template, ""),
+        max_body_bytes=reader.get("proxy-body-size", _size, 0),
+        connect_timeout=reader.get("proxy-connect-timeout", _timeout, 0),
+        # HAProxy has one time-out for both directions. That for reading is 60 s by default.
+        idle_timeout=max(read_timeout or 60, send_timeout) if read_timeout or send_timeout else 0,
+        cookie=_cookie(reader),
+        protocol=_PROTOCOLS.get(reader.get("backend-protocol", _one_of(*_PROTOCOLS), ""), ""),
+        is_logged=reader.get("enable-access-log", _boolean, True),
+    )
+    found = Annotations(
+        backend=backend,
+        ssl_redirect=reader.get("ssl-redirect", _boolean, True),
+        force_ssl_redirect=reader.get("force-ssl-redirect", _boolean, False),
+        www_redirect=reader.get("from-to-www-redirect", _boolean, False),
+        has_regex_paths=reader.get("use-regex", _boolean, False, closes=backend.protects)
+        or f"{NGINX_PREFIX}rewrite-target" in values,
+        wants_client_certificates=f"{NGINX_PREFIX}auth-tls-secret" in values,
+    )
+    reader.report_unread()
+    found = replace(found, faults=tuple(reader.faults))
+    return found.closed() if reader.is_closed else found
+
+
+class _Reader:
+    """Parses values, and collects their faults."""
+
+    def __init__(self, values: dict[str, str]) -> None:
+        self._unread = dict(values)
+        self.faults: list[tuple[str, str]] = []
+        self.is_closed = False
+
+    def has(self, name: str) -> bool:
+        return NGINX_PREFIX + name in self._unread
+
+    def get(self, name: str, parse: Callable[[str], T], default: T, *, closes: bool = False) -> T:
+        """`parse` raises ValueError. `closes`: whether a bad value closes the Ingress."""
+        text = self._unread.pop(NGINX_PREFIX + name, None)
+        if text is None:
+            return default
+        try:
+            return parse(text.strip())
+        except ValueError as error:
+            self.report(f"{name}: {text[:60]!r}: {error}", closes=closes)
+            return default
+
+    def report(self, message: str, *, closes: bool) -> None:
+        self.is_closed |= closes
+        self.faults.append(
+            ("BadAnnotation", f"{message}; {'all requests get 503' if closes else 'it is ignored'}")
+        )
+
+    def report_unread(self) -> None:
+        names = {key.removeprefix(NGINX_PREFIX): text for key, text in sorted(self._unread.items())}
+        if not names:
+            return
+        message = f"these annotations have no effect: {', '.join(names)}"
+        if protecting := [name for name, text in names.items() if _protects(name, text)]:
+            self.is_closed = True
+            message = f"all requests get 503, because {', '.join(protecting)} cannot protect them; {message}"
+        self.faults.append(("UnsupportedAnnotations", message))
+
+
+def _protects(key: str, text: str) -> bool:
+    name = key.rpartition("/")[2]
+    return bool(_PROTECTING_SNIPPET.search(text) if "snippet" in name else _PROTECTS.fullmatch(name))
+
+
+def _auth(reader: _Reader, secret: str) -> BasicAuth | None:
+    realm = reader.get("auth-realm", _realm, "")
+    kind = reader.get("auth-secret-type", _one_of("auth-file", "auth-map"), "auth-file", closes=True)
+    has_type, has_secret = reader.has("auth-type"), reader.has("auth-secret")
+    if has_type != has_secret:
+        reader.report("auth-type and auth-secret need each other", closes=True)
+    reader.get("auth-type", _one_of("basic"), "", closes=True)
+    is_name = _matching(r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?", "a Secret in the namespace of the Ingress")
+    name = reader.get("auth-secret", lambda _: is_name(secret), "", closes=True)
+    return BasicAuth(name, kind == "auth-map", realm) if name else None
+
+
+def _redirect(reader: _Reader, kind: str, default_code: int) -> Redirect | None:
+    codes = _one_of("301", "302", "303", "307", "308")
+    code = reader.get(f"{kind}-redirect-code", codes, str(default_code))
+    location = reader.get(f"{kind}-redirect", _location, "")
+    return Redirect(location, int(code)) if location else None
+
+
+def _cookie(reader: _Reader) -> Cookie | None:
+    if not reader.get("affinity", _one_of("cookie"), ""):
+        return None
+    # A client always stays with its pod, and gets another one if that fails.
+    reader.get("affinity-mode", _one_of("persistent", "balanced"), "")
+    name = _matching(r"[\w.-]{1,128}", "letters, digits, '_', '.' and '-'")
+    path = _matching(r"/[!-:<-~]{0,512}", "a path")
+    domain = _matching(r"[\w.-]{1,254}", "a domain")
+    seconds = _matching(r"\d{1,9}", "a number of seconds")
+    max_age = reader.get("session-cookie-max-age", seconds, "")
+    expires = reader.get("session-cookie-expires", seconds, "")
+    return Cookie(
+        name=reader.get("session-cookie-name", name, "INGRESSCOOKIE"),
+        path=reader.get("session-cookie-path", path, ""),
+        domain=reader.get("session-cookie-domain", domain, ""),
+        same_site=reader.get("session-cookie-samesite", _one_of("None", "Lax", "Strict"), ""),
+        is_secure=reader.get("session-cookie-secure", _boolean, False),
+        max_age=int(max_age) if max_age else None,
+        expires=int(expires) if expires else None,
+    )
+
+
+def _matching(pattern: str, expected: str) -> Callable[[str], str]:
+    def parse(text: str) -> str:
+        if not re.fullmatch(pattern, text, re.ASCII):
+            raise ValueError(f"expected {expected}")
+        return text
+
+    return parse
+
+
+def _one_of(*choices: str) -> Callable[[str], str]:
+    def parse(text: str) -> str:
+        for choice in choices:
+            if choice.lower() == text.lower():
+                return choice
+        raise ValueError(f"expected {' or '.join(choices)}")
+
+    return parse
+
+
+def _boolean(text: str) -> bool:
+    if text.lower() not in _BOOLEANS:
+        raise ValueError("expected true or false")
+    return _BOOLEANS[text.lower()]
+
+
+def _size(text: str) -> int:
+    found = re.fullmatch(r"([0-9]{1,18})([kmg]?)", text.lower())
+    if found is None:
+        raise ValueError("expected a size such as 512k, 8m or 1g")
+    return min(int(found[1]) * _UNITS[found[2]], 2**62)
+
+
+def _timeout(text: str) -> int:
+    seconds = _matching(r"0*[1-9]\d{0,17}s?", "a number of seconds above 0")(text)
+    return min(int(seconds.removesuffix("s")), _MAX_TIMEOUT_SECONDS)
+
+
+def _ranges(text: str) -> tuple[str, ...]:
+    parts = text.replace(",", " ").split()
+    if not 0 < len(parts) <= _MAX_RANGES:
+        raise ValueError(f"expected 1 to {_MAX_RANGES} addresses or ranges")
+    found = []
+    for part in parts:
+        try:
+            # Python accepts the name of an interface after "%"; HAProxy does not.
+            found.append(str(ipaddress.ip_network(part.replace("%", "?"), strict=False)))
+        except ValueError:
+            raise ValueError(f"{part[:60]!r} is no address or range") from None
+    return tuple(found)
+
+
+def _realm(text: str) -> str:
+    if not text.isprintable() or len(text.encode()) > 256:
+        raise ValueError("expected one line of at most 256 bytes")
+    return text
+
+
+def _template(text: str, *, also_safe: str = "") -> str:
+    encoded = quote(text, safe="%/:?[]@!$&'()*+,;=" + also_safe)
+    if not text.isprintable() or len(encoded) > _MAX_TEXT_LENGTH:
+        raise ValueError(f"expected one line of at most {_MAX_TEXT_LENGTH} characters")
+    if "$" in VARIABLE.sub("", encoded) or encoded.count("$") > 16:
+        raise ValueError("the variables are $1 to $9, $request_uri, $host and $scheme, 16 at most")
+    return encoded
+
+
+def _location(text: str) -> str:
+    return _template(_matching(r"(?s)(https?://|\$scheme://|/).*", "a URL or a path")(text), also_safe="#")
+
+
+def _app_root(text: str) -> str:
+    return _template(_matching(r"(?s)/[^/].*", "a path below /")(text), also_safe="#")

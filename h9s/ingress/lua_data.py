@@ -1,0 +1,100 @@
+"""Renders the routes and users that scripts.lua works with. No I/O.
+
+Text from users appears only in strings in which all but letters, digits and some punctuation is escaped.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Mapping
+from typing import Any
+from urllib.parse import quote, unquote_to_bytes
+
+from h9s.ingress.htpasswd import PasswordSource, Users
+from h9s.ingress.path_patterns import MATCH_LIMIT, pattern_of
+from h9s.ingress.rules import Match, Rules
+
+#: In the maps and the scripts: all hosts without a rule.
+ANY_HOST = "_"
+_TO_ESCAPE = re.compile(rb"[^\w/.:|$*()=,^?!-]")
+
+
+def scripted_hosts(rules: Rules) -> set[str]:
+    """The hosts that scripts.lua routes: those with a protected path, a rewrite or a regular expression."""
+    return {
+        match.host
+        for match, origin in rules.origins.items()
+        if match.regex or origin.annotations.has_regex_paths or origin.annotations.backend.protects
+    }
+
+
+def source_name(source: PasswordSource) -> str:
+    """The argument of the action `lua.authenticate`."""
+    return f"{source.namespace}:{source.name}:{'map' if source.is_map else 'file'}"
+
+
+def render_data(rules: Rules, values: Mapping[Match, str], users: Mapping[PasswordSource, Users]) -> bytes:
+    """The file data.lua. `values`: the routes of the scripted hosts, with what a map would have for them."""
+    by_host: dict[str, dict[Match, dict[str, Any]]] = defaultdict(dict)
+    for match in sorted(values):
+        origin = rules.origins[match]
+        by_host[match.host][match] = {
+            "value": values[match],
+            "length": len(match.path if match.regex or match.exact else match.path.rstrip("/") or "/"),
+            "is_exact": match.exact,
+            "protects": origin.annotations.backend.protects,
+            "ingress": "/".join(origin.ingress),
+        }
+    data = {
+        "sites": {host or ANY_HOST: _site(routes) for host, routes in by_host.items()},
+        "users": {source_name(source): users[source] for source in sorted(users)},
+    }
+    return b"return " + _lua(data) + b"\n"
+
+
+def _site(routes: Mapping[Match, dict[str, Any]]) -> dict[str, Any]:
+    plain = {match: route for match, route in routes.items() if not match.regex}
+    site = _plain_routes(plain, lower=False)
+    site["protects"] = any(route["protects"] for route in routes.values())
+    if site["protects"] and any(match.path != match.path.lower() for match in plain):
+        site["lenient"] = _plain_routes(plain, lower=True)
+    if len(plain) < len(routes):
+        site["patterns"] = _patterns({match.path: route for match, route in routes.items() if match.regex})
+    return site
+
+
+def _plain_routes(routes: Mapping[Match, dict[str, Any]], *, lower: bool) -> dict[str, Any]:
+    found: dict[str, Any] = {"exact": {}, "prefix": {}, "depth": 0}
+    # Of two spellings of one path, the protected one stays.
+    for match, route in sorted(routes.items(), key=lambda item: item[1]["protects"]):
+        path = quote(re.sub(b"//+", b"/", unquote_to_bytes(match.path)), safe="/!$&'()*+,;=:@")
+        found["exact" if match.exact else "prefix"][path.lower() if lower else path] = route
+        found["depth"] = max(found["depth"], path.count("/"))
+    return found
+
+
+def _patterns(routes: Mapping[str, dict[str, Any]]) -> list[dict[str, Any]]:
+    """The regular expressions to try, the longest first."""
+    return [
+        {
+            **routes[text],
+            "literal": pattern_of(text).literal,
+            "pattern": f"(*LIMIT_MATCH={MATCH_LIMIT})^(?:{text})",
+            "opposite_pattern": f"(*LIMIT_MATCH={MATCH_LIMIT})^(?!{text})",
+        }
+        for text in sorted(routes, key=lambda text: (-len(text), not routes[text]["protects"], text))
+    ]
+
+
+def _lua(value: object) -> bytes:
+    if isinstance(value, Mapping):
+        fields = (b"[%s]=%s" % (_lua(key), _lua(item)) for key, item in value.items() if item is not False)
+        return b"{%s}\n" % b",".join(fields)
+    if isinstance(value, list):
+        return b"{%s}" % b",".join(map(_lua, value))
+    if isinstance(value, str | bytes):
+        text = value.encode() if isinstance(value, str) else value
+        return b'"%s"' % _TO_ESCAPE.sub(lambda found: b"\\%03d" % found[0][0], text)
+    assert isinstance(value, int)
+    return str(value).lower().encode()

@@ -1,0 +1,201 @@
+-- What HAProxy's own rules cannot do. Only requests for hosts with protected paths or regular expressions, and
+-- those with a limit for their body, come here.
+--
+-- HAProxy goes on after an error in an action. So each action sets a variable when it has succeeded, and the
+-- rules refuse requests without it.
+
+-- Written by lua_data.py. Each thread has its own copy.
+local data = dofile("data.lua")
+
+-- Routing ----------------------------------------------------------------------------------------------------
+
+-- Matching takes longer with the length.
+local MAX_PATH_LENGTH = 4096
+-- Stands for the route of a path that PCRE has given up on.
+local UNDECIDED = { protects = true }
+
+local function decoded(text)
+    return (text:gsub("%%(%x%x)", function(digits) return string.char(tonumber(digits, 16)) end))
+end
+
+-- The one spelling of a path: no repeated slashes, and only those characters encoded that must be.
+local function canonical(path)
+    return (decoded(path):gsub("//+", "/"):gsub("[^%w/._~!$&'()*+,;=:@-]", function(character)
+        return string.format("%%%02X", character:byte())
+    end))
+end
+
+-- A path as the most lenient servers read it: decoded twice, without case, backslashes and ";parameters".
+local function lenient(path)
+    return canonical((decoded(path):gsub("%%5[Cc]", "/"):gsub("\\", "/"):gsub(";[^/]*", ""))):lower()
+end
+
+local function plain_route(routes, path)
+    local route = routes.exact[path]
+    if route then return route end
+    local text, from = path .. "/", 1
+    for _ = 1, routes.depth do
+        local slash = text:find("/", from, true)
+        if not slash then break end
+        route, from = routes.prefix[text:sub(1, slash)] or route, slash + 1
+    end
+    return route
+end
+
+-- True or false; nil if PCRE has given up, which HAProxy reports like a mismatch.
+local function matches(route, path)
+    route.regex = route.regex or select(2, Regex.new(route.pattern, false))
+    if route.regex:exec(path) then return true end
+    route.opposite = route.opposite or select(2, Regex.new(route.opposite_pattern, false))
+    if route.opposite:exec(path) then return false end
+    return nil
+end
+
+-- The regular expressions that can match a path, so that a host may have many. They are sorted out once for
+-- each first path element that one of them begins with.
+local function candidates(site, path)
+    if not site.by_element then
+        local by_element = {}
+        for _, route in ipairs(site.patterns) do by_element[route.literal:match("^/[^/]*") or ""] = true end
+        site.by_element = by_element
+    end
+    local element = path:match("^/[^/]*")
+    local found = site.by_element[element]
+    if found == true then
+        found = {}
+        for _, route in ipairs(site.patterns) do
+            local start = route.literal:sub(1, #element)
+            if element:sub(1, #start) == start then found[#found + 1] = route end
+        end
+        site.by_element[element] = found
+    end
+    return found or site.patterns
+end
+
+-- An exact path wins, then the longest as written. But a protected path never loses against an open regular
+-- expression whose plain beginning is shorter: "/(.*)" does not take "/api".
+local function best_route(site, routes, path)
+    local plain = plain_route(routes, path)
+    if not site.patterns or (plain and plain.is_exact) then return plain end
+    local lower, found = path:lower(), nil
+    for _, route in ipairs(candidates(site, lower)) do
+        if not found and plain and plain.length >= route.length then return plain end
+        local may_win = not found or (route.protects and #route.literal > #found.literal)
+        if may_win and lower:sub(1, #route.literal) == route.literal then
+            local outcome = matches(route, path)
+            if outcome == nil then return UNDECIDED end
+            if outcome and (route.protects or not site.protects) then return route end
+            if outcome then found = route end
+        end
+    end
+    if found and plain and plain.protects and plain.length > #found.literal then return plain end
+    return found or plain
+end
+
+-- The route, or nil; and whether the request must be refused. Pods may read a path in other ways than we do,
+-- so a protected route gets the request if any reading leads to it.
+local function route_of(site, path, normal)
+    local route = best_route(site, site, normal)
+    if not site.protects then return route, route == UNDECIDED end
+    local loose = normal == path and not path:find("[%u%%;]") and path or lenient(path)
+    if (loose .. "/"):find("/%.%.?/") or loose:find("%00", 1, true) or path:find("#", 1, true) then
+        return nil, true
+    end
+    local others = {
+        normal ~= path and best_route(site, site, path),
+        (loose ~= normal or site.lenient) and best_route(site, site.lenient or site, loose),
+    }
+    for _, other in pairs(others) do
+        if other and other.protects then
+            if not (route and route.protects) then
+                route = other
+            elseif other.ingress ~= route.ingress then
+                return nil, true
+            end
+        end
+    end
+    return route, route == UNDECIDED
+end
+
+core.register_action("route", { "http-req" }, function(txn)
+    local site = data.sites[txn:get_var("txn.site")]
+    if not site then return end
+    local path, url = txn:get_var("txn.path") or "", txn.sf:url()
+    if #path > MAX_PATH_LENGTH then return txn:set_var("txn.refusal", 414) end
+    if not (url:find("^/") or url:find("^%a+://[^/?#]*/")) then return txn:set_var("txn.refusal", 400) end
+    local normal = canonical(path)
+    if #normal > MAX_PATH_LENGTH then return txn:set_var("txn.refusal", 414) end
+    local route, is_refused = route_of(site, path, normal)
+    if is_refused then
+        txn:set_var("txn.refusal", 400)
+    elseif route then
+        txn:set_var("txn.canonical", normal)
+        txn:set_var("txn.route", route.value)
+    end
+end)
+
+-- Basic authentication ---------------------------------------------------------------------------------------
+
+local MAX_PASSWORD_LENGTH = 256
+-- The last password that was accepted, by hash.
+local accepted = {}
+
+local function hexadecimal(text)
+    return (text:gsub(".", function(character) return string.format("%02x", character:byte()) end))
+end
+
+-- Asks password_server.py. Other requests go on meanwhile.
+local function check_password(hash, password)
+    local socket, answer = core.tcp(), nil
+    socket:settimeout(15)
+    if socket:connect("unix@/proc/self/fd/" .. os.getenv("H9S_PASSWORDS_FD") .. "/check.sock") then
+        socket:send(hexadecimal(hash) .. " " .. hexadecimal(password) .. "\n")
+        answer = socket:receive("*l")
+    end
+    socket:close()
+    return answer
+end
+
+-- Sets txn.authenticated to "yes" or "no"; to anything else if the password cannot be checked now.
+core.register_action("authenticate", { "http-req" }, function(txn, source)
+    local hash, password = data.users[source][txn.sf:http_auth_user()], txn.sf:http_auth_pass()
+    local answer
+    if not hash or #password > MAX_PASSWORD_LENGTH then
+        answer = "no"
+    else
+        -- Digests, so that the time of the comparison tells nothing about the password.
+        local digest = txn.sc:sha2(hash .. password)
+        answer = accepted[hash] == digest and "yes" or check_password(hash, password)
+        if answer == "yes" then accepted[hash] = digest end
+    end
+    txn:set_var("txn.authenticated", answer or "unknown")
+end, 1)
+
+-- Bodies without Content-Length ------------------------------------------------------------------------------
+
+local BodyLimit = { id = "body-limit", flags = filter.FLT_CFG_FL_HTX }
+BodyLimit.__index = BodyLimit
+
+function BodyLimit:new()
+    return setmetatable({ left = self.limit }, BodyLimit)
+end
+
+function BodyLimit:http_headers(txn, message)
+    if not message:is_resp() and txn.f:req_hdr_cnt("content-length") == 0 then
+        filter.register_data_filter(self, message.channel)
+    end
+end
+
+function BodyLimit:http_payload(txn, message)
+    self.left = self.left - #(message:body() or "")
+    if self.left < 0 then
+        -- HAProxy cuts the pod's connection and answers with 400, which a rule turns into 413.
+        txn:set_var("txn.too_large", true)
+        return filter.ERROR
+    end
+end
+
+core.register_filter("body-limit", BodyLimit, function(configuration, arguments)
+    configuration.limit = tonumber(arguments[1])
+    return configuration
+end)

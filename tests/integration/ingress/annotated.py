@@ -1,0 +1,140 @@
+"""One HAProxy with many annotated Ingresses, in front of pods that say what they have got."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+from dataclasses import replace
+
+import aiohttp
+from aiohttp import web
+from yarl import URL
+
+from h9s import pki
+from h9s.api.ingresses import NGINX_PREFIX
+from h9s.ingress.access_log import FILE, PIPE_VARIABLE, AccessLog
+from h9s.ingress.backends import Address, Backend, ServerSlots
+from h9s.ingress.haproxy import Haproxy
+from h9s.ingress.haproxy_config import Contents, ListenOptions, backend_name, render
+from h9s.ingress.htpasswd import PasswordSource
+from h9s.ingress.password_server import DIRECTORY_VARIABLE, PasswordServer
+from h9s.ingress.rules import rules_of
+from tests.integration.ingress.test_haproxy import FALLBACK, PROGRAM
+from tests.integration.ports import free_ports
+from tests.unit.ingress.hashes import HASHES
+from tests.unit.ingress.objects import endpoint, endpoint_slice, ingress, path, rule, service, services
+
+PODS = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]
+USERS = {name.encode(): hashed.encode() for name, hashed in HASHES.items()}
+
+
+def site(name, annotations=None, *paths, host=None, **spec):
+    """An Ingress for the host NAME.example; the annotations are without their prefix."""
+    some = [path(one, kind="ImplementationSpecific") if isinstance(one, str) else one for one in paths]
+    prefixed = {NGINX_PREFIX + key: text for key, text in (annotations or {}).items()}
+    return ingress(name, rule(host or f"{name}.example", *some), annotations=prefixed, **spec)
+
+
+async def _echo(request):
+    if request.headers.get("Upgrade"):
+        socket = web.WebSocketResponse()
+        await socket.prepare(request)
+        async for message in socket:
+            await socket.send_str(message.data)
+        return socket
+    if "hang" in request.query:
+        await asyncio.Event().wait()
+    size = len(await request.read())
+    pod = request.transport.get_extra_info("sockname")[0]
+    headers = {name.lower(): text for name, text in request.headers.items()}
+    return web.json_response({"url": request.raw_path, "size": size, "pod": pod, "headers": headers})
+
+
+class World:
+    """`ask` gives a response whose body was read."""
+
+    def __init__(self, folder, ingresses, pod_port, session):
+        self.folder = folder
+        self.session = session
+        self.http, self.https = free_ports(2)
+        self.passwords, self.log = PasswordServer(folder / "passwords"), AccessLog(folder)
+        descriptors = {DIRECTORY_VARIABLE: self.passwords.descriptor, PIPE_VARIABLE: self.log.descriptor}
+        self.haproxy = Haproxy(folder, program=PROGRAM, drain_seconds=0.1, descriptors=descriptors)
+        pods = endpoint_slice(*map(endpoint, PODS))
+        for number, one in enumerate(pods.endpoints):
+            one.target_ref.name = f"web-{number}"
+        self.log.note_pods(pods)
+        rules = rules_of(ingresses, (), services(service("web")))
+        backend = Backend(tuple(Address(host, pod_port) for host in PODS))
+        names = ["www-less.example", "www.www-less.example"]
+        made = pki.issue(pki.create_ca("x"), common_name="x", organization="x", dns_names=names, server=True)
+        self.contents = Contents(
+            rules,
+            dict.fromkeys(rules.targets, backend),
+            {("default", "tls"): made.certificate + made.key},
+            FALLBACK,
+            users={PasswordSource("default", "users", is_map=False): USERS},
+        )
+        slots = ServerSlots().with_addresses(backend.addresses)
+        self.slots = {backend_name(target): slots for target in rules.targets}
+
+    async def configure(self, **changes):
+        user = "haproxy" if os.geteuid() == 0 else ""
+        listen = ListenOptions(self.http, self.https, hosts=("127.0.0.1",), user=user)
+        await self.haproxy.configure(render(replace(self.contents, **changes), self.slots, listen))
+
+    async def ask(self, name, target="/", *, method="GET", headers=None, tls=False, **options):
+        start = f"https://127.0.0.1:{self.https}" if tls else f"http://127.0.0.1:{self.http}"
+        async with self.session.request(
+            method,
+            URL(start + target, encoded=True),
+            headers={"Host": f"{name}.example", **(headers or {})},
+            allow_redirects=False,
+            ssl=False,
+            **options,
+        ) as response:
+            await response.read()
+            return response
+
+    async def status(self, name, target="/", **options):
+        return (await self.ask(name, target, **options)).status
+
+    async def redirect(self, name, target="/", **options):
+        response = await self.ask(name, target, **options)
+        return response.status, response.headers.get("Location")
+
+    async def seen(self, name, target="/", **options):
+        """What the pod has got."""
+        response = await self.ask(name, target, **options)
+        assert response.status == 200, await response.text()
+        return await response.json()
+
+    def logged(self):
+        file = self.folder / FILE
+        return [json.loads(line) for line in file.read_bytes().split(b"\n")[:-1]] if file.exists() else []
+
+
+@contextlib.asynccontextmanager
+async def annotated(folder, ingresses):
+    application = web.Application(client_max_size=2**24)
+    application.router.add_route("*", "/{path:(?s:.*)}", _echo)
+    runner = web.AppRunner(application, handler_cancellation=True, access_log=None)
+    await runner.setup()
+    (port,) = free_ports(1)
+    for host in PODS:
+        await web.TCPSite(runner, host, port).start()
+    connector = aiohttp.TCPConnector(force_close=True)
+    async with aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar()) as session:
+        world = World(folder, ingresses, port, session)
+        tasks = [asyncio.create_task(one.run()) for one in (world.haproxy, world.passwords, world.log)]
+        try:
+            await world.configure()
+            yield world
+        finally:
+            for task in tasks:
+                task.cancel()
+                with contextlib.suppress(asyncio.CancelledError):
+                    await task
+            await runner.cleanup()
