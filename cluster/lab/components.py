@@ -21,6 +21,7 @@ from cluster.lab.layout import (
     api_address,
 )
 from cluster.lab.topology import Host, Topology
+from h9s.api.stacks import SERVER_LABEL
 
 ENGINE = "dockerd"
 APISERVER = "apiserver"
@@ -76,6 +77,7 @@ def commands(host: Host, layout: LabLayout, *, programs: Path) -> dict[str, list
         f"--client-config={layout.client_config(host.name)}",
         f"--node-name={host.name}",
         f"--data-dir={layout.howbelet_dir(host.name)}",
+        *([f"--node-label={SERVER_LABEL}=true"] if host.replica_id else []),
         "--runtime=docker",
         "--log-dir=/var/log",
         # Hosts have no registry, but their engines have all images.

@@ -23,6 +23,9 @@ FILL_FROM_IMAGE = "h9s.io/fill-from-image"
 ALL_PORTS = "h9s.io/all-ports"
 #: Of a Service: further DNS names in its namespace, separated by commas.
 ALIASES = "h9s.io/aliases"
+MAX_ALIASES = 100
+#: The label of a node on a server: what Swarm calls a manager.
+SERVER_LABEL = "h9s.io/server"
 
 
 def dependencies(pod: core_pb2.Pod) -> dict[str, str]:
@@ -40,4 +43,4 @@ def has_all_ports(service: services_pb2.Service) -> bool:
 
 def aliases(service: services_pb2.Service) -> list[str]:
     """The further names of a Service."""
-    return [name for name in service.metadata.annotations.get(ALIASES, "").split(",") if name]
+    return [name for name in service.metadata.annotations.get(ALIASES, "").split(",") if name][:MAX_ALIASES]

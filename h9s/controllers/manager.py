@@ -15,6 +15,7 @@ from h9s.controllers.controller import Controller, ControlLoop
 from h9s.controllers.cron_job import CronJobController
 from h9s.controllers.custom_resource_definition import DefinitionController
 from h9s.controllers.daemon_set.controller import DaemonSetController
+from h9s.controllers.depends_on import DependsOnController
 from h9s.controllers.deployment.controller import DeploymentController
 from h9s.controllers.disruption import DisruptionController
 from h9s.controllers.endpoint_slice.controller import (
@@ -101,6 +102,7 @@ def _controllers(cluster: Cluster, client: Client, settings: Settings) -> Sequen
         EndpointSliceMirroringController(cluster),
         EndpointsController(cluster, monotonic=clock.monotonic),
         LoadBalancerController(cluster),
+        DependsOnController(cluster),
         GarbageCollector(cluster),
         NodeLifecycleController(cluster, clock=clock, eviction_timeout_seconds=settings.pod_eviction_timeout),
         NamespaceController(cluster, client),

@@ -117,6 +117,8 @@ class Mount:
     container_path: str
     read_only: bool = False
     propagation: str = "private"
+    #: If it is empty, it first gets what the image has at `container_path`.
+    fill_from_image: bool = False
 
 
 @dataclass(frozen=True)

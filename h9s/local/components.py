@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from h9s.api.stacks import SERVER_LABEL
 from h9s.local.layout import (
     CONTROLLER_MANAGER,
     GATEWAYS,
@@ -133,6 +134,8 @@ def _howbelet(layout: Layout, name: str, runtime: str, programs: Path) -> Compon
             str(layout.data_dir(name)),
             "--runtime",
             runtime,
+            # Stacks expect a node that is a manager.
+            *([f"--node-label={SERVER_LABEL}=true"] if name == node_names(1)[0] else []),
             # A laptop may be offline.
             "--allow-cached-images",
             # Without root there is no DNS to wait for.

@@ -143,11 +143,13 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
             serve_metrics(arguments.metrics_address)
 
         mode: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        names = ClusterDns(clock=clock, rng=rng)
 
         async def open_for(machine: Machine) -> Backend:
             backend = open_backend(arguments.mode, machine, table=table_name(label), clock=clock, rng=rng)
             mode.set_result(backend.mode)
             if backend.mode != "nftables":
+                names.bypass_cluster_ips()
                 # In userspace mode the kernel does not let this process take a port that is in use.
                 return backend
             reserved = {int(server.rpartition(":")[2]) for server in config.servers}
@@ -185,7 +187,6 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
                 group.create_task(renewal.run(), name="certificate")
                 group.create_task(recorder.run(), name="events")
                 if arguments.dns:
-                    names = ClusterDns(clock=clock, rng=rng)
                     group.create_task(names.follow(proxy.informers, proxy.ready), name="names")
                 if arguments.local_api_port:
                     local_api = LocalApi(arguments.local_api_port, rng=rng)

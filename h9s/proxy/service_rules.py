@@ -78,6 +78,14 @@ class HealthCheck:
     local_endpoints: int
 
 
+class OtherPorts(NamedTuple):
+    """Where the ports of a cluster IP go that its Service does not list: to the same port of an endpoint."""
+
+    address: str
+    #: Sorted, and not empty.
+    targets: tuple[str, ...]
+
+
 @dataclass(frozen=True, slots=True)
 class ServiceRules:
     """Everything that a proxy does for one Service."""
@@ -87,6 +95,7 @@ class ServiceRules:
     #: Addresses of its endpoints on this machine or an unknown one: they may connect to themselves through
     #: the Service ("hairpin").
     local_addresses: frozenset[str] = frozenset()
+    other_ports: OtherPorts | None = None
 
 
 NO_RULES = ServiceRules()

@@ -14,6 +14,7 @@ from dataclasses import replace
 from typing import TypeAlias
 
 from h9s._pb import core_pb2, network_pb2, services_pb2
+from h9s.api.stacks import has_all_ports
 from h9s.proxy.endpoints import Candidate, candidates, choose, choose_local, is_ipv4
 from h9s.proxy.service_rules import (
     NO_RULES,
@@ -24,6 +25,7 @@ from h9s.proxy.service_rules import (
     FrontendKey,
     HealthCheck,
     Machine,
+    OtherPorts,
     ServiceKey,
     ServiceRules,
     TargetGroup,
@@ -55,6 +57,9 @@ def rules_of(
         if protocol not in PROTOCOLS:
             continue
         known = candidates(slices, port.name, protocol, nodes)
+        if has_all_ports(service) and not choose(known):
+            # As in Docker, a container is reached before it is healthy: that may be how it gets healthy.
+            known = [replace(each, ready=not each.terminating) for each in known]
         local_addresses.update(each.target.address for each in known if each.local or each.has_no_node)
         # Terminating endpoints may still get traffic, but do not count for load balancers' health checks.
         ready_here.update(each.target.address for each in known if each.local and each.ready)
@@ -64,7 +69,15 @@ def rules_of(
         frontends=tuple({each.key: each for each in reversed(frontends)}.values()),
         health_check=HealthCheck(spec.health_check_node_port, len(ready_here)) if has_check else None,
         local_addresses=frozenset(local_addresses),
+        other_ports=_other_ports(frontends) if has_all_ports(service) else None,
     )
+
+
+def _other_ports(frontends: Iterable[Frontend]) -> OtherPorts | None:
+    first = next((each for each in frontends if each.kind is AddressKind.CLUSTER_IP), None)
+    if first is None or not first.internal.targets:
+        return None
+    return OtherPorts(first.key.address, tuple(target.address for target in first.internal.targets))
 
 
 def _frontends(

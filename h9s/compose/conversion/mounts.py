@@ -23,7 +23,6 @@ _COPY = "copy"
 def convert_mounts(service: Service) -> None:
     """Add the volumes to the pod, and their objects to the stack."""
     keys = service.keys
-    copies: list[tuple[Keys, str, dict[str, files.File]]] = []
     for entry in keys.entries("volumes"):
         target, kind = posixpath.join("/", entry.take("target")), entry.take("type")
         # It only ever had an effect on macOS.
@@ -36,7 +35,7 @@ def convert_mounts(service: Service) -> None:
         elif kind != "bind":
             entry.note("", f"ignored: there are no volumes of type {kind}")
         elif tree := _bind(service, entry, target):
-            copies.append((entry, target, tree))
+            _copy(service, entry, target, tree)
     for text in keys.take("tmpfs", ()):
         _tmpfs(service, text)
     if size := keys.size("shm_size"):
@@ -44,10 +43,6 @@ def convert_mounts(service: Service) -> None:
     for section, folder in (("configs", "/"), ("secrets", "/run/secrets")):
         for entry in keys.entries(section):
             _file(service, section, entry, folder)
-    inner = [(m["mountPath"], m.get("subPath") == _COPY) for m in service.container.get("volumeMounts", ())]
-    inner += [(target, "" in tree) for _, target, tree in copies]
-    for entry, target, tree in copies:
-        _copy(service, entry, target, tree, inner)
 
 
 def _mount(
@@ -135,18 +130,10 @@ def _is_file_name(source: str, target: str) -> bool:
     return ending not in ("", ".d") and ending == Path(target).suffix
 
 
-def _copy(
-    service: Service, entry: Keys, target: str, tree: dict[str, files.File], others: list[tuple[str, bool]]
-) -> None:
-    """`others`: the container's mount paths, and whether each is a file."""
+def _copy(service: Service, entry: Keys, target: str, tree: dict[str, files.File]) -> None:
     source = entry.take("source")
     if not entry.boolean("read_only"):
         entry.note("", f"the container gets a copy of {files.shown(source)}, which it cannot change")
-    for path, is_file in others:
-        # Docker could not create a mount point in the read-only copy.
-        inner = path.removeprefix(target + "/")
-        if inner != path and not any(name == inner or name.startswith(inner + "/") for name in tree):
-            tree[inner if is_file else f"{inner}/.keep"] = files.File(b"", 0o644)
     items = [
         {"key": f"file-{index}", "path": posixpath.join(_COPY, name).rstrip("/"), "mode": file.mode}
         for index, (name, file) in enumerate(tree.items())

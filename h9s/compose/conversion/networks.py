@@ -123,6 +123,8 @@ def _name(service: Service, targets: list[Model], links: list[str]) -> None:
     for network in networks:
         wanted += networks.section(network).take("aliases", ())
     aliases = sorted({alias.lower() for alias in wanted} - {"", service.object_name})
+    if len(aliases) > stacks.MAX_ALIASES:
+        raise keys.error("", f"a service has at most {stacks.MAX_ALIASES} names")
     for alias in aliases:
         if not _ALIAS.fullmatch(alias):
             keys.note("", f"the name {alias!r} is ignored: DNS cannot hold it")

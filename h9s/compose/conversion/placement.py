@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from h9s.api.stacks import SERVER_LABEL
 from h9s.api.suggestions import suggestion
 from h9s.compose.conversion.context import Service
 from h9s.compose.conversion.keys import Keys
@@ -11,7 +12,6 @@ from h9s.compose.project import Model
 
 _CONSTRAINT = re.compile(r"([\w./-]+)\s*(==|!=)\s*(\S.*)")
 _HOSTNAME, _ARCHITECTURE = "kubernetes.io/hostname", "kubernetes.io/arch"
-_SERVER = "node-role.kubernetes.io/control-plane"
 _LABELS = {
     "node.hostname": _HOSTNAME,
     "node.platform.os": "kubernetes.io/os",
@@ -58,7 +58,7 @@ def _constraint(keys: Keys, text: str) -> Model | None:
         if value not in ("manager", "worker"):
             raise keys.error("constraints", f"a node's role is manager or worker, not {value!r}")
         is_server = (value == "manager") == (operator == "==")
-        return {"key": _SERVER, "operator": "Exists" if is_server else "DoesNotExist"}
+        return {"key": SERVER_LABEL, "operator": "Exists" if is_server else "DoesNotExist"}
     if attribute == "node.id":
         keys.note("constraints", f"{text!r} is ignored: nodes have no ids of Swarm; use node.hostname")
         return None

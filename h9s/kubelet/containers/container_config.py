@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping
+from dataclasses import replace
 
 from h9s._pb import core_pb2
-from h9s.api import pods, quantity
+from h9s.api import pods, quantity, stacks
 from h9s.errors import InvalidError
 from h9s.kubelet.containers import etc_files
 from h9s.kubelet.containers.environment import expand
@@ -76,6 +77,7 @@ def container_config(
     """The container's configuration. `env` and `mounts` are complete. Raises ContainerConfigError for an
     invalid quantity, or if the container would run as root although it must not."""
     security = security_of(pod, container)
+    image_user = security.named_user or image_user
     if fault := non_root_fault(security, image_user):
         raise ContainerConfigError(f"container {container.name}: {fault}")
     if security.seccomp not in ("RuntimeDefault", "Unconfined"):
@@ -101,7 +103,7 @@ def container_config(
         args=tuple(expand(word, env) for word in container.args),
         env=tuple(env.items()),
         working_dir=container.working_dir,
-        mounts=mounts,
+        mounts=_marked_for_filling(pod, mounts),
         cpu_limit_millis=cpu_limit,
         cpu_request_millis=cpu_request,
         memory_limit_bytes=memory_limit,
@@ -120,4 +122,15 @@ def container_config(
         grace_seconds=grace_seconds(pod),
         stop_signal=container.lifecycle.stop_signal,
         hostname=etc_files.hostname(pod, domain=domain),
+    )
+
+
+def _marked_for_filling(pod: core_pb2.Pod, mounts: tuple[Mount, ...]) -> tuple[Mount, ...]:
+    """Never a read-only one: the pod may have no right to write there."""
+    paths = pod.metadata.annotations.get(stacks.FILL_FROM_IMAGE, "").splitlines()
+    return tuple(
+        replace(mount, fill_from_image=True)
+        if mount.container_path in paths and not mount.read_only
+        else mount
+        for mount in mounts
     )

@@ -211,7 +211,7 @@ def user_of(security: Security, *, image_user: str) -> str:
     """`user`, `user:group`, or "" for the image's own user. A group alone is combined with the image's
     user, which is root if the image (`image_user`) names none."""
     if security.user is None and security.group is None:
-        return ""
+        return security.named_user
     user = (image_user.partition(":")[0] or "0") if security.user is None else str(security.user)
     return user if security.group is None else f"{user}:{security.group}"
 

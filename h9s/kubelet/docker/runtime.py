@@ -21,6 +21,7 @@ from h9s.kubelet.docker.images import Images
 from h9s.kubelet.docker.logs import read_log
 from h9s.kubelet.docker.oom_events import OomEvents
 from h9s.kubelet.docker.sandboxes import Sandboxes, force_remove
+from h9s.kubelet.docker.volume_filling import VolumeFiller
 from h9s.kubelet.network import pod_connections
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.pods.observed import ObservedPod, ObservedSandbox
@@ -74,6 +75,7 @@ class DockerRuntime:
         self._images = Images(engine, clock=clock, allow_cached=allow_cached_images)
         self.image_loader: ImageLoader | None = DockerImageLoader(engine)
         self._oom_events = OomEvents()
+        self._filler = VolumeFiller(engine)
         self._cache = ContainerCache(
             engine, owner=owner, remove=self.remove_container, oom_events=self._oom_events, network=network
         )
@@ -117,6 +119,7 @@ class DockerRuntime:
         )
         name = labels.container_name(config.pod, config.name, config.attempt)
         try:
+            await self._filler.fill(config)
             created = await self._engine.call(
                 "create_container", "POST", "/containers/create", query={"name": name}, body=body
             )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from h9s.addresses import format_address
+from h9s.api.stacks import SERVER_LABEL
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.layout import (
     APISERVER,
@@ -95,6 +96,7 @@ def _howbelet(identity: MachineIdentity, settings: MachineSettings, address: str
         *("--runtime", settings.runtime),
         *("--pod-network", settings.pod_network),
         *(f"--node-label={name}={value}" for name, value in sorted(settings.node_labels.items())),
+        *((f"--node-label={SERVER_LABEL}=true",) if identity.role == SERVER else ()),
         *(f"--node-taint={taint}" for taint in settings.node_taints),
         *(("--log-dir", settings.log_dir) if settings.log_dir else ()),
         *_metrics(HOWBELET, settings),

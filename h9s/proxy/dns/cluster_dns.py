@@ -17,11 +17,12 @@ from pathlib import Path
 from typing import NoReturn, TypeAlias
 
 from h9s._pb import network_pb2, services_pb2
+from h9s.api.stacks import has_all_ports
 from h9s.client.shared_informers import SharedInformers
 from h9s.clock import Clock
 from h9s.network.local_address import ensure_local
 from h9s.proxy.dns import metrics
-from h9s.proxy.dns.records import service_records, slice_records
+from h9s.proxy.dns.records import as_headless, service_records, slice_records
 from h9s.proxy.dns.resolver import Resolver
 from h9s.proxy.dns.server import DnsServer
 from h9s.proxy.dns.upstream import Exchange, ResolvConfServers, Server, Upstream, parse_server
@@ -58,6 +59,7 @@ class ClusterDns:
         add_address: Callable[[str], None] = ensure_local,
     ) -> None:
         """`add_address` adds an address to the machine if it does not have it."""
+        self._forwards_all_ports = True
         self._clock = clock
         self._port = port
         self._resolv_conf = resolv_conf
@@ -79,7 +81,8 @@ class ClusterDns:
         """A Service was created, changed or deleted; a handler for `Informer.add_handler`."""
         if new is not None:
             key = new.metadata.namespace, new.metadata.name
-            self._services[key] = new
+            is_direct = not self._forwards_all_ports and has_all_ports(new)
+            self._services[key] = as_headless(new) if is_direct else new
         elif old is not None:
             key = old.metadata.namespace, old.metadata.name
             self._services.pop(key, None)
@@ -110,6 +113,13 @@ class ClusterDns:
         self._network = new.spec
         self._network_changed.set()
         self._has_work.set()
+
+    def bypass_cluster_ips(self) -> None:
+        """For a proxy that forwards only listed ports: names of Services that want all lead to endpoints."""
+        self._forwards_all_ports = False
+        for service in list(self._services.values()):
+            if has_all_ports(service):
+                self.service_changed(service, service)
 
     def mark_ready(self) -> None:
         """All objects are known: unknown names do not exist."""

@@ -1,14 +1,17 @@
 """The DNS records of a Service, by Kubernetes' DNS specification 1.1. No I/O.
 
 Two additions, because programs rely on them: SRV records of all ports at the Service's own name, and names of
-endpoints with a hostname even if the Service is not headless.
+endpoints with a hostname even if the Service is not headless. Services of stacks also have aliases, and
+Swarm's name for their endpoints, `tasks.NAME`.
 """
 
 from __future__ import annotations
 
+import copy
 import ipaddress
 from collections import defaultdict
 from collections.abc import Iterator
+from itertools import product
 from typing import NamedTuple, TypeAlias
 
 import dns.name
@@ -24,6 +27,7 @@ from dns.rdatatype import AAAA, CNAME, PTR, SRV, A, RdataType
 from dns.reversename import from_address
 
 from h9s._pb import services_pb2
+from h9s.api import stacks
 
 #: The records at each name, by type. No tuple is empty or has duplicates.
 Records: TypeAlias = dict[Name, dict[RdataType, tuple[Rdata, ...]]]
@@ -63,7 +67,8 @@ def service_records(service: services_pb2.Service, *, domain: Name) -> Records:
             found.add(name, CNAME, dns.rdtypes.ANY.CNAME.CNAME(IN, CNAME, target))
     elif service.spec.cluster_ip != _HEADLESS and (addresses := _cluster_addresses(service)):
         for address in addresses:
-            found.add_address(name, address)
+            for each in (name, *_aliases(service, name)):
+                found.add_address(each, address)
             found.add_reverse(address, name)
         for port in service.spec.ports:
             _add_srv(found, name, port.name, port.protocol, port.port, name)
@@ -81,7 +86,13 @@ def slice_records(
     if not has_names or endpoint_slice.address_type not in ("", "IPv4", "IPv6"):
         return {}
     name = service_name(service, domain)
+    aliases = _aliases(service, name)
+    further = aliases if is_headless else []
+    if stacks.has_all_ports(service):
+        further = [*further, *filter(None, (_try_below(each, "tasks") for each in (name, *aliases)))]
     for endpoint in _published(service, endpoint_slice):
+        for each, address in product(further, endpoint.addresses):
+            found.add_address(each, address)
         target = _target(endpoint, name) if is_headless or endpoint.hostname else None
         if target is None:
             continue
@@ -94,6 +105,14 @@ def slice_records(
             for port in endpoint_slice.ports:
                 _add_srv(found, name, port.name, port.protocol, port.port, target.name)
     return found.records()
+
+
+def as_headless(service: services_pb2.Service) -> services_pb2.Service:
+    """A copy whose name stands for its endpoints, ready or not."""
+    copied = copy.deepcopy(service)
+    copied.spec.cluster_ip = _HEADLESS
+    copied.spec.publish_not_ready_addresses = True
+    return copied
 
 
 def address_record(address: str) -> Rdata | None:
@@ -112,6 +131,12 @@ def address_record(address: str) -> Rdata | None:
 def dashed(address: str) -> str:
     """An address as a label: `10-244-1-7`."""
     return address.replace(".", "-").replace(":", "-")
+
+
+def _aliases(service: services_pb2.Service, name: Name) -> list[Name]:
+    """The Service's further names. They are below its namespace, so it cannot take those of another."""
+    found = (_try_below(name.parent(), *alias.split(".")) for alias in stacks.aliases(service))
+    return [each for each in found if each is not None]
 
 
 def _add_srv(found: _Collector, name: Name, port_name: str, protocol: str, number: int, target: Name) -> None:

@@ -14,7 +14,16 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from h9s.network.conntrack import TCP, UDP, Conntrack, Flow
-from h9s.proxy.service_rules import NO_RULES, Changes, Frontend, Machine, ServiceKey, ServiceRules, Target
+from h9s.proxy.service_rules import (
+    NO_RULES,
+    Changes,
+    Frontend,
+    FrontendKey,
+    Machine,
+    ServiceKey,
+    ServiceRules,
+    Target,
+)
 
 #: With so many addresses and ports, it is faster to read all flows at once than to query each of them.
 _MANY = 16
@@ -23,7 +32,8 @@ _PROTOCOLS = {"UDP": UDP, "TCP": TCP}
 
 @dataclass(frozen=True)
 class StaleFlows:
-    """An address and port that may have stale flows. `address`: "" for node ports."""
+    """An address and port that may have stale flows. `address`: "" for node ports. `port`: 0 for all ports
+    of the address; then the ports in `allowed` are 0 too."""
 
     address: str
     port: int
@@ -38,9 +48,10 @@ def find_stale_flows(before: Mapping[ServiceKey, ServiceRules], changes: Changes
     for service, rules in changes.services.items():
         new = {each.key: each for each in rules.frontends}
         old = {each.key: each for each in before.get(service, NO_RULES).frontends}
-        for key in old.keys() | new.keys():
+        changed = {key: (_targets(old.get(key)), _targets(new.get(key))) for key in old.keys() | new.keys()}
+        changed |= _other_ports(before.get(service, NO_RULES), rules)
+        for key, (was, now) in changed.items():
             protocol = _PROTOCOLS.get(key.protocol)
-            was, now = _targets(old.get(key)), _targets(new.get(key))
             if protocol is not None and (was - now or (protocol == UDP and now and not was)):
                 found.append(StaleFlows(key.address, key.port, now, protocol))
     return found
@@ -73,7 +84,23 @@ def _stale(
             targets = allowed.get(("", flow.destination_port))
         if targets is not None and Target(flow.target, flow.target_port) not in targets:
             found.append(flow)
+        elif targets is None and (anywhere := allowed.get((flow.destination, 0))) is not None:
+            found += [flow] if Target(flow.target, 0) not in anywhere else []
     return found
+
+
+def _other_ports(
+    old: ServiceRules, new: ServiceRules
+) -> dict[FrontendKey, tuple[frozenset[Target], frozenset[Target]]]:
+    """The old and new targets of all ports."""
+    either = old.other_ports or new.other_ports
+    if either is None:
+        return {}
+    was, now = (
+        frozenset(Target(address, 0) for address in (rules.other_ports.targets if rules.other_ports else ()))
+        for rules in (old, new)
+    )
+    return {FrontendKey(either.address, protocol, 0): (was, now) for protocol in _PROTOCOLS}
 
 
 def _targets(frontend: Frontend | None) -> frozenset[Target]:

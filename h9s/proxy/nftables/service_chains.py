@@ -5,6 +5,7 @@ select the chain by address and port, so that a packet passes the same few rules
 are:
 
     services, node-ports      address and port -> the chain that picks an endpoint
+    other-ports               address -> the same for all ports that a Service with h9s.io/all-ports omits
     refused, refused-ports    the same without an endpoint -> reject or drop
     after-*                   for a connection that has its endpoint: record the session affinity,
                               masquerade so that answers come back through this machine
@@ -66,6 +67,12 @@ def chains_of(service: ServiceKey, rules: ServiceRules) -> ServiceChains:
     chains = ServiceChains()
     for frontend in rules.frontends:
         _ChainBuilder(service, frontend, chains).build()
+    if rules.other_ports is not None:
+        address, targets = rules.other_ports
+        name = "/".join(("other-ports", *service))
+        entries = ", ".join(f"{n} : {target}" for n, target in enumerate(targets))
+        chains.chains[name] = (f"dnat ip to numgen random mod {len(targets)} map {{ {entries} }}",)
+        chains.elements["other-ports", address] = f"goto {name}"
     return chains
 
 

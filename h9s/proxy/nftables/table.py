@@ -34,6 +34,7 @@ _BASE = f"""
 table {FAMILY} TABLE {{
   map services {{ type ipv4_addr . inet_proto . inet_service : verdict; }}
   map node-ports {{ type inet_proto . inet_service : verdict; }}
+  map other-ports {{ type ipv4_addr : verdict; }}
   map refused {{ type ipv4_addr . inet_proto . inet_service : verdict; }}
   map refused-ports {{ type inet_proto . inet_service : verdict; }}
   map after-tcp {{ type ipv4_addr . inet_service : verdict; }}
@@ -65,6 +66,7 @@ table {FAMILY} TABLE {{
   chain dnat-services {{
     ip daddr . meta l4proto . th dport vmap @services
     ip daddr @node-addresses meta l4proto . th dport vmap @node-ports
+    ip daddr vmap @other-ports
   }}
   chain reject-services {{
     ip daddr . meta l4proto . th dport vmap @refused

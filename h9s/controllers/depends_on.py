@@ -1,0 +1,138 @@
+"""Lets the pods of a stack be scheduled when the services that they depend on are started, healthy or done.
+
+As in Compose, this orders a start and nothing later: once a pod of a workload's revision was let through,
+those that replace it or are added do not wait. So a lost machine holds up only the pods that need it.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import ClassVar, TypeAlias
+
+from h9s._pb import apps_pb2, batch_pb2, core_pb2
+from h9s.api import conditions, pods, stacks
+from h9s.api.kinds import ApiObject
+from h9s.api.objects import controller_of
+from h9s.client import operations
+from h9s.client.informer import Index
+from h9s.controllers.cluster import Cluster
+from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
+from h9s.controllers.decision import Decision, EventNote, first_batch
+
+#: Namespace and name of a stack.
+StackKey: TypeAlias = tuple[str, str]
+
+_WORDS = {stacks.STARTED: "has started", stacks.HEALTHY: "is healthy", stacks.COMPLETED: "has completed"}
+
+
+@dataclass(frozen=True)
+class StackSnapshot:
+    """The objects of a stack. `reported`: what each waiting pod's last event said, by its uid."""
+
+    pods: Sequence[core_pb2.Pod]
+    deployments: Sequence[apps_pb2.Deployment]
+    jobs: Sequence[batch_pb2.Job]
+    reported: Mapping[str, str]
+
+
+def decide(snapshot: StackSnapshot) -> Decision:
+    """Remove the gate of pods that need not wait; tell the others what they wait for, once."""
+    begun = {_revision(pod) for pod in snapshot.pods if not stacks.dependencies(pod)}
+    reasons: dict[tuple[str, str], str] = {}
+    free, notes = [], []
+    for pod in snapshot.pods:
+        wanted = stacks.dependencies(pod).items()
+        if not wanted or not pods.is_active(pod):
+            continue
+        reasons |= {each: _unmet(snapshot, *each) for each in wanted if each not in reasons}
+        reason = next(filter(None, (reasons[each] for each in wanted)), "")
+        if not reason or _revision(pod) in begun:
+            free.append(pod)
+        elif snapshot.reported.get(pod.metadata.uid) != reason:
+            notes.append(EventNote(pod, "Normal", "WaitingForDependency", reason))
+    if free:
+        return Decision(tuple(operations.update(_without_gate(pod)) for pod in first_batch(free)))
+    return Decision(event_notes=tuple(notes))
+
+
+def _revision(pod: core_pb2.Pod) -> tuple[str, str]:
+    owner = controller_of(pod)
+    return (owner or pod.metadata).uid, pod.metadata.labels.get("controller-revision-hash", "")
+
+
+def _unmet(snapshot: StackSnapshot, service: str, condition: str) -> str:
+    """Why a pod with this dependency waits; "" if it does not."""
+    waiting = f"waits until the service {service} {_WORDS.get(condition, condition)}"
+    if jobs := [job for job in snapshot.jobs if _is_of(job, service)]:
+        job = max(jobs, key=lambda each: each.metadata.creation_timestamp.ToNanoseconds())
+        if conditions.is_true(job.status.conditions, "Complete"):
+            return ""
+        if conditions.is_true(job.status.conditions, "Failed"):
+            failed = f"{waiting}, but its Job {job.metadata.name} has failed"
+            return "" if condition == stacks.STARTED else failed
+    for deployment in snapshot.deployments:
+        is_current = deployment.status.observed_generation >= deployment.metadata.generation
+        # Its old pods may be about to go.
+        if _is_of(deployment, service) and not (is_current and deployment.status.updated_replicas):
+            return waiting
+    own = [pod for pod in snapshot.pods if _is_of(pod, service)]
+    if condition == stacks.HEALTHY and any(map(pods.is_ready, own)):
+        return ""
+    return "" if condition == stacks.STARTED and any(map(_has_started, own)) else waiting
+
+
+def _is_of(obj: ApiObject, service: str) -> bool:
+    metadata = obj.metadata
+    return metadata.labels.get(stacks.SERVICE_LABEL) == service and not metadata.HasField(
+        "deletion_timestamp"
+    )
+
+
+def _has_started(pod: core_pb2.Pod) -> bool:
+    return any(
+        status.state.HasField("running") or status.state.HasField("terminated") or status.restart_count
+        for status in pod.status.container_statuses
+    )
+
+
+def _without_gate(pod: core_pb2.Pod) -> core_pb2.Pod:
+    changed = copy.deepcopy(pod)
+    del changed.spec.scheduling_gates[:]
+    changed.spec.scheduling_gates.extend(g for g in pod.spec.scheduling_gates if g.name != stacks.DEPENDS_ON)
+    return changed
+
+
+def _stack_of(obj: ApiObject) -> Iterable[StackKey]:
+    name = obj.metadata.labels.get(stacks.STACK_LABEL)
+    return ((obj.metadata.namespace, name),) if name else ()
+
+
+class DependsOnController(Controller[StackKey]):
+    """Keys are those of stacks."""
+
+    name: ClassVar[str] = "depends-on"
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._pods = Index(cluster.pods, _stack_of)
+        self._deployments = Index(cluster.deployments, _stack_of)
+        self._jobs = Index(cluster.jobs, _stack_of)
+        self._reported: dict[StackKey, dict[str, str]] = {}
+
+    def watches(self) -> Sequence[Watch[StackKey]]:
+        cluster, keys = self._cluster, keys_of_old_and_new(_stack_of)
+        return Watch(cluster.pods, keys), Watch(cluster.deployments, keys), Watch(cluster.jobs, keys)
+
+    async def decide(self, key: StackKey) -> Decision:
+        found = list(self._pods.get(key))
+        waiting = {pod.metadata.uid for pod in found if stacks.dependencies(pod)}
+        reported = {uid: text for uid, text in self._reported.pop(key, {}).items() if uid in waiting}
+        decision = decide(
+            StackSnapshot(found, list(self._deployments.get(key)), list(self._jobs.get(key)), reported)
+        )
+        if waiting:
+            noted = {note.event_object.metadata.uid: note.message for note in decision.event_notes}
+            self._reported[key] = reported | noted
+        return decision

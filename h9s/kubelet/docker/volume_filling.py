@@ -1,0 +1,64 @@
+"""Gives an empty volume the files, owner and mode that the image has at its mount path, as Docker does.
+
+The engine does this itself when it creates a container with one of its own volumes. So a container is created
+whose volumes are binds of the directories, and removed without having run.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from typing import Any
+from weakref import WeakValueDictionary
+
+from h9s.kubelet.docker import labels
+from h9s.kubelet.docker.client import DockerClient
+from h9s.kubelet.docker.sandboxes import force_remove
+from h9s.kubelet.runtime import ContainerConfig, Mount
+
+
+class VolumeFiller:
+    def __init__(self, engine: DockerClient) -> None:
+        self._engine = engine
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    async def fill(self, config: ContainerConfig) -> None:
+        """Fill the container's mounts that ask for it and are empty. Raises the engine's errors."""
+        for mount in config.mounts:
+            if mount.fill_from_image:
+                # Another pod with this volume must not start on half of the files.
+                async with self._locks.setdefault(mount.host_path, asyncio.Lock()):
+                    if await asyncio.to_thread(_is_empty, mount.host_path):
+                        await self._fill(config, mount)
+
+    async def _fill(self, config: ContainerConfig, mount: Mount) -> None:
+        name = labels.container_name(config.pod, f"{config.name}.fill", 0)
+        # A howbelet that was killed here has left one.
+        await force_remove(self._engine, name)
+        try:
+            body = _body(config.image_id or config.image, mount)
+            await self._engine.call(
+                "fill_volume", "POST", "/containers/create", query={"name": name}, body=body
+            )
+        finally:
+            await force_remove(self._engine, name)
+
+
+def _is_empty(path: str) -> bool:
+    try:
+        with os.scandir(path) as entries:
+            return next(entries, None) is None
+    except (NotADirectoryError, PermissionError):
+        # A file, or a directory that a container has made its own.
+        return False
+
+
+def _body(image: str, mount: Mount) -> dict[str, Any]:
+    driver = {"Name": "local", "Options": {"type": "none", "o": "bind", "device": mount.host_path}}
+    volume = {"Type": "volume", "Target": mount.container_path, "VolumeOptions": {"DriverConfig": driver}}
+    return {
+        "Image": image,
+        "Entrypoint": ["/never-run"],
+        "NetworkDisabled": True,
+        "HostConfig": {"Mounts": [volume]},
+    }
