@@ -140,7 +140,8 @@ class _Loader:
                     services[name] = self._service(document, name, chain[-1], directory, variables, ())
                 self._include(document, directory, variables, chain)
                 model = merge(model, document.model, document.replaced)
-        model = {section: {} for section in SECTIONS} | model
+        for section in SECTIONS:
+            model.setdefault(section, {})
         for name, service in model["services"].items():
             if self.is_active(service):
                 self._complete(name, service, directory, variables)

@@ -89,7 +89,7 @@ class LongSyntax:
         return {name: self._variables.get(name) if item is None else item for name, item in items}
 
     def _build(self, value: Any) -> Model:
-        build = {"context": value} if isinstance(value, str) else _with_labels(value)
+        build: Model = {"context": value} if isinstance(value, str) else _with_labels(value)
         if "context" in build and not _REMOTE.match(build["context"]):
             build["context"] = self.path(build["context"])
         if "args" in build:

@@ -17,8 +17,8 @@ _IDENTITIES: dict[KeyPath, Callable[[Model], object]] = {
     ("volumes",): lambda entry: entry["target"],
     ("devices",): lambda entry: entry.get("target", entry["source"]),
     ("env_file",): lambda entry: entry["path"],
-    ("configs",): lambda entry: posixpath.join("/", entry.get("target", entry["source"])),
-    ("secrets",): lambda entry: posixpath.join("/run/secrets", entry.get("target", entry["source"])),
+    ("configs",): lambda entry: posixpath.join("/", entry.get("target") or entry["source"]),
+    ("secrets",): lambda entry: posixpath.join("/run/secrets", entry.get("target") or entry["source"]),
     ("ports",): lambda e: (e.get("host_ip", "0.0.0.0"), e.get("published"), e["target"], e["protocol"]),
 }
 _SETS = ("cap_add", "cap_drop", "dns", "dns_opt", "dns_search", "expose", "extra_hosts", "group_add")

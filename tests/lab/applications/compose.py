@@ -24,10 +24,10 @@ services:
     deploy: {placement: {constraints: [node.role == manager, node.hostname == h1]}}
   migrate:
     image: busybox
-    user: nobody
+    user: "root:4242"
     secrets: [password]
     # It is not repeated, so it fails unless the database is there.
-    command: sh -ec 'test $$(id -u) != 0; grep secret /run/secrets/password; wget -qO- my_db:5432/page'
+    command: sh -ec 'test $$(id -g) = 4242; grep secret /run/secrets/password; wget -qO- my_db:5432/page'
     depends_on: {my_db: {condition: service_healthy}}
     networks: [back]
     deploy: {placement: {constraints: [node.hostname == h1]}}
