@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import ipaddress
 import re
-import shlex
 from typing import Any
 
 from h9s.api.suggestions import suggestion
 from h9s.compose.project import Model
 
 _MAX_RANGE = 1000
+_QUOTED = r"""'[^']*+'|"(?:[^"\\]|\\.)*+"|\\."""
+_PIECE = re.compile(_QUOTED, re.DOTALL)
+_WORD = re.compile(rf"""(?:{_QUOTED}|[^\s'"\\])++""", re.DOTALL | re.ASCII)
+_COMMAND = re.compile(rf"""(?:{_QUOTED}|[^'"\\])*+""", re.DOTALL)
+_ESCAPES = {"n": "\n", "t": "\t"}
 _PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
 _CONSISTENCIES = ("cached", "delegated", "consistent")
 _VOLUME_OPTIONS = ("ro", "rw", "z", "Z", "nocopy", *_PROPAGATIONS, *_CONSISTENCIES)
@@ -80,11 +84,20 @@ def device(text: str) -> Model:
 
 
 def command(value: Any) -> Any:
-    """The words of a command."""
-    try:
-        return shlex.split(value) if isinstance(value, str) else value
-    except ValueError:
-        raise ValueError("a quote is not closed, or it ends with a backslash") from None
+    """The words of a command. Unlike in a shell, a backslash escapes any character outside single quotes."""
+    if not isinstance(value, str):
+        return value
+    if not _COMMAND.fullmatch(value):
+        raise ValueError("a quote is not closed, or it ends with a backslash")
+    return [_PIECE.sub(_unquoted, word[0]) for word in _WORD.finditer(value)]
+
+
+def _unquoted(piece: re.Match[str]) -> str:
+    text = piece[0]
+    if text[0] == "'":
+        return text[1:-1]
+    body = text[1:-1] if text[0] == '"' else text
+    return re.sub(r"(?s)\\(.)", lambda escape: _ESCAPES.get(escape[1], escape[1]), body)
 
 
 def text_of(value: Any) -> str:
