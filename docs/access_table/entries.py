@@ -243,6 +243,9 @@ def _other_ports() -> Iterator[Entry]:
     yield Entry(
         Call(page.HOWBELET, "ImageArchives", "FetchArchive"), "", (TLS, TLS, TLS, FORBIDDEN, *for_nodes)
     )
+    # Only a node that a copy of the snapshot was ordered to.
+    refused = (TLS, TLS, TLS, *[FORBIDDEN] * (1 + len(_IDENTITIES)))
+    yield Entry(Call(page.HOWBELET, "Snapshots", "FetchSnapshot"), "", refused)
 
 
 def _paths(authorizer: Authorizer) -> Iterator[Entry]:

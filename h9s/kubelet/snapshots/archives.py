@@ -19,6 +19,7 @@ from contextlib import aclosing
 from pathlib import Path
 
 from h9s.errors import DiskFullError, RefusedError, UnsupportedError
+from h9s.kubelet.images.threads import in_thread
 
 #: ACLs are extended attributes too, and as such keep their numeric ids. Labels of SELinux belong to a node.
 _FAITHFUL = ("--numeric-owner", "--xattrs", "--xattrs-include=*", "--xattrs-exclude=security.selinux")
@@ -72,7 +73,7 @@ async def check_paths(archive: Path) -> None:
     """Raises RefusedError if the archive has a path that is too long to be unpacked."""
     index = archive.with_suffix(".index")
     await _run("tar", "--list", f"--file={archive}", f"--index-file={index}", beside=index)
-    await asyncio.to_thread(_check_index, index)
+    await in_thread(_check_index, index)
 
 
 def _check_index(index: Path) -> None:
@@ -85,7 +86,7 @@ def _check_index(index: Path) -> None:
 
 async def unpack(archive: Path, directory: Path) -> None:
     """Make `directory`, which does not exist, from the archive, and write it to disk. Raises H9sError."""
-    await asyncio.to_thread(directory.mkdir, mode=0o700)
+    await in_thread(directory.mkdir, 0o700)
     await _run(
         *("tar", "--extract", "--same-owner", "--same-permissions", "--delay-directory-restore", *_FAITHFUL),
         *("--warning=no-timestamp", f"--file={archive}", f"--directory={directory}"),
@@ -97,7 +98,7 @@ async def unpack(archive: Path, directory: Path) -> None:
 async def read(file: Path) -> AsyncGenerator[bytes, None]:
     """The file's content, read in a thread. Raises OSError."""
     with file.open("rb") as opened:
-        while piece := await asyncio.to_thread(opened.read, _PIECE_BYTES):
+        while piece := await in_thread(opened.read, _PIECE_BYTES):
             yield piece
 
 
@@ -106,7 +107,7 @@ async def sha256(file: Path) -> str:
     digest = hashlib.sha256()
     async with aclosing(read(file)) as pieces:
         async for piece in pieces:
-            await asyncio.to_thread(digest.update, piece)
+            await in_thread(digest.update, piece)
     return digest.hexdigest()
 
 

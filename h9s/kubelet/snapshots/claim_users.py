@@ -15,6 +15,7 @@ from urllib.parse import quote, unquote
 from weakref import WeakValueDictionary
 
 from h9s._pb import core_pb2
+from h9s.api import pods
 from h9s.errors import RefusedError
 from h9s.kubelet.pods.claim_holds import ClaimKey, Hold
 from h9s.kubelet.pods.pod_worker import PodWorker
@@ -102,10 +103,10 @@ class ClaimUsers:
             await asyncio.sleep(_STOP_CHECK_SECONDS)
 
     def require_restartable(self, claim: ClaimKey) -> None:
-        """Raises RefusedError if a pod runs on the claim that may not start again after a stop."""
+        """Raises RefusedError if a pod uses the claim that may not start again after a stop."""
         for worker in self._users(claim):
             pod = self._find(worker.uid)
-            if pod is None or pod.metadata.HasField("deletion_timestamp") or not worker.observed.running:
+            if pod is None or pod.metadata.HasField("deletion_timestamp") or pods.is_terminal(pod):
                 continue
             for policy in {restart_policy(pod, each) for each in pod.spec.containers} - {"Always"}:
                 raise RefusedError(
@@ -132,8 +133,8 @@ class ClaimUsers:
         return [worker for worker in self._workers() if claim in worker.claims]
 
     async def _running(self, claim: ClaimKey) -> list[str]:
-        pods = [await self._runtime.observe(worker.uid) for worker in self._users(claim)]
-        return [container.id for pod in pods for container in pod.running]
+        observed = [await self._runtime.observe(worker.uid) for worker in self._users(claim)]
+        return [container.id for pod in observed for container in pod.running]
 
     async def _pause(self, container_id: str) -> None:
         with suppress(GoneError):

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
-from collections.abc import Callable
 from pathlib import Path
 
 from h9s._pb import volumes_pb2
@@ -20,6 +19,7 @@ from h9s.client.client import Client
 from h9s.client.retry import is_retriable
 from h9s.clock import Clock
 from h9s.errors import ConflictError, DiskFullError, H9sError, NotFoundError, RefusedError
+from h9s.kubelet.images.threads import in_thread
 from h9s.kubelet.snapshots import archives, transfer
 from h9s.kubelet.snapshots.claim_users import ClaimUsers
 from h9s.kubelet.snapshots.store import SnapshotStore
@@ -72,7 +72,7 @@ class Jobs:
             logger.warning("%s: its result is dropped: %s", what, error.message)
 
     async def _in_work_directory(self, order: Order) -> Order:
-        work = await asyncio.to_thread(self._store.new_work_directory, order.metadata.uid)
+        work = await in_thread(self._store.new_work_directory, order.metadata.uid)
         try:
             if isinstance(order, ClaimRestore):
                 return await self._restore(order, work)
@@ -81,7 +81,7 @@ class Jobs:
             return await self._copy(order, work)
         finally:
             try:
-                await asyncio.to_thread(remove_tree, work)
+                await in_thread(remove_tree, work)
             except OSError as error:
                 logger.warning("%s will be removed later: %s", work, error)
 
@@ -109,7 +109,7 @@ class Jobs:
         archive, clone = work / "snapshot.tar", work / "clone"
         archives.require_space(work)
         # A clone takes no time for the data, only for the files.
-        is_cloned = await asyncio.to_thread(archives.has_reflinks, work)
+        is_cloned = await in_thread(archives.has_reflinks, work)
         async with self._users.frozen((snapshot.metadata.namespace, snapshot.spec.claim_name)):
             began = self._clock.monotonic()
             await (archives.clone(directory, clone) if is_cloned else archives.pack(directory, archive))
@@ -121,12 +121,12 @@ class Jobs:
         taken = snapshots.with_phase(snapshot, snapshots.READY if is_complete else snapshots.COPYING)
         taken.status.frozen_milliseconds = round(frozen_seconds * 1000)
         taken.status.size_bytes, taken.status.sha256 = archive.stat().st_size, await archives.sha256(archive)
-        await asyncio.to_thread(self._store.keep, archive, snapshot.metadata.uid)
+        await in_thread(self._store.keep, archive, snapshot.metadata.uid)
         return taken
 
     async def _copy(self, snapshot: ClaimSnapshot, work: Path) -> ClaimSnapshot:
         archive = await self._archive_from(snapshot.status.node_name, snapshot, work)
-        await asyncio.to_thread(self._store.keep, archive, snapshot.metadata.uid)
+        await in_thread(self._store.keep, archive, snapshot.metadata.uid)
         return snapshots.with_phase(snapshot, snapshots.READY)
 
     async def _archive_from(self, node_name: str, snapshot: ClaimSnapshot, work: Path) -> Path:
@@ -148,7 +148,7 @@ class Jobs:
         content = work / "content"
         if snapshots.makes_volume(restore):
             await self._unpack(restore, content)
-            await asyncio.to_thread(self._store.add_volume, content, restore.status.volume_name)
+            await in_thread(self._store.add_volume, content, restore.status.volume_name)
             return snapshots.with_phase(restore, snapshots.BINDING)
         directory = await self._directory(restore)
         # Else an earlier howbelet has replaced the content, and pods may have written to it since.
@@ -160,7 +160,7 @@ class Jobs:
             await self._unpack(restore, content)
             async with self._users.stopped(claim):
                 restore = await self._announce_replacement(restore, content)
-                await _uncancelled(lambda: self._store.exchange(content, directory))
+                await in_thread(self._store.exchange, content, directory)
         return snapshots.with_phase(restore, snapshots.SUCCEEDED)
 
     async def _unpack(self, restore: ClaimRestore, content: Path) -> None:
@@ -205,17 +205,8 @@ class Jobs:
         ):
             raise RefusedError(f"claim {order.spec.claim_name!r} does not have its volume any more")
         directory = local_path.directory_of(volume, self._store.root)
-        await asyncio.to_thread(local_path.ensure, volume)
+        await in_thread(local_path.ensure, volume)
         return directory
-
-
-async def _uncancelled(step: Callable[[], None]) -> None:
-    """Run `step` in a thread. A cancelled caller waits for it: pods must not start before it is done."""
-    running = asyncio.ensure_future(asyncio.to_thread(step))
-    try:
-        await asyncio.wait([running])
-    finally:
-        await running
 
 
 def _inode(directory: Path) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import aclosing
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot, FetchSnapshotRequ
 from h9s.api import snapshots
 from h9s.client.client import Client
 from h9s.errors import DamagedError, ForbiddenError, H9sError, UnavailableError
+from h9s.kubelet.images.threads import in_thread
 from h9s.kubelet.peers import peer_channel
 from h9s.kubelet.server.calls import Context, abort, calling_node
 from h9s.kubelet.snapshots import archives
@@ -43,7 +43,7 @@ async def fetch(client: Client, snapshot: ClaimSnapshot, node_name: str, file: P
                 if not isinstance(piece, FetchSnapshotResponse):
                     return
                 archives.require_space(file.parent)
-                await asyncio.to_thread(opened.write, piece.data)
+                await in_thread(opened.write, piece.data)
 
 
 class SnapshotsServer(snapshots_pb2_grpc.SnapshotsServicer):

@@ -14,6 +14,7 @@ from h9s.api.pods import container_statuses
 from h9s.errors import UnsupportedError
 from h9s.kubelet.containers.environment import TokenSpec
 from h9s.kubelet.containers.run_options_generator import RunOptionsGenerator
+from h9s.kubelet.pods.claim_holds import ClaimKey, Hold
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
 from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod
 from h9s.kubelet.pods.pod_worker import PodWorker, SyncResult
@@ -216,6 +217,7 @@ class World:
             find=self.desired.get,
             host_ip="192.0.2.1",
         )
+        self.holds: dict[ClaimKey, Hold] = {}
         self._loop = asyncio.new_event_loop()
         self.worker = self.new_worker()
 
@@ -242,6 +244,7 @@ class World:
             messages=TerminationMessages(self.uid, self.runtime, Path(self._folder.name) / "messages"),
             withdrawals=self.withdrawals,
             settings=WorkerSettings(host_ip="192.0.2.1"),
+            holds=self.holds,
         )
 
     @property

@@ -23,6 +23,7 @@ from h9s import pki
 from h9s._pb import api_pb2, history_pb2, history_pb2_grpc
 from h9s._pb.access_pb2 import RequestInfo, User, UserInfo
 from h9s._pb.rbac_pb2 import ClusterRoleBinding, RoleRef, Subject
+from h9s._pb.snapshots_pb2 import ClaimSnapshot
 from h9s.apiserver.rpc import listeners
 from h9s.apiserver.rpc.join_token_file import format_tokens
 from h9s.clock import SystemClock
@@ -34,6 +35,8 @@ from h9s.kubelet.images.store import ArchiveStore
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
 from h9s.kubelet.server import server as howbelet
 from h9s.kubelet.server.images import ImagesServer
+from h9s.kubelet.snapshots.store import SnapshotStore
+from h9s.kubelet.snapshots.transfer import SnapshotsServer
 from tests.integration.apiserver import serving
 from tests.integration.apiserver.serving import CA, CLOCK
 from tests.integration.apiserver.users import create_user, named
@@ -132,12 +135,14 @@ async def howbelet_address(tmp_path):
     images = ImagesServer(
         ArchiveStore(tmp_path / "images", clock=CLOCK), on_upload=lambda: None, is_secure=True
     )
+    api = AsyncMock(**{"get.return_value": ClaimSnapshot(), "list.return_value.items": []})
+    snapshots = SnapshotsServer(api, SnapshotStore(tmp_path), node_name=NODE, is_secure=True)
     server = await howbelet.serve(
         howbelet.PodsServer(desired, AsyncMock(), clock=CLOCK, is_secure=True),
         howbelet.MetricsServer(meter, history, is_secure=True),
         address=address,
         config=lambda: config,
-        others=[images.add_to],
+        others=[images.add_to, snapshots.add_to],
     )
     yield address
     await howbelet.stop(server)
@@ -204,7 +209,14 @@ async def test_every_grpc_method(apiserver, served, members, client, callers, ho
         (apiserver.join_address, pki.APISERVER_NAME): list(method_requests(page.JOIN_PORT, [join])),
         (howbelet_address, pki.HOWBELET_NAME): list(
             method_requests(
-                page.HOWBELET, ["h9s.v1.Pods", "h9s.v1.Metrics", "h9s.v1.Images", "h9s.v1.ImageArchives"]
+                page.HOWBELET,
+                [
+                    "h9s.v1.Pods",
+                    "h9s.v1.Metrics",
+                    "h9s.v1.Images",
+                    "h9s.v1.ImageArchives",
+                    "h9s.v1.Snapshots",
+                ],
             )
         ),
     }

@@ -1,0 +1,150 @@
+"""What the controllers decide about snapshots, restores, and the pods of a claim that was moved."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from h9s._pb import api_pb2, meta_pb2
+from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec, ClaimSnapshot, ClaimSnapshotSpec
+from h9s.api import snapshots, storage
+from h9s.api.objects import from_any
+from h9s.api.validation.storage import claim_update_faults
+from h9s.controllers.decision import Decision
+from h9s.controllers.storage import local_path, moved_claims, restores
+from h9s.controllers.storage.classes import local_path_class
+from h9s.controllers.storage.snapshots import Surroundings, decide
+from tests.unit.controllers.storage_world import make_claim, make_node, make_pod, make_volume
+
+
+def surroundings(*, lost: str = "", old: str = "") -> Surroundings:
+    """The claim `data` with a volume on n1. `old`: a node with an earlier version."""
+    nodes = {name: make_node(name) for name in ("n1", "n2", "n3")}
+    for name, node in nodes.items():
+        node.status.conditions[0].status = "Unknown" if name in lost.split() else "True"
+        if name != old:
+            node.metadata.annotations[snapshots.NODE_SUPPORT] = "true"
+    claim = make_claim("data", cls="local-path", volume_name="pvc-1")
+    claim.metadata.uid, claim.status.phase = "claim-uid", "Bound"
+    return Surroundings(
+        claim, local_path.new_volume("pvc-1", claim, local_path_class(), nodes["n1"], "/v"), nodes
+    )
+
+
+def written(decision: Decision) -> list[Any]:
+    return [from_any(each.object) for each in decision.operations]
+
+
+def new_snapshot(node: str = "n2") -> ClaimSnapshot:
+    metadata = meta_pb2.ObjectMeta(name="s", namespace="default", uid="snapshot-uid")
+    return ClaimSnapshot(metadata=metadata, spec=ClaimSnapshotSpec(claim_name="data", node_name=node))
+
+
+def ordered(around: Surroundings, **spec: Any) -> restores.RestoreState:
+    """A new restore of a snapshot that n1 and n2 have."""
+    (snapshot,) = written(decide(new_snapshot(), surroundings()))
+    restore = ClaimRestore(
+        metadata=meta_pb2.ObjectMeta(name="r", namespace="default", uid="restore-uid"),
+        spec=ClaimRestoreSpec(snapshot_name="s", claim_name="data", **spec),
+    )
+    return restores.RestoreState(restore, snapshots.with_phase(snapshot, snapshots.READY), around, {})
+
+
+def in_phase(state: restores.RestoreState, phase: str) -> restores.RestoreState:
+    (started,) = written(restores.decide(state))
+    assert started.status.phase == snapshots.UNPACKING
+    return replace(state, restore=snapshots.with_phase(started, phase))
+
+
+def why_failed(decision: Decision) -> str:
+    (failed,) = written(decision)
+    assert failed.status.phase == snapshots.FAILED
+    return str(failed.status.message)
+
+
+def foreign() -> Surroundings:
+    around, volume = surroundings(), make_volume("pvc-1")
+    assert around.claim is not None
+    return replace(around, volume=storage.with_claim_ref(volume, around.claim))
+
+
+@pytest.mark.parametrize(
+    ("around", "node", "message"),
+    [
+        (replace(surroundings(), claim=None), "", "there is no claim 'data'"),
+        (replace(surroundings(), claim=make_claim("data"), volume=None), "", "'data' is not bound"),
+        (foreign(), "", "was not made by the local-path provisioner"),
+        (surroundings(), "n9", "there is no node 'n9'"),
+        (surroundings(lost="n1"), "", "node 'n1' is not ready"),
+        (surroundings(old="n2"), "n2", "node 'n2' runs a version of h9s without snapshots"),
+    ],
+)
+def test_a_snapshot_that_cannot_be_taken_fails_with_the_cause(around: Surroundings, node: str, message: str):
+    assert message in why_failed(decide(new_snapshot(node), around))
+
+
+@pytest.mark.parametrize("lost", ["n1", "n2"])
+def test_a_snapshot_fails_with_either_node_unless_it_is_ready(lost: str):
+    (taking,) = written(decide(new_snapshot(), surroundings()))
+    assert not decide(taking, surroundings(lost="n3")).operations
+    assert why_failed(decide(taking, surroundings(lost=lost))) == f"node {lost!r} is not ready"
+    assert not decide(snapshots.with_phase(taking, snapshots.READY), surroundings(lost=lost)).operations
+
+
+@pytest.mark.parametrize(
+    ("state", "message"),
+    [
+        (ordered(surroundings(), create_only=True), "claim 'data' exists already"),
+        (ordered(surroundings(), node_name="n9"), "there is no node 'n9'"),
+        (ordered(foreign()), "was not made by the local-path provisioner"),
+        (ordered(surroundings(lost="n1")), "name another node: --node n2"),
+        (ordered(surroundings(lost="n1 n2"), node_name="n3"), "snapshot 's' cannot be read"),
+        (replace(ordered(surroundings()), snapshot=None), "there is no snapshot 's'"),
+    ],
+)
+def test_a_restore_that_cannot_begin_fails_with_the_cause(state: restores.RestoreState, message: str):
+    assert message in why_failed(restores.decide(state))
+
+
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        ({"around": surroundings(lost="n3")}, "node 'n3' is not ready"),
+        ({"around": surroundings(lost="n1 n2")}, "cannot be read"),
+        ({"around": replace(surroundings(), claim=None)}, "claim 'data' was deleted meanwhile"),
+        ({"snapshot": None}, "snapshot 's' was deleted meanwhile"),
+    ],
+)
+def test_a_restore_fails_when_what_it_needs_is_lost(change: dict[str, Any], message: str):
+    state = in_phase(ordered(surroundings(), node_name="n3"), snapshots.UNPACKING)
+    assert not restores.decide(replace(state, around=surroundings(lost="n1"))).operations
+    assert message in why_failed(restores.decide(replace(state, **change)))
+
+
+def test_a_deleted_claim_is_made_again_where_the_snapshot_is():
+    around = replace(surroundings(lost="n1"), claim=None, volume=None)
+    decision = restores.decide(in_phase(ordered(around), snapshots.BINDING))
+    volume, claim, restore = written(decision)
+    assert decision.operations[1].verb == api_pb2.Operation.CREATE
+    assert (claim.spec.volume_name, claim.spec.storage_class_name) == (volume.metadata.name, "local-path")
+    assert (volume.metadata.labels[storage.HOSTNAME_LABEL], restore.status.phase) == ("n2", "Succeeded")
+
+
+def test_a_moved_claim_keeps_its_identity_and_its_pods_on_other_nodes_are_deleted():
+    around = surroundings(lost="n1")
+    assert around.claim is not None
+    volume, claim, _ = written(restores.decide(in_phase(ordered(around, node_name="n3"), snapshots.BINDING)))
+    assert claim.metadata.uid == volume.spec.claim_ref.uid == "claim-uid"
+    assert storage.is_moved_to(claim, volume)
+    assert not claim_update_faults(claim, around.claim)
+    claim.metadata.annotations.clear()
+    assert claim_update_faults(claim, around.claim)
+
+    candidates = [make_pod(f"on-{node}", "data", node=node) for node in ("n1", "n2", "n3", "")]
+    candidates += [make_pod("other", "other", node="n1"), make_pod("pinned", "data", node="n2")]
+    candidates[-1].metadata.creation_timestamp.seconds = 3600
+    deletions = moved_claims.decide(volume, candidates, {"n2", "n3"}).operations
+    is_forced = {each.key.name: each.HasField("grace_period_seconds") for each in deletions}
+    assert is_forced == {"on-n1": True, "on-n2": False}
