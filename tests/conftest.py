@@ -80,6 +80,10 @@ def _lab_fault() -> str:
     return f"{', '.join(missing)} not found; scripts/test lab installs what it can" if missing else ""
 
 
+def _pebble_fault() -> str:
+    return "" if shutil.which("pebble") else "there is none (apt install pebble)"
+
+
 def _haproxy_fault() -> str:
     """Why requests cannot be taken from outside here; "" if they can."""
     if shutil.which("haproxy", path=f"{os.environ.get('PATH', '')}:/usr/sbin"):
@@ -94,6 +98,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         "docker": ("a Docker Engine", _docker_fault),
         "lab": ("a laboratory", _lab_fault),
         "haproxy": ("HAProxy", _haproxy_fault),
+        "pebble": ("pebble", _pebble_fault),
     }
     for marker, (what, fault_of) in needs.items():
         if item.get_closest_marker(marker) is None or not (fault := fault_of()):

@@ -56,6 +56,9 @@ class MachineConfiguration(_message.Message):
     RUNTIME_FIELD_NUMBER: _builtins.int
     POD_NETWORK_FIELD_NUMBER: _builtins.int
     INGRESS_FIELD_NUMBER: _builtins.int
+    ACME_EMAIL_FIELD_NUMBER: _builtins.int
+    ACME_SERVER_FIELD_NUMBER: _builtins.int
+    ACME_CA_FILE_FIELD_NUMBER: _builtins.int
     VIP_FIELD_NUMBER: _builtins.int
     INTERFACE_FIELD_NUMBER: _builtins.int
     BASE_PORT_FIELD_NUMBER: _builtins.int
@@ -81,6 +84,12 @@ class MachineConfiguration(_message.Message):
     """cluster (default): pods of all machines reach each other; engine: those of this machine only."""
     ingress: _builtins.bool
     """Whether howbe-ingress runs here. Default: no."""
+    acme_email: _builtins.str
+    """With it, howbe-ingress gets certificates from an ACME authority."""
+    acme_server: _builtins.str
+    """The URL of the authority's directory. Default: Let's Encrypt."""
+    acme_ca_file: _builtins.str
+    """The CA certificates to trust for it. Default: the machine's."""
     vip: _builtins.str
     """An address that one healthy server holds."""
     interface: _builtins.str
@@ -125,6 +134,9 @@ class MachineConfiguration(_message.Message):
         runtime: _builtins.str | None = ...,
         pod_network: _builtins.str | None = ...,
         ingress: _builtins.bool | None = ...,
+        acme_email: _builtins.str | None = ...,
+        acme_server: _builtins.str | None = ...,
+        acme_ca_file: _builtins.str | None = ...,
         vip: _builtins.str | None = ...,
         interface: _builtins.str | None = ...,
         base_port: _builtins.int | None = ...,
@@ -135,10 +147,16 @@ class MachineConfiguration(_message.Message):
         state_metrics: _builtins.str | None = ...,
         log_dir: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "ingress", b"ingress", "interface", b"interface", "log_dir", b"log_dir", "log_level", b"log_level", "metrics_host", b"metrics_host", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "ingress", b"ingress", "interface", b"interface", "log_dir", b"log_dir", "log_level", b"log_level", "metrics_host", b"metrics_host", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "ingress", b"ingress", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "metrics_host", b"metrics_host", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "ingress", b"ingress", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "metrics_host", b"metrics_host", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__acme_ca_file: _TypeAlias = _typing.Literal["acme_ca_file"]  # noqa: Y015
+    _WhichOneofArgType__acme_ca_file: _TypeAlias = _typing.Literal["_acme_ca_file", b"_acme_ca_file"]  # noqa: Y015
+    _WhichOneofReturnType__acme_email: _TypeAlias = _typing.Literal["acme_email"]  # noqa: Y015
+    _WhichOneofArgType__acme_email: _TypeAlias = _typing.Literal["_acme_email", b"_acme_email"]  # noqa: Y015
+    _WhichOneofReturnType__acme_server: _TypeAlias = _typing.Literal["acme_server"]  # noqa: Y015
+    _WhichOneofArgType__acme_server: _TypeAlias = _typing.Literal["_acme_server", b"_acme_server"]  # noqa: Y015
     _WhichOneofReturnType__address: _TypeAlias = _typing.Literal["address"]  # noqa: Y015
     _WhichOneofArgType__address: _TypeAlias = _typing.Literal["_address", b"_address"]  # noqa: Y015
     _WhichOneofReturnType__agent_token_file: _TypeAlias = _typing.Literal["agent_token_file"]  # noqa: Y015
@@ -169,6 +187,12 @@ class MachineConfiguration(_message.Message):
     _WhichOneofArgType__vip: _TypeAlias = _typing.Literal["_vip", b"_vip"]  # noqa: Y015
     _WhichOneofReturnType__worker: _TypeAlias = _typing.Literal["worker"]  # noqa: Y015
     _WhichOneofArgType__worker: _TypeAlias = _typing.Literal["_worker", b"_worker"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__acme_ca_file) -> _WhichOneofReturnType__acme_ca_file | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__acme_email) -> _WhichOneofReturnType__acme_email | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__acme_server) -> _WhichOneofReturnType__acme_server | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__address) -> _WhichOneofReturnType__address | None: ...
     @_typing.overload

@@ -25,6 +25,9 @@ from h9s.config import ClientConfig
 from h9s.daemon import run_daemon
 from h9s.errors import H9sError, UsageError
 from h9s.ingress.access_log import PIPE_VARIABLE, AccessLog
+from h9s.ingress.acme.authority import Connect
+from h9s.ingress.acme.issuer import Issuer
+from h9s.ingress.acme.settings import AcmeSettings, acme_options, given_settings
 from h9s.ingress.change_tracker import ChangeTracker
 from h9s.ingress.controller import COMPONENT, Controller
 from h9s.ingress.haproxy import Haproxy
@@ -64,6 +67,7 @@ class Arguments:
     data_dir: Path
     metrics_address: str
     access_log: bool
+    acme: AcmeSettings
 
 
 @click.command()
@@ -106,18 +110,20 @@ class Arguments:
     help="Whether requests are logged to access.log in the data directory.",
 )
 @click.option("--metrics-address", default="", help="HOST:PORT for /metrics.")
-def main(**options: Any) -> None:
+@acme_options
+def main(acme_email: str | None, acme_server: str | None, acme_ca_file: str | None, **options: Any) -> None:
     """Forward HTTP requests to services."""
-    arguments = Arguments(**options)
     try:
+        arguments = Arguments(acme=given_settings(acme_email, acme_server, acme_ca_file), **options)
+        connect = _authority(arguments)
         config = load_checked(arguments.client_config)
         program = _find(arguments.haproxy)
     except H9sError as error:
         raise click.ClickException(error.message) from error
-    run_daemon(partial(_serve, arguments, config, program), name=COMPONENT)
+    run_daemon(partial(_serve, arguments, config, program, connect), name=COMPONENT)
 
 
-async def _serve(arguments: Arguments, config: ClientConfig, program: str) -> None:
+async def _serve(arguments: Arguments, config: ClientConfig, program: str, connect: Connect | None) -> None:
     if arguments.metrics_address:
         serve_metrics(arguments.metrics_address)
     default_certificate = await asyncio.to_thread(_default_certificate, arguments.data_dir)
@@ -150,6 +156,7 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str) -> No
             default_certificate=default_certificate,
             recorder=recorder,
             on_applied=reporter.applied,
+            gets_certificates=connect is not None,
         )
         haproxy.on_restart = controller.handle_restart
         status = StatusSyncer(
@@ -169,6 +176,31 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str) -> No
             group.create_task(status.run(), name="status")
             group.create_task(recorder.run(), name="events")
             group.create_task(reporter.run(), name="reports")
+            if connect is not None:
+                issuer = Issuer(
+                    client,
+                    tracker,
+                    settings=arguments.acme,
+                    connect=connect,
+                    class_names=arguments.ingress_class,
+                    node_name=arguments.node_name,
+                    recorder=recorder,
+                )
+                group.create_task(issuer.run(), name="acme")
+
+
+def _authority(arguments: Arguments) -> Connect | None:
+    """The way to the ACME authority; None if no certificates are ordered. Raises UsageError."""
+    settings = arguments.acme
+    settings.check()
+    if not settings.email:
+        return None
+    if not arguments.http_port:
+        raise UsageError("--acme-email needs an --http-port: the authority validates hosts by HTTP")
+    # Not at the top: these libraries take memory that others need not spend.
+    from h9s.ingress.acme.acme_client import connect
+
+    return partial(connect, settings, settings.tls_context(), SystemClock())
 
 
 def _find(program: str) -> str:

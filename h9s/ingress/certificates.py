@@ -16,10 +16,12 @@ from cryptography import x509
 from h9s._pb import config_pb2
 from h9s.client.object_watches import ObjectReader
 from h9s.errors import H9sError, InvalidError
+from h9s.ingress import metrics
 from h9s.ingress.rules import Key
 from h9s.pki import is_pair
 
 CERTIFICATE, KEY = "tls.crt", "tls.key"
+MISSING = "there is no such secret"
 #: The names that HAProxy's certificate list accepts; a certificate may have any text.
 _NAME = re.compile(r"(\*\.)?[a-z0-9_-]+(\.[a-z0-9_-]+)*")
 #: How many certificates to check at a time.
@@ -90,7 +92,7 @@ class CertificateReader:
             obj = await self._secrets.get(config_pb2.Secret, *secret, user="/".join(secret))
             if obj is None:
                 self._remove(secret)
-                return "there is no such secret"
+                return MISSING
             version = obj.metadata.resource_version
             checked = self._checked.get(secret)
             if checked is None or checked[0] != version:
@@ -108,15 +110,22 @@ class CertificateReader:
         try:
             bundle = await asyncio.to_thread(bundle_of, obj)
         except BadCertificateError as error:
-            self.bundles.pop(secret, None)
+            self._drop_bundle(secret)
             return str(error)
         reason = "" if bundle == self.bundles.get(secret) else await self._check(bundle)
         if reason:
-            self.bundles.pop(secret, None)
+            self._drop_bundle(secret)
         else:
             self.bundles[secret] = bundle
+            expiry = x509.load_pem_x509_certificate(bundle).not_valid_after_utc
+            metrics.CERTIFICATE_EXPIRY.labels(*secret).set(expiry.timestamp())
         return reason
 
     def _remove(self, secret: Key) -> None:
         self._checked.pop(secret, None)
-        self.bundles.pop(secret, None)
+        self._drop_bundle(secret)
+
+    def _drop_bundle(self, secret: Key) -> None:
+        if self.bundles.pop(secret, None) is not None:
+            with suppress(KeyError):
+                metrics.CERTIFICATE_EXPIRY.remove(*secret)

@@ -17,13 +17,14 @@ from h9s.client.events import EventRecorder
 from h9s.client.object_watches import ObjectWatches
 from h9s.ingress import metrics
 from h9s.ingress.acme.challenges import ChallengeResponder
+from h9s.ingress.acme.wanted import wants_certificates
 from h9s.ingress.backends import Backend, ServerSlots, backend_of, slot_commands
-from h9s.ingress.certificates import CertificateReader
+from h9s.ingress.certificates import MISSING, CertificateReader
 from h9s.ingress.change_tracker import Changes, ChangeTracker
 from h9s.ingress.haproxy import HaproxyError
 from h9s.ingress.haproxy_config import Contents, ListenOptions, backend_name, render
 from h9s.ingress.htpasswd import PasswordReader, PasswordSource
-from h9s.ingress.rules import Fault, Rules, Target, rules_of
+from h9s.ingress.rules import Fault, Key, Rules, Target, rules_of
 from h9s.time_limit import time_limit
 
 logger = logging.getLogger(__name__)
@@ -75,8 +76,11 @@ class Controller:
         default_certificate: bytes,
         recorder: EventRecorder,
         on_applied: Callable[[int], None],
+        gets_certificates: bool = False,
     ) -> None:
-        """`on_applied` is called with the revision up to which all changes of endpoints are applied."""
+        """`on_applied` is called with the revision up to which all changes of endpoints are applied.
+        `gets_certificates`: a missing Secret is no error, since it is being ordered."""
+        self._gets_certificates = gets_certificates
         self._clock = client.clock
         self._on_applied = on_applied
         self._tracker = tracker
@@ -89,7 +93,9 @@ class Controller:
             client, node_name=node_name, on_change=lambda _: tracker.mark_rules_changed()
         )
         self._certificates = CertificateReader(self._secrets, balancer.check_certificate)
-        self._challenges = ChallengeResponder(client, self._secrets, node_name=node_name)
+        self._challenges = ChallengeResponder(
+            client, self._secrets, node_name=node_name, class_names=class_names
+        )
         self._passwords = PasswordReader(self._secrets)
         #: The next attempt to read certificates that could not be read.
         self._retry: asyncio.TimerHandle | None = None
@@ -290,7 +296,12 @@ class Controller:
         return [
             Fault(named[secret], "BadCertificate", f"secret {secret[1]!r}: {error}")
             for secret, error in errors.items()
+            if error != MISSING or not self._is_ordered_for(named[secret])
         ]
+
+    def _is_ordered_for(self, key: Key) -> bool:
+        ingress = self._tracker.ingresses.get(*key)
+        return self._gets_certificates and ingress is not None and wants_certificates(ingress)
 
     async def _read_passwords(self, rules: Rules) -> list[Fault]:
         """Read the passwords that the rules refer to. Returns their errors."""

@@ -20,3 +20,15 @@ LOST_LINES = Counter(
     "Lines that the access log has lost, because its disk was full or too slow.",
     registry=REGISTRY,
 )
+CERTIFICATE_EXPIRY = Gauge(
+    "h9s_ingress_certificate_expiry_timestamp_seconds",
+    "When the certificate in a Secret of an Ingress expires.",
+    ["namespace", "secret"],
+    registry=REGISTRY,
+)
+ACME_ATTEMPTS = Counter(
+    "h9s_ingress_acme_attempts_total",
+    "Attempts to get a certificate, by outcome.",
+    ["outcome"],
+    registry=REGISTRY,
+)

@@ -111,6 +111,16 @@ def our_classes(
     return ours - foreign, not default_is_foreign
 
 
+def served_ingresses(
+    ingresses: Iterable[networking_pb2.Ingress],
+    classes: Iterable[networking_pb2.IngressClass],
+    names: Collection[str],
+) -> list[networking_pb2.Ingress]:
+    """The Ingresses that this controller serves, the oldest first. `names`: see `our_classes`."""
+    ours, classless = our_classes(classes, names)
+    return sorted((one for one in ingresses if _is_ours(one, ours, classless)), key=_age)
+
+
 def rules_of(
     ingresses: Iterable[networking_pb2.Ingress],
     classes: Iterable[networking_pb2.IngressClass],
@@ -119,8 +129,7 @@ def rules_of(
     names: Collection[str] = (DEFAULT_CLASS,),
 ) -> Rules:
     """The rules of all Ingresses that this controller serves. `names`: see `our_classes`."""
-    ours, classless = our_classes(classes, names)
-    chosen = sorted((one for one in ingresses if _is_ours(one, ours, classless)), key=_age)
+    chosen = served_ingresses(ingresses, classes, names)
     collected = _RuleCollector(services, {_key(one): annotations_of(one) for one in chosen})
     for ingress in chosen:
         collected.add(ingress)

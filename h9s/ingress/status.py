@@ -51,7 +51,7 @@ def with_annotation(node: core_pb2.Node, addresses: Collection[str]) -> core_pb2
 def allowed_addresses(nodes: Iterable[core_pb2.Node]) -> tuple[set[str], set[str]]:
     """The addresses of the ready nodes, and those of all nodes."""
     nodes = list(nodes)
-    ready = {address for node in nodes if _is_ready(node) for address in addresses_of(node)}
+    ready = {address for node in nodes if is_ready(node) for address in addresses_of(node)}
     return ready, {address for node in nodes for address in addresses_of(node)}
 
 
@@ -81,7 +81,8 @@ def with_addresses(
     return updated
 
 
-def _is_ready(node: core_pb2.Node) -> bool:
+def is_ready(node: core_pb2.Node) -> bool:
+    """Whether the node's condition Ready is true."""
     found = conditions.get(node.status.conditions, "Ready")
     return found is not None and found.status == "True"
 

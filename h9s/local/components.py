@@ -44,7 +44,7 @@ def components(layout: Layout, settings: Settings, *, programs: Path) -> dict[st
         # The proxy starts first, so that pods can resolve names from the beginning.
         _proxy(layout, settings, programs),
         *(_howbelet(layout, name, settings.runtime, programs) for name in node_names(settings.workers)),
-        *([_ingress(layout, node_names(settings.workers)[0], programs)] if settings.ingress else []),
+        *([_ingress(layout, settings, programs)] if settings.ingress else []),
     ]
     found = {component.name: component for component in everything}
     # The first node passes on the metrics of all that is not a node.
@@ -173,7 +173,8 @@ def _proxy(layout: Layout, settings: Settings, programs: Path) -> Component:
     )
 
 
-def _ingress(layout: Layout, node: str, programs: Path) -> Component:
+def _ingress(layout: Layout, settings: Settings, programs: Path) -> Component:
+    node = node_names(settings.workers)[0]
     http, https = layout.ingress_ports
     return Component(
         name=INGRESS,
@@ -187,6 +188,7 @@ def _ingress(layout: Layout, node: str, programs: Path) -> Component:
             f"--bind={HOST}",
             f"--http-port={http}",
             f"--https-port={https}",
+            *settings.acme.arguments(),
             "--metrics-address",
             f"{HOST}:{layout.ingress_metrics_port}",
         ),

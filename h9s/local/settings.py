@@ -8,6 +8,7 @@ from pathlib import Path
 import yaml
 
 from h9s.errors import UsageError
+from h9s.ingress.acme.settings import AcmeSettings, given_settings
 from h9s.local.layout import DEFAULT_BASE_PORT, Layout
 
 DEFAULT_WORKERS = 2
@@ -28,6 +29,14 @@ class Settings:
     example_applied: bool = False
     ingress: bool = False
     gateways: bool = False
+    acme_email: str = ""
+    acme_server: str = ""
+    acme_ca_file: str = ""
+
+    @property
+    def acme(self) -> AcmeSettings:
+        """How howbe-ingress gets certificates."""
+        return AcmeSettings(self.acme_email, self.acme_server, self.acme_ca_file)
 
 
 @dataclass(frozen=True)
@@ -38,6 +47,10 @@ class RequestedSettings:
     workers: int | None = None
     runtime: str | None = None
     ingress: bool | None = None
+    #: "": get no certificates any more.
+    acme_email: str | None = None
+    acme_server: str | None = None
+    acme_ca_file: str | None = None
     #: Add the gateways. A cluster that has them keeps them.
     gateways: bool = False
 
@@ -69,7 +82,9 @@ def save_settings(settings: Settings, state_dir: Path) -> None:
     """Write the settings atomically."""
     path = Layout(state_dir).settings_file
     scratch = path.with_suffix(".yaml.new")
-    scratch.write_text(yaml.safe_dump(asdict(settings), sort_keys=False))
+    # Older versions refuse keys that they do not know.
+    document = {name: value for name, value in asdict(settings).items() if value or "acme" not in name}
+    scratch.write_text(yaml.safe_dump(document, sort_keys=False))
     scratch.replace(path)
 
 
@@ -102,10 +117,26 @@ def resolve(
     ingress = before.ingress if requested.ingress is None else requested.ingress
     if running and before.ingress and not ingress:
         raise UsageError("howbe-ingress runs; stop the cluster with `h9s down` before you remove it")
+    acme = _acme(before, requested, has_ingress=ingress)
+    if running and before.ingress and acme != before.acme:
+        raise UsageError(
+            "howbe-ingress runs; stop the cluster with `h9s down` before you change --acme options"
+        )
+    before = replace(before, acme_email=acme.email, acme_server=acme.server, acme_ca_file=acme.ca_file)
     gateways = before.gateways or requested.gateways
     return replace(
         before, base_port=base_port, workers=workers, runtime=runtime, ingress=ingress, gateways=gateways
     )
+
+
+def _acme(before: Settings, requested: RequestedSettings, *, has_ingress: bool) -> AcmeSettings:
+    """Each option that is not given stays as before, while there is an ingress that gets certificates."""
+    given = given_settings(requested.acme_email, requested.acme_server, requested.acme_ca_file)
+    kept = before.acme if has_ingress and requested.acme_email != "" else AcmeSettings()
+    ca_file = kept.ca_file if requested.acme_ca_file is None else given.ca_file
+    acme = AcmeSettings(given.email or kept.email, given.server or kept.server, ca_file)
+    acme.check(has_ingress=has_ingress)
+    return acme
 
 
 @dataclass(frozen=True)

@@ -9,11 +9,12 @@ from typing import Any, TypeVar
 import click
 
 from h9s._pb import machine_pb2
+from h9s.ingress.acme.settings import acme_options
 from h9s.machine.settings import POD_NETWORKS, RUNTIMES
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
-_FILES = ("token_file", "agent_token_file")
+_FILES = ("token_file", "agent_token_file", "acme_ca_file")
 
 _SHARED = (
     click.option(
@@ -42,6 +43,7 @@ _SHARED = (
     click.option(
         "--ingress/--no-ingress", default=None, help="Whether howbe-ingress runs here.  [default: no]"
     ),
+    acme_options,
     click.option("--interface", help="The network interface for virtual addresses.  [default: found]"),
     click.option(
         "--log-dir",

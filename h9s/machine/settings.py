@@ -15,6 +15,7 @@ from h9s.addresses import is_ip
 from h9s.api.manifests import json_mapping
 from h9s.apiserver.settings import new_network
 from h9s.errors import UsageError
+from h9s.ingress.acme.settings import AcmeSettings
 from h9s.kubelet.node.labels_and_taints import parse_node_labels, parse_node_taints
 from h9s.machine.layout import DEFAULT_BASE_PORT, Ports
 from h9s.yaml_files import read_yaml
@@ -49,6 +50,7 @@ class MachineSettings:
     runtime: str = "docker"
     pod_network: str = "cluster"
     ingress: bool = False
+    acme: AcmeSettings = field(default_factory=AcmeSettings)
     vip: str = ""
     interface: str = ""
     ports: Ports = field(default_factory=Ports)
@@ -81,7 +83,9 @@ def load_settings(path: Path, options: machine_pb2.MachineConfiguration) -> Mach
     for descriptor, _ in options.ListFields():
         configuration.ClearField(descriptor.name)  # type: ignore[arg-type]
     configuration.MergeFrom(options)
-    return _settings(configuration, folder=path.parent)
+    settings = _settings(configuration, folder=path.parent)
+    settings.acme.check(has_ingress=settings.ingress)
+    return settings
 
 
 def _settings(found: machine_pb2.MachineConfiguration, *, folder: Path) -> MachineSettings:
@@ -100,6 +104,7 @@ def _settings(found: machine_pb2.MachineConfiguration, *, folder: Path) -> Machi
         runtime=found.runtime or default.runtime,
         pod_network=found.pod_network or default.pod_network,
         ingress=found.ingress,
+        acme=AcmeSettings(found.acme_email, found.acme_server, _path(folder, found.acme_ca_file)),
         vip=found.vip,
         interface=found.interface,
         ports=ports,

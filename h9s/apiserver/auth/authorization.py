@@ -11,8 +11,9 @@ them: `authorizer` decides about those.
   an Ingress refers to, and orders to upgrade machines; writes its own Node, Events, and
   the status of pods bound to it, which it may also delete; volumes of its own that are being deleted; and
   the status of Ingresses, and its own entry in that of LoadedImages. Of Leases, only those of virtual
-  addresses and upgrades: who holds others runs the scheduler and the controllers. It reads no users or
-  custom objects. It writes the status of a ClaimSnapshot or ClaimRestore while it has to act on it.
+  addresses, upgrades and ACME: who holds others runs the scheduler and the controllers. It reads no users or
+  custom objects. It writes the status of a ClaimSnapshot or ClaimRestore while it has to act on it. `acme`
+  says which Secrets it writes.
 - replica: reads, but no join tokens, ConfigMaps, Secrets, users or custom objects.
 - gateway: by itself, it only reads CustomResourceDefinitions and APIServices. What it asks for a user is
   authorized as that user's call.
@@ -36,7 +37,7 @@ from h9s._pb import (
     snapshots_pb2,
     volumes_pb2,
 )
-from h9s.api import snapshots, storage
+from h9s.api import acme, snapshots, storage
 from h9s.api.cluster_network import CLUSTER_NETWORK
 from h9s.api.ingresses import secrets_of
 from h9s.api.kinds import ADMISSION_GROUP, KINDS, RBAC_GROUP, ApiObject, CustomKind, Kind, kind_of
@@ -63,6 +64,7 @@ _ALLOCATION_KIND = kind_of(network_pb2.Allocation)
 _READ_BY_REFERENCE = (_SECRET_KIND, kind_of(config_pb2.ConfigMap))
 _EVENT_KIND = kind_of(core_pb2.Event)
 _LEASE_KIND = kind_of(coordination_pb2.Lease)
+_NODE_LEASES = (UPGRADE, acme.ORDER_LEASE, acme.CHALLENGE_LEASE)
 _UNRESTRICTED = frozenset({ROLE_ADMIN, SYSTEM.role})
 _WRITERS = frozenset({*_UNRESTRICTED, ROLE_COMPONENT})
 #: A user gets to these methods only with the permission that `methods` names.
@@ -191,7 +193,9 @@ def authorize_reference(caller: Identity, kind: Kind, namespace: str, name: str,
                 pod = core_pb2.Pod.FromString(found.value)
                 if pod.spec.node_name == caller.name and name in names_of(pod):
                     return
-        if kind is _SECRET_KIND and _is_for_an_ingress(namespace, name, view):
+        if kind is _SECRET_KIND and (
+            acme.is_account(namespace, name) or _is_for_an_ingress(namespace, name, view)
+        ):
             return
     raise forbidden(caller, f"read {kind.singular} {name!r}: no pod that is bound to it refers to that")
 
@@ -304,7 +308,7 @@ def _may_write(caller: Identity, verb: api_pb2.Operation.Verb.ValueType, kind: K
 def _node_may_write(
     caller: Identity, verb: api_pb2.Operation.Verb.ValueType, kind: Kind, name: str, current: ApiObject | None
 ) -> bool:
-    is_own_lease = kind is _LEASE_KIND and (name == UPGRADE or name.startswith(LEASE_PREFIX))
+    is_own_lease = kind is _LEASE_KIND and (name in _NODE_LEASES or name.startswith(LEASE_PREFIX))
     if kind is _EVENT_KIND or is_own_lease:
         return verb in (api_pb2.Operation.CREATE, api_pb2.Operation.UPDATE)
     if kind is _NODE_KIND:

@@ -15,7 +15,7 @@ from h9s.api.objects import decode, object_key
 from h9s.api.upgrades import NAMESPACE, is_upgrade_order
 from h9s.apiserver.admission.node_restriction import restrict_image_reports, restrict_node
 from h9s.apiserver.admission.policies.params import NAMING_PARAMS, needed_to_write
-from h9s.apiserver.auth import access_review, authorization, gateway_requests, session_leases
+from h9s.apiserver.auth import access_review, acme, authorization, gateway_requests, session_leases
 from h9s.apiserver.auth.attributes import (
     ANY,
     OWN_GROUP,
@@ -199,7 +199,8 @@ class Authorizer:
                 "only the apiservers create the Leases of sign-in links: `howbectl web` prints a new link"
             )
         if caller.role != ROLE_USER:
-            authorization.authorize_any_operation(caller, kind)
+            if not acme.is_secret_of_node(caller, operation, kind):
+                authorization.authorize_any_operation(caller, kind)
             return
         if isinstance(kind, CustomKind) and kind.definition is None:
             # The client has chosen its plural.
@@ -245,7 +246,9 @@ class Authorizer:
         Raises InvalidError if the update of a subresource changes more than that.
         """
         name = operation.key.name if new is None else new.metadata.name or new.metadata.generate_name
-        if caller.role != ROLE_USER:
+        if acme.is_secret_of_node(caller, operation, kind):
+            acme.authorize_secret(caller, new, old, self._store.view())
+        elif caller.role != ROLE_USER:
             verb = operation.verb
             # Garbage collectors before feature level 5 change owners with a plain update.
             is_release = verb == _Op.UPDATE and caller.role == ROLE_COMPONENT and kind.group == RBAC_GROUP

@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from h9s._pb import api_pb2
 from h9s.api.kinds import Kind
 from h9s.api.objects import from_any, object_key
+from h9s.apiserver.auth.acme import is_secret_of_node
 from h9s.apiserver.auth.authorization import authorize_any_operation
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.commit.context import OperationResult
@@ -83,7 +84,9 @@ def _authorize(operations: Sequence[api_pb2.Operation], caller: Identity) -> Non
         return
     for index, operation in enumerate(operations):
         try:
-            authorize_any_operation(caller, target_of(operation).kind)
+            kind = target_of(operation).kind
+            if not is_secret_of_node(caller, operation, kind):
+                authorize_any_operation(caller, kind)
         except H9sError as error:
             error.operation = index
             raise

@@ -17,7 +17,7 @@ from h9s.apiserver.commit.targets import target_of
 from h9s.apiserver.reads.listing import MAX_PAGE_BYTES
 from h9s.apiserver.reads.metadata_only import metadata_only
 from h9s.errors import H9sError
-from h9s.pki import ROLE_COMPONENT, ROLE_USER, Identity
+from h9s.pki import ROLE_COMPONENT, ROLE_NODE, ROLE_USER, Identity
 
 _Op = api_pb2.Operation
 _SECRET = kind_of(config_pb2.Secret)
@@ -57,6 +57,9 @@ def visible_results(
             else result
             for result in results
         ]
+    if caller.role == ROLE_NODE:
+        # With the request id of somebody else's commit, it would get any Secret.
+        return [one._replace(value=b"") if one.type_url == _SECRET.type_url else one for one in results]
     return results
 
 

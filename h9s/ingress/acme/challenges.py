@@ -7,9 +7,10 @@ gives them to its HAProxy, and then writes the revision of that Lease into an an
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import logging
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NoReturn
 
 from h9s._pb import coordination_pb2, core_pb2, meta_pb2
@@ -23,8 +24,8 @@ logger = logging.getLogger(__name__)
 PATH = "/.well-known/acme-challenge/"
 #: On the Lease: the key authorizations, separated by spaces.
 CHALLENGES_ANNOTATION = "h9s.io/acme-challenges"
-#: On Nodes, while there are challenges: the revision of the Lease that the machine answers.
-ANSWERED_ANNOTATION = "h9s.io/acme-answered"
+#: On Nodes: the revision of the Lease that the machine answers.
+_ANSWERED_PREFIX = "h9s.io/acme-answered-"
 #: A token and the thumbprint of the account's key. Nothing else may get into HAProxy's configuration.
 KEY_AUTHORIZATION = re.compile(r"[A-Za-z0-9_-]{1,256}\.[A-Za-z0-9_-]{43}")
 _RETRY_SECONDS = 2.0
@@ -36,19 +37,28 @@ def answers_in(lease: coordination_pb2.Lease) -> dict[str, str]:
     return {PATH + word.partition(".")[0]: word for word in words if KEY_AUTHORIZATION.fullmatch(word)}
 
 
-def answered_revision(node: core_pb2.Node) -> int:
-    """The revision of the challenges that a node's machine answers; 0: none."""
-    text = node.metadata.annotations.get(ANSWERED_ANNOTATION, "")
-    return int(text) if re.fullmatch(r"[0-9]{1,19}", text) else 0
+def answered_annotation(class_names: Collection[str]) -> str:
+    """The name of the Node's annotation. A machine may have a howbe-ingress for each class."""
+    return _ANSWERED_PREFIX + hashlib.sha256(min(class_names).encode()).hexdigest()[:8]
+
+
+def answered_revision(node: core_pb2.Node, annotation: str) -> int | None:
+    """The revision of the challenges that a node's machine answers; 0: none. None if it has never said."""
+    text = node.metadata.annotations.get(annotation, "")
+    return int(text) if re.fullmatch(r"[0-9]{1,19}", text) else None
 
 
 def silent_addresses(
-    addresses: Iterable[str], nodes: Iterable[tuple[core_pb2.Node, Collection[str]]], revision: int
+    addresses: Iterable[str], machines: Sequence[tuple[Collection[str], int | None]], revision: int
 ) -> list[str]:
-    """Those of the addresses at which no machine answers the challenges of this revision yet. `nodes`: each
-    with its addresses."""
-    answering = {address for node, own in nodes if answered_revision(node) >= revision for address in own}
-    return sorted(set(addresses) - answering)
+    """Those of the addresses that do not answer the challenges of this revision yet. `machines`: the
+    addresses of each, and its `answered_revision`. Machines may share a virtual address."""
+
+    def is_silent(address: str) -> bool:
+        revisions = [answered for own, answered in machines if address in own and answered is not None]
+        return min(revisions, default=0) < revision
+
+    return sorted(filter(is_silent, set(addresses)))
 
 
 async def publish(client: Client, key_authorizations: Collection[str]) -> int:
@@ -67,7 +77,10 @@ async def publish(client: Client, key_authorizations: Collection[str]) -> int:
 class ChallengeResponder:
     """The challenges that this machine answers."""
 
-    def __init__(self, client: Client, objects: ObjectReader, *, node_name: str) -> None:
+    def __init__(
+        self, client: Client, objects: ObjectReader, *, node_name: str, class_names: Collection[str]
+    ) -> None:
+        self._annotation = answered_annotation(class_names)
         self._client = client
         self._objects = objects
         self._node_name = node_name
@@ -113,10 +126,7 @@ class ChallengeResponder:
 
     async def _annotate(self, revision: int) -> None:
         node, _ = await self._client.look_up(core_pb2.Node, self._node_name)
-        if node is None or answered_revision(node) == revision:
+        if node is None or answered_revision(node, self._annotation) == revision:
             return
-        if revision:
-            node.metadata.annotations[ANSWERED_ANNOTATION] = str(revision)
-        else:
-            del node.metadata.annotations[ANSWERED_ANNOTATION]
+        node.metadata.annotations[self._annotation] = str(revision)
         await self._client.update(node)

@@ -87,6 +87,9 @@ class LocalClusterAdoption:
             found.base_port = self.found.base_port
         if self.found.ingress:
             found.ingress = True
+            for name in ("acme_email", "acme_server", "acme_ca_file"):
+                if value := getattr(self.found, name):
+                    setattr(found, name, value)
         return found
 
     def describe(self, settings: MachineSettings) -> Iterator[str]:

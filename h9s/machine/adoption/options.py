@@ -62,8 +62,12 @@ def options_of(
             base += options["port"] - Ports(base).howbelet
     if base != DEFAULT_BASE_PORT and 1024 <= base <= 65_000:
         found.base_port = base
-    if any(process.program == INGRESS_PROGRAM for process in processes):
-        found.ingress = True
+    for process in processes:
+        if process.program == INGRESS_PROGRAM:
+            found.ingress = True
+            for name in ("acme_email", "acme_server", "acme_ca_file"):
+                if value := process.options.get(name):
+                    setattr(found, name, str(value))
     return found
 
 

@@ -10,6 +10,7 @@ import click
 
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
+from h9s.ingress.acme.settings import acme_options
 from h9s.local.bring_up import bring_up
 from h9s.local.kubeconfigs.user_context import UserContext
 from h9s.local.layout import DEFAULT_BASE_PORT, Layout, context_name, default_state_dir
@@ -32,6 +33,7 @@ from h9s.local.summary import up_summary
     default=None,
     help="Whether to run howbe-ingress; needs HAProxy.  [default: as before, at first not]",
 )
+@acme_options
 @click.option(
     "--kubeconfig/--no-kubeconfig",
     default=None,
@@ -50,6 +52,9 @@ def command(
     base_port: int | None,
     no_example: bool,
     ingress: bool | None,
+    acme_email: str | None,
+    acme_server: str | None,
+    acme_ca_file: str | None,
     kubeconfig: bool | None,
     state_dir: Path,
 ) -> None:
@@ -59,7 +64,14 @@ def command(
     engine answers, else plain processes.
     """
     requested = RequestedSettings(
-        base_port=base_port, workers=workers, runtime=runtime, ingress=ingress, gateways=True
+        base_port=base_port,
+        workers=workers,
+        runtime=runtime,
+        ingress=ingress,
+        acme_email=acme_email,
+        acme_server=acme_server,
+        acme_ca_file=acme_ca_file and str(Path(acme_ca_file).expanduser().absolute()),
+        gateways=True,
     )
     state_dir = state_dir.expanduser().resolve()
     click.echo(f"h9s in {state_dir}")

@@ -86,12 +86,13 @@ class Running:
             key=credential.key,
         ).save(folder / "client.yaml")
 
-    async def start(self):
+    async def start(self, *options):
         self.process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-m", "h9s.ingress", "--client-config", str(self.folder / "client.yaml")),
             *("--node-name", "n1", "--data-dir", str(self.folder / "data"), "--bind", "127.0.0.1"),
             *("--http-port", str(self.http), "--https-port", str(self.https)),
             *("--address", "192.0.2.10", "--metrics-address", f"127.0.0.1:{self.metrics}"),
+            *options,
         )
 
     async def stop(self):

@@ -1,0 +1,223 @@
+"""Gets and renews the certificates that Ingresses ask for.
+
+Every howbe-ingress with --acme-email works out what is due. Only then does it ask for the Lease, and it gives
+that back when nothing is left: a cluster whose certificates are in order writes nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Collection
+from contextlib import suppress
+from typing import NamedTuple, NoReturn
+
+from h9s._pb import config_pb2
+from h9s._pb.acme_pb2 import AcmeState
+from h9s.api.acme import NAMESPACE, ORDER_LEASE
+from h9s.client import Client
+from h9s.client.election import CONTROL_LOOP_TIMINGS, LeaderElection
+from h9s.client.events import EventRecorder
+from h9s.client.object_watches import ObjectWatches
+from h9s.errors import ForbiddenError, H9sError
+from h9s.ingress.acme.authority import Connect
+from h9s.ingress.acme.orders import Orders
+from h9s.ingress.acme.schedule import HOUR, Notice, Step, next_step
+from h9s.ingress.acme.settings import AcmeSettings
+from h9s.ingress.acme.state import StateStore, secret_name, state_in
+from h9s.ingress.acme.tls_secrets import Stored, stored_in
+from h9s.ingress.acme.validation import Validator
+from h9s.ingress.acme.wanted import Demand, Wanted, demand_of, digest
+from h9s.ingress.change_tracker import ChangeTracker
+from h9s.ingress.rules import Fault, Key, served_ingresses
+from h9s.time_limit import time_limit
+
+logger = logging.getLogger(__name__)
+
+#: So that a host that is slow to fail holds up nobody.
+_PARALLEL_ORDERS = 4
+#: Changes within this time are taken together. Meanwhile, machines write their addresses into a new Ingress.
+_BATCH_SECONDS = 1.0
+_RETRY_SECONDS = 5.0
+
+
+class _Plan(NamedTuple):
+    demand: Demand
+    #: Those to order now: first those without failures, and of namespaces with few orders.
+    due: list[tuple[Wanted, Step]]
+    #: All current warnings by their digest, each with the uid of its Ingress.
+    notices: dict[str, tuple[str, Fault]]
+    next_time: float
+
+
+class Issuer:
+    """The part of a howbe-ingress that orders certificates."""
+
+    def __init__(
+        self,
+        client: Client,
+        tracker: ChangeTracker,
+        *,
+        settings: AcmeSettings,
+        connect: Connect,
+        class_names: Collection[str],
+        node_name: str,
+        recorder: EventRecorder,
+    ) -> None:
+        self._client = client
+        self._clock = client.clock
+        self._tracker = tracker
+        self._email = settings.email
+        self._account = secret_name(settings.directory_url)
+        self._connect = connect
+        self._class_names = class_names
+        self._node_name = node_name
+        self._recorder = recorder
+        identity = f"{node_name}-{client.rng.getrandbits(32):08x}"
+        self._election = LeaderElection(client, ORDER_LEASE, identity, timings=CONTROL_LOOP_TIMINGS)
+        self._changed = asyncio.Event()
+        self._secrets = ObjectWatches(client, node_name=node_name, on_change=lambda _: self._changed.set())
+        #: The watched Secrets, each with the resourceVersion that was parsed.
+        self._stored: dict[Key, tuple[str | None, Stored]] = {}
+        for informer in (tracker.ingresses, tracker.classes):
+            informer.add_handler(lambda _old, _new: self._changed.set())
+
+    async def run(self) -> NoReturn:
+        """Run until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._secrets.run(), name="acme-secrets")
+            group.create_task(self._keep_issuing(), name="acme-orders")
+        raise AssertionError("these tasks do not end")
+
+    async def _keep_issuing(self) -> NoReturn:
+        await self._tracker.wait_for_sync()
+        while True:
+            try:
+                await self._look()
+            except* H9sError as errors:
+                _log(errors)
+                await asyncio.sleep(_RETRY_SECONDS)
+
+    async def _look(self) -> None:
+        """Do what is due, or wait until something may be."""
+        self._changed.clear()
+        state = state_in(await self._secrets.get(config_pb2.Secret, NAMESPACE, self._account, user="account"))
+        plan = await self._plan(state)
+        if plan.due or any(name not in state.reported for name in plan.notices):
+            await self._election.run(self._lead)
+            await asyncio.sleep(_BATCH_SECONDS)
+        else:
+            await self._wait(plan.next_time)
+
+    async def _lead(self) -> None:
+        """Order until nothing is due."""
+        secret, _ = await self._client.look_up(config_pb2.Secret, self._account, NAMESPACE)
+        store = StateStore(self._client, self._account, secret)
+        validator = Validator(
+            self._client, self._tracker, node_name=self._node_name, class_names=self._class_names
+        )
+        orders = Orders(
+            self._client,
+            self._tracker,
+            store,
+            validator,
+            connect=self._connect,
+            email=self._email,
+            recorder=self._recorder,
+        )
+        running: dict[asyncio.Task[None], Wanted] = {}
+        async with asyncio.TaskGroup() as group:
+            while True:
+                self._changed.clear()
+                running = {task: wanted for task, wanted in running.items() if not task.done()}
+                plan = await self._plan(store.state)
+                await self._report(store, plan)
+                for wanted, step in plan.due:
+                    if len(running) < _PARALLEL_ORDERS and not _overlaps(wanted, running.values()):
+                        task = group.create_task(orders.attempt(wanted, step.hosts, plan.demand.versions))
+                        task.add_done_callback(lambda _: self._changed.set())
+                        running[task] = wanted
+                if not running:
+                    break
+                await self._wait(plan.next_time)
+        await validator.publish()
+
+    async def _wait(self, until: float) -> None:
+        # The wall clock may jump.
+        with suppress(TimeoutError):
+            async with time_limit(min(until - self._clock.wall(), HOUR)):
+                await self._changed.wait()
+        await asyncio.sleep(_BATCH_SECONDS)
+
+    async def _plan(self, state: AcmeState) -> _Plan:
+        demand = demand_of(self._tracker.ingresses.items(), self._served(), state.holders)
+        for secret in self._stored.keys() - {wanted.secret for wanted in demand.certificates}:
+            self._secrets.release("/".join(secret))
+            del self._stored[secret]
+        steps = []
+        for wanted in demand.certificates:
+            stored, now = await self._read(wanted.secret), self._clock.wall()
+            step = next_step(wanted, stored, state, versions=demand.versions, email=self._email, now=now)
+            steps.append((wanted, step))
+        notices = {}
+        for notice in (*map(Notice, demand.faults), *(one for _, step in steps for one in step.notices)):
+            if (ingress := self._tracker.ingresses.get(*notice.fault.ingress)) is not None:
+                notices[digest(ingress.metadata.uid, notice)] = ingress.metadata.uid, notice.fault
+        placed = Counter(use.key for use in state.placed)
+        due = sorted(
+            (one for one in steps if one[1].hosts),
+            key=lambda one: (one[1].failures, placed[one[0].secret[0]]),
+        )
+        return _Plan(demand, due, notices, min((step.next_time for _, step in steps), default=float("inf")))
+
+    def _served(self) -> set[Key]:
+        tracker = self._tracker
+        served = served_ingresses(tracker.ingresses.items(), tracker.classes.items(), self._class_names)
+        return {(one.metadata.namespace, one.metadata.name) for one in served}
+
+    async def _read(self, name: Key) -> Stored:
+        parsed, stored = self._stored.setdefault(name, (None, Stored()))
+        # So that other tasks run between two Secrets.
+        await asyncio.sleep(0)
+        try:
+            secret = await self._secrets.get(config_pb2.Secret, *name, user="/".join(name))
+        except H9sError:
+            # The controller reports it, and the watch says when it can be read. Other Secrets go on.
+            return Stored(is_foreign=True)
+        version = "" if secret is None else secret.metadata.resource_version
+        if version != parsed:
+            stored = stored_in(secret)
+            self._stored[name] = version, stored
+        return stored
+
+    async def _report(self, store: StateStore, plan: _Plan) -> None:
+        """Record the warnings that nobody has recorded yet, and forget what is over."""
+        for name, (_, fault) in plan.notices.items():
+            ingress = self._tracker.ingresses.get(*fault.ingress)
+            if name not in store.state.reported and ingress is not None:
+                self._recorder.record(ingress, "Warning", fault.reason, fault.message)
+        served = self._served()
+        ingresses = self._tracker.ingresses.snapshot()
+        of_others = {one.metadata.uid for key, one in ingresses.items() if key not in served}
+        async with store.change() as state:
+            kept = {name: uid for name, uid in state.reported.items() if uid in of_others}
+            state.reported.clear()
+            state.reported.update(kept | {name: uid for name, (uid, _) in plan.notices.items()})
+            for host, namespace in list(state.holders.items()):
+                if plan.demand.holders.get(host) != namespace:
+                    del state.holders[host]
+
+
+def _overlaps(wanted: Wanted, others: Collection[Wanted]) -> bool:
+    """Orders for one host take turns, so that each knows the failures and certificates of the last."""
+    return any(one.secret == wanted.secret or not set(one.hosts).isdisjoint(wanted.hosts) for one in others)
+
+
+def _log(errors: BaseExceptionGroup[H9sError]) -> None:
+    error = errors.exceptions[0]
+    if isinstance(error, BaseExceptionGroup):
+        _log(error)
+    else:
+        hint = " (all apiservers must have this version)" if isinstance(error, ForbiddenError) else ""
+        logger.warning("cannot order certificates now: %s%s", error.message, hint)

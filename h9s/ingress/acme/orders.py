@@ -1,0 +1,243 @@
+"""One order, from the account to the Secret.
+
+The key and the order's URL are stored before the certificate is asked for, and the Secret is written in the
+transaction that ends the order. So whoever holds the Lease next continues, and gets the same certificate.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Mapping, Sequence
+from functools import partial
+
+from h9s._pb import config_pb2
+from h9s._pb.acme_pb2 import AcmeOrder, AcmeState
+from h9s.client import Client
+from h9s.client.events import EventRecorder, EventSeverity
+from h9s.errors import ForbiddenError, H9sError
+from h9s.ingress import metrics
+from h9s.ingress.acme.authority import (
+    PENDING,
+    PROCESSING,
+    READY,
+    VALID,
+    AuthorityError,
+    Connect,
+    Order,
+    Session,
+)
+from h9s.ingress.acme.schedule import DELAYED, ERROR_BACKOFF, date_of, next_step
+from h9s.ingress.acme.state import StateStore, count_failure
+from h9s.ingress.acme.tls_secrets import (
+    Stored,
+    checked_expiry,
+    new_key,
+    signing_request,
+    stored_in,
+    write_secret,
+)
+from h9s.ingress.acme.validation import Validator, pause
+from h9s.ingress.acme.wanted import Wanted, digest
+from h9s.ingress.change_tracker import ChangeTracker
+from h9s.time_limit import time_limit
+
+logger = logging.getLogger(__name__)
+
+#: For one attempt. The next one continues the same order.
+ATTEMPT_SECONDS = 300.0
+
+
+class Orders:
+    """Carries out orders while this process holds the Lease."""
+
+    def __init__(
+        self,
+        client: Client,
+        tracker: ChangeTracker,
+        store: StateStore,
+        validator: Validator,
+        *,
+        connect: Connect,
+        email: str,
+        recorder: EventRecorder,
+    ) -> None:
+        self._client = client
+        self._clock = client.clock
+        self._tracker = tracker
+        self._store = store
+        self._validator = validator
+        self._connect = connect
+        self._email = email
+        self._recorder = recorder
+        self._registering = asyncio.Lock()
+
+    async def attempt(self, wanted: Wanted, hosts: Sequence[str], versions: Mapping[str, str]) -> None:
+        """Get the certificate for these hosts, or store why not. Raises H9sError if the state cannot be
+        written."""
+        # The caller's copy of the Secret may be from before the last order.
+        _, stored = await self._read(wanted)
+        now = self._clock.wall()
+        step = next_step(wanted, stored, self._store.state, versions=versions, email=self._email, now=now)
+        if step.hosts != hosts:
+            return
+        async with self._store.change() as state:
+            state.account_key = state.account_key or new_key()
+        try:
+            async with self._connect(self._store.state.account_key) as session:
+                if await self._register(session):
+                    async with time_limit(ATTEMPT_SECONDS):
+                        order = await self._place(session, wanted, hosts)
+                        chain = await self._complete(session, wanted, order)
+                    await self._keep(wanted, order, chain)
+        except TimeoutError:
+            late = AuthorityError(f"the authority has not finished the order in {ATTEMPT_SECONDS:.0f} s")
+            await self._fail(wanted, hosts, versions, late)
+        except AuthorityError as error:
+            await self._fail(wanted, hosts, versions, error)
+
+    async def _register(self, session: Session) -> bool:
+        """Returns whether to go on. One at a time: the account is created once, and a failure counts once."""
+        async with self._registering:
+            if self._must_wait(self._store.state):
+                return False
+            try:
+                await session.register()
+            except AuthorityError as error:
+                await self._fail_all(error)
+                return False
+            return True
+
+    async def _place(self, session: Session, wanted: Wanted, hosts: Sequence[str]) -> AcmeOrder:
+        """The order in progress for these hosts, or a new one."""
+        name = "/".join(wanted.secret)
+        order = self._store.state.orders.get(name)
+        if order is not None and order.url and tuple(order.hosts) == hosts:
+            return order
+        now = self._clock.wall()
+        async with self._store.change() as state:
+            state.placed.add(key=wanted.secret[0], time=now)
+        order = AcmeOrder(hosts=hosts, key=new_key(), url=await session.place_order(hosts), started=now)
+        async with self._store.change() as state:
+            state.orders[name].CopyFrom(order)
+            self._note_answer(state)
+        return order
+
+    async def _complete(self, session: Session, wanted: Wanted, order: AcmeOrder) -> bytes:
+        """Take the order from whatever state it has to its certificate."""
+        before = ""
+        while True:
+            found = await session.order(order.url)
+            if found.status == VALID:
+                return await session.certificate(found.certificate)
+            if found.status in (before, PROCESSING):
+                await pause(found.retry_after)
+            elif found.status == PENDING:
+                warn = partial(self._record, wanted, "Warning", DELAYED)
+                await self._validator.validate(session, found.authorizations, wanted.ingresses, warn)
+            elif found.status == READY:
+                await self._count_certificate(wanted, order)
+                await session.finalize(found.finalize, signing_request(order.key, order.hosts))
+            else:
+                raise await _cause_of(session, found)
+            before = found.status
+
+    async def _count_certificate(self, wanted: Wanted, order: AcmeOrder) -> None:
+        """Before it is asked for: it counts for the authority even if its answer is lost."""
+        async with self._store.change() as state:
+            stored = state.orders["/".join(wanted.secret)]
+            if not stored.finalized:
+                stored.CopyFrom(order)
+                stored.finalized = self._clock.wall()
+                state.issued.add(key=digest(*order.hosts), time=stored.finalized)
+
+    async def _keep(self, wanted: Wanted, order: AcmeOrder, chain: bytes) -> None:
+        expiry = checked_expiry(chain, order.key, order.hosts, self._clock.wall())
+        before, stored = await self._read(wanted)
+        if stored.is_foreign:
+            return
+        try:
+            write = write_secret(wanted.secret, before, chain, order.key, order.hosts)
+            async with self._store.change(write) as state:
+                state.orders.pop("/".join(wanted.secret), None)
+                state.certificate_failures.pop(digest(*wanted.hosts), None)
+                self._note_answer(state)
+                for host in order.hosts:
+                    state.host_failures.pop(host, None)
+                    state.holders[host] = wanted.secret[0]
+        except H9sError as error:
+            if error.operation != 0:
+                raise
+            raise AuthorityError(f"it cannot be written: {error.message[:400]}", kind=error.reason) from error
+        metrics.ACME_ATTEMPTS.labels("issued").inc()
+        hosts = ", ".join(order.hosts[:5]) + (", ..." if order.hosts[5:] else "")
+        message = f"secret {wanted.secret[1]!r} has a certificate for {hosts} until {date_of(expiry)}"
+        self._record(wanted, "Normal", "CertificateIssued", message)
+
+    async def _fail(
+        self, wanted: Wanted, hosts: Sequence[str], versions: Mapping[str, str], error: AuthorityError
+    ) -> None:
+        if error.affects_all:
+            await self._fail_all(error)
+            return
+        metrics.ACME_ATTEMPTS.labels("failed").inc()
+        logger.warning("secret %s/%s: %s", *wanted.secret, error.message)
+        blamed = {host: error.hosts[host] for host in hosts if host in error.hosts}
+        count = partial(count_failure, retry_after=error.retry_after, now=self._clock.wall())
+        async with self._store.change() as state:
+            self._note_answer(state)
+            if error.ends_order:
+                state.orders.pop("/".join(wanted.secret), None)
+            for host, reason in blamed.items():
+                count(state.host_failures[host], kind=error.kind, message=reason, version=versions[host])
+            if blamed:
+                state.certificate_failures.pop(digest(*wanted.hosts), None)
+            else:
+                failure = state.certificate_failures[digest(*wanted.hosts)]
+                count(failure, kind=error.kind, message=error.message, version="")
+
+    async def _fail_all(self, error: AuthorityError) -> None:
+        metrics.ACME_ATTEMPTS.labels("failed").inc()
+        logger.warning("no certificates can be ordered: %s", error.message)
+        async with self._store.change() as state:
+            count_failure(
+                state.authority_failure,
+                kind=error.kind,
+                message=error.message,
+                version=self._email,
+                retry_after=error.retry_after,
+                now=self._clock.wall(),
+            )
+
+    def _note_answer(self, state: AcmeState) -> None:
+        """The authority works again, unless another order has just found otherwise."""
+        if not self._must_wait(state):
+            state.ClearField("authority_failure")
+
+    def _must_wait(self, state: AcmeState) -> bool:
+        return ERROR_BACKOFF.retry_time(state.authority_failure, self._email) > self._clock.wall()
+
+    async def _read(self, wanted: Wanted) -> tuple[config_pb2.Secret | None, Stored]:
+        namespace, name = wanted.secret
+        try:
+            secret, _ = await self._client.look_up(config_pb2.Secret, name, namespace)
+        except ForbiddenError:
+            # No Ingress names it any more.
+            return None, Stored(is_foreign=True)
+        return secret, stored_in(secret)
+
+    def _record(self, wanted: Wanted, severity: EventSeverity, reason: str, message: str) -> None:
+        logger.info("%s: %s", wanted.secret[0], message)
+        for key in wanted.ingresses:
+            if (ingress := self._tracker.ingresses.get(*key)) is not None:
+                self._recorder.record(ingress, severity, reason, message)
+
+
+async def _cause_of(session: Session, order: Order) -> AuthorityError:
+    """Why an order is invalid."""
+    authorizations = [await session.authorization(url) for url in order.authorizations]
+    hosts = {one.host: f"validation has failed: {one.error}" for one in authorizations if one.error}
+    reason = order.error or next(iter(hosts.values()), f"it is {order.status}")
+    return AuthorityError(
+        f"the authority has ended the order: {reason}", kind="invalid", hosts=hosts, ends_order=True
+    )

@@ -1,0 +1,151 @@
+"""When to order which certificate, within the limits of Let's Encrypt. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from h9s._pb.acme_pb2 import AcmeFailure, AcmeState
+from h9s.ingress.acme.tls_secrets import Stored
+from h9s.ingress.acme.wanted import Wanted, digest
+from h9s.ingress.rules import Fault
+
+MINUTE, HOUR, DAY, WEEK = 60.0, 3600.0, 86_400.0, 604_800.0
+FAILED, DELAYED = "CertificateFailed", "CertificateDelayed"
+
+#: The authority allows 300 orders in 3 hours. One namespace, and repeated attempts, leave room for others.
+ORDER_WINDOW = 3 * HOUR
+_MAX_ORDERS, _MAX_ORDERS_OF_NAMESPACE = 250, 100
+_MAX_ORDERS_FOR_RETRY, _MAX_ORDERS_OF_NAMESPACE_FOR_RETRY = 125, 50
+#: It allows 5 certificates a week for the same hosts. After 3, only 2 more fit into the week with this gap.
+_QUICK_DUPLICATES, _DUPLICATE_GAP = 3, 60 * HOUR
+#: The least time between two renewals, as a part of the lifetime: by a wrong clock, a new certificate is due.
+_RENEWAL_GAP = 1 / 50
+
+
+class Backoff(NamedTuple):
+    """Seconds after a failure: at first, then doubled up to `longest`; `changed` if the input has changed."""
+
+    first: float
+    longest: float
+    changed: float
+
+    def retry_time(self, failure: AcmeFailure | None, version: str) -> float:
+        """The earliest time for the next attempt."""
+        if failure is None or not failure.count:
+            return 0.0
+        delay = min(self.first * 2.0 ** min(failure.count - 1, 20), self.longest)
+        if version != failure.version:
+            delay = min(delay, self.changed)
+        return max(failure.time + delay, failure.retry_after)
+
+
+#: The authority allows 5 failed validations of a host in an hour, and blocks one that fails more than daily
+#: for long.
+HOST_BACKOFF = Backoff(5 * MINUTE, DAY, 30 * MINUTE)
+ERROR_BACKOFF = Backoff(MINUTE, HOUR, MINUTE)
+
+
+class Notice(NamedTuple):
+    """A warning for an Ingress. It is recorded again if `since` changes."""
+
+    fault: Fault
+    since: float = 0.0
+
+
+class Step(NamedTuple):
+    """What to do for one certificate: order these hosts now, if any; look again at `next_time`."""
+
+    hosts: tuple[str, ...] = ()
+    next_time: float = float("inf")
+    notices: tuple[Notice, ...] = ()
+    #: Orders with fewer failures go first.
+    failures: int = 0
+
+
+def next_step(
+    wanted: Wanted, stored: Stored, state: AcmeState, *, versions: Mapping[str, str], email: str, now: float
+) -> Step:
+    """The next step for a certificate. `versions`: see `Demand`."""
+    if stored.is_foreign:
+        return Step()
+    notices = [Notice(fault) for fault in wanted.faults]
+
+    def warn(reason: str, message: str, since: float = 0.0) -> None:
+        notices.extend(Notice(Fault(key, reason, message), since) for key in wanted.ingresses)
+
+    failed = {host: state.host_failures[host] for host in wanted.hosts if host in state.host_failures}
+    retries = {host: HOST_BACKOFF.retry_time(failure, versions[host]) for host, failure in failed.items()}
+    for host, failure in failed.items():
+        warn(FAILED, f"{host}: {failure.message}", failure.described)
+    usable = tuple(host for host in wanted.hosts if retries.get(host, 0.0) <= now)
+    next_retry = min((time for time in retries.values() if time > now), default=float("inf"))
+
+    order = state.orders.get("/".join(wanted.secret))
+    if order is not None and order.url and set(order.hosts) <= set(usable):
+        hosts, time = tuple(order.hosts), now
+    else:
+        hosts, time, order = usable, _due_time(wanted, usable, stored), None
+    if time > now:
+        return Step((), min(time, next_retry), tuple(notices))
+
+    own_failure = state.certificate_failures.get(digest(*wanted.hosts))
+    for blocking, version in ((state.authority_failure, email), (own_failure, "")):
+        if blocking is not None and blocking.count:
+            warn(FAILED, f"secret {wanted.secret[1]!r}: {blocking.message}", blocking.described)
+            time = max(time, ERROR_BACKOFF.retry_time(blocking, version))
+    failures = max(
+        (one.count for one in (*map(failed.get, hosts), own_failure) if one is not None), default=0
+    )
+    if order is None:
+        same_hosts = digest(*hosts)
+        duplicates = sorted(use.time for use in state.issued if use.key == same_hosts)
+        if stored.hosts == set(hosts):
+            gap = max((stored.not_after - stored.not_before) * _RENEWAL_GAP, MINUTE)
+            time = max([time, *(last + gap for last in duplicates[-1:])])
+        elif (allowed := _duplicate_time(duplicates)) > now:
+            reason = f"its hosts have had {_QUICK_DUPLICATES} certificates in a week"
+            warn(DELAYED, f"secret {wanted.secret[1]!r}: {reason}; the next comes at {date_of(allowed)}")
+            time = max(time, allowed)
+        if (allowed := _order_time(state, wanted.secret[0], is_retry=failures > 0)) > now:
+            if not failures:
+                warn(DELAYED, f"secret {wanted.secret[1]!r}: waits after too many orders in 3 hours")
+            time = max(time, allowed)
+    if time > now:
+        return Step((), min(time, next_retry), tuple(notices))
+    return Step(hosts, notices=tuple(notices), failures=failures)
+
+
+def date_of(time: float) -> str:
+    """A time as messages show it."""
+    return f"{datetime.fromtimestamp(time, UTC):%Y-%m-%d %H:%M} UTC"
+
+
+def _due_time(wanted: Wanted, usable: Sequence[str], stored: Stored) -> float:
+    """From when on the Secret needs a certificate for the usable hosts."""
+    if not usable:
+        return float("inf")
+    lifetime = stored.not_after - stored.not_before
+    if stored.hosts.intersection(wanted.hosts).difference(usable):
+        # A host that fails now would lose its valid certificate, so it gets time to recover.
+        return stored.not_after - lifetime / 6
+    return stored.not_after - lifetime / 3 if stored.hosts == set(usable) else 0.0
+
+
+def _duplicate_time(earlier: Sequence[float]) -> float:
+    """When the same hosts may get another certificate, after those at these times (sorted)."""
+    if len(earlier) < _QUICK_DUPLICATES:
+        return 0.0
+    return min(earlier[-1] + _DUPLICATE_GAP, earlier[-_QUICK_DUPLICATES] + WEEK)
+
+
+def _order_time(state: AcmeState, namespace: str, *, is_retry: bool) -> float:
+    """When the namespace may place another order."""
+    everybody = [use.time for use in state.placed]
+    own = [use.time for use in state.placed if use.key == namespace]
+    limits = (
+        (everybody, _MAX_ORDERS_FOR_RETRY if is_retry else _MAX_ORDERS),
+        (own, _MAX_ORDERS_OF_NAMESPACE_FOR_RETRY if is_retry else _MAX_ORDERS_OF_NAMESPACE),
+    )
+    return max((times[-limit] + ORDER_WINDOW for times, limit in limits if len(times) >= limit), default=0.0)

@@ -1,0 +1,112 @@
+"""The --acme options, which howbe-ingress, `h9s server`, `h9s agent` and `h9s up` share."""
+
+from __future__ import annotations
+
+import re
+import ssl
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, TypeVar
+from urllib.parse import urlsplit
+
+import click
+
+from h9s.api.manifests.text_encoding import decode
+from h9s.errors import InvalidError, UsageError
+
+Command = TypeVar("Command", bound=Callable[..., Any])
+
+LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
+#: What a mailto: URL can have without encoding.
+_EMAIL = re.compile(r"[A-Za-z0-9._+'=~-]{1,64}@[A-Za-z0-9-]{1,63}(\.[A-Za-z0-9-]{1,63})+")
+
+_OPTIONS = (
+    click.option(
+        "--acme-email",
+        metavar="ADDRESS",
+        help="Get certificates for Ingresses, with this contact. Accepts the authority's terms of service.",
+    ),
+    click.option("--acme-server", metavar="URL", help="The authority's directory.  [default: Let's Encrypt]"),
+    click.option(
+        "--acme-ca-file",
+        metavar="FILE",
+        help="The CA certificates (PEM) to trust for --acme-server.  [default: the machine's]",
+    ),
+)
+
+
+def acme_options(command: Command) -> Command:
+    """Add the options to a click command."""
+    for option in reversed(_OPTIONS):
+        command = option(command)
+    return command
+
+
+@dataclass(frozen=True)
+class AcmeSettings:
+    """The options; "" where one is not given. Without `email`, no certificates are ordered."""
+
+    email: str = ""
+    server: str = ""
+    ca_file: str = ""
+
+    @property
+    def directory_url(self) -> str:
+        """The URL of the authority's directory."""
+        return self.server or LETS_ENCRYPT
+
+    def arguments(self) -> tuple[str, ...]:
+        """The options for howbe-ingress."""
+        options = {"email": self.email, "server": self.server, "ca-file": self.ca_file}
+        return tuple(f"--acme-{name}={value}" for name, value in options.items() if value)
+
+    def check(self, *, has_ingress: bool = True) -> None:
+        """Raise UsageError unless howbe-ingress can start with these options."""
+        if faults := list(self._faults(has_ingress=has_ingress)):
+            raise UsageError("; ".join(faults))
+        if self.ca_file:
+            self.tls_context()
+
+    def tls_context(self) -> ssl.SSLContext:
+        """For connections to the authority. Raises UsageError."""
+        if not self.ca_file:
+            return ssl.create_default_context()
+        try:
+            text = decode(Path(self.ca_file).read_bytes(), self.ca_file)
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            context.load_verify_locations(cadata=text.encode("ascii", "ignore").decode())
+            return context
+        except (ssl.SSLError, ValueError, InvalidError):
+            raise UsageError(f"--acme-ca-file: {self.ca_file} has no certificate in PEM format") from None
+        except OSError as error:
+            raise UsageError(f"--acme-ca-file: cannot read {self.ca_file}: {error.strerror}") from None
+
+    def _faults(self, *, has_ingress: bool) -> Iterator[str]:
+        if not self.email:
+            if self.server or self.ca_file:
+                yield f"--acme-{'server' if self.server else 'ca-file'} needs --acme-email"
+            return
+        if not has_ingress:
+            yield "--acme-email needs --ingress"
+        if not _EMAIL.fullmatch(self.email):
+            yield f"--acme-email: {self.email!r} is not an e-mail address"
+        if self.server and not _is_https(self.server):
+            yield f"--acme-server: {self.server!r} is not of the form https://host[:port]/path"
+
+
+def given_settings(email: str | None, server: str | None, ca_file: str | None) -> AcmeSettings:
+    """The settings from a command line. Raises UsageError."""
+    # An unset shell variable must not send orders to the default authority.
+    if server == "":
+        raise UsageError("--acme-server: is empty")
+    return AcmeSettings(email or "", server or "", ca_file or "")
+
+
+def _is_https(url: str) -> bool:
+    try:
+        parts = urlsplit(url)
+        is_address = bool(parts.hostname) and parts.port != 0 and parts.username is None
+    except ValueError:
+        return False
+    return is_address and parts.scheme == "https" and re.fullmatch(r"[!-~]+", url) is not None

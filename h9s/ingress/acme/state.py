@@ -1,0 +1,100 @@
+"""The account, the orders in progress and the back-off, in a Secret for each authority."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from google.protobuf.message import DecodeError
+
+from h9s._pb import api_pb2, config_pb2, meta_pb2
+from h9s._pb.acme_pb2 import AcmeFailure, AcmeState
+from h9s.api.acme import ACCOUNT_PREFIX, NAMESPACE
+from h9s.client import Client
+from h9s.client import operations as ops
+from h9s.ingress.acme.schedule import DAY, HOUR, ORDER_WINDOW, WEEK, date_of
+from h9s.ingress.acme.wanted import digest
+
+logger = logging.getLogger(__name__)
+
+_ENTRY = "state"
+#: Of each kind, so that the state fits into a Secret.
+_MAX_FAILURES = 400
+
+
+def secret_name(directory_url: str) -> str:
+    """The name of the Secret for an authority."""
+    return ACCOUNT_PREFIX + digest(directory_url)
+
+
+def state_in(secret: config_pb2.Secret | None) -> AcmeState:
+    """The state in a Secret; an empty one if that is missing or damaged."""
+    try:
+        return AcmeState.FromString(b"" if secret is None else secret.data.get(_ENTRY, b""))
+    except DecodeError:
+        logger.error("the Secret with the ACME account is damaged: starting with a new account")
+        return AcmeState()
+
+
+def count_failure(
+    failure: AcmeFailure, *, kind: str, message: str, version: str, retry_after: float, now: float
+) -> None:
+    """Add a failure. The message stays while the cause is the same and its event has not expired."""
+    failure.count += 1
+    failure.time, failure.version = now, version
+    if retry_after:
+        failure.retry_after = now + retry_after
+        message += f"; it asks to wait until {date_of(failure.retry_after)}"
+    if kind != failure.kind or now - failure.described >= HOUR:
+        failure.kind, failure.message, failure.described = kind, message, now
+
+
+def forget_old(state: AcmeState, now: float) -> None:
+    """Remove what no decision needs any more."""
+    for uses, window in ((state.placed, ORDER_WINDOW), (state.issued, WEEK)):
+        while uses and uses[0].time + window <= now:
+            del uses[0]
+    for name, order in list(state.orders.items()):
+        if order.started + (WEEK if order.finalized else DAY) <= now:
+            del state.orders[name]
+    for failures in (state.host_failures, state.certificate_failures):
+        latest = sorted(
+            ((max(one.time, one.retry_after), key) for key, one in failures.items()), reverse=True
+        )
+        for number, (time, key) in enumerate(latest):
+            if number >= _MAX_FAILURES or time + WEEK <= now:
+                del failures[key]
+
+
+class StateStore:
+    """The state, for the holder of the Lease. Each write fails if anybody else has written since, so a
+    holder that was replaced without knowing it can begin nothing."""
+
+    def __init__(self, client: Client, name: str, secret: config_pb2.Secret | None) -> None:
+        """`secret`: as it is stored now."""
+        self._client = client
+        self._secret = secret or config_pb2.Secret(
+            metadata=meta_pb2.ObjectMeta(name=name, namespace=NAMESPACE)
+        )
+        self._lock = asyncio.Lock()
+        #: As it is stored; only `change` may change it.
+        self.state = state_in(secret)
+
+    @asynccontextmanager
+    async def change(self, *others: api_pb2.Operation) -> AsyncIterator[AcmeState]:
+        """Gives a copy of the state, and stores it in one transaction after the `others`. Raises H9sError."""
+        async with self._lock:
+            state = AcmeState()
+            state.CopyFrom(self.state)
+            yield state
+            forget_old(state, self._client.clock.wall())
+            if state == self.state and not others:
+                return
+            metadata = self._secret.metadata
+            self._secret.data[_ENTRY] = state.SerializeToString()
+            write = ops.update if metadata.resource_version else ops.create
+            answer = await self._client.commit([*others, write(self._secret)])
+            metadata.resource_version = str(answer.revision)
+            self.state = state

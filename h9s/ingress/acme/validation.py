@@ -1,0 +1,112 @@
+"""Proves to the authority that the cluster has the hosts of an order."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
+
+from h9s.client import Client
+from h9s.ingress.acme import challenges
+from h9s.ingress.acme.authority import PENDING, AuthorityError, Authorization, Session
+from h9s.ingress.change_tracker import ChangeTracker
+from h9s.ingress.rules import Key
+from h9s.ingress.status import addresses_of, is_ready
+
+#: How long to wait for a machine that does not answer challenges. Its howbe-ingress may be gone for good, or
+#: of an older version.
+ANSWER_SECONDS = 30.0
+_LOOK_SECONDS = 0.1
+_POLL_SECONDS = 1.0
+
+
+async def pause(retry_after: float) -> None:
+    """Wait before the next look at something that the authority works on."""
+    await asyncio.sleep(max(retry_after, _POLL_SECONDS))
+
+
+class Validator:
+    """Publishes the challenges of all orders in progress."""
+
+    def __init__(
+        self, client: Client, tracker: ChangeTracker, *, node_name: str, class_names: Collection[str]
+    ) -> None:
+        self._annotation = challenges.answered_annotation(class_names)
+        self._client = client
+        self._tracker = tracker
+        self._node_name = node_name
+        self._pending: list[str] = []
+        self._lock = asyncio.Lock()
+
+    async def validate(
+        self, session: Session, urls: Sequence[str], ingresses: Collection[Key], warn: Callable[[str], None]
+    ) -> None:
+        """Return when none of these authorizations is pending. Raises AuthorityError, H9sError."""
+        pending = await _pending_of(session, urls)
+        if not pending:
+            return
+        async with self._published([one.key_authorization for one in pending.values()]) as revision:
+            if silent := await self._wait_for_machines(ingresses, revision):
+                warn(f"no howbe-ingress at {', '.join(silent)} answers challenges; validating without it")
+            for url, authorization in pending.items():
+                if authorization.challenge:
+                    await _start(session, url, authorization.challenge)
+            # Also after one has failed: a failure that nobody sees would be repeated at once.
+            while pending:
+                await pause(max(one.retry_after for one in pending.values()))
+                pending = await _pending_of(session, list(pending))
+
+    async def publish(self) -> int:
+        """Publish the pending challenges, and no others. Returns their revision. Raises H9sError."""
+        async with self._lock:
+            return await challenges.publish(self._client, set(self._pending))
+
+    @asynccontextmanager
+    async def _published(self, answers: Sequence[str]) -> AsyncIterator[int]:
+        """They stay published until the next `publish`, so that a successor can finish the validation."""
+        self._pending += answers
+        try:
+            yield await self.publish()
+        finally:
+            for answer in answers:
+                self._pending.remove(answer)
+
+    async def _wait_for_machines(self, ingresses: Collection[Key], revision: int) -> list[str]:
+        """Wait until all addresses of the Ingresses answer. Returns those that do not in time."""
+        clock, tracker = self._client.clock, self._tracker
+        deadline = clock.monotonic() + ANSWER_SECONDS
+        while True:
+            found = filter(None, (tracker.ingresses.get(*key) for key in ingresses))
+            addresses = [
+                one.ip for ingress in found for one in ingress.status.load_balancer.ingress if one.ip
+            ]
+            answered = partial(challenges.answered_revision, annotation=self._annotation)
+            # A lost machine has left a virtual address to others.
+            alive = [
+                one for one in tracker.nodes.items() if is_ready(one) or (answered(one) or 0) >= revision
+            ]
+            machines = [(addresses_of(node), answered(node)) for node in alive]
+            silent = challenges.silent_addresses(addresses, machines, revision)
+            own = tracker.nodes.get("", self._node_name)
+            is_late = clock.monotonic() >= deadline
+            if own is not None and (answered(own) or 0) >= revision:
+                if is_late or not silent:
+                    return silent
+            elif is_late:
+                raise AuthorityError(f"node {self._node_name} answers no challenges: see howbe-ingress's log")
+            await asyncio.sleep(_LOOK_SECONDS)
+
+
+async def _pending_of(session: Session, urls: Sequence[str]) -> dict[str, Authorization]:
+    found = {url: await session.authorization(url) for url in urls}
+    return {url: one for url, one in found.items() if one.status == PENDING}
+
+
+async def _start(session: Session, url: str, challenge: str) -> None:
+    try:
+        await session.validate(challenge)
+    except AuthorityError as error:
+        # The authority refuses if a predecessor has started the validation meanwhile.
+        if not error.ends_order or (await session.authorization(url)).challenge:
+            raise

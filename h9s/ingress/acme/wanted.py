@@ -1,0 +1,140 @@
+"""Which certificates the Ingresses ask for, and which hosts cannot get one. Pure."""
+
+from __future__ import annotations
+
+import hashlib
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from h9s._pb.networking_pb2 import Ingress
+from h9s.addresses import is_ip
+from h9s.client.informer import key_of
+from h9s.ingress.rules import Fault, Key
+
+#: On an Ingress, "false": h9s gets no certificates for it.
+ACME_ANNOTATION = "h9s.io/acme"
+_CERT_MANAGER = ("cert-manager.io/issuer", "cert-manager.io/cluster-issuer")
+_CERT_MANAGER_DEFAULT = "kubernetes.io/tls-acme"
+#: Let's Encrypt's limit for one certificate.
+MAX_HOSTS = 100
+NO_CERTIFICATE = "NoCertificate"
+
+
+class Wanted(NamedTuple):
+    """One certificate. `hosts`: sorted, those that may get it; `faults`: why others do not."""
+
+    secret: Key
+    hosts: tuple[str, ...]
+    ingresses: tuple[Key, ...]
+    faults: tuple[Fault, ...]
+
+
+@dataclass(frozen=True)
+class Demand:
+    """What all Ingresses ask for."""
+
+    certificates: tuple[Wanted, ...]
+    #: Of `tls:` entries without a Secret.
+    faults: tuple[Fault, ...]
+    #: The namespace that may get certificates for a host.
+    holders: Mapping[str, str]
+    #: By host: changes with every Ingress that asks for it.
+    versions: Mapping[str, str]
+
+
+def digest(*parts: object) -> str:
+    """A short name for these values."""
+    return hashlib.sha256(repr(parts).encode()).hexdigest()[:16]
+
+
+def wants_certificates(ingress: Ingress) -> bool:
+    """False if the Ingress is cert-manager's, or has opted out."""
+    annotations = ingress.metadata.annotations
+    return not (
+        any(name in annotations for name in _CERT_MANAGER)
+        or annotations.get(_CERT_MANAGER_DEFAULT, "").lower() == "true"
+        or annotations.get(ACME_ANNOTATION, "").lower() == "false"
+    )
+
+
+def demand_of(ingresses: Iterable[Ingress], served: Collection[Key], recorded: Mapping[str, str]) -> Demand:
+    """`ingresses`: of all classes, so that howbe-ingresses of different classes agree; `served`: those of
+    this one. `recorded`: the namespaces that have got certificates, by host."""
+    by_age = sorted(
+        (one for one in ingresses if not one.metadata.HasField("deletion_timestamp")),
+        key=lambda one: (one.metadata.creation_timestamp.seconds, key_of(one)),
+    )
+    holders = _holders(by_age, recorded)
+    users: dict[Key, dict[Key, Ingress]] = defaultdict(dict)
+    versions: dict[str, str] = {}
+    faults = []
+    for ingress in by_age:
+        key, metadata = key_of(ingress), ingress.metadata
+        version = digest(metadata.uid, metadata.generation, sorted(metadata.annotations.items()))
+        for tls in ingress.spec.tls:
+            if tls.secret_name:
+                users[key[0], tls.secret_name][key] = ingress
+            elif key in served and wants_certificates(ingress):
+                faults.append(Fault(key, NO_CERTIFICATE, "an entry of tls has no secretName to keep it in"))
+            for host in map(str.lower, tls.hosts):
+                if holders[host] == key[0]:
+                    versions[host] = digest(versions.get(host), version)
+    certificates = tuple(
+        _wanted(secret, named, holders, served)
+        for secret, named in users.items()
+        if any(key in served for key in named) and all(map(wants_certificates, named.values()))
+    )
+    return Demand(certificates, tuple(faults), holders, versions)
+
+
+def _holders(by_age: Sequence[Ingress], recorded: Mapping[str, str]) -> dict[str, str]:
+    """A namespace keeps a host for which it has got a certificate while it names the host. Any other host
+    belongs to the oldest Ingress that names it, or a wildcard for it."""
+    holders: dict[str, str] = {}
+    for ingress in by_age:
+        namespace, spec = ingress.metadata.namespace, ingress.spec
+        named = [*(rule.host for rule in spec.rules), *(host for tls in spec.tls for host in tls.hosts)]
+        for host in map(str.lower, named):
+            if recorded.get(host) == namespace:
+                holders[host] = namespace
+            else:
+                holders.setdefault(host, holders.get("*." + host.partition(".")[2], namespace))
+    return holders
+
+
+def _wanted(
+    secret: Key, users: Mapping[Key, Ingress], holders: Mapping[str, str], served: Collection[Key]
+) -> Wanted:
+    hosts: set[str] = set()
+    faults = []
+    for key, ingress in users.items():
+        for tls in ingress.spec.tls:
+            if tls.secret_name != secret[1]:
+                continue
+            if not tls.hosts:
+                faults.append(
+                    Fault(key, NO_CERTIFICATE, f"the tls entry of secret {secret[1]!r} has no hosts")
+                )
+            for host in map(str.lower, tls.hosts):
+                if reason := _obstacle(host, secret[0], holders):
+                    faults.append(Fault(key, NO_CERTIFICATE, f"{host}: {reason}"))
+                else:
+                    hosts.add(host)
+    if len(hosts) > MAX_HOSTS:
+        message = f"secret {secret[1]!r} is for {len(hosts)} hosts; the limit is {MAX_HOSTS}"
+        faults, hosts = [Fault(key, NO_CERTIFICATE, message) for key in users], set()
+    own = tuple(key for key in users if key in served)
+    return Wanted(secret, tuple(sorted(hosts)), own, tuple(one for one in faults if one.ingress in served))
+
+
+def _obstacle(host: str, namespace: str, holders: Mapping[str, str]) -> str:
+    """Why the namespace gets no certificate for the host, or ""."""
+    if host.startswith("*."):
+        return "HTTP-01 cannot prove a wildcard; name each host, or make the Secret yourself"
+    if is_ip(host):
+        return "certificates are ordered only for DNS names, not for IP addresses"
+    if holders[host] != namespace:
+        return "an Ingress of another namespace holds this host"
+    return ""

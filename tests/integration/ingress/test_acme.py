@@ -1,0 +1,55 @@
+"""howbe-ingress gets certificates from pebble, which validates through a real HAProxy."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from functools import partial
+
+import pytest
+
+from h9s._pb import config_pb2
+from tests.integration.apiserver.serving import serving
+from tests.integration.ingress.pebble import REFUSED_HOST, running_pebble
+from tests.integration.ingress.test_ingress import NODE, Running, endpoint_slice, ingress, service
+from tests.integration.ingress.upstreams import Connection, Upstream, get
+from tests.integration.kubelet.drivers import until
+
+pytestmark = [pytest.mark.haproxy, pytest.mark.pebble]
+
+
+async def secure_answer(port, host, trust):
+    """The body over HTTPS; None while the certificate is not trusted for the host."""
+    connection = Connection(port, tls=trust, server_name=host)
+    try:
+        return (await connection.get(host))[1]
+    except (ssl.SSLError, OSError, asyncio.IncompleteReadError):
+        return None
+    finally:
+        connection.close()
+
+
+async def test_a_host_gets_a_trusted_certificate_beside_one_that_is_refused(tmp_path):
+    web = await Upstream("web").start()
+    async with serving() as cluster, cluster.client() as client:
+        world = Running(cluster, client, tmp_path)
+        async with running_pebble(tmp_path, http_port=world.http) as pebble:
+            await world.create(NODE, service("web"), endpoint_slice("web", web))
+            await world.create(ingress("site", "a.example", "web", tls="site-tls"))
+            await world.create(ingress("bad", REFUSED_HOST, "web", tls="bad-tls"))
+            await world.start(*pebble.settings.arguments())
+            try:
+                trust = await pebble.trust()
+                assert await until(partial(secure_answer, world.https, "a.example", trust)) == "web"
+                assert list(await until(partial(world.events, "site"))) == ["CertificateIssued"]
+                refused = await until(partial(world.events, "bad"))
+                assert refused["CertificateFailed"].startswith(f"{REFUSED_HOST}: ")
+                assert "forbidden by policy" in refused["CertificateFailed"]
+                # The challenges of other programs are their backends' business.
+                assert await get(world.http, "a.example", "/.well-known/acme-challenge/other") == (200, "web")
+                assert sum("acme-challenge" in request for request in web.requests) == 1
+                assert pebble.certificates_issued() == 1
+                assert (await client.get(config_pb2.Secret, "site-tls")).type == "kubernetes.io/tls"
+            finally:
+                await world.stop()
+                await web.stop()

@@ -1,0 +1,77 @@
+"""Which Secrets a node may write for its howbe-ingress, and what it learns by that."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from h9s import pki
+from h9s._pb import api_pb2, config_pb2, meta_pb2
+from h9s.api import acme
+from h9s.api.manifests import codec
+from h9s.client import operations as ops
+from h9s.client import transport
+from h9s.client.grpc_transport import GrpcTransport
+from h9s.client.retry import RequestIds
+from h9s.errors import ForbiddenError
+from h9s.ingress.acme.tls_secrets import write_secret
+from tests.integration.apiserver.serving import CLOCK, serving
+from tests.integration.ingress.test_ingress import ingress
+
+ACCOUNT = acme.ACCOUNT_PREFIX + "0123"
+
+
+def issued(name, before=None, chain=b"chain"):
+    return write_secret(("default", name), before, chain, b"key", ["a.example"])
+
+
+def plain(name, namespace="default", **fields):
+    return config_pb2.Secret(metadata=meta_pb2.ObjectMeta(name=name, namespace=namespace), **fields)
+
+
+async def test_a_node_writes_only_accounts_and_the_certificates_that_h9s_has_made():
+    async with serving() as cluster, cluster.client() as admin, cluster.client("n1", pki.ROLE_NODE) as node:
+        for name in ("made", "own", "missing"):
+            await admin.create(*codec.load_manifests(ingress(name, "a.example", "web", tls=name)))
+        own = await admin.create(plain("own", type=acme.TLS_TYPE, data={"tls.crt": b"c", "tls.key": b"k"}))
+        await node.commit([issued("made"), ops.create(plain(ACCOUNT, acme.NAMESPACE))])
+        await node.commit([issued("made", await node.get(config_pb2.Secret, "made"), b"renewed")])
+        account = await node.get(config_pb2.Secret, ACCOUNT, acme.NAMESPACE)
+        made = await admin.get(config_pb2.Secret, "made")
+        assert made.data["tls.crt"] == b"renewed"
+        account.metadata.finalizers.append("example.org/stay")
+
+        for operation in (
+            issued("unnamed"),
+            issued("own", own),
+            ops.create(plain("missing")),
+            ops.create(plain(ACCOUNT)),
+            ops.create(plain(ACCOUNT + "4", acme.NAMESPACE, type="kubernetes.io/service-account-token")),
+            ops.update(account),
+            ops.delete(made),
+            ops.check(own),
+        ):
+            with pytest.raises(ForbiddenError):
+                await node.commit([operation])
+
+        # Somebody puts a certificate of their own into it, and leaves the annotations.
+        made.data["tls.crt"] = b"bought"
+        with pytest.raises(ForbiddenError):
+            await node.commit([issued("made", await admin.update(made))])
+
+
+async def test_a_repeated_commit_succeeds_and_shows_a_node_no_secret():
+    async with serving() as cluster, cluster.client() as admin:
+        await admin.create(*codec.load_manifests(ingress("site", "a.example", "web", tls="made")))
+        calls = GrpcTransport(cluster.config("n1", pki.ROLE_NODE))
+        request_id = RequestIds(clock=CLOCK, rng=random.Random(1)).new()
+        request = api_pb2.CommitRequest(operations=[issued("made")], request_id=request_id)
+        try:
+            first, second = [
+                await calls.unary(cluster.address, transport.COMMIT, request, timeout=30) for _ in range(2)
+            ]
+        finally:
+            await calls.close()
+        assert first.revision == second.revision
+        assert b"chain" not in first.SerializeToString() + second.SerializeToString()
