@@ -87,6 +87,8 @@ services:
     command:
       - agent
       - --base-port=7700
+      # The engine's other images are not this cluster's.
+      - --image-gc-scope=pulled
       - --join=127.0.0.1:7403
       - --join=127.0.0.1:7503
       - --join=127.0.0.1:7603

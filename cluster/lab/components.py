@@ -84,6 +84,7 @@ def commands(host: Host, layout: LabLayout, *, programs: Path) -> dict[str, list
         "--allow-cached-images",
         # Pods that started before the DNS of their host would never use it.
         "--dns-patience=60",
+        f"--device=serial={layout.devices_dir(host.name)}/*",
         f"--address={host.address}",
         f"--port={HOWBELET_PORT}",
         f"--metrics-address={host.address}:{HOWBELET_METRICS_PORT}",

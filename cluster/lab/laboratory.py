@@ -38,6 +38,8 @@ class Laboratory(Hosts):
             "PATH": f"{self.programs}:{os.environ['PATH']}:/usr/sbin:/sbin",
             # Processes are started with exec, so gRPC need not support forks, nor warn about them.
             "GRPC_ENABLE_FORK_SUPPORT": "0",
+            # Hosts share this machine's disk, and have no registry from which they could get an image again.
+            "H9S_IMAGE_GC_SCOPE": "pulled",
         }
 
     def start_host(self, name: str) -> None:

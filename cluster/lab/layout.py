@@ -133,6 +133,10 @@ class LabLayout:
         """The data of the engine."""
         return self.host_dir(host) / "docker"
 
+    def devices_dir(self, host: str) -> Path:
+        """Device files that are made here are offered by the host as h9s.io/serial."""
+        return self.host_dir(host) / "devices"
+
     def howbelet_dir(self, host: str) -> Path:
         """The data of the howbelet."""
         return self.host_dir(host) / "howbelet"

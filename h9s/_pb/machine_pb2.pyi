@@ -68,6 +68,12 @@ class MachineConfiguration(_message.Message):
     LOG_LEVEL_FIELD_NUMBER: _builtins.int
     STATE_METRICS_FIELD_NUMBER: _builtins.int
     LOG_DIR_FIELD_NUMBER: _builtins.int
+    DEVICES_FIELD_NUMBER: _builtins.int
+    GPUS_FIELD_NUMBER: _builtins.int
+    IMAGE_GC_HIGH_THRESHOLD_FIELD_NUMBER: _builtins.int
+    IMAGE_GC_LOW_THRESHOLD_FIELD_NUMBER: _builtins.int
+    MINIMUM_IMAGE_TTL_DURATION_FIELD_NUMBER: _builtins.int
+    IMAGE_GC_SCOPE_FIELD_NUMBER: _builtins.int
     node_name: _builtins.str
     """Default: the machine's name."""
     address: _builtins.str
@@ -104,6 +110,18 @@ class MachineConfiguration(_message.Message):
     """Who gets the states of objects from the controller manager's metrics port: local (default), all or none."""
     log_dir: _builtins.str
     """Where containers/ and pods/ have links to the logs of containers, or none. Default: /var/log."""
+    gpus: _builtins.bool
+    """Whether the node offers the machine's NVIDIA GPUs. Default: yes."""
+    image_gc_high_threshold: _builtins.int
+    """Unused images are removed when their disk is this many percent full; 100: never. Default: 85."""
+    image_gc_low_threshold: _builtins.int
+    """They are removed until it is this many percent full. Default: 80."""
+    minimum_image_ttl_duration: _builtins.str
+    """How long a new image stays in any case. Default: 2m."""
+    image_gc_scope: _builtins.str
+    """Which images may be removed: all, or those that this node has pulled. Default: all; pulled if `address` is
+    a loopback address.
+    """
     @_builtins.property
     def join(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Servers of the cluster to join, as "host" or "host:port". Without any, a server founds a cluster."""
@@ -120,6 +138,10 @@ class MachineConfiguration(_message.Message):
 
     @_builtins.property
     def backups(self) -> Global___BackupConfiguration: ...
+    @_builtins.property
+    def devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Devices that pods can ask for, as "name=path": "serial=/dev/ttyUSB*"."""
+
     def __init__(
         self,
         *,
@@ -146,10 +168,16 @@ class MachineConfiguration(_message.Message):
         log_level: _builtins.str | None = ...,
         state_metrics: _builtins.str | None = ...,
         log_dir: _builtins.str | None = ...,
+        devices: _abc.Iterable[_builtins.str] | None = ...,
+        gpus: _builtins.bool | None = ...,
+        image_gc_high_threshold: _builtins.int | None = ...,
+        image_gc_low_threshold: _builtins.int | None = ...,
+        minimum_image_ttl_duration: _builtins.str | None = ...,
+        image_gc_scope: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "ingress", b"ingress", "interface", b"interface", "log_dir", b"log_dir", "log_level", b"log_level", "metrics_host", b"metrics_host", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "log_dir", b"log_dir", "log_level", b"log_level", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "ingress", b"ingress", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "metrics_host", b"metrics_host", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "devices", b"devices", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__acme_ca_file: _TypeAlias = _typing.Literal["acme_ca_file"]  # noqa: Y015
     _WhichOneofArgType__acme_ca_file: _TypeAlias = _typing.Literal["_acme_ca_file", b"_acme_ca_file"]  # noqa: Y015
@@ -163,6 +191,14 @@ class MachineConfiguration(_message.Message):
     _WhichOneofArgType__agent_token_file: _TypeAlias = _typing.Literal["_agent_token_file", b"_agent_token_file"]  # noqa: Y015
     _WhichOneofReturnType__base_port: _TypeAlias = _typing.Literal["base_port"]  # noqa: Y015
     _WhichOneofArgType__base_port: _TypeAlias = _typing.Literal["_base_port", b"_base_port"]  # noqa: Y015
+    _WhichOneofReturnType__gpus: _TypeAlias = _typing.Literal["gpus"]  # noqa: Y015
+    _WhichOneofArgType__gpus: _TypeAlias = _typing.Literal["_gpus", b"_gpus"]  # noqa: Y015
+    _WhichOneofReturnType__image_gc_high_threshold: _TypeAlias = _typing.Literal["image_gc_high_threshold"]  # noqa: Y015
+    _WhichOneofArgType__image_gc_high_threshold: _TypeAlias = _typing.Literal["_image_gc_high_threshold", b"_image_gc_high_threshold"]  # noqa: Y015
+    _WhichOneofReturnType__image_gc_low_threshold: _TypeAlias = _typing.Literal["image_gc_low_threshold"]  # noqa: Y015
+    _WhichOneofArgType__image_gc_low_threshold: _TypeAlias = _typing.Literal["_image_gc_low_threshold", b"_image_gc_low_threshold"]  # noqa: Y015
+    _WhichOneofReturnType__image_gc_scope: _TypeAlias = _typing.Literal["image_gc_scope"]  # noqa: Y015
+    _WhichOneofArgType__image_gc_scope: _TypeAlias = _typing.Literal["_image_gc_scope", b"_image_gc_scope"]  # noqa: Y015
     _WhichOneofReturnType__ingress: _TypeAlias = _typing.Literal["ingress"]  # noqa: Y015
     _WhichOneofArgType__ingress: _TypeAlias = _typing.Literal["_ingress", b"_ingress"]  # noqa: Y015
     _WhichOneofReturnType__interface: _TypeAlias = _typing.Literal["interface"]  # noqa: Y015
@@ -173,6 +209,8 @@ class MachineConfiguration(_message.Message):
     _WhichOneofArgType__log_level: _TypeAlias = _typing.Literal["_log_level", b"_log_level"]  # noqa: Y015
     _WhichOneofReturnType__metrics_host: _TypeAlias = _typing.Literal["metrics_host"]  # noqa: Y015
     _WhichOneofArgType__metrics_host: _TypeAlias = _typing.Literal["_metrics_host", b"_metrics_host"]  # noqa: Y015
+    _WhichOneofReturnType__minimum_image_ttl_duration: _TypeAlias = _typing.Literal["minimum_image_ttl_duration"]  # noqa: Y015
+    _WhichOneofArgType__minimum_image_ttl_duration: _TypeAlias = _typing.Literal["_minimum_image_ttl_duration", b"_minimum_image_ttl_duration"]  # noqa: Y015
     _WhichOneofReturnType__node_name: _TypeAlias = _typing.Literal["node_name"]  # noqa: Y015
     _WhichOneofArgType__node_name: _TypeAlias = _typing.Literal["_node_name", b"_node_name"]  # noqa: Y015
     _WhichOneofReturnType__pod_network: _TypeAlias = _typing.Literal["pod_network"]  # noqa: Y015
@@ -200,6 +238,14 @@ class MachineConfiguration(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__base_port) -> _WhichOneofReturnType__base_port | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__gpus) -> _WhichOneofReturnType__gpus | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__image_gc_high_threshold) -> _WhichOneofReturnType__image_gc_high_threshold | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__image_gc_low_threshold) -> _WhichOneofReturnType__image_gc_low_threshold | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__image_gc_scope) -> _WhichOneofReturnType__image_gc_scope | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__ingress) -> _WhichOneofReturnType__ingress | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__interface) -> _WhichOneofReturnType__interface | None: ...
@@ -209,6 +255,8 @@ class MachineConfiguration(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__log_level) -> _WhichOneofReturnType__log_level | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__metrics_host) -> _WhichOneofReturnType__metrics_host | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__minimum_image_ttl_duration) -> _WhichOneofReturnType__minimum_image_ttl_duration | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__node_name) -> _WhichOneofReturnType__node_name | None: ...
     @_typing.overload

@@ -5,6 +5,8 @@ from __future__ import annotations
 import copy
 from collections.abc import Iterable, Iterator
 
+from google.protobuf.message import Message
+
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api.objects import object_reference
 
@@ -125,3 +127,16 @@ def nfs_export(source: volumes_pb2.NFSVolumeSource) -> str:
     """`server:/path`, as mount(8) takes it."""
     server = source.server.strip("[]")
     return f"[{server}]:{source.path}" if ":" in server else f"{server}:{source.path}"
+
+
+def mentions_nfs(message: Message) -> bool:
+    """Whether it is a PersistentVolume on NFS, or has a pod or pod template with an nfs volume."""
+    if isinstance(message, core_pb2.PodSpec):
+        return any(volume.HasField("nfs") for volume in message.volumes)
+    if isinstance(message, volumes_pb2.PersistentVolumeSpec):
+        return message.HasField("nfs")
+    return any(
+        mentions_nfs(value)
+        for field, value in message.ListFields()
+        if field.name in ("spec", "template", "job_template") and isinstance(value, Message)
+    )

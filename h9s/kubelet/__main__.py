@@ -37,7 +37,9 @@ from h9s.kubelet.arguments import (
     default_log_dir,
     default_node_name,
 )
+from h9s.kubelet.devices.patterns import parse_devices
 from h9s.kubelet.howbelet import Howbelet
+from h9s.kubelet.images import garbage_policy
 from h9s.kubelet.network.network_syncer import clean_up
 from h9s.kubelet.node.join import config_path, join, read_token
 from h9s.kubelet.node.labels_and_taints import parse_node_labels, parse_node_taints
@@ -53,6 +55,7 @@ from h9s.kubelet.stats.components import parse_components
 from h9s.kubelet.stats.link_files import LinkFiles
 from h9s.kubelet.stats.reports import NodeReports
 from h9s.kubelet.volumes import linux_mounts
+from h9s.kubelet.volumes.nfs import NfsMounts
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from h9s.metrics import serve_metrics
 
@@ -61,6 +64,8 @@ logger = logging.getLogger(__name__)
 _BACKOFF = (10.0, 300.0)
 #: When the machine starts, how much later than the howbelet its Docker Engine may answer.
 _ENGINE_PATIENCE_SECONDS = 60.0
+#: With --remove-pods: how long unmounting the NFS volumes of a pod may take.
+_UNMOUNT_SECONDS = 20.0
 
 
 @click.command()
@@ -90,6 +95,19 @@ _ENGINE_PATIENCE_SECONDS = 60.0
     multiple=True,
     metavar="KEY[=VALUE]:EFFECT",
     help="A taint that the node registers with for the first time; may be repeated.",
+)
+@click.option(
+    "--device",
+    multiple=True,
+    metavar="NAME=PATH",
+    help="Offer the devices that match PATH, such as serial=/dev/ttyUSB*, as the resource h9s.io/NAME; may be"
+    " repeated.",
+)
+@click.option(
+    "--gpus/--no-gpus",
+    default=True,
+    show_default=True,
+    help="Offer the GPUs that nvidia-smi lists as nvidia.com/gpu. Needs Docker.",
 )
 @click.option(
     "--data-dir",
@@ -170,6 +188,35 @@ _ENGINE_PATIENCE_SECONDS = 60.0
     " refuses).",
 )
 @click.option(
+    "--image-gc-high-threshold",
+    type=int,
+    default=garbage_policy.DEFAULT_HIGH_PERCENT,
+    show_default=True,
+    help="Unused images are removed when their disk is this many percent full; 100: never.",
+)
+@click.option(
+    "--image-gc-low-threshold",
+    type=int,
+    default=garbage_policy.DEFAULT_LOW_PERCENT,
+    show_default=True,
+    help="They are removed until it is this many percent full.",
+)
+@click.option(
+    "--minimum-image-ttl-duration",
+    default=garbage_policy.DEFAULT_MINIMUM_AGE,
+    show_default=True,
+    help="How long a new image stays in any case.",
+)
+@click.option(
+    "--image-gc-scope",
+    type=click.Choice(("auto", *garbage_policy.SCOPES)),
+    default="auto",
+    envvar="H9S_IMAGE_GC_SCOPE",
+    show_envvar=True,
+    help="Which images may be removed. pulled: only those that this node has pulled; auto: these if the node"
+    " has a loopback address and no --docker-host, else all.",
+)
+@click.option(
     "--warm-sandboxes",
     type=click.IntRange(min=0),
     default=0,
@@ -227,6 +274,8 @@ async def _run(arguments: Arguments) -> None:
     # Bad values are refused before anything is done.
     labels, taints = parse_node_labels(arguments.node_label), parse_node_taints(arguments.node_taint)
     parse_components(arguments.component_metrics)
+    parse_devices(arguments.device)
+    arguments.image_gc(arguments.address)
     machine_shuts_down = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, machine_shuts_down.set)
     # A supervisor may have blocked it until here, so that it is not lost.
@@ -254,8 +303,11 @@ async def _run(arguments: Arguments) -> None:
             if arguments.remove_pods:
                 grace = arguments.longest_grace
                 count = await remove_all_pods(prepared.runtime, clock=SystemClock(), longest_grace=grace)
+                nfs = NfsMounts(
+                    arguments.data_dir / linux_mounts.NFS_FOLDER, patience_seconds=_UNMOUNT_SECONDS
+                )
                 await remove_all_volumes(
-                    VolumeManager(arguments.data_dir, may_mount=linux_mounts.may_mount())
+                    VolumeManager(arguments.data_dir, may_mount=linux_mounts.may_mount(), nfs=nfs)
                 )
                 _remove_log_links(arguments.data_dir)
                 logger.info("removed %d pods", count)
@@ -304,6 +356,9 @@ async def _serve(
         shutdown_grace_critical_seconds=arguments.shutdown_grace_period_critical_pods,
         node_labels=labels,
         node_taints=taints,
+        image_gc=arguments.image_gc(address),
+        devices=parse_devices(arguments.device),
+        gpus=arguments.gpus and prepared.runtime.name == "docker",
     )
     transport = GrpcTransport(config, changed_options=PATIENT_OPTIONS)
     async with BatchingClient(
@@ -316,6 +371,7 @@ async def _serve(
             data_dir=arguments.data_dir,
             settings=settings,
             network=prepared.network,
+            image_store=prepared.image_store,
         )
         reports = NodeReports(
             client,

@@ -5,10 +5,13 @@ from __future__ import annotations
 import os
 import socket
 from dataclasses import dataclass
+from ipaddress import ip_address
 from pathlib import Path
 
+from h9s.addresses import is_ip
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
+from h9s.kubelet.images.garbage_policy import ImageGcPolicy, image_gc_policy
 
 #: The port of a cluster's first howbelet; its metrics are on the next one.
 DEFAULT_PORT = 7460
@@ -25,6 +28,8 @@ class Arguments:
     node_name: str
     node_label: tuple[str, ...]
     node_taint: tuple[str, ...]
+    device: tuple[str, ...]
+    gpus: bool
     data_dir: Path
     runtime: str
     docker_host: str
@@ -40,6 +45,10 @@ class Arguments:
     pull_backoff: tuple[float, float]
     warm_sandboxes: int
     allow_cached_images: bool
+    image_gc_high_threshold: int
+    image_gc_low_threshold: int
+    minimum_image_ttl_duration: str
+    image_gc_scope: str
     pod_network: str
     dns_patience: float
     shutdown_grace_period: float
@@ -61,6 +70,18 @@ class Arguments:
         """The address at which others reach this node; by default its address on the route to the
         apiservers."""
         return self.address or _own_address_towards(config.servers[0])
+
+    def image_gc(self, address: str) -> ImageGcPolicy:
+        """When images are removed from the node with this address. Raises UsageError."""
+        # Such a node belongs to a cluster on somebody's own machine, and the images there are theirs.
+        is_guest = is_ip(address) and ip_address(address).is_loopback and not self.docker_host
+        default = "pulled" if is_guest else "all"
+        return image_gc_policy(
+            high=self.image_gc_high_threshold,
+            low=self.image_gc_low_threshold,
+            minimum_age=self.minimum_image_ttl_duration,
+            scope=default if self.image_gc_scope == "auto" else self.image_gc_scope,
+        )
 
 
 def default_node_name() -> str:

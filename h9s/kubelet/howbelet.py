@@ -11,6 +11,7 @@ import logging
 from collections.abc import Collection, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
+from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
@@ -27,6 +28,8 @@ from h9s.kubelet.containers.cluster_dns import ClusterNamesWatch
 from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.containers.run_options_generator import RunOptionsGenerator
 from h9s.kubelet.containers.service_lister import ServiceLister
+from h9s.kubelet.devices.manager import DeviceManager
+from h9s.kubelet.images.garbage_collection import ImageGarbageCollector, ImageStore
 from h9s.kubelet.images.loaded_images import LoadedImages
 from h9s.kubelet.images.store import ArchiveStore
 from h9s.kubelet.network.network_syncer import NETWORK_FILE, NetworkFile, NetworkSyncer
@@ -52,6 +55,7 @@ from h9s.kubelet.status.termination_messages import TerminationMessages
 from h9s.kubelet.status.termination_messages import sweep as sweep_messages
 from h9s.kubelet.volumes import linux_mounts
 from h9s.kubelet.volumes.local_path import LocalPathProvisioner
+from h9s.kubelet.volumes.nfs import NfsMounts
 from h9s.kubelet.volumes.tokens import ServiceAccountTokens
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from h9s.time_limit import time_limit
@@ -77,8 +81,9 @@ class Howbelet:
         data_dir: Path,
         settings: HowbeletSettings,
         network: PodNetwork | None = None,
+        image_store: ImageStore | None = None,
     ) -> None:
-        """`network` connects the pods; None: the runtime does."""
+        """`network` connects the pods; None: the runtime does. `image_store` None: no image is removed."""
         self._runtime = runtime
         self._message_folder = data_dir / "messages"
         self._clock = clock
@@ -107,9 +112,18 @@ class Howbelet:
         )
         self._tokens = ServiceAccountTokens(client, on_change=self._on_reference_change)
         may_mount = linux_mounts.may_mount()
+        self._nfs = NfsMounts(data_dir / linux_mounts.NFS_FOLDER, on_change=self._on_reference_change)
+        self._devices = DeviceManager(
+            data_dir / "devices.json",
+            settings=settings,
+            recorder=self._recorder,
+            find=self.desired.get,
+            wake=self._on_reference_change,
+            on_offer=self._on_devices_change,
+        )
         self._run_options = RunOptionsGenerator(
             self._objects,
-            VolumeManager(data_dir, may_mount=may_mount),
+            VolumeManager(data_dir, may_mount=may_mount, nfs=self._nfs),
             services=self._services,
             tokens=self._tokens,
             recorder=self._recorder,
@@ -118,6 +132,7 @@ class Howbelet:
             names=self._names,
             connects=network is not None,
             can_mount=may_mount or runtime.has_own_files,
+            devices=self._devices,
         )
         directory = settings.local_path_directory
         self._local_paths = (
@@ -126,7 +141,12 @@ class Howbelet:
             else None
         )
         self._node = NodeStatusManager(
-            client, clock=clock, settings=settings, is_healthy=self._is_healthy, network=network
+            client,
+            clock=clock,
+            settings=settings,
+            is_healthy=self._is_healthy,
+            network=network,
+            extended_capacity=self._devices.capacity,
         )
         self._pod_network = (
             NetworkSyncer(
@@ -147,6 +167,19 @@ class Howbelet:
             runtime.image_loader,
             node_name=settings.node_name,
             away_seconds=settings.away_seconds,
+        )
+        self._image_gc = (
+            ImageGarbageCollector(
+                image_store,
+                data_dir / "image-use.json",
+                policy=settings.image_gc,
+                clock=clock,
+                pod_images=self._pod_images,
+                kept_ids=self.loaded_images.engine_ids,
+                record=partial(self._recorder.record, self._node_reference()),
+            )
+            if image_store is not None
+            else None
         )
         self._workers: dict[str, PodWorker] = {}
         self._log_links = LogLinks(runtime, log_dir=settings.log_dir, data_dir=data_dir)
@@ -172,7 +205,10 @@ class Howbelet:
     async def run(self, info: RuntimeInfo) -> NoReturn:
         """Run until cancelled. `info`: the properties of the prepared runtime."""
         with self._disk:
-            await self._run_all(info)
+            try:
+                await self._run_all(info)
+            finally:
+                await self._nfs.close()
 
     async def _run_all(self, info: RuntimeInfo) -> NoReturn:
         self._run_options.allocatable = Allocatable(info.cpu_millis, info.memory_bytes)
@@ -188,6 +224,7 @@ class Howbelet:
             group.create_task(self._informer.run(), name="pods")
             group.create_task(self._statuses.run(), name="statuses")
             group.create_task(self._recorder.run(), name="events")
+            group.create_task(self._devices.run(), name="devices")
             group.create_task(self._node.run(info), name="node")
             platform = f"{info.operating_system}/{info.architecture}"
             group.create_task(self.loaded_images.run(platform), name="loaded images")
@@ -210,6 +247,8 @@ class Howbelet:
                 group.create_task(self._run_snapshots(self._snapshots), name="snapshots")
             group.create_task(self.usage_history.run(), name="usage history")
             group.create_task(self._log_links.run(), name="links to logs")
+            if self._image_gc is not None:
+                group.create_task(self._image_gc.run(), name="unused images")
         raise AssertionError("a howbelet does not end")
 
     async def _load_desired_pods(self, group: asyncio.TaskGroup) -> None:
@@ -316,6 +355,9 @@ class Howbelet:
         if worker is not None:
             worker.references_changed()
 
+    def _on_devices_change(self) -> None:
+        self._node.refresh()
+
     def _on_services_known(self) -> None:
         for worker in self._workers.values():
             worker.references_changed()
@@ -402,6 +444,12 @@ class Howbelet:
 
     def _observed(self) -> list[ObservedPod]:
         return [worker.observed for worker in self._workers.values()]
+
+    def _pod_images(self) -> set[str]:
+        unfinished = (
+            pod for pod in map(self.desired.get, self.desired.uids()) if pod and not pods.is_terminal(pod)
+        )
+        return {container.image for pod in unfinished for container in pods.all_containers(pod)}
 
     def _is_healthy(self) -> bool:
         silence = self._clock.monotonic() - self._last_answer

@@ -111,7 +111,8 @@ class PortMapping:
 @dataclass(frozen=True)
 class Mount:
     """A directory or file of the host, mounted into a container. Both paths are absolute; `host_path`
-    exists. `propagation`: private, rslave or rshared."""
+    exists. `propagation`: private, rslave or rshared. `is_directory`: given for a path that the howbelet
+    must not look at, since its server may not answer."""
 
     host_path: str
     container_path: str
@@ -119,6 +120,24 @@ class Mount:
     propagation: str = "private"
     #: If it is empty, it first gets what the image has at `container_path`.
     fill_from_image: bool = False
+    is_directory: bool | None = None
+
+
+@dataclass(frozen=True)
+class DeviceFile:
+    """A device that a container may read and write. `group`: the container joins it; 0: none."""
+
+    host_path: str
+    container_path: str
+    group: int = 0
+
+
+@dataclass(frozen=True)
+class ContainerDevices:
+    """The devices of a container. `gpus`: the UUIDs of NVIDIA's GPUs."""
+
+    files: tuple[DeviceFile, ...] = ()
+    gpus: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -153,6 +172,7 @@ class ContainerConfig:
     env: tuple[tuple[str, str], ...] = ()
     working_dir: str = ""
     mounts: tuple[Mount, ...] = ()
+    devices: ContainerDevices = ContainerDevices()
     #: 0: no limit, nothing asked for.
     cpu_limit_millis: int = 0
     cpu_request_millis: int = 0

@@ -14,6 +14,7 @@ from h9s.errors import UsageError
 from h9s.kubelet.docker.client import ADDRESS_SCHEMES, DockerClient
 from h9s.kubelet.docker.labels import Owner
 from h9s.kubelet.docker.runtime import DockerRuntime
+from h9s.kubelet.images.garbage_collection import ImageStore
 from h9s.kubelet.network.availability import unavailable_reason
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.process.runtime import ProcessRuntime
@@ -35,6 +36,8 @@ class ChosenRuntime:
     reason: str
     #: Connects the pods; None: the runtime does.
     network: PodNetwork | None = None
+    #: None: the runtime has no images.
+    image_store: ImageStore | None = None
 
 
 async def open_runtime(
@@ -131,7 +134,7 @@ async def _prepare_docker(runtime: DockerRuntime, network: PodNetwork | None, re
     except BaseException:
         await runtime.close()
         raise
-    return ChosenRuntime(runtime, info, reason, network)
+    return ChosenRuntime(runtime, info, reason, network, image_store=runtime.image_store)
 
 
 async def _open_process(data_dir: Path, clock: Clock, reason: str) -> ChosenRuntime:

@@ -8,6 +8,8 @@ from pathlib import Path
 from typing import Literal, Protocol
 
 from h9s._pb import core_pb2, placement_pb2
+from h9s.kubelet.devices.patterns import DevicePattern
+from h9s.kubelet.images.garbage_policy import ImageGcPolicy
 from h9s.kubelet.pods.backoff import BackoffPolicy
 
 
@@ -22,6 +24,20 @@ class PodEventRecorder(Protocol):
         message: str,
     ) -> None:
         """Record an event for the pod."""
+        ...
+
+
+class NodeEventRecorder(Protocol):
+    """Records events about the node too."""
+
+    def record(
+        self,
+        obj: core_pb2.Pod | core_pb2.Node,
+        type: Literal["Normal", "Warning"],  # noqa: A002
+        reason: str,
+        message: str,
+    ) -> None:
+        """Record an event for the object."""
         ...
 
 
@@ -95,3 +111,7 @@ class HowbeletSettings:
     node_labels: Mapping[str, str] = field(default_factory=dict)
     #: Only for a node that registers for the first time.
     node_taints: tuple[placement_pb2.Taint, ...] = ()
+    devices: tuple[DevicePattern, ...] = ()
+    #: Whether the node offers the machine's GPUs.
+    gpus: bool = False
+    image_gc: ImageGcPolicy = field(default_factory=ImageGcPolicy)

@@ -43,7 +43,7 @@ def components(layout: Layout, settings: Settings, *, programs: Path) -> dict[st
         _control_loop(layout, CONTROLLER_MANAGER, layout.controller_manager_metrics_port, programs),
         # The proxy starts first, so that pods can resolve names from the beginning.
         _proxy(layout, settings, programs),
-        *(_howbelet(layout, name, settings.runtime, programs) for name in node_names(settings.workers)),
+        *(_howbelet(layout, name, settings, programs) for name in node_names(settings.workers)),
         *([_ingress(layout, settings, programs)] if settings.ingress else []),
     ]
     found = {component.name: component for component in everything}
@@ -120,8 +120,11 @@ def _control_loop(layout: Layout, name: str, metrics_port: int, programs: Path) 
     )
 
 
-def _howbelet(layout: Layout, name: str, runtime: str, programs: Path) -> Component:
+def _howbelet(layout: Layout, name: str, settings: Settings, programs: Path) -> Component:
     ports = layout.node_ports(name)
+    # All nodes see the same devices, so only one may give them out.
+    is_first = name == node_names(settings.workers)[0]
+    devices = [f"--device={device}" for device in settings.devices] if is_first else ["--no-gpus"]
     return Component(
         name=name,
         command=(
@@ -133,11 +136,14 @@ def _howbelet(layout: Layout, name: str, runtime: str, programs: Path) -> Compon
             "--data-dir",
             str(layout.data_dir(name)),
             "--runtime",
-            runtime,
+            settings.runtime,
             # Stacks expect a node that is a manager.
-            *([f"--node-label={SERVER_LABEL}=true"] if name == node_names(1)[0] else []),
+            *([f"--node-label={SERVER_LABEL}=true"] if is_first else []),
             # A laptop may be offline.
             "--allow-cached-images",
+            # The engine's other images are the developer's.
+            "--image-gc-scope=pulled",
+            *devices,
             # Without root there is no DNS to wait for.
             "--dns-patience",
             "3",

@@ -21,6 +21,7 @@ from h9s.client.control_plane import members_file
 from h9s.clock import SystemClock
 from h9s.errors import H9sError, UsageError
 from h9s.ingress.haproxy import running_haproxies
+from h9s.kubelet.volumes.linux_mounts import unmount_nfs
 from h9s.local.components import components
 from h9s.local.kubeconfigs.user_context import UserContext
 from h9s.local.layout import (
@@ -272,6 +273,7 @@ def wipe(layout: Layout) -> str:
     ours += [layout.data_dir(PROXY), layout.data_dir(INGRESS)]
     for folder in ours:
         if folder.exists():
+            unmount_nfs(folder)
             shutil.rmtree(folder)
     for file in (
         layout.admin_config,

@@ -9,6 +9,7 @@ import yaml
 
 from h9s.errors import UsageError
 from h9s.ingress.acme.settings import AcmeSettings, given_settings
+from h9s.kubelet.devices.patterns import parse_devices
 from h9s.local.layout import DEFAULT_BASE_PORT, Layout
 
 DEFAULT_WORKERS = 2
@@ -20,7 +21,8 @@ RUNTIMES = ("auto", "docker", "process")
 class Settings:
     """The settings of one cluster. `runtime` is docker or process. `ingress`: whether howbe-ingress runs.
     `example_applied`: do not apply the example again, because its user may have deleted it. `gateways`:
-    whether they run; clusters of older versions and of many tests have none."""
+    whether they run; clusters of older versions and of many tests have none. `devices`: what the first node
+    offers."""
 
     cluster_id: str
     base_port: int
@@ -32,6 +34,7 @@ class Settings:
     acme_email: str = ""
     acme_server: str = ""
     acme_ca_file: str = ""
+    devices: tuple[str, ...] = ()
 
     @property
     def acme(self) -> AcmeSettings:
@@ -53,6 +56,7 @@ class RequestedSettings:
     acme_ca_file: str | None = None
     #: Add the gateways. A cluster that has them keeps them.
     gateways: bool = False
+    devices: tuple[str, ...] | None = None
 
 
 def load_settings(state_dir: Path) -> Settings | None:
@@ -64,7 +68,8 @@ def load_settings(state_dir: Path) -> Settings | None:
     path = layout.settings_file
     try:
         document = yaml.safe_load(path.read_text())
-        return Settings(**document)
+        stored = Settings(**document)
+        return replace(stored, devices=tuple(stored.devices))
     except FileNotFoundError:
         # A kubeconfig with entries of other clusters stays when a cluster is removed.
         if state_dir.is_dir() and set(state_dir.iterdir()) - {layout.lock_file, layout.kubeconfig}:
@@ -83,7 +88,7 @@ def save_settings(settings: Settings, state_dir: Path) -> None:
     path = Layout(state_dir).settings_file
     scratch = path.with_suffix(".yaml.new")
     # Older versions refuse keys that they do not know.
-    document = {name: value for name, value in asdict(settings).items() if value or "acme" not in name}
+    document = {name: value for name, value in asdict(settings).items() if value not in ("", ())}
     scratch.write_text(yaml.safe_dump(document, sort_keys=False))
     scratch.replace(path)
 
@@ -124,8 +129,20 @@ def resolve(
         )
     before = replace(before, acme_email=acme.email, acme_server=acme.server, acme_ca_file=acme.ca_file)
     gateways = before.gateways or requested.gateways
+    devices = before.devices if requested.devices is None else requested.devices
+    parse_devices(devices)
+    if running and devices != before.devices:
+        raise UsageError(
+            "the cluster runs with other devices; stop it with `h9s down` before you change them"
+        )
     return replace(
-        before, base_port=base_port, workers=workers, runtime=runtime, ingress=ingress, gateways=gateways
+        before,
+        base_port=base_port,
+        workers=workers,
+        runtime=runtime,
+        ingress=ingress,
+        gateways=gateways,
+        devices=devices,
     )
 
 

@@ -10,11 +10,13 @@ import click
 
 from h9s._pb import machine_pb2
 from h9s.ingress.acme.settings import acme_options
+from h9s.kubelet.images.garbage_policy import SCOPES
 from h9s.machine.settings import POD_NETWORKS, RUNTIMES
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
 _FILES = ("token_file", "agent_token_file", "acme_ca_file")
+_PERCENT = click.IntRange(0, 100)
 
 _SHARED = (
     click.option(
@@ -33,6 +35,28 @@ _SHARED = (
     click.option("--node-label", "node_labels", multiple=True, metavar="KEY=VALUE", help="Repeatable."),
     click.option(
         "--node-taint", "node_taints", multiple=True, metavar="KEY=VALUE:EFFECT", help="Repeatable."
+    ),
+    click.option(
+        "--device",
+        "devices",
+        multiple=True,
+        metavar="NAME=PATH",
+        help="Offer devices to pods as h9s.io/NAME, such as serial=/dev/ttyUSB*. Repeatable.",
+    ),
+    click.option("--gpus/--no-gpus", default=None, help="Whether pods can get NVIDIA GPUs.  [default: yes]"),
+    click.option(
+        "--image-gc-high-threshold",
+        type=_PERCENT,
+        help="Unused images go when their disk is this many percent full; 100: never.  [default: 85]",
+    ),
+    click.option(
+        "--image-gc-low-threshold", type=_PERCENT, help="They go until it is this full.  [default: 80]"
+    ),
+    click.option("--minimum-image-ttl-duration", help="How long a new image stays.  [default: 2m]"),
+    click.option(
+        "--image-gc-scope",
+        type=click.Choice(SCOPES),
+        help="pulled: only images that this node has pulled may go.  [default: all]",
     ),
     click.option("--runtime", type=click.Choice(RUNTIMES), help="How pods run.  [default: docker]"),
     click.option(

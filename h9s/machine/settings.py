@@ -16,6 +16,8 @@ from h9s.api.manifests import json_mapping
 from h9s.apiserver.settings import new_network
 from h9s.errors import UsageError
 from h9s.ingress.acme.settings import AcmeSettings
+from h9s.kubelet.devices.patterns import parse_devices
+from h9s.kubelet.images import garbage_policy
 from h9s.kubelet.node.labels_and_taints import parse_node_labels, parse_node_taints
 from h9s.machine.layout import DEFAULT_BASE_PORT, Ports
 from h9s.yaml_files import read_yaml
@@ -24,6 +26,13 @@ RUNTIMES = ("docker", "process")
 POD_NETWORKS = ("cluster", "engine")
 STATE_METRICS = ("local", "all", "none")
 LOG_LEVELS = ("debug", "info", "warning", "error")
+#: Fields that the howbelet has as options of the same names.
+IMAGE_GC_FIELDS = (
+    "image_gc_high_threshold",
+    "image_gc_low_threshold",
+    "minimum_image_ttl_duration",
+    "image_gc_scope",
+)
 
 
 @dataclass(frozen=True)
@@ -47,6 +56,10 @@ class MachineSettings:
     worker: bool = True
     node_labels: Mapping[str, str] = field(default_factory=dict)
     node_taints: tuple[str, ...] = ()
+    devices: tuple[str, ...] = ()
+    gpus: bool = True
+    #: Those of `IMAGE_GC_FIELDS` that are set.
+    image_gc: Mapping[str, int | str] = field(default_factory=dict)
     runtime: str = "docker"
     pod_network: str = "cluster"
     ingress: bool = False
@@ -101,6 +114,9 @@ def _settings(found: machine_pb2.MachineConfiguration, *, folder: Path) -> Machi
         worker=found.worker if found.HasField("worker") else default.worker,
         node_labels=dict(found.node_labels),
         node_taints=tuple(found.node_taints),
+        devices=tuple(found.devices),
+        gpus=found.gpus if found.HasField("gpus") else default.gpus,
+        image_gc=_image_gc(found),
         runtime=found.runtime or default.runtime,
         pod_network=found.pod_network or default.pod_network,
         ingress=found.ingress,
@@ -121,6 +137,18 @@ def _settings(found: machine_pb2.MachineConfiguration, *, folder: Path) -> Machi
         ),
         log_level=found.log_level or default.log_level,
     )
+
+
+def _image_gc(found: machine_pb2.MachineConfiguration) -> dict[str, int | str]:
+    """Raises UsageError. Checked last: one threshold may be in the file, and the other among the options."""
+    given = {each.name: value for each, value in found.ListFields() if each.name in IMAGE_GC_FIELDS}
+    garbage_policy.image_gc_policy(
+        high=given.get("image_gc_high_threshold", garbage_policy.DEFAULT_HIGH_PERCENT),
+        low=given.get("image_gc_low_threshold", garbage_policy.DEFAULT_LOW_PERCENT),
+        minimum_age=found.minimum_image_ttl_duration or garbage_policy.DEFAULT_MINIMUM_AGE,
+        scope=found.image_gc_scope or "all",
+    )
+    return given
 
 
 def _refuse(faults: list[str], prefix: str) -> None:
@@ -152,6 +180,7 @@ def _faults(found: machine_pb2.MachineConfiguration) -> Iterator[str]:
         # The howbelet would refuse them too, but only after the machine was set up.
         parse_node_labels(f"{key}={value}" for key, value in sorted(found.node_labels.items()))
         parse_node_taints(found.node_taints)
+        parse_devices(found.devices)
     except UsageError as error:
         yield error.message
     if found.HasField("base_port") and not 1024 <= found.base_port <= 65_000:

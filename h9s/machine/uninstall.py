@@ -21,6 +21,7 @@ from h9s.errors import H9sError, NotFoundError, RefusedError, TimeoutExpiredErro
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.pause_image import IMAGE as PAUSE_IMAGE
 from h9s.kubelet.runtime import RuntimeFailureError
+from h9s.kubelet.volumes.linux_mounts import unmount_nfs
 from h9s.local.kubeconfigs.user_context import UserContext
 from h9s.local.manager import ProcessError
 from h9s.local.progress import Progress
@@ -77,6 +78,7 @@ class Uninstallation:
             with self._progress.step("kubeconfig") as step:
                 step.result = self._remove_context()
         with self._progress.step("files") as step:
+            unmount_nfs(self._layout.data(HOWBELET))
             for folder in (self._layout.state, self._layout.etc, self._layout.run):
                 if folder.exists():
                     _remove(folder, keep=self._layout.kubeconfig)

@@ -6,10 +6,11 @@ remaining nodes is best is decided in `score.py`.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from h9s.api import quantity
+from h9s.api.suggestions import nearest
 from h9s.placement.node import NodeSnapshot
 from h9s.placement.node_affinity import matches_any
 from h9s.placement.pod_requirements import PodRequirements
@@ -136,7 +137,10 @@ def _resources(requirements: PodRequirements, node: NodeSnapshot) -> list[Reason
         free = offered - node.extended_requested.get(name, 0)
         if amount > free:
             detail = f"requested {amount}, free {max(free, 0)} of {offered}"
-            reasons.append(Reason("resources", f"Insufficient {name}", f"Insufficient {name}: {detail}"))
+            summary = f"Insufficient {name}"
+            if name not in node.extended and (meant := _similar_resource(name, node.extended)):
+                summary += f" (did you mean {meant}?)"
+            reasons.append(Reason("resources", summary, f"{summary}: {detail}"))
     return reasons
 
 
@@ -205,3 +209,9 @@ def has_capacity(requirements: PodRequirements, node: NodeSnapshot) -> bool:
     if not requirements.host_ports and not requirements.extended:
         return True
     return not any(check(requirements, node) for check in CAPACITY_FILTERS)
+
+
+def _similar_resource(name: str, offered: Iterable[str]) -> str:
+    """The offered resource whose name is about the same, whatever the domain; "" if there is none."""
+    by_word = {each.rpartition("/")[2]: each for each in offered}
+    return by_word.get(nearest(name.rpartition("/")[2], by_word), "")

@@ -32,6 +32,9 @@ mount -t tmpfs -o mode=755 tmpfs run
 cat /proc/sys/kernel/random/uuid >run/boot_id
 mount --bind -o ro run/boot_id proc/sys/kernel/random/boot_id
 rm run/boot_id
+# Hosts share this machine's disk, and have no registry from which they could get an image again.
+mkdir -p run/systemd/system.conf.d
+printf '[Manager]\nDefaultEnvironment=H9S_IMAGE_GC_SCOPE=pulled\n' >run/systemd/system.conf.d/images.conf
 mount --bind "$disk/docker" var/lib/docker
 mount --bind "$disk/containerd" var/lib/containerd
 mount --bind -o ro "$wheels" mnt/wheels

@@ -24,6 +24,8 @@ _ENVIRONMENT = {
     "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "HOME": "/root",
     "LANG": "C.UTF-8",
+    # For the reason, see boot.sh.
+    "H9S_IMAGE_GC_SCOPE": "pulled",
 }
 
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import names, pods, quantity
+from h9s.api import devices, names, pods, quantity
 from h9s.api.suggestions import suggestion
 from h9s.api.validation.fields import amount, enum, exactly_one, fault, has, ip_address, port, required
 from h9s.api.validation.metadata import REQUIRED, Faults, enum_fault
@@ -208,6 +208,12 @@ def _resource_faults(resources: core_pb2.ResourceRequirements, path: str) -> Fau
     return faults
 
 
+def _resource_advice(name: str, known: tuple[str, ...]) -> str:
+    if name.lower() in ("gpu", "gpus"):
+        return f"; a GPU is {devices.GPU}"
+    return suggestion(name, known) or f"; a device of `--device {name}=...` is {devices.resource_name(name)}"
+
+
 def _may_be_shared(resource: str) -> bool:
     return resource in CONTAINER_RESOURCES
 
@@ -228,6 +234,7 @@ def quantity_faults(
         message = names.label_key_fault(name)
         if known and name not in known and "/" not in name and not name.startswith(_HUGE_PAGES):
             message = f"unknown resource: h9s knows {', '.join(known)}, and those with a domain"
+            message += _resource_advice(name, known)
         if not message:
             try:
                 message = "must be greater than or equal to 0" if quantity.parse(text) < 0 else ""

@@ -16,8 +16,9 @@ from typing import Any, cast
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import config_pb2, core_pb2, volumes_pb2
+from h9s.api import storage
 from h9s.api.custom_kinds import CustomKinds
-from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, Kind, kind_of
+from h9s.api.kinds import APPLICATIONS_LEVEL, EXTENSIONS_LEVEL, ApiObject, Kind, kind_of
 from h9s.api.objects import decode, encode
 from h9s.api.quantity import ResourceList
 from h9s.api.quotas import count_resource, counted_custom_kinds, counted_kinds
@@ -27,7 +28,7 @@ from h9s.apiserver.admission.quotas import RESOURCE_QUOTA
 from h9s.apiserver.admission.service_accounts import SERVICE_ACCOUNT
 from h9s.apiserver.commit.object_metadata import NAMESPACE, SYSTEM_NAMESPACES, new_uid
 from h9s.apiserver.commit.read_write_set import ReadWriteSet, TrackedKey
-from h9s.errors import ForbiddenError, NotFoundError, UnavailableError
+from h9s.errors import ForbiddenError, NotFoundError, RefusedError, UnavailableError
 
 _NODE = kind_of(core_pb2.Node)
 _LIMITED = (core_pb2.Pod, volumes_pb2.PersistentVolumeClaim)
@@ -107,7 +108,13 @@ class Admission:
     # Validate
 
     def validate(self, new: ApiObject, old: ApiObject | None, index: int) -> None:
-        """Raise ForbiddenError if the object exceeds a LimitRange. Updates of pods are not checked."""
+        """Raise ForbiddenError if the object exceeds a LimitRange. Updates of pods are not checked. Raises
+        RefusedError if a replica would not understand it."""
+        if self._cluster_level() < APPLICATIONS_LEVEL and storage.mentions_nfs(new):
+            raise RefusedError(
+                "nfs volumes cannot be stored until every replica has been started with this version of h9s: "
+                "see `howbectl cluster status`"
+            )
         if not isinstance(new, _LIMITED) or (isinstance(new, core_pb2.Pod) and old is not None):
             return
         ranges = self._limit_ranges(new.metadata.namespace, index)

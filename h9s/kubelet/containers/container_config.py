@@ -15,10 +15,11 @@ from h9s.kubelet.containers.run_options import ContainerConfigError
 from h9s.kubelet.containers.security_context import non_root_fault, security_of, sysctls_of
 from h9s.kubelet.pods import container_roles
 from h9s.kubelet.pods.observed import PodIdentity
-from h9s.kubelet.runtime import ContainerConfig, Mount, PortMapping, SandboxConfig
+from h9s.kubelet.runtime import ContainerConfig, ContainerDevices, Mount, PortMapping, SandboxConfig
 
 #: Kubernetes' default for terminationGracePeriodSeconds.
 _DEFAULT_GRACE_SECONDS = 30
+_NO_DEVICES = ContainerDevices()
 
 
 def identity(pod: core_pb2.Pod) -> PodIdentity:
@@ -70,6 +71,7 @@ def container_config(
     image_id: str,
     env: Mapping[str, str],
     mounts: tuple[Mount, ...] = (),
+    devices: ContainerDevices = _NO_DEVICES,
     image_user: str = "",
     target_id: str = "",
     domain: str = etc_files.NO_NAMES.domain,
@@ -104,6 +106,7 @@ def container_config(
         env=tuple(env.items()),
         working_dir=container.working_dir,
         mounts=_marked_for_filling(pod, mounts),
+        devices=devices,
         cpu_limit_millis=cpu_limit,
         cpu_request_millis=cpu_request,
         memory_limit_bytes=memory_limit,

@@ -10,7 +10,7 @@ from typing import Protocol
 
 from h9s._pb import core_pb2
 from h9s.kubelet.containers.pull_credentials import Login
-from h9s.kubelet.runtime import Mount, RuntimeFailureError
+from h9s.kubelet.runtime import ContainerDevices, Mount, RuntimeFailureError
 
 
 class ContainerConfigError(RuntimeFailureError):
@@ -25,6 +25,13 @@ class VolumeError(RuntimeFailureError):
     reason = "FailedMount"
     waiting_reason = "ContainerCreating"
     event_reason = "FailedMount"
+
+
+class DeviceError(RuntimeFailureError):
+    """The container cannot get its devices (yet)."""
+
+    waiting_reason = "ContainerCreating"
+    event_reason = "DeviceUnavailable"
 
 
 #: Waiting reasons that may end when an object that the pod refers to changes.
@@ -47,11 +54,12 @@ def _nothing() -> Mapping[str, str]:
 
 @dataclass(frozen=True)
 class RunOptions:
-    """All environment variables and mounts of one container."""
+    """All environment variables, mounts and devices of one container."""
 
     env: Mapping[str, str] = field(default_factory=_nothing)
     mounts: tuple[Mount, ...] = ()
     warnings: tuple[PodWarning, ...] = ()
+    devices: ContainerDevices = field(default_factory=ContainerDevices)
 
 
 class RunOptionsProvider(Protocol):
@@ -64,7 +72,7 @@ class RunOptionsProvider(Protocol):
 
     async def generate(self, pod: core_pb2.Pod, container: core_pb2.Container, *, pod_ip: str) -> RunOptions:
         """Prepare everything that the container needs. If something is missing, the pod's worker is woken
-        when it may be there. Raises ContainerConfigError, VolumeError."""
+        when it may be there. Raises ContainerConfigError, VolumeError, DeviceError."""
         ...
 
     async def pull_logins(self, pod: core_pb2.Pod) -> tuple[Sequence[Login], Sequence[PodWarning]]:

@@ -1,4 +1,4 @@
-"""Generates the environment variables and mounts of containers.
+"""Generates the environment variables, mounts and devices of containers.
 
 Volumes with ConfigMaps, Secrets, tokens and the downward API are updated for as long as their pod may run.
 """
@@ -28,6 +28,7 @@ from h9s.kubelet.containers.pull_credentials import Login, logins_of
 from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.containers.run_options import ContainerConfigError, PodWarning, RunOptions, VolumeError
 from h9s.kubelet.containers.service_lister import ServiceReader
+from h9s.kubelet.devices.manager import DeviceManager, Grant
 from h9s.kubelet.runtime import Mount
 from h9s.kubelet.settings import PodEventRecorder
 from h9s.kubelet.volumes import payload, volume_manager
@@ -78,12 +79,14 @@ class RunOptionsGenerator:
         names: ClusterNamesReader | None = None,
         connects: bool = False,
         can_mount: bool = True,
+        devices: DeviceManager | None = None,
     ) -> None:
         """`find`: returns a pod of this node by its uid. `names`: the cluster's DNS; None: there is none.
         `connects`: the howbelet connects the pods, not their runtime. `can_mount`: whether the runtime can
-        give containers any volume."""
+        give containers any volume. `devices` None: the node has none."""
         self._objects = objects
         self._volumes = volumes
+        self._devices = devices
         self._services = services
         self._tokens = tokens
         self._can_mount = can_mount
@@ -106,6 +109,7 @@ class RunOptionsGenerator:
 
     async def generate(self, pod: core_pb2.Pod, container: core_pb2.Container, *, pod_ip: str) -> RunOptions:
         names = await self._names.settled()
+        grant = await self._devices.grant(pod, container) if self._devices else Grant()
         no_token: list[str] = []
         if not self._can_mount and _mounts_token(container):
             no_token.append("the process runtime can mount it only as root")
@@ -121,9 +125,12 @@ class RunOptionsGenerator:
                 pod_ip=pod_ip,
                 host_ip=self._host_ip,
                 allocatable=self.allocatable,
-                services=await self._service_variables(pod),
+                services={**await self._service_variables(pod), **grant.variables},
             )
-            mounts = await self._volumes.container_mounts(pod, container, volume_paths, found.variables)
+        # Without the lock: updates of the volumes of all pods wait for it.
+        nfs = await self._volumes.mount_nfs(pod, container, volume_paths, found.variables)
+        async with self._locks[pod.metadata.uid]:
+            mounts = await self._volumes.container_mounts(pod, container, volume_paths, found.variables, nfs)
             if len(mounts) < len(container.volume_mounts):
                 no_token.append(f"{token_volume.PATH} would be inside a read-only volume")
             mounts += self._network_files(pod, mounts, pod_ip, names)
@@ -132,7 +139,9 @@ class RunOptionsGenerator:
             PodWarning("NoServiceAccountToken", f"container {container.name} starts without a token: {why}")
             for why in no_token
         )
-        return RunOptions(found.variables, mounts, found.warnings + warnings)
+        return RunOptions(
+            {**found.variables, **grant.enforced}, mounts, found.warnings + warnings, grant.devices
+        )
 
     async def pull_logins(self, pod: core_pb2.Pod) -> tuple[list[Login], list[PodWarning]]:
         logins: list[Login] = []
@@ -152,6 +161,8 @@ class RunOptionsGenerator:
         return logins, warnings
 
     async def release(self, uid: str) -> None:
+        if self._devices:
+            await self._devices.release(uid)
         async with self._locks[uid]:
             await self._volumes.remove(uid)
             # Not before: the previous holder of the lock may just have read an object.
@@ -213,8 +224,9 @@ class RunOptionsGenerator:
         self.touch(uid)
 
     async def sweep(self, wanted: Iterable[str]) -> None:
-        """Remove the volumes of all pods but these."""
-        for uid in self._volumes.uids().difference(wanted):
+        """Remove the volumes of all pods but these, and take back their devices."""
+        uids = self._volumes.uids() | (self._devices.uids() if self._devices else set())
+        for uid in uids.difference(wanted):
             # This may take long, and the pod may have been created meanwhile.
             if self._find(uid) is None:
                 await self.release(uid)

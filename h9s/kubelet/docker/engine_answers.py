@@ -186,3 +186,10 @@ def container_sample(stats: Mapping[str, Any]) -> ContainerSample | None:
     details = memory.get("stats") or {}
     droppable = details.get("total_inactive_file", details.get("inactive_file", 0))
     return ContainerSample(int(cpu["total_usage"]), max(0, int(memory["usage"]) - int(droppable)))
+
+
+def with_advice(message: str) -> str:
+    """The engine's reason why a container cannot start, with the remedy if it is known."""
+    if "could not select device driver" in message:
+        return f"{message}: install the NVIDIA Container Toolkit on this node, and restart Docker"
+    return message

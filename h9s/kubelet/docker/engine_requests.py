@@ -11,6 +11,7 @@ from h9s.kubelet.containers.security_context import Security
 from h9s.kubelet.docker import labels
 from h9s.kubelet.runtime import (
     ContainerConfig,
+    ContainerDevices,
     LogOptions,
     Mount,
     SandboxConfig,
@@ -98,6 +99,7 @@ def container_body(
         "OomScoreAdj": oom_score(config, node_memory_bytes=node_memory_bytes),
         **host_settings(config.security),
     }
+    _add_devices(host_config, config.devices)
     if config.host_pid or config.shared_processes:
         host_config["PidMode"] = "host" if config.host_pid else sandbox
     elif config.target_id:
@@ -142,6 +144,20 @@ def unsupported(config: ContainerConfig) -> tuple[str, ...]:
         limit = config.memory_limit_bytes
         return (f"its memory limit of {limit} bytes is raised to 6Mi, the least that Docker takes",)
     return ()
+
+
+def _add_devices(host_config: dict[str, Any], devices: ContainerDevices) -> None:
+    if devices.files:
+        host_config["Devices"] = [
+            {"PathOnHost": file.host_path, "PathInContainer": file.container_path, "CgroupPermissions": "rw"}
+            for file in devices.files
+        ]
+    # The device keeps its owner and mode, so a user other than root needs its group.
+    if groups := [str(file.group) for file in devices.files if file.group]:
+        host_config["GroupAdd"] = list(dict.fromkeys([*host_config.get("GroupAdd", ()), *groups]))
+    if devices.gpus:
+        request = {"Driver": "nvidia", "DeviceIDs": list(devices.gpus), "Capabilities": [["gpu"]]}
+        host_config["DeviceRequests"] = [request]
 
 
 def _mount(mount: Mount) -> dict[str, Any]:

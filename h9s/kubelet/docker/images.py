@@ -70,11 +70,20 @@ class Images:
         self._lookups: RequestCoalescer[str, Image | None] = RequestCoalescer(
             self._find_all, name="images looked up"
         )
+        #: See `ImageStore.follow_use`.
+        self.on_use: Callable[[str, str, str | None], None] = lambda name, image_id, replaced: None
 
     async def ensure(self, image: str, pull_policy: str, logins: Sequence[Login] = ()) -> Image:
         if not is_reference(image):
             raise ImagePullError("InvalidImageName", f"{image!r} is not the name of an image")
-        found = await self._find(image)
+        before = await self._find(image)
+        found = await self._ensure(image, before, pull_policy, logins)
+        self.on_use(image, found.id, (before.id if before else "") if found.pulled else None)
+        return found
+
+    async def _ensure(
+        self, image: str, found: Image | None, pull_policy: str, logins: Sequence[Login]
+    ) -> Image:
         if pull_policy == "Never":
             if found is None:
                 raise ImagePullError(

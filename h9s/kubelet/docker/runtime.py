@@ -17,6 +17,7 @@ from h9s.kubelet.docker.client import DockerClient, says_not_running
 from h9s.kubelet.docker.container_cache import ContainerCache
 from h9s.kubelet.docker.exec_attach import DockerAttach, DockerExec
 from h9s.kubelet.docker.image_loader import DockerImageLoader
+from h9s.kubelet.docker.image_store import DockerImageStore
 from h9s.kubelet.docker.images import Images
 from h9s.kubelet.docker.logs import read_log
 from h9s.kubelet.docker.oom_events import OomEvents
@@ -74,6 +75,7 @@ class DockerRuntime:
         self._owner = owner
         self._images = Images(engine, clock=clock, allow_cached=allow_cached_images)
         self.image_loader: ImageLoader | None = DockerImageLoader(engine)
+        self.image_store = DockerImageStore(engine, self._images)
         self._oom_events = OomEvents()
         self._filler = VolumeFiller(engine)
         self._cache = ContainerCache(
@@ -138,7 +140,7 @@ class DockerRuntime:
         except (RuntimeUnavailableError, GoneError):
             raise
         except RuntimeFailureError as error:
-            raise StartContainerError(error.message) from error
+            raise StartContainerError(engine_answers.with_advice(error.message)) from error
 
     async def terminate_container(self, container_id: str) -> None:
         inspection = await self._cache.get_or_inspect(container_id)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import platform
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import NoReturn
 
@@ -114,12 +114,15 @@ class NodeStatusManager:
         settings: HowbeletSettings,
         is_healthy: Callable[[], bool],
         network: PodNetwork | None = None,
+        extended_capacity: Callable[[Mapping[str, str]], Mapping[str, str]] = lambda stored: {},
     ) -> None:
         """While `is_healthy` returns False there are no heartbeats, so that the pods are replaced
-        elsewhere. `network`: the node reports its state."""
+        elsewhere. `network`: the node reports its state. `extended_capacity`: returns its extended
+        resources, given the capacity that is stored."""
         self._client = client
         self._clock = clock
         self._settings = settings
+        self._extended_capacity = extended_capacity
         self._must_register = asyncio.Event()
         self._heartbeats = Heartbeats(
             client,
@@ -146,6 +149,10 @@ class NodeStatusManager:
             await asyncio.wait([beating])
             await self._heartbeats.announce_shutdown()
         raise AssertionError("announcing does not end")
+
+    def refresh(self) -> None:
+        """Update the Node object soon."""
+        self._must_register.set()
 
     def shut_down(self) -> None:
         """The machine shuts down: the node is not ready any more."""
@@ -194,6 +201,9 @@ class NodeStatusManager:
             node = await self._client.update(node)
         wanted = core_pb2.NodeStatus()
         wanted.CopyFrom(status)
+        extended = self._extended_capacity(node.status.capacity)
+        wanted.capacity.update(extended)
+        wanted.allocatable.update(extended)
         # The other conditions belong to the apiservers.
         wanted.conditions.extend(node.status.conditions)
         if self._network is not None:

@@ -260,6 +260,7 @@ class ActionExecutor:
             image_id=image.id,
             image_user=image.user,
             env=options.env,
+            devices=options.devices,
             mounts=(*options.mounts, *self._messages.mounts(container, action.attempt)),
             domain=self._run_options.domain,
         )

@@ -141,8 +141,17 @@ def mounts_below(directory: str) -> list[str]:
     for path in paths:
         if path.startswith(f"{directory}/") and not any(path.startswith(f"{one}/") for one in found):
             # Names with blanks are written in another way, and left out.
-            found += [path] if os.path.exists(path) else []
+            found += [path] if is_there(path) else []
     return found
+
+
+def is_there(path: str) -> bool:
+    """Whether the path exists. Unlike stat(2), this does not ask the server of a mount, which may hang."""
+    try:
+        os.close(os.open(path, os.O_PATH))
+    except OSError:
+        return False
+    return True
 
 
 def join(pid: str) -> None:

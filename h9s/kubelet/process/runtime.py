@@ -113,6 +113,8 @@ class ProcessRuntime:
         found = mounting.unsupported(container, may_mount=self._may_mount)
         if container.cpu_limit_millis or container.memory_limit_bytes:
             found.append("the process runtime does not enforce cpu and memory limits")
+        if container.devices.files:
+            found.append("the process runtime does not keep other containers from its devices")
         if sandbox.ports:
             found.append("the process runtime does not support host ports: use the pod's own address")
         if container.security != Security():

@@ -10,11 +10,13 @@ from h9s._pb import core_pb2, volumes_pb2
 from h9s.api import storage
 from h9s.api.kinds import M
 from h9s.api.objects import controller_of
+from h9s.api.storage import nfs_export
 from h9s.client.object_watches import ObjectReader
 from h9s.errors import H9sError
 from h9s.kubelet.containers.run_options import VolumeError
 from h9s.kubelet.volumes import local_path
 from h9s.kubelet.volumes.host_paths import ensure_host_path
+from h9s.kubelet.volumes.nfs import Export
 
 #: The mode of a new directory for a claim: any user may write.
 _CLAIMED_MODE = 0o777
@@ -22,10 +24,12 @@ _CLAIMED_MODE = 0o777
 
 @dataclass(frozen=True)
 class ClaimedPath:
-    """`may_change_owner`: whether the pod's fsGroup applies."""
+    """`may_change_owner`: whether the pod's fsGroup applies. `export`: what has to be mounted, in place of a
+    path."""
 
     path: str
     may_change_owner: bool
+    export: Export | None = None
 
 
 def claim_name(pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> str:
@@ -52,6 +56,10 @@ async def claimed_path(objects: ObjectReader, pod: core_pb2.Pod, volume: volumes
         raise VolumeError(f"persistentvolumeclaim {name!r} was moved to node {node!r}")
     if found.spec.volume_mode == "Block":
         raise VolumeError(f"persistentvolume {found.metadata.name!r} is a block device, which is not mounted")
+    if found.spec.HasField("nfs"):
+        read_only = found.spec.nfs.read_only or volume.persistent_volume_claim.read_only
+        export = Export(nfs_export(found.spec.nfs), read_only, tuple(found.spec.mount_options))
+        return ClaimedPath("", may_change_owner=False, export=export)
     return await asyncio.to_thread(_path_of, found)
 
 

@@ -7,6 +7,9 @@ import os
 import re
 from pathlib import Path
 
+#: Where NFS volumes are mounted, in the howbelet's data directory.
+NFS_FOLDER = "nfs"
+
 _MS_NOSUID, _MS_NODEV, _MS_BIND = 2, 4, 4096
 _MNT_DETACH = 2
 _CAP_SYS_ADMIN = 21
@@ -46,6 +49,13 @@ def mounts_below(directory: Path) -> list[Path]:
     targets = [_unescaped(line.split(" ")[4]) for line in table.splitlines()]
     found = [Path(target) for target in targets if target == prefix or target.startswith(f"{prefix}/")]
     return sorted(found, key=lambda path: len(path.parts), reverse=True)
+
+
+def unmount_nfs(data_dir: Path) -> None:
+    """Unmount the NFS volumes in a howbelet's data directory, so that removing it deletes no files of a
+    server. Raises OSError."""
+    for target in mounts_below(data_dir / NFS_FOLDER):
+        unmount(target)
 
 
 def _unescaped(text: str) -> str:

@@ -100,10 +100,14 @@ def missing_below(
     inner = {
         str(PurePosixPath(path)): False for path in (*_FILES_OF_RUNTIMES, termination_log or _TERMINATION_LOG)
     }
-    inner |= {str(PurePosixPath(one.container_path)): os.path.isdir(one.host_path) for one in mounts}
+    inner |= {str(PurePosixPath(one.container_path)): _is_directory(one) for one in mounts}
     for path, is_directory in inner.items():
         if _nearest(path, inner) == PurePosixPath(outer.container_path):
             yield MountPoint(os.path.relpath(path, outer.container_path), is_directory)
+
+
+def _is_directory(mount: Mount) -> bool:
+    return os.path.isdir(mount.host_path) if mount.is_directory is None else mount.is_directory
 
 
 def _nearest(path: str, mounted: Mapping[str, bool]) -> PurePosixPath | None:
@@ -139,7 +143,7 @@ def prepare_token_mount(token: Mount, mounts: Iterable[Mount], *, own: Collectio
         return True
     below = str(target.relative_to(_in_run(outer)))
     if outer not in own:
-        return os.path.isdir(os.path.join(outer.host_path, below))
+        return outer.is_directory is None and os.path.isdir(os.path.join(outer.host_path, below))
     try:
         make(Path(outer.host_path), MountPoint(below, True))
     except (OSError, ValueError, ContainerConfigError):

@@ -4,8 +4,8 @@
   <folder>/<pod uid>/sub_paths/<container>/<n>   bind mounts of subPaths
   <memory>/<pod uid>/<name>                      Secrets and tokens, in memory
 
-The paths of hostPath volumes and claims are never below these directories, so removing a pod's directory
-cannot delete them. All disk access runs in threads.
+The paths of hostPath volumes, NFS volumes and claims are never below these directories, so removing a pod's
+directory cannot delete them. All disk access runs in threads.
 """
 
 from __future__ import annotations
@@ -17,9 +17,11 @@ import threading
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from types import MappingProxyType
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api import pods, quantity, token_volume
+from h9s.api.storage import nfs_export
 from h9s.client.object_watches import ObjectReader
 from h9s.errors import InvalidError
 from h9s.kubelet.containers.environment import Referenced, expand, names_in
@@ -31,6 +33,7 @@ from h9s.kubelet.volumes.atomic_writer import write_payload
 from h9s.kubelet.volumes.claims import claimed_path
 from h9s.kubelet.volumes.fs_group import set_group_ownership
 from h9s.kubelet.volumes.host_paths import ensure_host_path
+from h9s.kubelet.volumes.nfs import Export, NfsMounts, Source, Use
 from h9s.kubelet.volumes.remove_tree import remove_tree
 from h9s.kubelet.volumes.sub_paths import open_sub_path, pin, unpin
 
@@ -43,22 +46,25 @@ _PROPAGATION = {"HostToContainer": "rslave", "Bidirectional": "rshared"}
 @dataclass(frozen=True)
 class VolumePath:
     """Where a volume is on this host. `read_only`: for all containers. `is_ours`: only the howbelet writes
-    it. `is_of_pod`: it was created for the pod, and is removed with it."""
+    it. `is_of_pod`: it was created for the pod, and is removed with it. `export`: what
+    `mount_nfs` mounts there."""
 
     path: Path
     read_only: bool = False
     is_ours: bool = False
     is_of_pod: bool = False
+    export: Export | None = None
 
 
 class VolumeManager:
     """Manages the volumes of all pods of this node. Calls for the same pod must not overlap."""
 
-    def __init__(self, folder: Path, *, may_mount: bool) -> None:
+    def __init__(self, folder: Path, *, may_mount: bool, nfs: NfsMounts | None = None) -> None:
         """`may_mount`: whether this process may mount file systems; if not, Secrets are kept on disk."""
         self._folder = folder / "volumes"
         self._memory = folder / "memory"
         self.may_mount = may_mount
+        self.nfs = nfs or NfsMounts(folder / linux_mounts.NFS_FOLDER)
         #: Only one thread at a time may mount or unmount the tmpfs for Secrets.
         self._memory_lock = threading.Lock()
         #: (uid, volume) of claims whose fsGroup has been applied: a large volume takes long.
@@ -85,6 +91,9 @@ class VolumeManager:
         for volume in used_volumes(pod):
             if volume.HasField("ephemeral") or volume.HasField("persistent_volume_claim"):
                 volume_paths[volume.name] = await self._claimed(pod, volume, objects)
+            elif volume.HasField("nfs"):
+                export = Export(nfs_export(volume.nfs), volume.nfs.read_only)
+                volume_paths[volume.name] = self._nfs_path(pod, volume, export)
             elif payload.shows_objects(volume):
                 volume_paths[volume.name] = await self._show(
                     pod, volume, self._payload(pod, volume, referenced, allocatable)
@@ -112,29 +121,49 @@ class VolumeManager:
                 faults.append(error)
         return faults
 
+    async def mount_nfs(
+        self,
+        pod: core_pb2.Pod,
+        container: core_pb2.Container,
+        volume_paths: Mapping[str, VolumePath],
+        env: Mapping[str, str],
+    ) -> Mapping[int, Source]:
+        """Mount the pod's NFS volumes. Returns the sources of the container's mounts of them, by position.
+        May overlap with other calls. Raises VolumeError, ContainerConfigError."""
+        exports = {name: place.export for name, place in volume_paths.items() if place.export is not None}
+        uses = tuple(
+            Use(number, wanted.name, sub_path_of(wanted, env))
+            for number, wanted in enumerate(container.volume_mounts)
+            if wanted.name in exports
+        )
+        return await self.nfs.prepare(pod.metadata.uid, container.name, exports, uses) if exports else {}
+
     async def container_mounts(
         self,
         pod: core_pb2.Pod,
         container: core_pb2.Container,
         volume_paths: Mapping[str, VolumePath],
         env: Mapping[str, str],
+        nfs_sources: Mapping[int, Source] = MappingProxyType({}),
     ) -> tuple[Mount, ...]:
-        """The container's mounts. Raises ContainerConfigError for an invalid subPath."""
+        """The container's mounts. `nfs_sources`: from `mount_nfs`. Raises ContainerConfigError for an invalid
+        subPath."""
         if not container.volume_mounts:
             return ()
-        return await asyncio.to_thread(self._mounts, pod, container, volume_paths, env)
+        return await asyncio.to_thread(self._mounts, pod, container, volume_paths, env, nfs_sources)
 
     async def remove(self, uid: str) -> bool:
         """Remove everything of that pod. Returns whether that succeeded; if not, `uids` still lists the
         pod."""
         self._given = {key for key in self._given if key[0] != uid}
         self._written.pop(uid, None)
-        return not self.has(uid) or await asyncio.to_thread(self._remove, uid)
+        is_unmounted = await self.nfs.remove(uid)
+        return (not self.has(uid) or await asyncio.to_thread(self._remove, uid)) and is_unmounted
 
     def uids(self) -> set[str]:
         """The pods that have something on this host."""
         folders = [folder for folder in (self._folder, self._memory) if folder.exists()]
-        return {path.name for folder in folders for path in folder.iterdir()}
+        return {path.name for folder in folders for path in folder.iterdir()} | self.nfs.uids()
 
     def file(self, uid: str, name: str) -> Path:
         """The path of a file that the howbelet generates for the pod."""
@@ -225,7 +254,15 @@ class VolumeManager:
             raise VolumeError(f"volume {volume.name!r}: {error}") from error
         except VolumeError as error:
             raise VolumeError(f"volume {volume.name!r}: {error.message}") from error
+        if found.export is not None:
+            return self._nfs_path(pod, volume, found.export)
         return VolumePath(Path(found.path), read_only=volume.persistent_volume_claim.read_only)
+
+    def _nfs_path(self, pod: core_pb2.Pod, volume: volumes_pb2.Volume, export: Export) -> VolumePath:
+        if not self.may_mount:
+            raise VolumeError(f"volume {volume.name!r}: the howbelet needs root to mount {export.source}")
+        path = self.nfs.path(pod.metadata.uid, volume.name)
+        return VolumePath(path, read_only=export.read_only, export=export)
 
     def _path(self, uid: str, name: str) -> Path:
         path = self._folder / uid / "volumes" / name
@@ -240,6 +277,7 @@ class VolumeManager:
         container: core_pb2.Container,
         volume_paths: Mapping[str, VolumePath],
         env: Mapping[str, str],
+        nfs_sources: Mapping[int, Source],
     ) -> tuple[Mount, ...]:
         found = []
         for number, wanted in enumerate(container.volume_mounts):
@@ -247,8 +285,10 @@ class VolumeManager:
             if place is None:
                 raise ContainerConfigError(f"the pod has no volume {wanted.name!r}")
             sub_path = sub_path_of(wanted, env)
-            source = place.path
-            if sub_path:
+            source, is_directory = place.path, None
+            if place.export is not None:
+                source, is_directory = nfs_sources[number]
+            elif sub_path:
                 pinned = self._folder / pod.metadata.uid / "sub_paths" / container.name / str(number)
                 try:
                     source = self._sub_path(place, sub_path, pinned)
@@ -262,6 +302,7 @@ class VolumeManager:
                     os.path.join("/", wanted.mount_path),
                     wanted.read_only or place.read_only,
                     _PROPAGATION.get(wanted.mount_propagation, "private"),
+                    is_directory=is_directory,
                 )
             )
         for wanted, mount in zip(container.volume_mounts, found, strict=True):

@@ -15,6 +15,7 @@ from h9s.machine.adoption.processes import (
     parse_options,
 )
 from h9s.machine.layout import DEFAULT_BASE_PORT, HOWBELET, INGRESS, PROXY, Ports
+from h9s.machine.settings import IMAGE_GC_FIELDS
 from h9s.machine.supervisor.components import Component
 
 _PROGRAMS = {HOWBELET: HOWBELET_PROGRAM, PROXY: PROXY_PROGRAM, INGRESS: INGRESS_PROGRAM}
@@ -58,6 +59,11 @@ def options_of(
             name, _, value = label.partition("=")
             found.node_labels[name] = value
         found.node_taints.extend(options["node_taint"])
+        found.devices.extend(options["device"])
+        usual = parse_options(HOWBELET_PROGRAM, ())
+        for name in ("gpus", *IMAGE_GC_FIELDS):
+            if options[name] != usual[name]:
+                setattr(found, name, options[name])
         if apiserver is None:
             base += options["port"] - Ports(base).howbelet
     if base != DEFAULT_BASE_PORT and 1024 <= base <= 65_000:

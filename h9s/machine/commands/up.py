@@ -35,6 +35,13 @@ from h9s.local.summary import up_summary
 )
 @acme_options
 @click.option(
+    "--device",
+    "devices",
+    multiple=True,
+    metavar="NAME=PATH",
+    help="Offer devices as h9s.io/NAME, such as serial=/dev/ttyUSB*. Repeatable.  [default: as before]",
+)
+@click.option(
     "--kubeconfig/--no-kubeconfig",
     default=None,
     help="Whether to add a context to $KUBECONFIG or ~/.kube/config.  [default: as before, at first yes]",
@@ -55,6 +62,7 @@ def command(
     acme_email: str | None,
     acme_server: str | None,
     acme_ca_file: str | None,
+    devices: tuple[str, ...],
     kubeconfig: bool | None,
     state_dir: Path,
 ) -> None:
@@ -72,6 +80,7 @@ def command(
         acme_server=acme_server,
         acme_ca_file=acme_ca_file and str(Path(acme_ca_file).expanduser().absolute()),
         gateways=True,
+        devices=devices or None,
     )
     state_dir = state_dir.expanduser().resolve()
     click.echo(f"h9s in {state_dir}")

@@ -99,6 +99,9 @@ def _howbelet(identity: MachineIdentity, settings: MachineSettings, address: str
         *((f"--node-label={SERVER_LABEL}=true",) if identity.role == SERVER else ()),
         *(f"--node-taint={taint}" for taint in settings.node_taints),
         *(("--log-dir", settings.log_dir) if settings.log_dir else ()),
+        *(f"--device={device}" for device in settings.devices),
+        *(() if settings.gpus else ("--no-gpus",)),
+        *(f"--{name.replace('_', '-')}={value}" for name, value in settings.image_gc.items()),
         *_metrics(HOWBELET, settings),
     )
 

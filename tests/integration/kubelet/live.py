@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -64,6 +64,8 @@ class Live:
         self.port, self.metrics_port = free_ports(2)
         self.howbelet: asyncio.subprocess.Process | None = None
         self.log = folder / "howbelet.log"
+        #: Further options of the howbelet.
+        self.options: Sequence[str] = ()
         self.runtime = runtime
         self.engine = engine
         self.config_file = folder / "client.yaml"
@@ -92,6 +94,7 @@ class Live:
                 *("--metrics-address", f"127.0.0.1:{self.metrics_port}"),
                 *("--restart-backoff", "1", "2", "--resync-seconds", "1"),
                 *("--dns-patience", "3", "--allow-cached-images"),
+                *self.options,
                 *further,
                 stdout=log,
                 stderr=log,
@@ -176,7 +179,12 @@ class Live:
 
 @asynccontextmanager
 async def living(
-    runtime: str, folder: Path, *, network: network_pb2.ClusterNetwork | None = None, engine: str = ""
+    runtime: str,
+    folder: Path,
+    *,
+    network: network_pb2.ClusterNetwork | None = None,
+    engine: str = "",
+    options: Sequence[str] = (),
 ) -> AsyncIterator[Live]:
     """A node that runs; nothing of it is left afterwards. The machine's engine gets the images that tests
     run; `engine`: the address of another one that has them."""
@@ -184,6 +192,7 @@ async def living(
         provide_images()
     async with serving(network=network) as cluster, cluster.client() as client:
         live = Live(cluster, client, runtime, folder, engine=engine)
+        live.options = options
         try:
             await live.start()
             yield live

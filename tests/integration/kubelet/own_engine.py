@@ -15,6 +15,7 @@ import docker
 
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.runtime import RuntimeUnavailableError
+from h9s.kubelet.volumes import linux_mounts
 from tests.integration.kubelet.drivers import CLOCK, IMAGE, provide_images, until
 
 #: The engine gives it a free address; no pod uses it. With `--bridge none`, the engine would remove docker0,
@@ -85,8 +86,9 @@ class OwnEngine:
 
 
 @asynccontextmanager
-async def own_engine(*, live_restore: bool) -> AsyncIterator[OwnEngine]:
-    """An engine that has the image for tests. Nothing of it is left afterwards."""
+async def own_engine(*, live_restore: bool, disk_bytes: int = 0) -> AsyncIterator[OwnEngine]:
+    """An engine that has the image for tests. Nothing of it is left afterwards. `disk_bytes`: its data is on
+    a file system of that size."""
     # The path of a socket may have 107 characters.
     with tempfile.TemporaryDirectory(prefix="h9s-engine-") as folder:
         (Path(folder) / "daemon.json").write_text("{}")
@@ -94,6 +96,9 @@ async def own_engine(*, live_restore: bool) -> AsyncIterator[OwnEngine]:
         os.chmod(folder, 0o711)
         _run("ip", "link", "add", _BRIDGE, "type", "bridge")
         try:
+            if disk_bytes:
+                (Path(folder) / "data").mkdir()
+                linux_mounts.mount_tmpfs(Path(folder) / "data", size_bytes=disk_bytes)
             await engine.start(live_restore=live_restore)
             await asyncio.to_thread(engine.provide_image)
             yield engine

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
+import stat
 import urllib.request
 from ipaddress import IPv4Address, IPv4Network
 
@@ -31,7 +33,8 @@ NGINX = own_name("nginx:1.15")
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def live(tmp_path_factory):
     ensure_images({name: TEST_IMAGES[name] for name in (f"{UNTAGGED}:latest", NGINX)})
-    async with living("docker", tmp_path_factory.mktemp("node")) as live:
+    folder = tmp_path_factory.mktemp("node")
+    async with living("docker", folder, options=[f"--device=serial={folder}/ttyUSB*"]) as live:
         yield live
 
 
@@ -249,3 +252,25 @@ async def test_connections_outlive_a_restart_of_the_howbelet(live):
     await live.start()
     assert await until(answers)
     assert (await live.pod("steady")).status.pod_ip == pod.status.pod_ip
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can make a device file")
+async def test_a_device_is_usable_without_privileges_by_the_container_that_asks_for_it(live):
+    # That of /dev/fuse, which the engine lets no container open by default.
+    device = live.folder / "ttyUSB0"
+    os.mknod(device, stat.S_IFCHR, os.makedev(10, 229))
+    os.chown(device, 0, 20)
+    device.chmod(0o660)
+    asks = core_pb2.ResourceRequirements(limits={"h9s.io/serial": "1"})
+    opens = ': <>"$H9S_DEVICE_SERIAL"'
+    pod = make_pod(
+        "reader",
+        busybox("sleep", "1000", resources=asks),
+        busybox("sleep", "1000", name="other"),
+        init_containers=[busybox("sh", "-c", opens, name="flash", resources=asks)],
+    )
+    pod.spec.security_context.run_as_user = 1000
+    await live.run(pod)
+    assert await live.exec("reader", "sh", "-c", opens, container="main") == (b"", b"", 0)
+    assert (await live.exec("reader", "test", "-e", str(device), container="other"))[2] == 1
+    await live.client.delete(core_pb2.Pod, "reader")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -30,12 +31,14 @@ class Node:
         self.clock = LoopClock(asyncio.get_running_loop())
         self.runtime = FakeRuntime(clock=self.clock)
         self.data_dir = tmp_path
+        self._seeds = itertools.count(1)
         self._stack = contextlib.AsyncExitStack()
         self._task: asyncio.Task[None] | None = None
 
     async def start(self, *, warning: str = "", **settings: Any) -> None:
         """`warning`: of the runtime."""
-        client = await self._stack.enter_async_context(new_batching_client(self.api))
+        # With the same seed, a restarted howbelet would repeat the request ids of the one before.
+        client = await self._stack.enter_async_context(new_batching_client(self.api, seed=next(self._seeds)))
         self.howbelet = Howbelet(
             client,
             self.runtime,

@@ -1,0 +1,79 @@
+"""Decides which devices a pod holds, and which of them each of its containers gets. Pure.
+
+A pod holds as many devices as the scheduler has counted for it, from the start of its first container until
+it has ended. Each container has fixed positions among them. Containers that run at the same time never share
+a position; an init container uses those of the containers that start after it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
+
+from h9s._pb import core_pb2
+from h9s.api import devices, quantity
+
+
+class Device(NamedTuple):
+    """`name`: the path that matched, or a GPU's UUID. `identity`: the same with links resolved. `group`:
+    whose members may use it; 0: none."""
+
+    name: str
+    identity: str
+    group: int = 0
+
+
+def positions(pod: core_pb2.Pod, resource: str) -> dict[str, range]:
+    """By container, the positions of its devices among those of the pod."""
+    found, taken = {}, 0
+    for container in pod.spec.init_containers:
+        found[container.name] = range(taken, taken + _count(container, resource))
+        if container.restart_policy == "Always":
+            taken = found[container.name].stop
+    for container in pod.spec.containers:
+        found[container.name] = range(taken, taken + _count(container, resource))
+        taken = found[container.name].stop
+    return found
+
+
+def assign(
+    held: Sequence[Device], *, count: int, needed: range, present: Sequence[Device], busy: Collection[str]
+) -> list[Device] | None:
+    """The pod's `count` devices, of which those at the `needed` positions are present; None if there are too
+    few. `held`: what it has so far. `busy`: the identities of the devices of other pods.
+
+    A device keeps its position while its name exists, so a container that restarts gets the same one.
+    """
+    if count > len(held) + len(present):
+        return None
+    kept = {position: device for position, device in enumerate(held) if position not in needed}
+    taken = {*busy, *(device.identity for device in kept.values())}
+    names = {device.name for device in kept.values()}
+    free = {one.name: one for one in present if one.identity not in taken and one.name not in names}
+    for position, device in enumerate(held):
+        if position in needed and device.name in free:
+            kept[position] = free.pop(device.name)
+    empty = [position for position in range(count) if position not in kept]
+    if len(empty) > len(free):
+        return None
+    kept.update(zip(empty, free.values(), strict=False))
+    return [kept[position] for position in range(count)]
+
+
+def variable_name(resource: str) -> str:
+    """The environment variable that tells a container its devices: `H9S_DEVICE_SERIAL`."""
+    return "H9S_DEVICE_" + re.sub(r"\W", "_", resource.removeprefix(devices.PREFIX)).upper()
+
+
+def extended_capacity(
+    stored: Mapping[str, str], present: Mapping[str, Sequence[Device]], retired: Collection[str]
+) -> dict[str, str]:
+    """The node's extended resources: its devices, and what others have put into its `stored` capacity.
+    `retired`: resources that the howbelet no longer offers."""
+    others = {name: amount for name, amount in stored.items() if "/" in name and name not in retired}
+    return others | {name: str(len(found)) for name, found in present.items()}
+
+
+def _count(container: core_pb2.Container, resource: str) -> int:
+    return quantity.byte_count(container.resources.limits.get(resource) or "0")

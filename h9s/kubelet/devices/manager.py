@@ -1,0 +1,253 @@
+"""Follows the devices of this node, and remembers on disk which pod holds which."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Literal, TypeAlias
+
+from h9s._pb import core_pb2, meta_pb2
+from h9s.api.devices import GPU, PREFIX
+from h9s.kubelet.containers.run_options import DeviceError
+from h9s.kubelet.devices import assignment, discovery
+from h9s.kubelet.devices.assignment import Device
+from h9s.kubelet.runtime import ContainerDevices, DeviceFile
+from h9s.kubelet.settings import HowbeletSettings, NodeEventRecorder
+from h9s.kubelet.state_files import load_state, save_state
+
+logger = logging.getLogger(__name__)
+
+#: How often to look for device files, and for GPUs; asking their driver takes up to a second.
+_FILES_SECONDS, _GPUS_SECONDS = 2.0, 60.0
+#: NVIDIA's container runtime reads it, and CUDA's images set it to "all".
+_VISIBLE_GPUS = "NVIDIA_VISIBLE_DEVICES"
+
+#: Devices by resource.
+Devices: TypeAlias = dict[str, list[Device]]
+
+
+@dataclass(frozen=True)
+class Grant:
+    """What a container gets. Its own variables may refer to `variables`, and cannot change `enforced`."""
+
+    devices: ContainerDevices = field(default_factory=ContainerDevices)
+    variables: Mapping[str, str] = field(default_factory=dict)
+    enforced: Mapping[str, str] = field(default_factory=dict)
+
+
+class DeviceManager:
+    """The devices of one node. Belongs to one event loop."""
+
+    def __init__(
+        self,
+        file: Path,
+        *,
+        settings: HowbeletSettings,
+        recorder: NodeEventRecorder,
+        find: Callable[[str], core_pb2.Pod | None],
+        wake: Callable[[str], None],
+        on_offer: Callable[[], None],
+    ) -> None:
+        """`find`: returns a pod by its uid. `wake` is called with the uid of a pod that may get its devices
+        now, `on_offer` when the result of `capacity` may have changed."""
+        self._file = file
+        self._patterns = settings.devices
+        self._node = core_pb2.Node(metadata=meta_pb2.ObjectMeta(name=settings.node_name))
+        self._recorder = recorder
+        self._find = find
+        self._wake = wake
+        self._on_offer = on_offer
+        self._has_driver = discovery.has_nvidia_driver()
+        self._offers_gpus = settings.gpus and self._has_driver
+        self._offered = {resource for resource, _ in self._patterns} | ({GPU} if self._offers_gpus else set())
+        #: A resource is missing until its devices have been looked for.
+        self._present: Devices = {}
+        #: `_known`: all resources that this node has ever offered. `_held`: by uid.
+        self._known, self._held = load_state(file, _parse) or (set(), {})
+        self._waiting: set[str] = set()
+        self._told: set[str] = set()
+        self._lock = asyncio.Lock()
+
+    def capacity(self, stored: Mapping[str, str]) -> dict[str, str]:
+        """The node's extended resources. `stored`: the capacity in its object."""
+        return assignment.extended_capacity(stored, self._present, self._known - self._offered)
+
+    def uids(self) -> set[str]:
+        """The pods that hold devices or wait for some."""
+        return self._held.keys() | self._waiting
+
+    async def run(self) -> None:
+        """Follow the devices until cancelled. Returns at once if there can be none."""
+        if not self._offered <= self._known:
+            self._known |= self._offered
+            async with self._lock:
+                await self._save_or_log()
+        async with asyncio.TaskGroup() as group:
+            if self._patterns:
+                group.create_task(self._follow_files(), name="device files")
+            if self._offers_gpus:
+                group.create_task(self._follow_gpus(), name="GPUs")
+
+    async def grant(self, pod: core_pb2.Pod, container: core_pb2.Container) -> Grant:
+        """The devices of a container that is about to be created. Raises DeviceError; the pod is woken when
+        another attempt may succeed."""
+        containers = (*pod.spec.init_containers, *pod.spec.containers)
+        resources = {name for each in containers for name in each.resources.limits if self._is_device(name)}
+        mine = await self._assign(pod, container.name, sorted(resources)) if resources else {}
+        gpus = tuple(device.name for device in mine.pop(GPU, ()))
+        files = tuple(
+            DeviceFile(one.identity, one.name, one.group) for found in mine.values() for one in found
+        )
+        variables = {
+            assignment.variable_name(resource): ",".join(device.name for device in found)
+            for resource, found in mine.items()
+        }
+        # A privileged container has all devices of the machine in any case.
+        is_limited = gpus or (self._has_driver and not container.security_context.privileged)
+        enforced = {_VISIBLE_GPUS: ",".join(gpus) or "void"} if is_limited else {}
+        return Grant(ContainerDevices(files, gpus), variables, enforced)
+
+    async def release(self, uid: str) -> None:
+        """Nothing of the pod runs or will run: its devices are free."""
+        self._waiting.discard(uid)
+        if uid in self._held:
+            async with self._lock:
+                self._held.pop(uid, None)
+                await self._save_or_log()
+            self._wake_waiting()
+
+    # -- giving
+
+    def _is_device(self, resource: str) -> bool:
+        """Other extended resources are only counted, by the scheduler."""
+        is_ours = resource in self._offered or resource in self._known
+        return is_ours or resource == GPU or resource.startswith(PREFIX)
+
+    async def _assign(self, pod: core_pb2.Pod, container: str, resources: Sequence[str]) -> Devices:
+        """All of the pod's devices or none: two pods that each held a part would wait for each other."""
+        uid = pod.metadata.uid
+        async with self._lock:
+            before = self._held.get(uid, {})
+            busy = {
+                device.identity
+                for other, held in self._held.items()
+                for found in held.values()
+                for device in found
+                if other != uid
+            }
+            after: Devices = {}
+            mine: Devices = {}
+            for resource in resources:
+                positions = assignment.positions(pod, resource)
+                needed, count = positions.get(container, range(0)), max(r.stop for r in positions.values())
+                held, present = before.get(resource, []), self._present.get(resource, [])
+                found = assignment.assign(held, count=count, needed=needed, present=present, busy=busy)
+                if found is None:
+                    self._waiting.add(uid)
+                    raise DeviceError(self._shortage(resource, count, held[needed.start : needed.stop], busy))
+                after[resource] = found
+                if needed:
+                    mine[resource] = found[needed.start : needed.stop]
+            if after != before:
+                try:
+                    await self._save({**self._held, uid: after})
+                except OSError as error:
+                    raise DeviceError(f"cannot record which devices the pod gets: {error}") from error
+                self._held[uid] = after
+                # It may have given one up.
+                self._waiting.discard(uid)
+                self._wake_waiting()
+        return mine
+
+    def _shortage(self, resource: str, count: int, held: Sequence[Device], busy: set[str]) -> str:
+        if resource not in self._offered:
+            return f"this node does not offer {resource}"
+        if resource not in self._present:
+            return f"this node is still looking for its {resource}"
+        present = self._present[resource]
+        if gone := [one.name for one in held if all(one.name != other.name for other in present)]:
+            return f"{', '.join(gone)} is unplugged, and no other {resource} is free"
+        taken = sum(device.identity in busy for device in present)
+        return f"the pod needs {count} of {resource}: {len(present)} plugged in, {taken} held by other pods"
+
+    async def _save(self, held: Mapping[str, Devices]) -> None:
+        await asyncio.to_thread(save_state, self._file, {"resources": sorted(self._known), "pods": held})
+
+    async def _save_or_log(self) -> None:
+        try:
+            await self._save(self._held)
+        except OSError as error:
+            # The next howbelet releases the devices of pods that are gone.
+            logger.warning("cannot write %s: %s", self._file, error)
+
+    def _wake_waiting(self) -> None:
+        waiting, self._waiting = self._waiting, set()
+        for uid in waiting:
+            self._wake(uid)
+
+    # -- following
+
+    async def _follow_files(self) -> None:
+        while True:
+            found, others = await asyncio.to_thread(discovery.find_device_files, self._patterns)
+            for path in sorted(others):
+                self._warn_once("NotADevice", f"{path} is not offered: it is no character or block device")
+            self._update(found)
+            await asyncio.sleep(_FILES_SECONDS)
+
+    async def _follow_gpus(self) -> None:
+        while True:
+            try:
+                gpus, fault = await discovery.find_gpus()
+                self._update({GPU: gpus})
+            except OSError as error:
+                fault = str(error)
+            if fault:
+                self._warn_once("GPUDriverFailed", f"nvidia-smi -L: {fault}")
+            await asyncio.sleep(_GPUS_SECONDS)
+
+    def _update(self, found: Devices) -> None:
+        for resource, now in found.items():
+            before = self._present.get(resource)
+            if before != now:
+                self._present[resource] = now
+                self._announce(resource, before, now)
+                self._on_offer()
+                self._wake_waiting()
+
+    def _announce(self, resource: str, before: Sequence[Device] | None, now: Sequence[Device]) -> None:
+        """One event for each change; at the start, only for what pods have lost meanwhile."""
+        holders = {one.name: uid for uid, held in self._held.items() for one in held.get(resource, ())}
+        old, new = set(holders) if before is None else {one.name for one in before}, {one.name for one in now}
+        for name in sorted(old - new):
+            pod = self._find(holders[name]) if name in holders else None
+            message = f"{name} ({resource}) was unplugged from node {self._node.metadata.name}"
+            self._record(pod or self._node, "Warning", "DeviceUnplugged", message)
+        for name in sorted(new - old) if before is not None else ():
+            self._record(self._node, "Normal", "DevicePlugged", f"{name} ({resource}) was plugged in")
+
+    def _warn_once(self, reason: str, message: str) -> None:
+        if message not in self._told:
+            self._told.add(message)
+            self._record(self._node, "Warning", reason, message)
+
+    def _record(
+        self,
+        about: core_pb2.Pod | core_pb2.Node,
+        kind: Literal["Normal", "Warning"],
+        reason: str,
+        message: str,
+    ) -> None:
+        logger.log(logging.WARNING if kind == "Warning" else logging.INFO, "%s", message)
+        self._recorder.record(about, kind, reason, message)
+
+
+def _parse(content: Any) -> tuple[set[str], dict[str, Devices]]:
+    held = {
+        uid: {resource: [Device(*fields) for fields in found] for resource, found in devices.items()}
+        for uid, devices in content["pods"].items()
+    }
+    return set(content["resources"]), held

@@ -1,0 +1,39 @@
+"""Parses `--device NAME=PATH`. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from h9s.api import devices, names
+from h9s.errors import UsageError
+
+
+class DevicePattern(NamedTuple):
+    """Each device file that matches `pattern` is one unit of `resource`."""
+
+    resource: str
+    pattern: str
+
+
+def parse_devices(texts: Iterable[str]) -> tuple[DevicePattern, ...]:
+    """Raises UsageError."""
+    return tuple(dict.fromkeys(map(_parse, texts)))
+
+
+def _parse(text: str) -> DevicePattern:
+    name, _, pattern = text.partition("=")
+    resource = devices.resource_name(name)
+    if not name or not pattern:
+        fault = "write NAME=PATH, such as serial=/dev/ttyUSB*"
+    elif message := names.label_key_fault(resource):
+        fault = f"{name!r} is not a valid name: {message}"
+    elif resource == devices.GPU:
+        fault = "NVIDIA's GPUs are found without this option"
+    elif not pattern.startswith("/"):
+        fault = "the path must be absolute"
+    elif "," in pattern or ":/" in pattern or "\0" in pattern:
+        fault = "give one path, and repeat the option for more; a container sees a device at the same path"
+    else:
+        return DevicePattern(resource, pattern)
+    raise UsageError(f"device {text!r}: {fault}")

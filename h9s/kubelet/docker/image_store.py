@@ -1,0 +1,84 @@
+"""Lists and removes the images of a Docker Engine, and measures their disk."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Any
+
+from h9s.api.image_names import parse_reference
+from h9s.kubelet.docker import pause_image
+from h9s.kubelet.docker.client import DockerClient
+from h9s.kubelet.docker.images import Images
+from h9s.kubelet.images.garbage_policy import DiskUsage, StoredImage
+from h9s.kubelet.runtime import GoneError
+
+#: An engine with containerd's image store says so in its status, and does not tell where that is.
+_CONTAINERD_STORE = ["driver-type", "io.containerd.snapshotter.v1"]
+_CONTAINERD_ROOT = "/var/lib/containerd"
+
+
+class DockerImageStore:
+    """Implements `ImageStore`."""
+
+    def __init__(self, engine: DockerClient, images: Images) -> None:
+        self._engine = engine
+        self._images = images
+        self._folder = ""
+
+    def follow_use(self, on_use: Callable[[str, str, str | None], None]) -> None:
+        self._images.on_use = lambda name, *ids: on_use(self.full_name(name), *ids)
+
+    def full_name(self, image: str) -> str:
+        """`nginx` is `docker.io/library/nginx:latest`. An id stays as it is."""
+        if image.startswith("sha256:"):
+            return image
+        registry, repository, version = parse_reference(image)
+        path = repository.removeprefix(f"{registry}/")
+        if registry in ("docker.io", "index.docker.io"):
+            registry, path = "docker.io", path if "/" in path else f"library/{path}"
+        return f"{registry}/{path}{'@' if ':' in version else ':'}{version}"
+
+    async def disk_usage(self) -> DiskUsage:
+        if "unix://" not in self._engine.address:
+            raise OSError(f"the disk of the engine at {self._engine.address} cannot be measured from here")
+        if not self._folder:
+            self._folder = _image_folder(await self._engine.call("info", "GET", "/info"))
+        disk = await asyncio.to_thread(os.statvfs, self._folder)
+        return DiskUsage((disk.f_blocks - disk.f_bfree) * disk.f_frsize, disk.f_bavail * disk.f_frsize)
+
+    async def images(self) -> list[StoredImage]:
+        listed = await self._engine.call("list_images", "GET", "/images/json", query={"all": 1})
+        containers = await self._engine.call("list", "GET", "/containers/json", query={"all": 1})
+        needed = {each["ImageID"] for each in containers} | {each.get("ParentId") for each in listed}
+        found = []
+        for each in listed:
+            tags = self._names(each.get("RepoTags"))
+            is_needed = each["Id"] in needed or self.full_name(pause_image.IMAGE) in tags
+            digests = self._names(each.get("RepoDigests"))
+            found.append(StoredImage(each["Id"], tags, digests, each["Size"], each["Created"], is_needed))
+        return found
+
+    async def remove(self, image: StoredImage) -> None:
+        """By its id alone, the engine removes an image with several names only by force, and then also from
+        under a stopped container."""
+        with suppress(GoneError):
+            # The names that it has now: a tag may have moved to a newer image.
+            now = await self._engine.call("inspect_image", "GET", f"/images/{image.id}/json")
+            for name in (*(now.get("RepoTags") or ()), *(now.get("RepoDigests") or ()), image.id):
+                with suppress(GoneError):
+                    await self._engine.call("remove_image", "DELETE", f"/images/{name}")
+
+    def _names(self, listed: list[str] | None) -> tuple[str, ...]:
+        return tuple(self.full_name(name) for name in listed or () if not name.startswith("<none>"))
+
+
+def _image_folder(info: Mapping[str, Any]) -> str:
+    root = str(info["DockerRootDir"])
+    # A containerd that the engine has started itself keeps its data in the engine's directory.
+    is_apart = _CONTAINERD_STORE in (info.get("DriverStatus") or ()) and not os.path.isdir(
+        f"{root}/containerd"
+    )
+    return _CONTAINERD_ROOT if is_apart and os.path.isdir(_CONTAINERD_ROOT) else root

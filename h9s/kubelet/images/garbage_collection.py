@@ -1,0 +1,202 @@
+"""Removes unused images when the disk that holds them fills up."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import asdict, replace
+from pathlib import Path
+from typing import Any, Literal, Protocol
+
+from h9s.clock import Clock
+from h9s.kubelet.images.garbage_policy import (
+    DiskUsage,
+    ImageGcPolicy,
+    ImageRecord,
+    StoredImage,
+    removable,
+    updated_records,
+)
+from h9s.kubelet.runtime import RuntimeFailureError, RuntimeUnavailableError
+from h9s.kubelet.state_files import load_state, save_state
+
+logger = logging.getLogger(__name__)
+
+#: How often the disk is measured, and how often the engine is asked which images are in use.
+_DISK_SECONDS, _LIST_SECONDS = 10.0, 60.0
+#: How often a disk that stays full is reported. Events are kept for an hour.
+_REMIND_SECONDS = 1800.0
+_NAMES_IN_EVENT = 5
+
+
+class ImageStore(Protocol):
+    """The images of a runtime. Its coroutines raise RuntimeFailureError."""
+
+    def follow_use(self, on_use: Callable[[str, str, str | None], None]) -> None:
+        """Call `on_use` whenever a pod gets an image: with its full name, its id, and, if it was just pulled,
+        the id that had this name before ("": none)."""
+        ...
+
+    def full_name(self, image: str) -> str:
+        """An image of a pod's spec, as `StoredImage` names it."""
+        ...
+
+    async def disk_usage(self) -> DiskUsage:
+        """Raises OSError if the disk cannot be seen from here."""
+        ...
+
+    async def images(self) -> list[StoredImage]:
+        """All images, also those of other users of the runtime."""
+        ...
+
+    async def remove(self, image: StoredImage) -> None:
+        """Remove an image with all its names, unless a container is made from it."""
+        ...
+
+
+class ImageGarbageCollector:
+    """Keeps the disk of one node's images below the policy's threshold."""
+
+    def __init__(
+        self,
+        store: ImageStore,
+        file: Path,
+        *,
+        policy: ImageGcPolicy,
+        clock: Clock,
+        pod_images: Callable[[], Iterable[str]],
+        kept_ids: Callable[[], Collection[str]],
+        record: Callable[[Literal["Normal", "Warning"], str, str], None],
+    ) -> None:
+        """`file` keeps what is known of each image. `pod_images`: what the node's pods run or will run.
+        `kept_ids`: further images that stay. `record`: records an event of the node."""
+        self._store = store
+        self._file = file
+        self._policy = policy
+        self._clock = clock
+        self._pod_images = pod_images
+        self._kept_ids = kept_ids
+        self._record = record
+        self._records = load_state(file, _parse) or {}
+        self._saved = dict(self._records)
+        #: From the high threshold until the low one is reached, or nothing more can go.
+        self._is_collecting = False
+        self._listed_at: float | None = None
+        self._warned_at: float | None = None
+        self._fault = ""
+        store.follow_use(self._on_use)
+
+    async def run(self) -> None:
+        """Run until cancelled. Returns at once if the policy removes nothing."""
+        while self._policy.high_percent < 100:
+            try:
+                await self.check()
+                self._fault = ""
+            except (RuntimeFailureError, OSError) as error:
+                if str(error) != self._fault:
+                    self._fault = str(error)
+                    logger.warning("unused images cannot be removed: %s", error)
+            await asyncio.sleep(_DISK_SECONDS)
+
+    async def check(self) -> None:
+        """Measure the disk, and remove images if it is too full. Raises RuntimeFailureError, OSError."""
+        usage = await self._store.disk_usage()
+        is_due = self._listed_at is None or self._clock.monotonic() - self._listed_at >= _LIST_SECONDS
+        if usage.percent < self._policy.high_percent:
+            self._warned_at = None
+        elif is_due or self._warned_at is None:
+            self._is_collecting = True
+        self._is_collecting &= usage.percent > self._policy.low_percent
+        if self._is_collecting:
+            await self._collect(usage)
+        elif is_due:
+            await self._candidates()
+        # Last: a full disk may have no room for it.
+        if self._records != self._saved:
+            self._saved = dict(self._records)
+            content = {image_id: asdict(record) for image_id, record in self._saved.items()}
+            await asyncio.to_thread(save_state, self._file, content)
+
+    def _on_use(self, name: str, image_id: str, replaced: str | None) -> None:
+        now = self._clock.wall()
+        record = replace(self._records.get(image_id) or ImageRecord(now), last_used=now)
+        before = self._records.get(replaced or "")
+        # A name that somebody else has put there stays theirs, whatever is pulled under it.
+        is_ours = replaced == "" or (before is not None and name in before.pulled_as)
+        if is_ours and name not in record.pulled_as:
+            record = replace(record, pulled_as=(*record.pulled_as, name))
+        self._records[image_id] = record
+
+    async def _candidates(self) -> list[StoredImage]:
+        known = set(self._records)
+        images, now = await self._store.images(), self._clock.wall()
+        self._listed_at = self._clock.monotonic()
+        pulled_meanwhile = {key: record for key, record in self._records.items() if key not in known}
+        self._records = pulled_meanwhile | updated_records(self._records, images, now)
+        wanted = {*map(self._store.full_name, self._pod_images()), *self._kept_ids()}
+        return removable(images, self._records, wanted=wanted, policy=self._policy, now=now)
+
+    async def _collect(self, before: DiskUsage) -> None:
+        usage, low = before, self._policy.low_percent
+        removed: list[StoredImage] = []
+        refused: dict[str, str] = {}
+        try:
+            # Some file systems report freed space late: what should suffice ends this round.
+            while usage.above(low) and sum(image.size for image in removed) < before.above(low):
+                # Anew for each image: a pod may have come meanwhile.
+                tried = {*refused, *(image.id for image in removed)}
+                image = next((each for each in await self._candidates() if each.id not in tried), None)
+                if image is None:
+                    self._is_collecting = False
+                    break
+                try:
+                    await self._store.remove(image)
+                except RuntimeUnavailableError:
+                    raise
+                except RuntimeFailureError as error:
+                    refused[image.id] = error.message
+                else:
+                    removed.append(image)
+                    usage = await self._store.disk_usage()
+        finally:
+            if removed:
+                self._report_removal(removed, before, usage)
+        if not self._is_collecting:
+            self._report_shortfall(usage, refused.values())
+
+    def _report_removal(self, removed: list[StoredImage], before: DiskUsage, after: DiskUsage) -> None:
+        names = [next(iter(image.tags or image.digests), image.id[:19]) for image in removed]
+        logger.info("removed unused images: %s", ", ".join(names))
+        more = f" and {len(names) - _NAMES_IN_EVENT} more" if len(names) > _NAMES_IN_EVENT else ""
+        message = (
+            f"the disk of the images was {before.percent:.0f}% full, and is {after.percent:.0f}% full without"
+            f" the unused {', '.join(names[:_NAMES_IN_EVENT])}{more}"
+        )
+        self._record("Normal", "ImagesRemoved", message)
+
+    def _report_shortfall(self, usage: DiskUsage, refusals: Iterable[str]) -> None:
+        now, policy = self._clock.monotonic(), self._policy
+        if self._warned_at is not None and now - self._warned_at < _REMIND_SECONDS:
+            return
+        self._warned_at = now
+        why = "in use, loaded or too new"
+        if policy.only_pulled:
+            why = "in use, loaded, too new, or not pulled by this node (--image-gc-scope=pulled)"
+        missing = math.ceil(usage.above(policy.low_percent) / 2**20)
+        message = (
+            f"the disk of the images is {usage.percent:.0f}% full, and {missing} MiB more should go to reach"
+            f" {policy.low_percent}%, but the remaining images are {why}"
+        )
+        if refusal := next(iter(refusals), ""):
+            message += f"; the engine refused to remove one: {refusal}"
+        logger.warning("%s", message)
+        self._record("Warning", "FreeDiskSpaceFailed", message)
+
+
+def _parse(content: Any) -> dict[str, ImageRecord]:
+    return {
+        image_id: ImageRecord(float(one["first_seen"]), float(one["last_used"]), tuple(one["pulled_as"]))
+        for image_id, one in content.items()
+    }

@@ -1,0 +1,121 @@
+"""Decides when unused images are removed, and which ones first. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from h9s.durations import parse_duration
+from h9s.errors import UsageError
+
+#: all: every image of the engine; pulled: only those that this howbelet has brought there.
+SCOPES = ("all", "pulled")
+DEFAULT_HIGH_PERCENT, DEFAULT_LOW_PERCENT, DEFAULT_MINIMUM_AGE = 85, 80, "2m"
+
+
+@dataclass(frozen=True)
+class ImageGcPolicy:
+    """Images are removed from a disk that is `high_percent` full (100: never) until it is `low_percent`
+    full, but none that came less than `minimum_age_seconds` ago."""
+
+    high_percent: int = DEFAULT_HIGH_PERCENT
+    low_percent: int = DEFAULT_LOW_PERCENT
+    minimum_age_seconds: float = parse_duration(DEFAULT_MINIMUM_AGE)
+    only_pulled: bool = True
+
+
+def image_gc_policy(*, high: int, low: int, minimum_age: str, scope: str) -> ImageGcPolicy:
+    """The policy of the howbelet's options. Raises UsageError."""
+    if not 0 <= low < high <= 100:
+        raise UsageError(
+            f"image GC thresholds: the low one ({low}) must be less than the high one ({high}), and both from"
+            " 0 to 100"
+        )
+    if scope not in SCOPES:
+        raise UsageError(f"image GC scope: there is no {scope!r}; there are {', '.join(SCOPES)}")
+    try:
+        seconds = parse_duration(minimum_age)
+    except ValueError as error:
+        raise UsageError(f"minimum image TTL: {error}") from error
+    if seconds < 0:
+        raise UsageError(f"minimum image TTL: {minimum_age!r} is negative")
+    return ImageGcPolicy(high, low, seconds, only_pulled=scope == "pulled")
+
+
+class DiskUsage(NamedTuple):
+    """Bytes of a file system. As in df(1), those that are reserved for root count as neither."""
+
+    used: int
+    available: int
+
+    @property
+    def percent(self) -> float:
+        """How full it is."""
+        return 100 * self.used / ((self.used + self.available) or 1)
+
+    def above(self, percent: int) -> int:
+        """How many bytes must go until it is that full."""
+        return max(0, math.ceil(self.used - (self.used + self.available) * percent / 100))
+
+
+@dataclass(frozen=True)
+class StoredImage:
+    """An image of the engine. `tags` and `digests`: its names in their full form. `size`: bytes, with the
+    layers that it shares. `is_needed`: a container or another image is made from it, or the driver needs
+    it."""
+
+    id: str
+    tags: tuple[str, ...] = ()
+    digests: tuple[str, ...] = ()
+    size: int = 0
+    created_at: float = 0.0
+    is_needed: bool = False
+
+
+@dataclass(frozen=True)
+class ImageRecord:
+    """When the howbelet first saw an image, and last saw it used; seconds since 1970. `pulled_as`: the full
+    names under which it has pulled it."""
+
+    first_seen: float
+    last_used: float = 0.0
+    pulled_as: tuple[str, ...] = ()
+
+
+def updated_records(
+    records: Mapping[str, ImageRecord], images: Iterable[StoredImage], now: float
+) -> dict[str, ImageRecord]:
+    """The records, by id, of exactly these images."""
+    updated = {}
+    for image in images:
+        record = records.get(image.id) or ImageRecord(now)
+        # After the clock was set back, an image must not stay young until it has caught up.
+        record = replace(record, first_seen=min(record.first_seen, now))
+        updated[image.id] = replace(record, last_used=now) if image.is_needed else record
+    return updated
+
+
+def removable(
+    images: Iterable[StoredImage],
+    records: Mapping[str, ImageRecord],
+    *,
+    wanted: Collection[str],
+    policy: ImageGcPolicy,
+    now: float,
+) -> list[StoredImage]:
+    """The images that may go, the longest unused first. `wanted`: ids and full names of those that stay."""
+
+    def may_go(image: StoredImage) -> bool:
+        record = records[image.id]
+        if image.is_needed or any(name in wanted for name in (image.id, *image.tags, *image.digests)):
+            return False
+        # Another tag shows that somebody else wants it too.
+        is_ours = bool(record.pulled_as) and set(image.tags) <= set(record.pulled_as)
+        return now - record.first_seen >= policy.minimum_age_seconds and (is_ours or not policy.only_pulled)
+
+    def unused_since(image: StoredImage) -> tuple[float, float]:
+        return max(records[image.id].last_used, records[image.id].first_seen), image.created_at
+
+    return sorted(filter(may_go, images), key=unused_since)

@@ -1,0 +1,245 @@
+"""Mounts the NFS volumes of this node's pods.
+
+  <folder>/<pod uid>/<volume>          the export
+  <folder>/<pod uid>/<container>.<n>   the bind mount of a subPath
+
+Whatever touches these paths may wait for a server forever. So the howbelet never does: it reads the table of
+mounts, and leaves the rest to child processes, for which a pod's worker waits only briefly. Nothing here is
+removed recursively.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import re
+import shutil
+import sys
+from collections import defaultdict
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+from h9s.kubelet.child_process import run_program
+from h9s.kubelet.containers.run_options import VolumeError
+from h9s.kubelet.volumes import linux_mounts
+from h9s.tasks import abandon
+
+logger = logging.getLogger(__name__)
+
+_HELPER = (sys.executable, "-P", "-m", "h9s.kubelet.volumes.nfs_helper")
+#: What mount.nfs and mount say if the kernel does not know the file system.
+_NO_FILE_SYSTEM = re.compile(r"No such device|unknown filesystem type")
+#: For how long the answer of a server says that a container can be created.
+_FRESH_SECONDS = 10.0
+
+
+@dataclass(frozen=True)
+class Export:
+    """What is mounted. `source`: `server:/path`."""
+
+    source: str
+    read_only: bool = False
+    options: tuple[str, ...] = ()
+
+
+class Use(NamedTuple):
+    """One of a container's volume mounts; `number` is its position among them."""
+
+    number: int
+    volume: str
+    sub_path: str
+
+
+class Source(NamedTuple):
+    """What the runtime mounts for a `Use`."""
+
+    path: Path
+    is_directory: bool
+
+
+def mount_command(export: Export, target: Path) -> list[str]:
+    """The command line that mounts an export. Pure."""
+    given = [option.strip() for text in export.options for option in text.split(",")]
+    # With bg, mount reports success without having mounted anything.
+    options = [option for option in given if option not in ("", "bg")]
+    if not any(option.startswith("retry=") for option in options):
+        # The howbelet retries itself. mount.nfs would keep the cause to itself for two minutes.
+        options.append("retry=0")
+    if export.read_only:
+        options.append("ro")
+    return ["mount", "-t", "nfs", "-o", ",".join(options), export.source, str(target)]
+
+
+def explain(errors: str, *, has_program: bool) -> str:
+    """Why `mount` has failed, from its messages. `has_program`: whether mount.nfs is installed. Pure."""
+    said = " ".join(errors.split())
+    causes = []
+    if _NO_FILE_SYSTEM.search(said):
+        causes.append("the kernel of this node has no NFS client (module nfs)")
+    if not has_program:
+        causes.append("mount.nfs is missing on this node: install nfs-common or nfs-utils")
+    return f"{', and '.join(causes)} ({said})" if causes else said
+
+
+class NfsMounts:
+    """The NFS mounts of all pods of one node."""
+
+    def __init__(
+        self,
+        folder: Path,
+        *,
+        on_change: Callable[[str], None] = lambda uid: None,
+        patience_seconds: float = 2.0,
+        limit_seconds: float = 60.0,
+    ) -> None:
+        """Callers wait for `patience_seconds`; if a pod's mounts take longer, `on_change` is called with its
+        uid when they end. A child process is killed after `limit_seconds`."""
+        self._folder = folder.resolve()
+        self._on_change = on_change
+        self._patience = patience_seconds
+        self._limit = limit_seconds
+        #: By uid, container and what it uses; until the container has got the result.
+        self._attempts: dict[tuple[str, str, tuple[Use, ...]], asyncio.Task[dict[int, Source]]] = {}
+        self._removals: dict[str, asyncio.Task[None]] = {}
+        #: The containers of a pod share its mounts.
+        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        #: Pods whose folder could not be removed so far.
+        self._stuck: set[str] = set()
+
+    def path(self, uid: str, volume: str) -> Path:
+        """Where a volume is mounted. The caller must not touch it."""
+        return self._folder / uid / volume
+
+    def uids(self) -> set[str]:
+        """The pods that have something here."""
+        return set(os.listdir(self._folder)) if self._folder.exists() else set()
+
+    async def prepare(
+        self, uid: str, container: str, exports: Mapping[str, Export], uses: tuple[Use, ...]
+    ) -> dict[int, Source]:
+        """Mount the pod's `exports`, by volume, and check that the servers of this container answer: a
+        runtime would hang too. Returns the source of each use, by its number. Raises VolumeError, also if
+        the work still goes on."""
+        key = uid, container, uses
+        attempt = self._attempts.get(key)
+        if attempt is None:
+            attempt = asyncio.create_task(self._prepare(uid, container, exports, uses), name=f"NFS of {uid}")
+            self._attempts[key] = attempt
+            abandon(attempt)
+            await asyncio.wait([attempt], timeout=self._patience)
+            if not attempt.done():
+                attempt.add_done_callback(partial(self._announce, key))
+        if not attempt.done():
+            named = ", ".join(f"{name!r} ({export.source})" for name, export in exports.items())
+            raise VolumeError(f"waiting for the NFS server of volume {named}")
+        self._attempts.pop(key, None)
+        return attempt.result()
+
+    async def remove(self, uid: str) -> bool:
+        """Unmount the pod's volumes. Returns whether that is done; if not, `uids` still lists the pod."""
+        attempts = [self._attempts.pop(key) for key in list(self._attempts) if key[0] == uid]
+        if not attempts and not (self._folder / uid).exists():
+            return True
+        for attempt in attempts:
+            attempt.cancel()
+        if uid not in self._removals:
+            removal = self._removals[uid] = asyncio.create_task(self._remove(uid), name=f"NFS of {uid}")
+            await asyncio.wait([removal], timeout=self._patience)
+        return not (self._folder / uid).exists()
+
+    async def close(self) -> None:
+        """Kill all child processes. What is mounted stays."""
+        tasks = [*self._attempts.values(), *self._removals.values()]
+        self._attempts.clear()
+        for task in tasks:
+            task.cancel()
+        if tasks:
+            await asyncio.wait(tasks)
+
+    def _announce(
+        self, key: tuple[str, str, tuple[Use, ...]], attempt: asyncio.Task[dict[int, Source]]
+    ) -> None:
+        def expire() -> None:
+            if self._attempts.get(key) is attempt:
+                del self._attempts[key]
+
+        if not attempt.cancelled():
+            asyncio.get_running_loop().call_later(_FRESH_SECONDS, expire)
+            self._on_change(key[0])
+
+    async def _prepare(
+        self, uid: str, container: str, exports: Mapping[str, Export], uses: tuple[Use, ...]
+    ) -> dict[int, Source]:
+        async with self._locks[uid]:
+            for volume, export in exports.items():
+                try:
+                    await self._mount(export, self.path(uid, volume))
+                except (OSError, ValueError, VolumeError) as error:
+                    cause = self._cause(error)
+                    raise VolumeError(f"volume {volume!r}: cannot mount {export.source}: {cause}") from error
+        try:
+            return await self._check(uid, container, uses) if uses else {}
+        except (OSError, ValueError, VolumeError) as error:
+            named = ", ".join(sorted({f"{use.volume!r} ({exports[use.volume].source})" for use in uses}))
+            raise VolumeError(f"volume {named}: {self._cause(error)}") from error
+
+    async def _mount(self, export: Export, target: Path) -> None:
+        if target in linux_mounts.mounts_below(target.parent):
+            return
+        target.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        # mkdir(exist_ok=True) would look at it, and a mount of an earlier howbelet may just have succeeded.
+        if target.name not in os.listdir(target.parent):
+            os.mkdir(target)
+        try:
+            ended = await run_program(mount_command(export, target), seconds=self._limit)
+        except FileNotFoundError as error:
+            raise VolumeError("the program mount is not in the howbelet's PATH") from error
+        if ended.code:
+            program = shutil.which("mount.nfs") or shutil.which("mount.nfs", path="/sbin:/usr/sbin")
+            said = ended.errors or ended.output or f"mount ended with exit code {ended.code}"
+            raise VolumeError(explain(said, has_program=program is not None))
+        if target not in linux_mounts.mounts_below(target.parent):
+            # The pod would write to this node's disk.
+            raise VolumeError("mount reported success, but nothing is mounted")
+
+    async def _check(self, uid: str, container: str, uses: tuple[Use, ...]) -> dict[int, Source]:
+        words: list[str] = []
+        paths = []
+        for use in uses:
+            paths.append(self.path(uid, f"{container}.{use.number}" if use.sub_path else use.volume))
+            words += [str(self.path(uid, use.volume)), use.sub_path, str(paths[-1])]
+        kinds = (await self._run_helper("check", *words)).split()
+        return {
+            use.number: Source(path, kind == "directory")
+            for use, path, kind in zip(uses, paths, kinds, strict=True)
+        }
+
+    async def _remove(self, uid: str) -> None:
+        try:
+            # A mount that was cancelled has been killed by then.
+            async with self._locks[uid]:
+                if (self._folder / uid).exists():
+                    await self._run_helper("remove", str(self._folder / uid))
+            self._stuck.discard(uid)
+        except (OSError, VolumeError) as error:
+            if uid not in self._stuck:
+                self._stuck.add(uid)
+                logger.warning("the NFS volumes of pod %s cannot be removed yet: %s", uid, self._cause(error))
+        finally:
+            del self._removals[uid]
+            self._locks.pop(uid, None)
+
+    async def _run_helper(self, *words: str) -> str:
+        ended = await run_program([*_HELPER, *words], seconds=self._limit)
+        if ended.code:
+            raise VolumeError(ended.errors.strip() or f"the helper ended with exit code {ended.code}")
+        return ended.output
+
+    def _cause(self, error: Exception) -> str:
+        if isinstance(error, TimeoutError):
+            return f"the NFS server did not answer within {self._limit:g} s"
+        return str(error)

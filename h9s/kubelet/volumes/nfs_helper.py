@@ -1,0 +1,66 @@
+"""The program that touches mounted NFS volumes for the howbelet. Each of its system calls may wait for a
+server forever, and unlike a thread it can be killed.
+
+  check VOLUME SUB_PATH TARGET ...   ask each volume's server, bind-mount a SUB_PATH that is not "" at TARGET,
+                                     and print "directory" or "file" for each
+  remove FOLDER                      unmount everything in a pod's folder, and remove it
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path
+
+from h9s.errors import H9sError
+from h9s.kubelet.volumes import linux_mounts
+
+
+def check(volume: Path, sub_path: str, target: Path) -> bool:
+    """Whether the container gets a directory. Raises OSError, ContainerConfigError."""
+    # The kernel answers stat(2) from its cache, but never this.
+    os.statvfs(volume)
+    if not sub_path:
+        return True
+    # Imported late: it takes longer than all the rest.
+    from h9s.kubelet.volumes import sub_paths
+
+    sub_paths.unpin(target)
+    descriptor = sub_paths.open_sub_path(volume, sub_path, create=True)
+    if descriptor is None:
+        raise FileNotFoundError(f"subPath {sub_path!r} was removed meanwhile")
+    try:
+        sub_paths.pin(descriptor, target)
+    finally:
+        os.close(descriptor)
+    return target.is_dir()
+
+
+def remove(folder: Path) -> None:
+    """Raises OSError. Never descends into a mount point, so it cannot delete a file of a server."""
+    for mounted in linux_mounts.mounts_below(folder):
+        linux_mounts.unmount(mounted)
+    for entry in folder.iterdir():
+        try:
+            entry.rmdir()
+        except NotADirectoryError:
+            entry.unlink()
+    folder.rmdir()
+
+
+def main(action: str, *words: str) -> int:
+    """Returns the exit code."""
+    try:
+        if action == "remove":
+            remove(Path(words[0]))
+        else:
+            for volume, sub_path, target in zip(words[::3], words[1::3], words[2::3], strict=True):
+                print("directory" if check(Path(volume), sub_path, Path(target)) else "file")
+    except (OSError, H9sError) as error:
+        print(error, file=sys.stderr)
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

@@ -1,0 +1,109 @@
+"""NFS mounts with real child processes, and servers that refuse, hang or die."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+
+import pytest
+
+from h9s.kubelet.containers.run_options import VolumeError
+from h9s.kubelet.volumes import linux_mounts, nfs_helper
+from h9s.kubelet.volumes.nfs import Export, NfsMounts, Use
+from tests.integration.kubelet.drivers import until
+from tests.integration.kubelet.nfs_server import NfsServer, dead_mount
+
+pytestmark = pytest.mark.skipif(not linux_mounts.may_mount(), reason="this user cannot make mounts")
+
+WHOLE = (Use(0, "data", ""),)
+#: Longer than anything takes that does not hang.
+AMPLE = 60.0
+
+
+@pytest.fixture
+def server(tmp_path, monkeypatch):
+    server = NfsServer(tmp_path / "server")
+    monkeypatch.setenv("PATH", server.path)
+    yield server
+    linux_mounts.unmount_nfs(tmp_path)
+
+
+def data(source):
+    return {"data": Export(source)}
+
+
+async def holds(condition):
+    async def look():
+        return condition()
+
+    await until(look)
+
+
+async def test_containers_and_later_howbelets_share_one_mount(server, tmp_path):
+    first, second = (NfsMounts(tmp_path / "nfs", patience_seconds=AMPLE) for _ in range(2))
+    await asyncio.gather(*(first.prepare("u", name, data("files:/"), WHOLE) for name in "ab"))
+    await second.prepare("u", "a", data("files:/"), WHOLE)
+    assert server.calls() == [f"-t nfs -o retry=0 files:/ {tmp_path}/nfs/u/data"]
+
+
+async def test_a_sub_path_may_be_a_file_and_cannot_lead_out(server, tmp_path):
+    (server.exports / "file").write_text("kept")
+    (server.exports / "out").symlink_to("/etc")
+    mounts = NfsMounts(tmp_path / "nfs", patience_seconds=AMPLE)
+    found = await mounts.prepare("u", "a", data("files:/"), (Use(2, "data", "file"),))
+    assert (found[2].path.read_text(), found[2].is_directory) == ("kept", False)
+    with pytest.raises(VolumeError, match="subPath 'out' leads out of its volume"):
+        await mounts.prepare("u", "b", data("files:/"), (Use(0, "data", "out"),))
+    assert await mounts.remove("u")
+    assert (server.exports / "file").read_text() == "kept"
+
+
+@pytest.mark.parametrize(
+    ("source", "cause"), [("refusing:/", "access denied by server"), ("idle:/", "nothing is mounted")]
+)
+async def test_a_failed_mount_names_volume_server_and_cause(server, tmp_path, source, cause):
+    mounts = NfsMounts(tmp_path / "nfs", patience_seconds=AMPLE)
+    with pytest.raises(VolumeError, match=f"volume 'data': cannot mount {source}: .*{cause}"):
+        await mounts.prepare("u", "a", data(source), WHOLE)
+
+
+async def test_the_pod_is_woken_when_a_slow_server_has_answered(server, tmp_path):
+    woken: list[str] = []
+    mounts = NfsMounts(tmp_path / "nfs", on_change=woken.append, patience_seconds=0)
+    for _ in range(2):
+        with pytest.raises(VolumeError, match=r"waiting for the NFS server of volume 'data' \(silent:/\)"):
+            await mounts.prepare("u", "a", data("silent:/"), WHOLE)
+    server.answer()
+    await holds(lambda: woken == ["u"])
+    assert (await mounts.prepare("u", "a", data("silent:/"), WHOLE))[0].is_directory
+    assert len(server.calls()) == 1
+
+
+@pytest.mark.parametrize("end", ["remove", "close"])
+async def test_a_mount_that_hangs_ends_with_its_pod_or_its_howbelet(server, tmp_path, end):
+    mounts = NfsMounts(tmp_path / "nfs", patience_seconds=0, limit_seconds=3600)
+    with pytest.raises(VolumeError, match="waiting"):
+        await mounts.prepare("u", "a", data("silent:/"), WHOLE)
+    await holds(server.waiting)
+    await (until(lambda: mounts.remove("u")) if end == "remove" else mounts.close())
+    await holds(lambda: not server.waiting())
+
+
+@pytest.mark.skipif(not os.path.exists("/dev/fuse"), reason="there is no FUSE")
+async def test_a_server_that_died_keeps_containers_from_the_runtime_but_not_the_pod_from_going(tmp_path):
+    folder = tmp_path / "nfs"
+    with dead_mount(folder / "u" / "data"):
+        hasty = NfsMounts(folder, patience_seconds=AMPLE, limit_seconds=0.5)
+        with pytest.raises(VolumeError, match=r"\(files:/\): the NFS server did not answer within 0.5 s"):
+            await hasty.prepare("u", "a", data("files:/"), WHOLE)
+        assert await NfsMounts(folder, patience_seconds=AMPLE).remove("u")
+    assert linux_mounts.mounts_below(folder) == []
+
+
+async def test_nothing_is_deleted_in_a_volume_that_stays_mounted(server, tmp_path, monkeypatch):
+    (server.exports / "file").touch()
+    await NfsMounts(tmp_path / "nfs", patience_seconds=AMPLE).prepare("u", "a", data("files:/"), ())
+    with monkeypatch.context() as patch:
+        patch.setattr(linux_mounts, "unmount", lambda target: None)
+        assert nfs_helper.main("remove", str(tmp_path / "nfs" / "u")) == 1
+    assert (server.exports / "file").exists()
