@@ -8,11 +8,10 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
 
-from h9s.api.image_names import parse_reference
 from h9s.kubelet.docker import pause_image
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.images import Images
-from h9s.kubelet.images.garbage_policy import DiskUsage, StoredImage
+from h9s.kubelet.images.garbage_policy import DiskUsage, StoredImage, usual_name
 from h9s.kubelet.runtime import GoneError
 
 #: An engine with containerd's image store says so in its status, and does not tell where that is.
@@ -29,17 +28,7 @@ class DockerImageStore:
         self._folder = ""
 
     def follow_use(self, on_use: Callable[[str, str, str | None], None]) -> None:
-        self._images.on_use = lambda name, *ids: on_use(self.full_name(name), *ids)
-
-    def full_name(self, image: str) -> str:
-        """`nginx` is `docker.io/library/nginx:latest`. An id stays as it is."""
-        if image.startswith("sha256:"):
-            return image
-        registry, repository, version = parse_reference(image)
-        path = repository.removeprefix(f"{registry}/")
-        if registry in ("docker.io", "index.docker.io"):
-            registry, path = "docker.io", path if "/" in path else f"library/{path}"
-        return f"{registry}/{path}{'@' if ':' in version else ':'}{version}"
+        self._images.on_use = on_use
 
     async def disk_usage(self) -> DiskUsage:
         if "unix://" not in self._engine.address:
@@ -55,9 +44,9 @@ class DockerImageStore:
         needed = {each["ImageID"] for each in containers} | {each.get("ParentId") for each in listed}
         found = []
         for each in listed:
-            tags = self._names(each.get("RepoTags"))
-            is_needed = each["Id"] in needed or self.full_name(pause_image.IMAGE) in tags
-            digests = self._names(each.get("RepoDigests"))
+            tags = _names(each.get("RepoTags"))
+            is_needed = each["Id"] in needed or pause_image.IMAGE in tags
+            digests = _names(each.get("RepoDigests"))
             found.append(StoredImage(each["Id"], tags, digests, each["Size"], each["Created"], is_needed))
         return found
 
@@ -71,8 +60,9 @@ class DockerImageStore:
                 with suppress(GoneError):
                     await self._engine.call("remove_image", "DELETE", f"/images/{name}")
 
-    def _names(self, listed: list[str] | None) -> tuple[str, ...]:
-        return tuple(self.full_name(name) for name in listed or () if not name.startswith("<none>"))
+
+def _names(listed: list[str] | None) -> tuple[str, ...]:
+    return tuple(usual_name(name) for name in listed or () if not name.startswith("<none>"))
 
 
 def _image_folder(info: Mapping[str, Any]) -> str:

@@ -18,6 +18,7 @@ from h9s.kubelet.images.garbage_policy import (
     StoredImage,
     removable,
     updated_records,
+    usual_name,
 )
 from h9s.kubelet.runtime import RuntimeFailureError, RuntimeUnavailableError
 from h9s.kubelet.state_files import load_state, save_state
@@ -35,12 +36,8 @@ class ImageStore(Protocol):
     """The images of a runtime. Its coroutines raise RuntimeFailureError."""
 
     def follow_use(self, on_use: Callable[[str, str, str | None], None]) -> None:
-        """Call `on_use` whenever a pod gets an image: with its full name, its id, and, if it was just pulled,
+        """Call `on_use` whenever a pod gets an image: with its name, its id, and, if it was just pulled,
         the id that had this name before ("": none)."""
-        ...
-
-    def full_name(self, image: str) -> str:
-        """An image of a pod's spec, as `StoredImage` names it."""
         ...
 
     async def disk_usage(self) -> DiskUsage:
@@ -119,8 +116,8 @@ class ImageGarbageCollector:
             content = {image_id: asdict(record) for image_id, record in self._saved.items()}
             await asyncio.to_thread(save_state, self._file, content)
 
-    def _on_use(self, name: str, image_id: str, replaced: str | None) -> None:
-        now = self._clock.wall()
+    def _on_use(self, image: str, image_id: str, replaced: str | None) -> None:
+        name, now = usual_name(image), self._clock.wall()
         record = replace(self._records.get(image_id) or ImageRecord(now), last_used=now)
         before = self._records.get(replaced or "")
         # A name that somebody else has put there stays theirs, whatever is pulled under it.
@@ -135,7 +132,7 @@ class ImageGarbageCollector:
         self._listed_at = self._clock.monotonic()
         pulled_meanwhile = {key: record for key, record in self._records.items() if key not in known}
         self._records = pulled_meanwhile | updated_records(self._records, images, now)
-        wanted = {*map(self._store.full_name, self._pod_images()), *self._kept_ids()}
+        wanted = {*map(usual_name, self._pod_images()), *self._kept_ids()}
         return removable(images, self._records, wanted=wanted, policy=self._policy, now=now)
 
     async def _collect(self, before: DiskUsage) -> None:

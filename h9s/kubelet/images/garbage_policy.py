@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+from h9s.api.image_names import short_name
 from h9s.durations import parse_duration
 from h9s.errors import UsageError
 
@@ -44,6 +45,12 @@ def image_gc_policy(*, high: int, low: int, minimum_age: str, scope: str) -> Ima
     return ImageGcPolicy(high, low, seconds, only_pulled=scope == "pulled")
 
 
+def usual_name(image: str) -> str:
+    """The one form in which names are compared. A digest makes a tag meaningless; an id stays as it is."""
+    name, _, digest = image.partition("@")
+    return f"{short_name(name).rpartition(':')[0]}@{digest}" if digest else short_name(name)
+
+
 class DiskUsage(NamedTuple):
     """Bytes of a file system. As in df(1), those that are reserved for root count as neither."""
 
@@ -62,7 +69,7 @@ class DiskUsage(NamedTuple):
 
 @dataclass(frozen=True)
 class StoredImage:
-    """An image of the engine. `tags` and `digests`: its names in their full form. `size`: bytes, with the
+    """An image of the engine. `tags` and `digests`: its usual names. `size`: bytes, with the
     layers that it shares. `is_needed`: a container or another image is made from it, or the driver needs
     it."""
 
@@ -76,7 +83,7 @@ class StoredImage:
 
 @dataclass(frozen=True)
 class ImageRecord:
-    """When the howbelet first saw an image, and last saw it used; seconds since 1970. `pulled_as`: the full
+    """When the howbelet first saw an image, and last saw it used; seconds since 1970. `pulled_as`: the usual
     names under which it has pulled it."""
 
     first_seen: float
@@ -105,7 +112,7 @@ def removable(
     policy: ImageGcPolicy,
     now: float,
 ) -> list[StoredImage]:
-    """The images that may go, the longest unused first. `wanted`: ids and full names of those that stay."""
+    """The images that may go, the longest unused first. `wanted`: ids and usual names of those that stay."""
 
     def may_go(image: StoredImage) -> bool:
         record = records[image.id]

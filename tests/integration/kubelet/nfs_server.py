@@ -16,7 +16,7 @@ case "$5" in
   refusing:*) echo "mount.nfs: access denied by server while mounting $5" >&2; exit 32 ;;
   idle:*) exit 0 ;;
 esac
-exec /bin/mount --bind "{folder}/exports${{5#*:}}" "$6"
+exec /bin/mount --bind "{folder}/exports${{5##*:}}" "$6"
 """
 
 

@@ -126,8 +126,7 @@ async def test_the_longest_unused_go_from_85_down_to_80_percent(tmp_path, monkey
     node.engine.others = 65
     await node.run(1)
     assert node.engine.tags() == {"a:1", "b:1", "e:1"}
-    names = "docker.io/library/c:1, docker.io/library/d:1"
-    message = f"the disk of the images was 85% full, and is 77% full without the unused {names}"
+    message = "the disk of the images was 85% full, and is 77% full without the unused c:1, d:1"
     assert node.events == [("Normal", "ImagesRemoved", message)]
 
 
@@ -140,11 +139,13 @@ async def test_needed_and_young_images_stay_and_one_event_says_so(tmp_path, monk
     node.pod_images = ["docker.io/library/awaited", "example.org:5000/shop/web:2", "Not an image"]
     for name in ("h9s/pause:1", "awaited:latest", "example.org:5000/shop/web:2", "locked:1"):
         engine.add(name)
+    engine.images[engine.add("pinned:1")]["RepoDigests"] = ["pinned@sha256:12"]
+    node.pod_images.append("docker.io/library/pinned:2@sha256:12")
     engine.locked = "locked:1"
     await node.run(200)
     kept = engine.tags()
     engine.add("young:1")
-    engine.others = 66
+    engine.others = 62
     await node.run(100)
     assert engine.tags() == {*kept, "young:1"}
     await node.run(600)
