@@ -111,8 +111,7 @@ class PortMapping:
 @dataclass(frozen=True)
 class Mount:
     """A directory or file of the host, mounted into a container. Both paths are absolute; `host_path`
-    exists. `propagation`: private, rslave or rshared. `is_directory`: given for a path that the howbelet
-    must not look at, since its server may not answer."""
+    exists. `propagation`: private, rslave or rshared."""
 
     host_path: str
     container_path: str
@@ -120,6 +119,7 @@ class Mount:
     propagation: str = "private"
     #: If it is empty, it first gets what the image has at `container_path`.
     fill_from_image: bool = False
+    #: Given for a path that the howbelet must not look at, since its server may not answer.
     is_directory: bool | None = None
 
 

@@ -11,10 +11,13 @@ import os
 from typing import Any
 from weakref import WeakValueDictionary
 
+from h9s.kubelet.child_process import run_program
 from h9s.kubelet.docker import labels
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.sandboxes import force_remove
-from h9s.kubelet.runtime import ContainerConfig, Mount
+from h9s.kubelet.runtime import ContainerConfig, Mount, RuntimeFailureError
+
+_SERVER_SECONDS = 5.0
 
 
 class VolumeFiller:
@@ -28,7 +31,7 @@ class VolumeFiller:
             if mount.fill_from_image:
                 # Another pod with this volume must not start on half of the files.
                 async with self._locks.setdefault(mount.host_path, asyncio.Lock()):
-                    if await asyncio.to_thread(_is_empty, mount.host_path):
+                    if await _holds_nothing(mount):
                         await self._fill(config, mount)
 
     async def _fill(self, config: ContainerConfig, mount: Mount) -> None:
@@ -42,6 +45,18 @@ class VolumeFiller:
             )
         finally:
             await force_remove(self._engine, name)
+
+
+async def _holds_nothing(mount: Mount) -> bool:
+    if mount.is_directory is None:
+        return await asyncio.to_thread(_is_empty, mount.host_path)
+    # It is on a server, which could keep a thread forever.
+    command = ["find", mount.host_path, "-maxdepth", "0", "-type", "d", "-empty"]
+    try:
+        return bool((await run_program(command, seconds=_SERVER_SECONDS)).output)
+    except OSError as error:
+        cause = str(error) or "its server does not answer"
+        raise RuntimeFailureError(f"cannot read the volume at {mount.container_path}: {cause}") from error
 
 
 def _is_empty(path: str) -> bool:
