@@ -16,7 +16,7 @@ from tests.lab.outage import Outage
 from tests.lab.support import run
 
 NAME = "certificates"
-HTTP, HTTPS = 8480, 8443
+HTTP, HTTPS = 8580, 8543
 #: Waits until a browser would trust the host. Arguments: pebble's CA file and address, an ingress, the host.
 BROWSER = f"""\
 import socket, ssl, sys, time, urllib.request
