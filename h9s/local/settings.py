@@ -153,6 +153,8 @@ def _acme(before: Settings, requested: RequestedSettings, *, has_ingress: bool) 
     ca_file = kept.ca_file if requested.acme_ca_file is None else given.ca_file
     acme = AcmeSettings(given.email or kept.email, given.server or kept.server, ca_file)
     acme.check(has_ingress=has_ingress)
+    if acme.ca_file:
+        acme.tls_context()
     return acme
 
 

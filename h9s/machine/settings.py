@@ -98,6 +98,9 @@ def load_settings(path: Path, options: machine_pb2.MachineConfiguration) -> Mach
     configuration.MergeFrom(options)
     settings = _settings(configuration, folder=path.parent)
     settings.acme.check(has_ingress=settings.ingress)
+    if options.acme_ca_file:
+        # Only then: a file that is lost later must not keep the control plane from starting.
+        settings.acme.tls_context()
     return settings
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from h9s._pb import api_pb2, config_pb2, networking_pb2
 from h9s.api import acme
 from h9s.api.kinds import ApiObject, Kind, kind_of
+from h9s.api.objects import from_any
 from h9s.apiserver.auth.authorization import forbidden
 from h9s.pki import ROLE_NODE, Identity
 from h9s.store.protocol import View
@@ -15,8 +16,13 @@ _VERBS = (api_pb2.Operation.CREATE, api_pb2.Operation.UPDATE)
 
 
 def is_secret_of_node(caller: Identity, operation: api_pb2.Operation, kind: Kind) -> bool:
-    """Whether a node creates or updates a Secret. Then `authorize_secret` decides."""
-    return caller.role == ROLE_NODE and kind is _SECRET and operation.verb in _VERBS
+    """Whether a node sends a Secret that claims to be an account or an issued certificate. Then
+    `authorize_secret` decides; its other Secrets are refused before anything is read."""
+    if caller.role != ROLE_NODE or kind is not _SECRET or operation.verb not in _VERBS:
+        return False
+    sent = from_any(operation.object)
+    assert isinstance(sent, config_pb2.Secret)
+    return acme.is_account(sent.metadata.namespace, sent.metadata.name) or acme.is_issued(sent)
 
 
 def authorize_secret(caller: Identity, new: ApiObject | None, old: ApiObject | None, view: View) -> None:

@@ -27,6 +27,7 @@ from h9s.ingress.acme.authority import PENDING, AuthorityError, Authorization, O
 from h9s.ingress.acme.challenges import KEY_AUTHORIZATION
 from h9s.ingress.acme.settings import AcmeSettings
 from h9s.ingress.acme.transport import Transport
+from h9s.ingress.acme.wanted import MAX_HOSTS
 
 T = TypeVar("T")
 
@@ -106,10 +107,12 @@ class _Session:
 
     def _order(self, url: str) -> Order:
         order = messages.Order.from_json(self._post(url).json())
+        if len(order.authorizations or ()) > MAX_HOSTS:
+            raise ValueError("more authorizations than hosts")
         return Order(
             order.status.name,
-            tuple(map(_url, order.authorizations)),
-            _url(order.finalize),
+            tuple(map(_url, order.authorizations or ())),
+            _url(order.finalize or ""),
             _url(order.certificate or ""),
             _describe(order.error) if order.error else "",
             self._transport.retry_after,
@@ -189,12 +192,15 @@ def _blamed(problem: messages.Error, hosts: Sequence[str]) -> dict[str, str]:
 
 
 def _code(problem: messages.Error) -> str:
-    return str(problem.typ).removeprefix(messages.ERROR_PREFIX)[:40]
+    return _printable(str(problem.typ).removeprefix(messages.ERROR_PREFIX)[:40])
 
 
 def _describe(problem: messages.Error) -> str:
     """One line of limited length, whatever the authority has sent."""
-    text = f"{str(problem.detail or 'no reason given')[:_MAX_DETAIL]} ({_code(problem)})"
+    return f"{_printable(str(problem.detail or 'no reason given')[:_MAX_DETAIL])} ({_code(problem)})"
+
+
+def _printable(text: str) -> str:
     return "".join(character if character.isprintable() else " " for character in text)
 
 

@@ -39,7 +39,10 @@ logger = logging.getLogger(__name__)
 _PARALLEL_ORDERS = 4
 #: Changes within this time are taken together. Meanwhile, machines write their addresses into a new Ingress.
 _BATCH_SECONDS = 1.0
-_RETRY_SECONDS = 5.0
+#: After an error of the API, in seconds: at first, and at most.
+_RETRY_SECONDS, _LONGEST_RETRY_SECONDS = 2.0, 60.0
+#: Each takes room in the state.
+_MAX_NOTICES, _MAX_NOTICES_OF_INGRESS = 3000, 20
 
 
 class _Plan(NamedTuple):
@@ -92,12 +95,15 @@ class Issuer:
 
     async def _keep_issuing(self) -> NoReturn:
         await self._tracker.wait_for_sync()
+        delay = _RETRY_SECONDS
         while True:
             try:
                 await self._look()
+                delay = _RETRY_SECONDS
             except* H9sError as errors:
                 _log(errors)
-                await asyncio.sleep(_RETRY_SECONDS)
+                await asyncio.sleep(delay)
+                delay = min(2 * delay, _LONGEST_RETRY_SECONDS)
 
     async def _look(self) -> None:
         """Do what is due, or wait until something may be."""
@@ -160,9 +166,13 @@ class Issuer:
             stored, now = await self._read(wanted.secret), self._clock.wall()
             step = next_step(wanted, stored, state, versions=demand.versions, email=self._email, now=now)
             steps.append((wanted, step))
-        notices = {}
+        notices: dict[str, tuple[str, Fault]] = {}
+        counts: Counter[Key] = Counter()
         for notice in (*map(Notice, demand.faults), *(one for _, step in steps for one in step.notices)):
-            if (ingress := self._tracker.ingresses.get(*notice.fault.ingress)) is not None:
+            key = notice.fault.ingress
+            counts[key] += 1
+            ingress = self._tracker.ingresses.get(*key)
+            if ingress is not None and counts[key] <= _MAX_NOTICES_OF_INGRESS and len(notices) < _MAX_NOTICES:
                 notices[digest(ingress.metadata.uid, notice)] = ingress.metadata.uid, notice.fault
         placed = Counter(use.key for use in state.placed)
         due = sorted(

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from h9s._pb import config_pb2
-from h9s._pb.acme_pb2 import AcmeOrder, AcmeState
+from h9s._pb.acme_pb2 import AcmeOrder, AcmeState, AcmeUse
 from h9s.client import Client
 from h9s.client.events import EventRecorder, EventSeverity
 from h9s.errors import ForbiddenError, H9sError
@@ -95,6 +95,13 @@ class Orders:
             await self._fail(wanted, hosts, versions, late)
         except AuthorityError as error:
             await self._fail(wanted, hosts, versions, error)
+        except H9sError:
+            raise
+        except Exception as error:
+            # No answer of an authority may end the process that forwards the cluster's requests.
+            logger.exception("secret %s/%s: the order has failed", *wanted.secret)
+            unexpected = AuthorityError(f"unexpected {type(error).__name__}: see howbe-ingress's log")
+            await self._fail(wanted, hosts, versions, unexpected)
 
     async def _register(self, session: Session) -> bool:
         """Returns whether to go on. One at a time: the account is created once, and a failure counts once."""
@@ -136,20 +143,35 @@ class Orders:
                 warn = partial(self._record, wanted, "Warning", DELAYED)
                 await self._validator.validate(session, found.authorizations, wanted.ingresses, warn)
             elif found.status == READY:
-                await self._count_certificate(wanted, order)
-                await session.finalize(found.finalize, signing_request(order.key, order.hosts))
+                await self._finalize(session, wanted, order, found.finalize)
             else:
+                await self._uncount(wanted)
                 raise await _cause_of(session, found)
             before = found.status
 
-    async def _count_certificate(self, wanted: Wanted, order: AcmeOrder) -> None:
-        """Before it is asked for: it counts for the authority even if its answer is lost."""
+    async def _finalize(self, session: Session, wanted: Wanted, order: AcmeOrder, url: str) -> None:
+        """Count the certificate first: it counts for the authority even if its answer is lost."""
         async with self._store.change() as state:
             stored = state.orders["/".join(wanted.secret)]
             if not stored.finalized:
                 stored.CopyFrom(order)
                 stored.finalized = self._clock.wall()
                 state.issued.add(key=digest(*order.hosts), time=stored.finalized)
+        try:
+            await session.finalize(url, signing_request(order.key, order.hosts))
+        except AuthorityError as error:
+            if error.ends_order:
+                await self._uncount(wanted)
+            raise
+
+    async def _uncount(self, wanted: Wanted) -> None:
+        """The authority has issued nothing for this order."""
+        async with self._store.change() as state:
+            if (order := state.orders.get("/".join(wanted.secret))) is not None:
+                use = AcmeUse(key=digest(*order.hosts), time=order.finalized)
+                if use in state.issued:
+                    state.issued.remove(use)
+                order.finalized = 0.0
 
     async def _keep(self, wanted: Wanted, order: AcmeOrder, chain: bytes) -> None:
         expiry = checked_expiry(chain, order.key, order.hosts, self._clock.wall())

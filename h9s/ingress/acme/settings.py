@@ -62,11 +62,9 @@ class AcmeSettings:
         return tuple(f"--acme-{name}={value}" for name, value in options.items() if value)
 
     def check(self, *, has_ingress: bool = True) -> None:
-        """Raise UsageError unless howbe-ingress can start with these options."""
+        """Raise UsageError unless howbe-ingress can use these options. It does not read the file."""
         if faults := list(self._faults(has_ingress=has_ingress)):
             raise UsageError("; ".join(faults))
-        if self.ca_file:
-            self.tls_context()
 
     def tls_context(self) -> ssl.SSLContext:
         """For connections to the authority. Raises UsageError."""

@@ -20,8 +20,9 @@ from h9s.ingress.acme.wanted import digest
 logger = logging.getLogger(__name__)
 
 _ENTRY = "state"
-#: Of each kind, so that the state fits into a Secret.
-_MAX_FAILURES = 400
+#: A Secret holds 1 MiB.
+MAX_BYTES = 900_000
+_SHORT_MESSAGE = 80
 
 
 def secret_name(directory_url: str) -> str:
@@ -60,12 +61,23 @@ def forget_old(state: AcmeState, now: float) -> None:
         if order.started + (WEEK if order.finalized else DAY) <= now:
             del state.orders[name]
     for failures in (state.host_failures, state.certificate_failures):
-        latest = sorted(
-            ((max(one.time, one.retry_after), key) for key, one in failures.items()), reverse=True
-        )
-        for number, (time, key) in enumerate(latest):
-            if number >= _MAX_FAILURES or time + WEEK <= now:
-                del failures[key]
+        for key in [key for key, one in failures.items() if max(one.time, one.retry_after) + WEEK <= now]:
+            del failures[key]
+
+
+def shrink(state: AcmeState) -> None:
+    """Make the state fit into a Secret. What keeps the authority's limits goes last."""
+    if state.ByteSize() <= MAX_BYTES:
+        return
+    for failure in (*state.host_failures.values(), *state.certificate_failures.values()):
+        failure.message = failure.message[:_SHORT_MESSAGE]
+    if state.ByteSize() > MAX_BYTES:
+        state.holders.clear()
+    oldest = sorted(state.host_failures, key=lambda host: state.host_failures[host].time)
+    while oldest and state.ByteSize() > MAX_BYTES:
+        for host in oldest[:100]:
+            del state.host_failures[host]
+        del oldest[:100]
 
 
 class StateStore:
@@ -90,6 +102,7 @@ class StateStore:
             state.CopyFrom(self.state)
             yield state
             forget_old(state, self._client.clock.wall())
+            shrink(state)
             if state == self.state and not others:
                 return
             metadata = self._secret.metadata

@@ -9,7 +9,7 @@ from h9s._pb.acme_pb2 import AcmeState
 from h9s.client.informer import key_of
 from h9s.ingress.acme.challenges import CHALLENGES_ANNOTATION, PATH, answers_in, silent_addresses
 from h9s.ingress.acme.schedule import DAY, HOUR, MINUTE, WEEK, next_step
-from h9s.ingress.acme.state import count_failure, forget_old
+from h9s.ingress.acme.state import MAX_BYTES, count_failure, forget_old, shrink
 from h9s.ingress.acme.tls_secrets import Stored
 from h9s.ingress.acme.wanted import Wanted, demand_of
 from tests.unit.ingress.acme.worlds import THUMBPRINT, site
@@ -120,6 +120,18 @@ def test_the_state_forgets_what_is_old():
     assert (len(state.issued), len(state.host_failures), len(state.placed)) == (1, 1, 0)
     forget_old(state, WEEK + 1)
     assert state == AcmeState()
+
+
+@pytest.mark.parametrize(("hosts", "keeps_all"), [(3000, True), (10_000, False)])
+def test_the_state_fits_into_a_secret_and_keeps_the_latest_backoff(hosts, keeps_all):
+    state = AcmeState()
+    for number in range(hosts):
+        failure = state.host_failures[f"{number}.example"]
+        count_failure(failure, kind="k", message="m" * 400, version="v", retry_after=0, now=number)
+    shrink(state)
+    assert state.ByteSize() <= MAX_BYTES
+    assert (len(state.host_failures) == hosts) is keeps_all
+    assert f"{hosts - 1}.example" in state.host_failures
 
 
 def test_a_shared_address_answers_when_all_its_howbe_ingresses_do():

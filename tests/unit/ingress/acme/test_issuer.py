@@ -9,7 +9,6 @@ import pytest
 from h9s._pb import config_pb2, coordination_pb2, meta_pb2, networking_pb2
 from h9s.api.acme import NAMESPACE, ORDER_LEASE
 from h9s.errors import ForbiddenError
-from h9s.ingress import metrics
 from h9s.ingress.acme.authority import AuthorityError
 from h9s.ingress.acme.schedule import DAY, HOUR, MINUTE
 from h9s.metrics import REGISTRY
@@ -64,9 +63,12 @@ async def test_a_machine_that_starts_during_an_order_answers_it():
 @virtual
 async def test_another_machine_finishes_the_order_of_one_that_is_killed(request_name):
     async with cluster("n1") as world:
-        world.authority.after = lambda name: (
-            name == request_name and "n1" in world.machines and world.kill("n1")
-        )
+
+        def kill_after(name: str) -> None:
+            if name == request_name and "n1" in world.machines:
+                world.kill("n1")
+
+        world.authority.after = kill_after
         await world.client.create(site("shop", "a.example"))
         await until(lambda: not world.machines)
         await world.start("n2")
@@ -106,7 +108,7 @@ async def test_it_is_renewed_with_a_third_left_and_issued_again_for_other_hosts(
         await world.skip(DAY)
         assert await world.chain("renewed") == world.authority.issued[1]
         labels = {"namespace": "default", "secret": "renewed"}
-        expiry = REGISTRY.get_sample_value(metrics.CERTIFICATE_EXPIRY.describe()[0].name, labels)
+        expiry = REGISTRY.get_sample_value("h9s_ingress_certificate_expiry_timestamp_seconds", labels)
         assert expiry == pytest.approx(world.clock.wall() + 90 * DAY, abs=60)
         await set_hosts(world, "renewed", "a.example", "b.example")
         assert await world.hosts("renewed") == ("a.example", "b.example")
@@ -258,3 +260,24 @@ async def test_what_cannot_get_a_certificate_is_named_once_by_all_machines():
         assert "wildcard" in wild
         assert "no secretName" in nameless
         assert world.authority.requests == []
+
+
+@pytest.mark.parametrize(
+    ("error", "cause"),
+    [
+        (AuthorityError("CAA forbids it", ends_order=True), "CAA forbids it"),
+        (KeyError(), "unexpected KeyError"),
+    ],
+)
+@virtual
+async def test_a_certificate_that_was_not_issued_counts_against_no_limit(error, cause):
+    async with cluster("n1") as world:
+        world.authority.errors["finalize"] = error
+        await world.client.create(site("shop", "a.example"))
+        for _ in range(4):
+            await world.skip(10 * MINUTE)
+        (warning,) = await world.warnings("shop")
+        assert cause in warning
+        world.authority.errors.clear()
+        await world.skip(10 * MINUTE)
+        assert await world.hosts("shop") == ("a.example",)

@@ -18,7 +18,7 @@ from h9s.client import Client
 from h9s.client.events import EventRecorder
 from h9s.clock import LoopClock
 from h9s.config import ClientConfig
-from h9s.ingress.acme.authority import AuthorityError, Authorization, Order, Session
+from h9s.ingress.acme.authority import Authorization, Order, Session
 from h9s.ingress.acme.challenges import PATH
 from h9s.ingress.acme.issuer import Issuer
 from h9s.ingress.acme.settings import AcmeSettings
@@ -86,7 +86,7 @@ class FakeAuthority:
         self.requests: list[str] = []
         self.after: Callable[[str], None] = lambda _: None
         #: Raised by these methods; those that hang never return.
-        self.errors: dict[str, AuthorityError] = {}
+        self.errors: dict[str, Exception] = {}
         self.hanging: set[str] = set()
         self.garbage = b""
 
