@@ -56,6 +56,7 @@ class MachineConfiguration(_message.Message):
     RUNTIME_FIELD_NUMBER: _builtins.int
     POD_NETWORK_FIELD_NUMBER: _builtins.int
     INGRESS_FIELD_NUMBER: _builtins.int
+    ACCESS_LOG_FIELD_NUMBER: _builtins.int
     ACME_EMAIL_FIELD_NUMBER: _builtins.int
     ACME_SERVER_FIELD_NUMBER: _builtins.int
     ACME_CA_FILE_FIELD_NUMBER: _builtins.int
@@ -90,6 +91,8 @@ class MachineConfiguration(_message.Message):
     """cluster (default): pods of all machines reach each other; engine: those of this machine only."""
     ingress: _builtins.bool
     """Whether howbe-ingress runs here. Default: no."""
+    access_log: _builtins.bool
+    """Whether howbe-ingress logs requests. Default: yes."""
     acme_email: _builtins.str
     """With it, howbe-ingress gets certificates from an ACME authority."""
     acme_server: _builtins.str
@@ -156,6 +159,7 @@ class MachineConfiguration(_message.Message):
         runtime: _builtins.str | None = ...,
         pod_network: _builtins.str | None = ...,
         ingress: _builtins.bool | None = ...,
+        access_log: _builtins.bool | None = ...,
         acme_email: _builtins.str | None = ...,
         acme_server: _builtins.str | None = ...,
         acme_ca_file: _builtins.str | None = ...,
@@ -175,10 +179,12 @@ class MachineConfiguration(_message.Message):
         minimum_image_ttl_duration: _builtins.str | None = ...,
         image_gc_scope: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "log_dir", b"log_dir", "log_level", b"log_level", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "log_dir", b"log_dir", "log_level", b"log_level", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "devices", b"devices", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "devices", b"devices", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__access_log: _TypeAlias = _typing.Literal["access_log"]  # noqa: Y015
+    _WhichOneofArgType__access_log: _TypeAlias = _typing.Literal["_access_log", b"_access_log"]  # noqa: Y015
     _WhichOneofReturnType__acme_ca_file: _TypeAlias = _typing.Literal["acme_ca_file"]  # noqa: Y015
     _WhichOneofArgType__acme_ca_file: _TypeAlias = _typing.Literal["_acme_ca_file", b"_acme_ca_file"]  # noqa: Y015
     _WhichOneofReturnType__acme_email: _TypeAlias = _typing.Literal["acme_email"]  # noqa: Y015
@@ -225,6 +231,8 @@ class MachineConfiguration(_message.Message):
     _WhichOneofArgType__vip: _TypeAlias = _typing.Literal["_vip", b"_vip"]  # noqa: Y015
     _WhichOneofReturnType__worker: _TypeAlias = _typing.Literal["worker"]  # noqa: Y015
     _WhichOneofArgType__worker: _TypeAlias = _typing.Literal["_worker", b"_worker"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__access_log) -> _WhichOneofReturnType__access_log | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__acme_ca_file) -> _WhichOneofReturnType__acme_ca_file | None: ...
     @_typing.overload

@@ -98,12 +98,14 @@ class AccessLog:
 
     def _read(self) -> None:
         try:
-            *lines, self._incomplete = (self._incomplete + os.read(self._pipe, _PIPE_BYTES)).split(b"\n")
+            text = self._incomplete + os.read(self._pipe, _PIPE_BYTES)
         except BlockingIOError:
             return
+        *lines, self._incomplete = text.split(b"\n")
         for line in lines:
             # HAProxy also sends its own notices, such as that it stops.
             if b' "client":' in line:
-                time, address, fields = line.split(b" ", 2)
+                # HAProxy escapes each slash, which JSON allows but grep does not expect.
+                time, address, fields = line.replace(rb"\/", b"/").split(b" ", 2)
                 pod = self._pods.get(address) or b'"%s"' % address
                 self._writer.append(b'{"time":"%s",%s,"pod":%s}\n' % (time, fields, pod))

@@ -29,6 +29,7 @@ _RELOAD_SECONDS = 30.0
 _ANSWER_SECONDS = 5.0
 _POLL_SECONDS = 0.02
 _RESTART_SECONDS = 1.0
+_SIGNAL_SECONDS = 0.25
 #: Old workers beyond this number end when they have had this time to finish their connections.
 _MAX_OLD_WORKERS, _OLD_WORKER_SECONDS = 20, 30 * 60.0
 #: The number of commands in one line: HAProxy reads at most 16 KiB.
@@ -232,10 +233,14 @@ class Haproxy:
         process = self._process
         if process is None or process.returncode is not None:
             return
-        process.send_signal(signal.SIGUSR1)
         try:
             async with time_limit(self._drain_seconds):
-                await process.wait()
+                while process.returncode is None:
+                    # A worker that has only just started misses the signal.
+                    process.send_signal(signal.SIGUSR1)
+                    with contextlib.suppress(TimeoutError):
+                        async with time_limit(_SIGNAL_SECONDS):
+                            await process.wait()
         except TimeoutError:
             process.terminate()
             await process.wait()

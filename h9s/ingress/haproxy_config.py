@@ -17,7 +17,7 @@ from h9s.ingress import access_log
 from h9s.ingress.annotation_config import annotation_lines, answer, route_id, with_lua
 from h9s.ingress.annotations import BackendOptions
 from h9s.ingress.backends import Backend, ServerSlots, server_name
-from h9s.ingress.certificates import names_of
+from h9s.ingress.certificate_list import certificate_file, certificate_lines, certificate_names, is_among
 from h9s.ingress.htpasswd import PasswordSource, Users
 from h9s.ingress.lua_data import ANY_HOST, render_data, scripted_hosts
 from h9s.ingress.rules import Key, Match, Rules, Target
@@ -27,8 +27,6 @@ HOSTS, EXACT, PREFIX, CERTIFICATE_LIST = "hosts.map", "exact.map", "prefix.map",
 CHALLENGES = "challenges.map"
 #: The backend that answers with 503.
 _UNAVAILABLE = "unavailable"
-#: HAProxy rejects a configuration with a line that is too long.
-_HOSTS_PER_LINE = 50
 _SECURE_HOSTS, _SCRIPTS, _SCRIPT_DATA = "secure.list", "scripts.lua", "data.lua"
 _SCRIPTS_TEXT = files(__package__).joinpath(_SCRIPTS).read_bytes()
 _SERVER_OPTIONS = {"h2": " proto h2", "https": " ssl verify none", "h2-tls": " ssl verify none alpn h2"}
@@ -75,7 +73,7 @@ def backend_name(target: Target) -> str:
 def render(contents: Contents, slots: Mapping[str, ServerSlots], listen: ListenOptions) -> dict[str, bytes]:
     """All files of a configuration, by name. HAProxy reads them from its working directory."""
     rules = contents.rules
-    names = _certificate_names(contents)
+    names = certificate_names(rules, contents.bundles)
     secure = {name for _, some in names for name in some} if listen.https_port else set()
     values = {match: _route_value(rules, match, secure) for match in rules.routes}
     scripted = scripted_hosts(rules)
@@ -100,7 +98,7 @@ def render(contents: Contents, slots: Mapping[str, ServerSlots], listen: ListenO
             ]
         ),
         certificate_file(None): contents.default_certificate,
-        CERTIFICATE_LIST: _text(_certificate_lines(names)),
+        CERTIFICATE_LIST: _text(certificate_lines(names)),
     }
     if has_scripts:
         found[_SCRIPTS] = _SCRIPTS_TEXT
@@ -109,11 +107,6 @@ def render(contents: Contents, slots: Mapping[str, ServerSlots], listen: ListenO
     for secret, bundle in contents.bundles.items():
         found[certificate_file(secret)] = bundle
     return found
-
-
-def certificate_file(secret: Key | None) -> str:
-    """The file with a Secret's certificate; None: the default certificate."""
-    return "fallback.pem" if secret is None else f"{secret[0]}:{secret[1]}.pem"
 
 
 def _global(listen: ListenOptions, *, has_scripts: bool) -> list[str]:
@@ -219,7 +212,7 @@ def _route_value(rules: Rules, match: Match, secure: Collection[str]) -> str:
     if annotations.force_ssl_redirect:
         redirect = "always"
     elif annotations.ssl_redirect and secure and not origin.www_of:
-        if _is_among(host, secure):
+        if is_among(host, secure):
             redirect = "always"
         elif not host or host.startswith("*"):
             redirect = "by-host"
@@ -287,42 +280,6 @@ def _route_lines(values: Mapping[Match, str], *, exact: bool) -> list[str]:
         f"{match.host or ANY_HOST}{match.path} {values[match]}"
         for match in sorted(values)
         if match.exact is exact
-    ]
-
-
-def _certificate_names(contents: Contents) -> list[tuple[Key, list[str]]]:
-    """Secrets, and the names for which their certificates are shown."""
-    redirected = {
-        origin.www_of: match.host for match, origin in contents.rules.origins.items() if origin.www_of
-    }
-    found = []
-    taken: set[str] = set()
-    for certificate in contents.rules.certificates:
-        if (bundle := contents.bundles.get(certificate.secret)) is None:
-            continue
-        # The oldest Ingress gets the name. Always list the names: HAProxy would otherwise choose by the key
-        # type.
-        named = list(certificate.hosts or names_of(bundle))
-        others = [redirected[host] for host in named if host in redirected]
-        named += [host for host in others if _is_among(host, names_of(bundle))]
-        hosts = [host for host in dict.fromkeys(named) if host not in taken]
-        taken.update(hosts)
-        found.append((certificate.secret, hosts))
-    return found
-
-
-def _is_among(host: str, names: Collection[str]) -> bool:
-    return host in names or f"*.{host.partition('.')[2]}" in names
-
-
-def _certificate_lines(names: Iterable[tuple[Key, Sequence[str]]]) -> list[str]:
-    return [
-        certificate_file(None),
-        *(
-            " ".join([certificate_file(secret), *hosts[start : start + _HOSTS_PER_LINE]])
-            for secret, hosts in names
-            for start in range(0, len(hosts), _HOSTS_PER_LINE)
-        ),
     ]
 
 

@@ -1,5 +1,5 @@
--- What HAProxy's own rules cannot do. Only requests for hosts with protected paths or regular expressions, and
--- those with a limit for their body, come here.
+-- What HAProxy's own rules cannot do. Only requests for hosts with protected paths or regular expressions,
+-- and those with a limit for their body, come here.
 --
 -- HAProxy goes on after an error in an action. So each action sets a variable when it has succeeded, and the
 -- rules refuse requests without it.
@@ -46,6 +46,8 @@ end
 local function matches(route, path)
     route.regex = route.regex or select(2, Regex.new(route.pattern, false))
     if route.regex:exec(path) then return true end
+    -- The limit is for one match. Let other requests have their turn before the next one.
+    core.yield()
     route.opposite = route.opposite or select(2, Regex.new(route.opposite_pattern, false))
     if route.opposite:exec(path) then return false end
     return nil
@@ -79,7 +81,8 @@ local function best_route(site, routes, path)
     if not site.patterns or (plain and plain.is_exact) then return plain end
     local lower, found = path:lower(), nil
     for _, route in ipairs(candidates(site, lower)) do
-        if not found and plain and plain.length >= route.length then return plain end
+        local lead = not found and plain and plain.length - route.length
+        if lead and (lead > 0 or (lead == 0 and (plain.protects or not route.protects))) then return plain end
         local may_win = not found or (route.protects and #route.literal > #found.literal)
         if may_win and lower:sub(1, #route.literal) == route.literal then
             local outcome = matches(route, path)

@@ -68,6 +68,11 @@ _SHARED = (
         "--ingress/--no-ingress", default=None, help="Whether howbe-ingress runs here.  [default: no]"
     ),
     acme_options,
+    click.option(
+        "--access-log/--no-access-log",
+        default=None,
+        help="Whether howbe-ingress logs requests.  [default: yes]",
+    ),
     click.option("--interface", help="The network interface for virtual addresses.  [default: found]"),
     click.option(
         "--log-dir",

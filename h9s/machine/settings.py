@@ -63,6 +63,7 @@ class MachineSettings:
     runtime: str = "docker"
     pod_network: str = "cluster"
     ingress: bool = False
+    access_log: bool = True
     acme: AcmeSettings = field(default_factory=AcmeSettings)
     vip: str = ""
     interface: str = ""
@@ -123,6 +124,7 @@ def _settings(found: machine_pb2.MachineConfiguration, *, folder: Path) -> Machi
         runtime=found.runtime or default.runtime,
         pod_network=found.pod_network or default.pod_network,
         ingress=found.ingress,
+        access_log=found.access_log if found.HasField("access_log") else default.access_log,
         acme=AcmeSettings(found.acme_email, found.acme_server, _path(folder, found.acme_ca_file)),
         vip=found.vip,
         interface=found.interface,

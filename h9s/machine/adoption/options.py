@@ -71,6 +71,8 @@ def options_of(
     for process in processes:
         if process.program == INGRESS_PROGRAM:
             found.ingress = True
+            if process.options.get("access_log") is False:
+                found.access_log = False
             for name in ("acme_email", "acme_server", "acme_ca_file"):
                 if value := process.options.get(name):
                     setattr(found, name, str(value))

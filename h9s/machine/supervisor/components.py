@@ -55,7 +55,8 @@ def components(
     howbelet = (*_howbelet(identity, settings, address), *(_passed_on(name, settings) for name in others))
     found.append(Component(HOWBELET, "h9s.kubelet.__main__", howbelet))
     if settings.ingress:
-        ingress = (*common, *settings.acme.arguments(), *_metrics(INGRESS, settings))
+        log = () if settings.access_log else ("--no-access-log",)
+        ingress = (*common, *settings.acme.arguments(), *log, *_metrics(INGRESS, settings))
         found.append(Component(INGRESS, "h9s.ingress.__main__", ingress))
     return tuple(found)
 

@@ -54,6 +54,8 @@ INGRESSES = [
     site("all", REGEX, "/(.*)(.*)", host="mixed.example"),
     site("api", AUTH, path("/api"), host="mixed.example"),
     site("slow", AUTH | REGEX, "/slow/(a+)+$", "/b/.*", "/broken(", host="mixed.example"),
+    site("tie", None, path("/same"), host="tie.example"),
+    site("tied", AUTH | REGEX, "/same", host="tie.example"),
     site("lost", {"auth-type": "basic", "auth-secret": "none"}),
     site("external", {"auth-url": "http://auth.example/"}),
     site("allowed", {"whitelist-source-range": "10.0.0.0/8, 127.0.0.0/8,fd00::/8"}),
@@ -170,6 +172,7 @@ async def test_no_spelling_of_a_path_avoids_its_protection(world):
     assert {one: await world.status("shop", one) for one in refused} == dict.fromkeys(refused, 400)
     for host in ("SHOP.example:80", "shop.example."):
         assert await world.status("shop", "/admin", headers={"Host": host}) == 401
+    assert await world.status("tie", "/same") == 401
     for target in ("/", "/administration", "/admin/health", "/.well-known/x"):
         assert await world.status("shop", target) == 200
 

@@ -12,6 +12,7 @@ from cryptography import x509
 
 from h9s import pki
 from h9s._pb import config_pb2, core_pb2, networking_pb2, services_pb2
+from h9s.api.ingresses import NGINX_PREFIX
 from h9s.api.manifests import codec
 from h9s.config import ClientConfig
 from tests.integration.apiserver.serving import CA, serving
@@ -175,6 +176,21 @@ async def test_invalid_references_are_reported_and_affect_only_their_ingress(tmp
         # It is mended as soon as what is missing is there.
         await world.create(service("later"), endpoint_slice("later", web))
         await world.until("broken.example", "web")
+        # So is a Secret with passwords, which the node may read because the Ingress names it.
+        sound = await world.client.get(networking_pb2.Ingress, "sound")
+        sound.metadata.annotations[f"{NGINX_PREFIX}auth-type"] = "basic"
+        sound.metadata.annotations[f"{NGINX_PREFIX}auth-secret"] = "users"
+        await world.client.update(sound)
+        await world.until("sound.example", 503)
+
+        async def names_the_secret():
+            return "no such secret" in (await world.events("sound")).get("BadAuthSecret", "")
+
+        await until(names_the_secret)
+        users = config_pb2.Secret(data={"auth": b"ann:{PLAIN}s3cret"})
+        users.metadata.name, users.metadata.namespace = "users", "default"
+        await world.client.create(users)
+        await world.until("sound.example", 401)
 
 
 def secret_of(name, host):

@@ -6,6 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from h9s import pki
+from h9s.api.ingresses import NGINX_PREFIX
 from h9s.ingress.backends import Address, Backend, ServerSlots
 from h9s.ingress.certificates import names_of
 from h9s.ingress.haproxy_config import (
@@ -19,7 +20,8 @@ from h9s.ingress.haproxy_config import (
     backend_name,
     render,
 )
-from h9s.ingress.rules import Certificate, Rules, Target, match_of
+from h9s.ingress.rules import Certificate, Rules, Target, match_of, rules_of
+from tests.unit.ingress.objects import ingress, rule, service, services
 
 LISTENING = ListenOptions(80, 443)
 TARGETS = [Target("default", name, 80) for name in ("one", "two")]
@@ -172,6 +174,15 @@ def test_the_protocol_of_a_service_is_configured():
     found = rendered(of)[MAIN].decode()
     assert "    balance source\n    hash-type consistent\n" in found
     assert "    server s0 127.0.0.1:1 proto h2 disabled\n" in found
+
+
+def test_an_annotation_sets_the_protocol_only_for_its_ingress():
+    annotated = ingress("a", rule("a.example"), annotations={f"{NGINX_PREFIX}backend-protocol": "GRPCS"})
+    rules = rules_of([annotated, ingress("b", rule("b.example"))], (), services(service("web")))
+    found = rendered(Contents(rules, dict.fromkeys(rules.targets, Backend()), {}, b""))[MAIN].decode()
+    start = "\n    balance roundrobin\n    server s0 127.0.0.1:1"
+    assert f"backend default:web:80{start} disabled\n" in found
+    assert f"backend default:web:80:a{start} ssl verify none alpn h2 disabled\n" in found
 
 
 def test_many_names_of_a_certificate_are_split_into_several_lines():

@@ -62,3 +62,8 @@ def test_a_worker_whose_certificate_has_expired_can_join_again():
     assert given[:4] == ("--join", "10.0.0.2:7403", "--token-file", "/etc/h9s/token")
     # A server renews it with the CA's key.
     assert "--join" not in arguments("howbelet", **settings)
+
+
+def test_the_access_log_can_be_turned_off():
+    assert "--no-access-log" not in arguments("ingress", ingress=True)
+    assert "--no-access-log" in arguments("ingress", ingress=True, access_log=False)

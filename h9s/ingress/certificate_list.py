@@ -1,0 +1,52 @@
+"""HAProxy's list of certificates: which one it shows for which name. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from h9s.ingress.certificates import names_of
+from h9s.ingress.rules import Key, Rules
+
+#: HAProxy rejects a configuration with a line that is too long.
+_HOSTS_PER_LINE = 50
+
+
+def certificate_file(secret: Key | None) -> str:
+    """The file with a Secret's certificate; None: the default certificate."""
+    return "fallback.pem" if secret is None else f"{secret[0]}:{secret[1]}.pem"
+
+
+def certificate_names(rules: Rules, bundles: Mapping[Key, bytes]) -> list[tuple[Key, list[str]]]:
+    """Secrets, and the names for which their certificates are shown."""
+    redirected = {origin.www_of: match.host for match, origin in rules.origins.items() if origin.www_of}
+    found = []
+    taken: set[str] = set()
+    for certificate in rules.certificates:
+        if (bundle := bundles.get(certificate.secret)) is None:
+            continue
+        # The oldest Ingress gets the name. Always list the names: HAProxy would otherwise choose by the key
+        # type.
+        named = list(certificate.hosts or names_of(bundle))
+        others = [redirected[host] for host in named if host in redirected]
+        named += [host for host in others if is_among(host, names_of(bundle))]
+        hosts = [host for host in dict.fromkeys(named) if host not in taken]
+        taken.update(hosts)
+        found.append((certificate.secret, hosts))
+    return found
+
+
+def is_among(host: str, names: Collection[str]) -> bool:
+    """Whether a certificate for these names, which may be wildcards, fits a host."""
+    return host in names or f"*.{host.partition('.')[2]}" in names
+
+
+def certificate_lines(names: Iterable[tuple[Key, Sequence[str]]]) -> list[str]:
+    """The lines of the list; the default certificate comes first."""
+    return [
+        certificate_file(None),
+        *(
+            " ".join([certificate_file(secret), *hosts[start : start + _HOSTS_PER_LINE]])
+            for secret, hosts in names
+            for start in range(0, len(hosts), _HOSTS_PER_LINE)
+        ),
+    ]
