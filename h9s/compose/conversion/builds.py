@@ -46,7 +46,7 @@ def build_of(service: Keys, name: str, stack: str) -> Build:
     options += (f"--tag={tag}" for tag in keys.take("tags", ()))
     return Build(
         service=name,
-        image=service.take("image") or f"{stack}-{object_name(name)}:latest",
+        image=service.take("image") or f"{stack.lower()}-{object_name(name)}:latest",
         context=keys.take("context"),
         dockerfile=keys.take("dockerfile", ""),
         dockerfile_inline=keys.take("dockerfile_inline", ""),

@@ -29,6 +29,7 @@ _REASONS = {
     "external_links": "reach a service of another stack as SERVICE.STACK",
     "logging": "logs stay on the node, for howbectl logs",
     "max_attempts": "containers are restarted without a limit, with a growing delay",
+    "network_mode": "the container has a network of its own, and its traffic does not pass another one",
     "rollback_config": "a rollback goes as update_config says",
     "ulimits": "containers have the limits of their machine's Docker",
     "volumes_from": "mount a named volume in both services",

@@ -134,6 +134,8 @@ def _copy(service: Service, entry: Keys, target: str, tree: dict[str, files.File
     source = entry.take("source")
     if not entry.boolean("read_only"):
         entry.note("", f"the container gets a copy of {files.shown(source)}, which it cannot change")
+    elif not Path(source).is_relative_to(service.stack.directory):
+        entry.note("", f"{files.shown(source)} is outside of the project, and is copied into a Secret")
     items = [
         {"key": f"file-{index}", "path": posixpath.join(_COPY, name).rstrip("/"), "mode": file.mode}
         for index, (name, file) in enumerate(tree.items())
@@ -174,17 +176,18 @@ def _file(service: Service, section: str, entry: Keys, folder: str) -> None:
 
 
 def _content(definition: Keys) -> bytes:
-    variable = definition.take("environment")
+    if sum(key in definition for key in ("file", "environment", "content")) != 1:
+        raise definition.error("", "it needs exactly one of file, environment, content and external")
     if "file" in definition:
         try:
             return files.read_bytes(definition.take("file"))
         except InvalidError as error:
             raise definition.error("file", error.message) from error
-    if "content" in definition:
-        return str(definition.take("content")).encode(errors="surrogateescape")
-    if variable:
+    variable = definition.take("environment")
+    text: str | None = definition.take("content", definition.take("environment_value"))
+    if text is None:
         raise definition.error("environment", f"the variable {variable} is not set")
-    raise definition.error("", "it needs file, environment, content or external")
+    return text.encode(errors="surrogateescape")
 
 
 def _mode(entry: Keys) -> int:

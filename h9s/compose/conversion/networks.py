@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Sequence
+from typing import TypeAlias
 
 from h9s.api import names, stacks
 from h9s.compose.conversion.context import Service, object_name
@@ -18,6 +19,9 @@ _ALIAS = re.compile(r"[\w-]{1,63}(?:\.[\w-]{1,63})*", re.ASCII)
 _PLACEHOLDER = {"name": "any", "port": 65535}
 _MAX_LISTED = 100
 
+#: The service and its port, by the published port and the protocol.
+_Published: TypeAlias = dict[tuple[int, str], tuple[str, int]]
+
 
 def convert_networking(services: Sequence[Service]) -> None:
     """Add the Services and NetworkPolicies of all services."""
@@ -27,7 +31,7 @@ def convert_networking(services: Sequence[Service]) -> None:
             target, _, alias = link.partition(":")
             links.setdefault(target, []).append(alias or target)
     used = {name for service in services for name in service.keys.peek("networks") or ()}
-    taken: dict[tuple[int, str], str] = {}
+    taken: _Published = {}
     for service in services:
         _resolver(service)
         mode = service.keys.peek("network_mode")
@@ -57,7 +61,7 @@ def _range(keys: Keys, key: str, text: str) -> range:
         raise keys.error(key, str(error)) from error
 
 
-def _ports(service: Service, taken: dict[tuple[int, str], str]) -> tuple[list[Model], list[Model]]:
+def _ports(service: Service, taken: _Published) -> tuple[list[Model], list[Model]]:
     """Publish the ports. Returns all of the container's ports that the file names, and the published ones."""
     keys = service.keys
     if "hostNetwork" in service.pod and keys.peek("ports"):
@@ -87,8 +91,11 @@ def _ports(service: Service, taken: dict[tuple[int, str], str]) -> tuple[list[Mo
             entry.note("host_ip", "the port is not published: with an address it needs a number")
         elif not numbers[0]:
             any_number[target, protocol] = _port(target, protocol)
-        elif (other := taken.setdefault((numbers[0], protocol), service.name)) != service.name:
-            raise entry.error("", f"the service {other} publishes port {numbers[0]} too")
+        elif (other := taken.setdefault((numbers[0], protocol), (service.name, target))) != (
+            service.name,
+            target,
+        ):
+            raise entry.error("", f"the service {other[0]} publishes port {numbers[0]} too")
         else:
             everywhere[numbers[0], protocol] = _port(numbers[0], protocol, target)
     published = list(targets.values())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -15,8 +16,14 @@ from h9s.compose.reading.interpolation import interpolate
 from h9s.errors import InvalidError
 
 _RESET, _OVERRIDE = "!reset", "!override"
-_MAX_VALUES = 100_000
+_MAX_VALUES = 50_000
 _MAX_DEPTH = 50
+_NO_TEXT = re.compile(r"[\x00\ud800-\udfff]")
+_PWD = re.compile(r"\$\{?PWD\b")
+
+
+class InWorkingDirectory(str):
+    """Text that began with `${PWD}`: as a path, it means the same as one that begins with `./`."""
 
 
 @dataclass
@@ -105,6 +112,6 @@ class _Builder:
         self._size += len(text)
         if self._size > 8 * MAX_BYTES:
             raise InvalidError(f"{self._source} is larger than 8 MiB with its variables and aliases")
-        if "\0" in text:
-            raise self.document.places.error(path, "has a NUL character")
-        return text
+        if _NO_TEXT.search(text):
+            raise self.document.places.error(path, "has a NUL character, or a variable that is not UTF-8")
+        return InWorkingDirectory(text) if "volumes" in path and _PWD.match(value) else text

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from h9s.api.manifests import text_encoding
 from h9s.api.suggestions import suggestion
-from h9s.compose.files import read_text, shown, within_limit
+from h9s.compose.files import MAX_BYTES, read_text, shown, within_limit
 from h9s.compose.project import SECTIONS, KeyPath, Model, Places, Project, refuse
 from h9s.compose.reading import references, schema
 from h9s.compose.reading.document import Document, read_documents
@@ -20,8 +20,11 @@ from h9s.errors import InvalidError
 
 _STDIN = "-"
 _DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
-_MAX_FILES = 200
+_MAX_FILES = 100
 _MAX_EXTENDS = 50
+_MAX_SERVICES = 500
+#: How much `extends` may copy in all, in characters.
+_MAX_INHERITED = 4 * MAX_BYTES
 
 
 def default_files(directory: Path, environment: Mapping[str, str]) -> list[str]:
@@ -52,7 +55,8 @@ def read_project(
     directory = Path(os.path.abspath(files[0])).parent
     warnings: list[str] = []
     variables = _variables(environment, env_files, directory, warnings)
-    variables["COMPOSE_PROJECT_NAME"] = name or variables.get("COMPOSE_PROJECT_NAME") or directory.name
+    name = name or variables.get("COMPOSE_PROJECT_NAME", "")
+    variables["COMPOSE_PROJECT_NAME"] = name or directory.name
     active = set(profiles) or {part.strip() for part in variables.get("COMPOSE_PROFILES", "").split(",")}
     loader = _Loader(active, stdin, warnings)
     try:
@@ -94,6 +98,11 @@ def _variables(
     return found | dict(environment)
 
 
+def _check_size(model: Model, document: Document) -> None:
+    if isinstance(services := model.get("services"), dict) and len(services) > _MAX_SERVICES:
+        raise document.places.error(("services",), f"a project has at most {_MAX_SERVICES} services")
+
+
 class _Loader:
     def __init__(self, profiles: set[str], stdin: bytes, warnings: list[str]) -> None:
         self.places = Places()
@@ -101,6 +110,7 @@ class _Loader:
         self._stdin = stdin
         self._warnings = warnings
         self._files = 0
+        self._inherited = 0
         #: The documents that count, each with the part of it that does.
         self._used: list[tuple[Document, KeyPath]] = []
         self._extended: dict[tuple[str, int], Document] = {}
@@ -140,6 +150,7 @@ class _Loader:
                     services[name] = self._service(document, name, chain[-1], directory, variables, ())
                 self._include(document, directory, variables, chain)
                 model = merge(model, document.model, document.replaced)
+                _check_size(model, document)
         for section in SECTIONS:
             model.setdefault(section, {})
         for name, service in model["services"].items():
@@ -150,18 +161,19 @@ class _Loader:
     def _documents(
         self, file: str, directory: Path, variables: Mapping[str, str], *, is_whole: bool = True
     ) -> list[Document]:
-        self._files += 1
-        if self._files > _MAX_FILES:
-            raise InvalidError(f"the project has more than {_MAX_FILES} files")
         source = "standard input" if file == _STDIN else shown(file)
         if file == _STDIN:
             text = text_encoding.decode(within_limit(self._stdin, source), source)
         else:
             text = read_text(file)
         documents = read_documents(text, source, variables)
+        self._files += len(documents)
+        if self._files > _MAX_FILES:
+            raise InvalidError(f"the project has more than {_MAX_FILES} files or YAML documents")
         for document in documents:
             # It is obsolete, and often written as a number.
             document.model.pop("version", None)
+            _check_size(document.model, document)
             try:
                 schema.check(document.model, document.places)
                 LongSyntax(directory, variables, document.places).rewrite(document.model)
@@ -203,6 +215,9 @@ class _Loader:
             text = f"{other.places[()]} has no service {wanted!r}{suggestion(wanted, offered)}"
             raise document.places.error(path, text)
         base = self._service(other, wanted, file, directory, variables, chain)
+        self._inherited += len(repr(base))
+        if self._inherited > _MAX_INHERITED:
+            raise document.places.error(path, "the services inherit more than 4 MiB in all")
         return merge(base, service, document.replaced, path[:2])
 
     def _include(

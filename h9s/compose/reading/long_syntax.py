@@ -12,7 +12,9 @@ from typing import Any
 from h9s.api.stacks import STARTED
 from h9s.compose.project import SECTIONS, KeyPath, Model, Places
 from h9s.compose.reading import short_syntax as short
+from h9s.compose.reading.document import InWorkingDirectory
 
+_MAX_PORTS = 2000
 _REMOTE = re.compile(r"[a-z][a-z0-9+-]*://|git@|github\.com/")
 
 
@@ -23,6 +25,7 @@ class LongSyntax:
         self._directory = directory
         self._variables = variables
         self._places = places
+        self._port_count = 0
         self._of_values: dict[str, Callable[[Any], Any]] = {
             "annotations": short.mapping,
             "build": self._build,
@@ -47,7 +50,7 @@ class LongSyntax:
             "env_file": self._env_file,
             "expose": lambda entry: [str(entry)],
             "label_file": lambda entry: [self.path(entry)],
-            "ports": short.ports,
+            "ports": self._ports,
             "post_start": _hook,
             "pre_stop": _hook,
             "secrets": _reference,
@@ -98,6 +101,13 @@ class LongSyntax:
             build["extra_hosts"] = short.hosts(build["extra_hosts"])
         return build
 
+    def _ports(self, entry: Any) -> list[Model]:
+        ports = short.ports(entry)
+        self._port_count += len(ports)
+        if self._port_count > _MAX_PORTS:
+            raise ValueError(f"a file has at most {_MAX_PORTS} ports; network_mode: host opens all")
+        return ports
+
     def _env_file(self, entry: Any) -> list[Model]:
         long = {"path": entry} if isinstance(entry, str) else entry
         return [{**long, "path": self.path(long["path"])}]
@@ -111,8 +121,7 @@ class LongSyntax:
             if not (written := long.get("source")):
                 raise ValueError("a bind needs a source")
             long["source"] = self.path(written)
-            # `${PWD}/site` means the same as `./site`.
-            if written[0] != "/" or (long["source"] + "/").startswith(f"{self._directory}/"):
+            if written[0] != "/" or any(isinstance(text, InWorkingDirectory) for text in (entry, written)):
                 long["local"] = True
         return [long]
 
@@ -122,7 +131,7 @@ class LongSyntax:
         if "file" in entry:
             entry["file"] = self.path(entry["file"])
         if entry.get("environment") in self._variables:
-            entry["content"] = self._variables[entry["environment"]]
+            entry["environment_value"] = self._variables[entry["environment"]]
         return _with_labels(entry)
 
 

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 from functools import cache
 from importlib.util import find_spec
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ from h9s.api.suggestions import suggestion
 from h9s.compose.project import Model, Places, refuse
 from h9s.errors import InternalError
 
+_MAX_ERRORS = 100
 _TYPES = {
     "string": "text",
     "object": "a mapping",
@@ -41,7 +43,13 @@ def specification() -> Model:
 def check(model: Model, places: Places) -> None:
     """Raises InvalidError with the faults of a file."""
     errors = (cause for error in _validator().iter_errors(model) for cause in _causes(error))
-    refuse(list(dict.fromkeys(places.describe(tuple(e.absolute_path), _message(e)) for e in errors)))
+    refuse(
+        list(
+            dict.fromkeys(
+                places.describe(tuple(e.absolute_path), _message(e)) for e in islice(errors, _MAX_ERRORS)
+            )
+        )
+    )
 
 
 def parts(schema: Model) -> Iterator[Model]:

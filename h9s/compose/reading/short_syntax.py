@@ -9,7 +9,6 @@ from typing import Any
 from h9s.api.suggestions import suggestion
 from h9s.compose.project import Model
 
-_MAX_RANGE = 1000
 _QUOTED = r"""'[^']*+'|"(?:[^"\\]|\\.)*+"|\\."""
 _PIECE = re.compile(_QUOTED, re.DOTALL)
 _WORD = re.compile(rf"""(?:{_QUOTED}|[^\s'"\\])++""", re.DOTALL | re.ASCII)
@@ -39,8 +38,6 @@ def ports(entry: Any) -> list[Model]:
     rest, _, target = text.rpartition(":")
     address, _, published = rest.rpartition(":")
     targets = port_range(target)
-    if len(targets) > _MAX_RANGE:
-        raise ValueError(f"a range has at most {_MAX_RANGE} ports; network_mode: host opens all")
     common = {"mode": "ingress", "protocol": protocol.lower() or "tcp"}
     if address:
         common["host_ip"] = str(ipaddress.ip_address(address.strip("[]")))

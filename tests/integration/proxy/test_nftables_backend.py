@@ -8,6 +8,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from functools import partial
 from ipaddress import IPv4Address
 from typing import Any
@@ -308,6 +309,28 @@ def test_udp_flows_move_when_their_endpoint_is_removed(proxy, machine):
     assert [sock.ask()[0] for sock in sockets] == [1, 1, 1]
     for sock in sockets:
         sock.close()
+
+
+def test_a_service_that_asks_for_it_forwards_ports_that_it_does_not_list(proxy, machine):
+    all_ports = service(type="ClusterIP")
+    all_ports.metadata.annotations["h9s.io/all-ports"] = "true"
+    proxy.set(all_ports, endpoint_slice([0, 1]))
+    for client in (machine.pods[0], machine.pods[2], machine.host):
+        assert answering(client, "10.96.1.1", 8080) == {0, 1}
+
+    proxy.set(endpoint_slice([0]))
+    with closing(datagrams(machine.pods[2], "10.96.1.1", 8080)) as sock:
+        assert sock.ask()[0] == 0
+        starting = endpoint_slice([1])
+        starting.endpoints[0].conditions.ready = False
+        proxy.set(starting)
+        assert sock.ask()[0] == 1
+
+    for change in (endpoint_slice([]), service(type="ClusterIP"), endpoint_slice([0])):
+        proxy.set(change)
+        with pytest.raises(ConnectionRefusedError):
+            ask(machine.pods[2], "10.96.1.1", 8080)
+    assert proxy.backend.restores == 1
 
 
 def test_stale_udp_flows_are_deleted_after_a_restart(proxy, machine):

@@ -3,7 +3,8 @@ import pytest
 from h9s._pb import core_pb2
 from h9s.kubelet.containers.container_config import container_config, grace_seconds, sandbox_config, spec_hash
 from h9s.kubelet.containers.run_options import ContainerConfigError
-from h9s.kubelet.runtime import PortMapping
+from h9s.kubelet.docker.engine_requests import user_of
+from h9s.kubelet.runtime import Mount, PortMapping
 from tests.unit.kubelet.world import make_pod
 
 
@@ -75,3 +76,29 @@ def test_the_grace_period_is_the_deletions_then_the_specs_then_thirty_seconds():
     assert grace_seconds(pod) == 5
     pod.metadata.deletion_grace_period_seconds = 0
     assert grace_seconds(pod) == 0
+
+
+def configure_annotated(annotations, container, mounts=()):
+    pod = make_pod(container)
+    pod.metadata.annotations.update(annotations)
+    return container_config(pod, container, attempt=0, sandbox_id="box", image_id="1", env={}, mounts=mounts)
+
+
+def test_only_named_mounts_that_may_be_written_are_filled_from_the_image():
+    mounts = (Mount("/v/1", "/a"), Mount("/v/2", "/b", read_only=True), Mount("/v/3", "/c"))
+    config = configure_annotated({"h9s.io/fill-from-image": "/a\n/b"}, core_pb2.Container(name="m"), mounts)
+    assert [mount.fill_from_image for mount in config.mounts] == [True, False, False]
+
+
+def test_a_named_user_replaces_the_images_but_overrides_no_security_context():
+    def user(container):
+        config = configure_annotated({"h9s.io/user": "root:staff"}, container)
+        return user_of(config.security, image_user=config.image_user)
+
+    container = core_pb2.Container(name="main")
+    assert user(container) == "root:staff"
+    container.security_context.run_as_non_root = True
+    with pytest.raises(ContainerConfigError, match="runAsNonRoot"):
+        user(container)
+    container.security_context.run_as_user = 7
+    assert user(container) == "7"

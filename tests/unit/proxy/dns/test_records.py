@@ -5,6 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from h9s._pb import services_pb2
+from h9s.proxy.dns.records import as_headless
 from tests.unit.proxy.dns.objects import all_records, endpoint, endpoint_slice, port, service, texts
 
 DOMAIN = dns.name.from_text("cluster.local")
@@ -143,3 +144,15 @@ def test_names_and_reverse_records_match(name, namespace, pods, publish):
     assert all(
         records and len(set(records)) == len(records) for ks in found.values() for records in ks.values()
     )
+
+
+def test_a_service_of_a_stack_has_its_aliases_and_a_name_for_its_endpoints():
+    web = service()
+    web.metadata.annotations.update({"h9s.io/all-ports": "true", "h9s.io/aliases": "my_web,a.b,,x..y"})
+    endpoints = endpoint_slice(endpoint("10.244.1.7"))
+    found = records(web, endpoints)
+    assert at(found, "my_web", "A") == at(found, "a.b", "A") == ["10.96.0.7"]
+    assert at(found, "tasks.web", "A") == at(found, "tasks.my_web", "A") == ["10.244.1.7"]
+
+    direct = records(as_headless(web), endpoints)
+    assert at(direct, "web", "A") == at(direct, "my_web", "A") == ["10.244.1.7"]

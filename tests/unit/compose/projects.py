@@ -1,0 +1,64 @@
+"""Projects in the current folder."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from h9s.api.manifests.codec import to_dict
+from h9s.compose import Project, convert, read_project
+from h9s.errors import InvalidError
+
+
+def write(files: Mapping[str, str | bytes]) -> None:
+    for name, content in files.items():
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        Path(name).write_bytes(content.encode() if isinstance(content, str) else content)
+
+
+def read(*texts: str | bytes, environment: Mapping[str, str] | None = None, **options: Any) -> Project:
+    """The first text is compose.yaml; the others go on top of it."""
+    files = dict(zip(("compose.yaml", "second.yaml"), texts, strict=False))
+    write(files)
+    return read_project(list(files), environment=environment or {}, **options)
+
+
+def web(*lines: str, top: str = "") -> str:
+    """A file with the service `web`, whose lines begin at line 4."""
+    return "services:\n  web:\n    image: app\n" + "".join(f"    {line}\n" for line in lines) + top
+
+
+class Converted:
+    """The manifests and warnings of a file."""
+
+    def __init__(self, text: str, **options: Any) -> None:
+        conversion = convert(read(text, **options), stack="shop", namespace="shop")
+        self.manifests = [to_dict(each) for each in conversion.objects]
+        self.warnings = conversion.warnings
+
+    def all(self, kind: str) -> list[Any]:
+        return [each for each in self.manifests if each["kind"] == kind]
+
+    def one(self, kind: str, name: str = "web") -> Any:
+        (found,) = (each for each in self.all(kind) if each["metadata"]["name"] == name)
+        return found
+
+    def template(self, name: str = "web") -> Any:
+        return self.one("Deployment", name)["spec"]["template"]
+
+    @property
+    def container(self) -> Any:
+        return self.template()["spec"]["containers"][0]
+
+    def volume_at(self, path: str) -> Any:
+        (name,) = (mount["name"] for mount in self.container["volumeMounts"] if mount["mountPath"] == path)
+        return next(each for each in self.template()["spec"]["volumes"] if each["name"] == name)
+
+
+def refusal(text: str | bytes, **options: Any) -> str:
+    with pytest.raises(InvalidError) as raised:
+        convert(read(text, **options), stack="shop", namespace="shop")
+    return raised.value.message
