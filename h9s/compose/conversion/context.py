@@ -123,7 +123,10 @@ class Service:
 
     @property
     def replicas(self) -> int:
-        return self.deploy.integer("replicas", self.keys.integer("scale", 1))
+        replicas = self.deploy.integer("replicas", self.keys.integer("scale", 1))
+        if self.keys.integer("scale", replicas) != replicas:
+            raise self.keys.error("scale", "it differs from deploy.replicas: keep one")
+        return replicas
 
 
 def _text(content: bytes) -> str | None:

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Any
 
-from h9s.compose import builds, convert
-from h9s.compose.project import KeyPath
+from h9s.compose import Build, Conversion, builds, convert
+from h9s.compose.project import KeyPath, Places
 from h9s.compose.reading.schema import parts, specification
 from h9s.errors import InvalidError
 from tests.unit.compose.projects import read, write
@@ -36,7 +36,7 @@ BASE: dict[str, Any] = {
     "configs": {NAME: {"environment": "A"}},
     "secrets": {NAME: {"environment": "A"}},
 }
-#: For keys whose text has a form. All others get "7".
+#: For keys whose text has a form, or whose usual sample is the default.
 SAMPLES: dict[str, Any] = {
     "constraints": "node.hostname == a",
     "container_name": "name",
@@ -46,6 +46,7 @@ SAMPLES: dict[str, Any] = {
     "order": "start-first",
     "platform": "linux/arm64",
     "pull_policy": "daily",
+    "required": False,
     "spread": "node.labels.zone",
 }
 #: They ask for nothing, here or at all: the file's version and name, descriptions, and what always holds.
@@ -92,7 +93,7 @@ def _sample(schema: Any, key: str) -> Any:
         if "enum" in form:
             return SAMPLES.get(key, form["enum"][-1])
         if "boolean" in types:
-            return True
+            return SAMPLES.get(key, True)
         if "array" in types:
             return [_sample(form.get("items", {"type": "string"}), key)]
         if "string" in types:
@@ -131,7 +132,7 @@ def with_value(path: KeyPath, value: Any) -> str:
     return json.dumps(model)
 
 
-def outcome(text: str) -> object:
+def outcome(text: str) -> tuple[Conversion, list[Build]] | str:
     try:
         project = read(text, environment={"A": "a"})
         return convert(project, stack="shop", namespace="shop"), builds(project, stack="shop")
@@ -139,9 +140,16 @@ def outcome(text: str) -> object:
         return error.message
 
 
+def is_named(path: KeyPath, warnings: list[str]) -> bool:
+    """Whether a warning is about the key, or about a mapping that it is in."""
+    places = [Places().describe(path[:end], "") for end in range(1, len(path) + 1)]
+    return any(f" {place}: " in warning for place in places for warning in warnings)
+
+
 def test_no_key_is_dropped_in_silence():
     write({"7": "A=b"})
     known = cache(outcome)
+    assert convert(read(json.dumps(BASE), environment={"A": "a"}), stack="a", namespace="a").warnings == []
     silent, accepted = set(), 0
     for path, value in dict(leaves(specification())).items():
         # These repeat the keys of a service, and are named as a whole.
@@ -150,7 +158,7 @@ def test_no_key_is_dropped_in_silence():
         found = known(with_value(path, value))
         if not isinstance(found, str):
             accepted += 1
-            if found == known(with_value(path, None)):
+            if not is_named(path, found[0].warnings) and found == known(with_value(path, None)):
                 silent.add(".".join(str(key) for key in path if key not in (0, NAME)))
     assert accepted > 180
     assert silent == WITHOUT_EFFECT
