@@ -50,6 +50,8 @@ def mode_of(workload: Workload) -> str:
 
 def replicas_of(workload: Workload) -> str:
     """Return `2/3`: ready pods of those that are wanted; of a Job, completed ones."""
+    if isinstance(workload, Job) and workload.status.active and mode_of(workload) == "one-off":
+        return f"{workload.status.ready}/{workload.spec.completions or 1}"
     if isinstance(workload, Job):
         return f"{workload.status.succeeded}/{workload.spec.completions or 1} completed"
     if isinstance(workload, DaemonSet):
@@ -57,40 +59,65 @@ def replicas_of(workload: Workload) -> str:
     return f"{workload.status.ready_replicas}/{workload.spec.replicas}"
 
 
+def is_on_lost_node(pod: Pod) -> bool:
+    """Whether the pod's node is not ready. Such a pod neither starts nor ends until its node is back."""
+    ready = conditions.get(pod.status.conditions, "Ready")
+    return ready is not None and ready.reason == "NodeNotReady"
+
+
 def service_state(workload: Workload, all_pods: Iterable[Pod], warnings: Sequence[Event]) -> ServiceState:
     """Judge a service by its workload, the pods of its stack, and the warnings of its namespace."""
-    name = service_of(workload)
     own = [pod for pod in all_pods if _runs_for(pod, workload)]
     own.sort(key=lambda pod: (-pod.metadata.creation_timestamp.seconds, pod.metadata.name))
-    is_up, failure = _outcome(workload)
-    if mode_of(workload) == "one-off" and not failure:  # it may be a server, which never completes
-        is_up = is_up or any(pods.is_ready(pod) for pod in own)
+    is_up, failure = _outcome(workload, own)
+    problem = None
+    if not is_up:
+        problems = filter(None, (pod_problem(pod, warnings) for pod in own))
+        problem = next(problems, None) or _own_problem(workload, warnings, failure)
     restarts = sum(each.restart_count for pod in own for each in pod.status.container_statuses)
-    problems = (pod_problem(pod, warnings) for pod in own)
-    problem = (
-        None if is_up else next(filter(None, problems), None) or _own_problem(workload, warnings, failure)
-    )
-    return ServiceState(name, replicas_of(workload), is_up, bool(failure), problem, restarts)
+    return ServiceState(service_of(workload), replicas_of(workload), is_up, bool(failure), problem, restarts)
 
 
 def _runs_for(pod: Pod, workload: Workload) -> bool:
-    if pod.metadata.HasField("deletion_timestamp") or service_of(pod) != service_of(workload):
+    if service_of(pod) != service_of(workload):
         return False
+    if pod.metadata.HasField("deletion_timestamp"):
+        return is_on_lost_node(pod) and not isinstance(workload, Job)
     if isinstance(workload, Job):  # not the pods of the Job that it has replaced
         return any(owner.uid == workload.metadata.uid for owner in pod.metadata.owner_references)
     return not pods.is_terminal(pod)
 
 
-def _outcome(workload: Workload) -> tuple[bool, str]:
+def _outcome(workload: Workload, own: Sequence[Pod]) -> tuple[bool, str]:
     """Return whether it is up, and why it never will be."""
     if isinstance(workload, Job):
         failed = conditions.get(workload.status.conditions, "Failed")
         failure = failed.message or failed.reason if failed is not None and failed.status == "True" else ""
-        return conditions.is_true(workload.status.conditions, "Complete"), failure
+        # A one-off may be a server, which never completes.
+        runs = mode_of(workload) == "one-off" and not failure and any(map(pods.is_ready, own))
+        return runs or conditions.is_true(workload.status.conditions, "Complete"), failure
+    # The status of a workload lags behind that of its pods.
+    are_ready = all(pods.is_ready(pod) or is_on_lost_node(pod) for pod in own)
     try:
-        return rollouts.progress(workload).done, ""
+        is_rolled_out = rollouts.progress(workload).done
     except CommandError as error:
         return False, error.message
+    return are_ready and (is_rolled_out or _is_on_all_ready_nodes(workload, own)), ""
+
+
+def _is_on_all_ready_nodes(workload: Workload, own: Sequence[Pod]) -> bool:
+    """Whether a global service lacks only the pods of lost nodes."""
+    if (
+        not isinstance(workload, DaemonSet)
+        or workload.metadata.generation > workload.status.observed_generation
+    ):
+        return False
+    status, lost = workload.status, [pod for pod in own if is_on_lost_node(pod)]
+    outdated = sum(pod.metadata.HasField("deletion_timestamp") for pod in lost)
+    wanted = status.desired_number_scheduled
+    return status.updated_number_scheduled >= wanted - outdated and status.number_available >= wanted - len(
+        lost
+    )
 
 
 def _own_problem(workload: Workload, warnings: Sequence[Event], failure: str) -> Problem | None:
@@ -107,13 +134,16 @@ def _own_problem(workload: Workload, warnings: Sequence[Event], failure: str) ->
 
 def pod_problem(pod: Pod, warnings: Sequence[Event]) -> Problem | None:
     """Return what keeps a pod from being ready; None if nothing does, or it is just starting."""
+    if is_on_lost_node(pod):
+        return Problem(f"node {pod.spec.node_name} is not ready")
     if pods.is_ready(pod) or pod.status.phase == "Succeeded" or pod.metadata.HasField("deletion_timestamp"):
         return None
     if needed := dependencies(pod):
         return Problem(f"it depends on {', '.join(needed)}")
     scheduled = conditions.get(pod.status.conditions, "PodScheduled")
     if scheduled is not None and scheduled.status == "False":
-        return Problem(scheduled.message or scheduled.reason)
+        is_released = scheduled.reason == "SchedulingGated" and not pod.spec.scheduling_gates
+        return None if is_released else Problem(scheduled.message or scheduled.reason)
     for status in (*pod.status.init_container_statuses, *pod.status.container_statuses):
         if problem := _container_problem(pod, status):
             return problem

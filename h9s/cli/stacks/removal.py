@@ -14,12 +14,13 @@ from h9s.api.kinds import KINDS, ApiObject, Kind
 from h9s.api.token_volume import ROOT_CA_CONFIG_MAP
 from h9s.cli.concurrency import gather_bounded
 from h9s.cli.errors import CommandError
-from h9s.cli.printers.objects import object_name
+from h9s.cli.printers.objects import object_name, print_warning
 from h9s.cli.resources.commits import commit_in_batches
 from h9s.cli.resources.delete import wait_until_deleted
 from h9s.cli.resources.read import watch_selected
 from h9s.cli.stacks.images import remove_unused_images
 from h9s.cli.stacks.members import Stack, list_labelled, read_members, stack_of, was_deployed
+from h9s.cli.stacks.progress import is_on_lost_node
 from h9s.client import operations
 from h9s.errors import ForbiddenError, InvalidError, NotFoundError
 from h9s.time_limit import time_limit
@@ -81,7 +82,10 @@ async def _unused_namespace(
         # Whoever cannot see all that is in it must leave it. An older apiserver does not know all kinds.
         return None
     going = {each.metadata.uid for each in doomed}
-    present = (each for listing in listings for each in listing.items)
+    present = [each for listing in listings for each in listing.items]
+    if any(isinstance(each, Pod) and is_on_lost_node(each) for each in present):
+        # It would be neither gone nor usable until that node is back.
+        return None
     return (
         namespace if all(each.metadata.uid in going or _is_derived(each, stack) for each in present) else None
     )
@@ -97,17 +101,21 @@ def _is_derived(message: ApiObject, stack: Stack) -> bool:
 
 
 async def wait_until_removed(client: Client, stack: Stack, removal: Removal, *, timeout: float) -> None:
-    """Wait until the deleted objects and the stack's pods are gone. Raises CommandError after `timeout`
-    seconds (0: no limit)."""
+    """Wait until the deleted objects and the stack's pods are gone; not for those of lost nodes. Raises
+    CommandError after `timeout` seconds (0: no limit)."""
     left: list[str] = []
     try:
         async with time_limit(timeout or None):
             async with aclosing(watch_selected(client, Pod, stack.namespace, stack.selector)) as states:
                 async for pods in states:
-                    left = [object_name(pod) for pod in pods if pod.metadata.owner_references]
+                    own = [pod for pod in pods if pod.metadata.owner_references]
+                    left = [object_name(pod) for pod in own if not is_on_lost_node(pod)]
                     if not left:
                         break
-            for message in removal.deleted:
+            for pod in own:
+                print_warning(f"{object_name(pod)} ends when node {pod.spec.node_name} is back or deleted")
+            # Claims and the namespace stay as long as pods use them.
+            for message in () if own else removal.deleted:
                 left = [object_name(message)]
                 await wait_until_deleted(client, [message], timeout=0)
     except TimeoutError:

@@ -78,7 +78,8 @@ def _line(state: ServiceState) -> str:
     if state.is_up:
         return f"{state.name}: {state.replicas}, up"
     word = "failed" if state.has_failed else "waiting"
-    return f"{state.name}: {state.replicas}, {word}" + (f": {state.problem.text}" if state.problem else "")
+    cause = f": {' '.join(state.problem.text.split())}" if state.problem else ""
+    return f"{state.name}: {state.replicas}, {word}{cause}"
 
 
 async def _explain(client: Client, stack: Stack, states: Sequence[ServiceState]) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from h9s._pb import cluster_pb2, core_pb2
-from h9s._pb.apps_pb2 import Deployment
+from h9s._pb.apps_pb2 import DaemonSet, Deployment
 from h9s._pb.batch_pb2 import Job
 from h9s.api.kinds import APPLICATIONS_LEVEL
 from h9s.cli.stacks import waiting
@@ -19,6 +19,7 @@ from tests.unit.cli.objects import pod
 
 WEB = "services: {web: {image: 'web:1'}}"
 JOB = "services: {web: {image: 'web:1', restart: 'no'}}"
+GLOBAL = "services: {web: {image: 'web:1', deploy: {mode: global}}}"
 DEPLOY = "stack deploy -c - shop"
 
 
@@ -131,6 +132,38 @@ def test_a_failed_job_ends_the_waiting(
 
     monkeypatch.setattr(waiting, "read_pods", look)
     assert "web: 0/1 completed, failed: too many failures" in howbectl(DEPLOY, stdin=JOB).stderr
+
+
+def put_lost_pod(cluster: FakeCluster) -> None:
+    found = web_pod()
+    found.status.conditions[0].reason = "NodeNotReady"
+    found.metadata.owner_references.add(kind="DaemonSet", name="web", uid="web")
+    cluster.put(found)
+
+
+@pytest.mark.parametrize(("updated", "said"), [(3, "up"), (1, "waiting: node n1 is not ready")])
+def test_a_global_service_is_up_without_a_lost_node(
+    howbectl: Howbectl, cluster: FakeCluster, updated: int, said: str
+) -> None:
+    howbectl(f"{DEPLOY} -d", stdin=GLOBAL)
+    web = cluster.stored(DaemonSet, "web", "shop")
+    web.status.observed_generation = web.metadata.generation
+    web.status.desired_number_scheduled, web.status.updated_number_scheduled = 3, updated
+    web.status.number_ready = web.status.number_available = 2
+    cluster.put(web)
+    put_lost_pod(cluster)
+    assert howbectl(f"{DEPLOY} --timeout=1ms", stdin=GLOBAL).lines[-1] == f"web: 2/3, {said}"
+
+
+def test_removal_does_not_wait_for_a_lost_node(howbectl: Howbectl, cluster: FakeCluster) -> None:
+    howbectl(f"{DEPLOY} -d", stdin=GLOBAL)
+    put_lost_pod(cluster)
+    result = howbectl("stack rm shop --timeout=30s")
+    assert (result.exit_code, result.stderr) == (
+        0,
+        "Warning: pod/web-1 ends when node n1 is back or deleted\n",
+    )
+    assert cluster.stored(core_pb2.Namespace, "shop") is not None
 
 
 def test_an_older_cluster_is_named(howbectl: Howbectl, cluster: FakeCluster) -> None:
