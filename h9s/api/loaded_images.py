@@ -52,6 +52,11 @@ def holders(image: images_pb2.LoadedImage) -> list[str]:
     return [report.name for report in image.status.nodes if report.archive == image.spec.archive]
 
 
+def uses_image(pod: core_pb2.Pod, name: str) -> bool:
+    """Whether a container of the pod has the image with this short name."""
+    return any(short_name(each.image) == name for each in (*pod.spec.init_containers, *pod.spec.containers))
+
+
 def platform_of(node: core_pb2.Node) -> str:
     """`linux/amd64`."""
     return f"{node.status.node_info.operating_system}/{node.status.node_info.architecture}"

@@ -12,6 +12,7 @@ from h9s.api import loaded_images
 from h9s.api.loaded_images import CHUNK_BYTES, FAILED, KEPT, LOADED
 from h9s.client import operations as ops
 from h9s.client.client import Client
+from h9s.clock import wall_ms
 from h9s.errors import AlreadyExistsError, ConflictError, NotFoundError, UnavailableError
 
 #: Chunks shrink and grow so that each takes between these times. A ping waits behind a chunk, and the
@@ -35,7 +36,7 @@ async def load_archive(
     """
     specs = await _upload(client, chunks, UploadImageRequest.Start(name=name, size_bytes=size_bytes))
     for spec in specs:
-        spec.load_time.FromSeconds(int(client.clock.wall()))
+        spec.load_time.FromMilliseconds(wall_ms(client.clock))
     while True:
         try:
             await client.commit([await _write(client, spec) for spec in specs])

@@ -17,6 +17,7 @@ from typing import NoReturn
 
 from h9s._pb import core_pb2, meta_pb2
 from h9s.api import pods
+from h9s.api.loaded_images import uses_image
 from h9s.client.client import Client
 from h9s.client.events import EventRecorder
 from h9s.client.informer import Informer
@@ -167,6 +168,7 @@ class Howbelet:
             runtime.image_loader,
             node_name=settings.node_name,
             away_seconds=settings.away_seconds,
+            on_loaded=self._on_image_loaded,
         )
         self._image_gc = (
             ImageGarbageCollector(
@@ -357,6 +359,12 @@ class Howbelet:
 
     def _on_devices_change(self) -> None:
         self._node.refresh()
+
+    def _on_image_loaded(self, name: str) -> None:
+        """Pods that have failed to pull it need not wait for their back-off."""
+        for uid, worker in self._workers.items():
+            if (pod := self.desired.get(uid)) is not None and uses_image(pod, name):
+                worker.references_changed()
 
     def _on_services_known(self) -> None:
         for worker in self._workers.values():

@@ -164,9 +164,7 @@ async def _require_unused(client: Client, names: Iterable[str]) -> None:
         users = [
             f"{pod.metadata.namespace}/{pod.metadata.name}"
             for pod in active
-            if any(
-                short_name(each.image) == name for each in (*pod.spec.init_containers, *pod.spec.containers)
-            )
+            if loaded_images.uses_image(pod, name)
         ]
         if users:
             raise CommandError(

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -59,10 +60,12 @@ class LoadedImages:
         *,
         node_name: str,
         away_seconds: float,
-        download: fetch.Download | None = None,
+        on_loaded: Callable[[str], None],
     ) -> None:
         """`loader`: None if the runtime has no images. `away_seconds`: how long pods wait for the first list
-        of images; after that, those of the last run count."""
+        of images; after that, those of the last run count. `on_loaded`: gets the name of an image
+        that the engine now has."""
+        self._on_loaded = on_loaded
         self.store = store
         self._node_name = node_name
         self._away_seconds = away_seconds
@@ -70,7 +73,7 @@ class LoadedImages:
         self._informer = Informer(client, LoadedImage)
         self._informer.add_handler(self._on_change)
         self._reports = Reports(client, self._informer)
-        self._fetcher = fetch.Fetcher(client, store, download or partial(fetch.download, client))
+        self._fetcher = fetch.Fetcher(client, store, partial(fetch.download, client))
         self._engine = None if loader is None else EngineImages(loader, store.folder / "engine.json")
         #: By the names of the images.
         self._workers: dict[str, _Worker] = {}
@@ -212,6 +215,7 @@ class LoadedImages:
                     self._report(image, LOADING)
                 await self._load(self._engine, image)
             self._report(image, LOADED)
+            self._on_loaded(spec.image)
 
     async def _load(self, engine: EngineImages, image: LoadedImage) -> None:
         spec = image.spec

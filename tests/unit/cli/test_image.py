@@ -1,0 +1,65 @@
+"""`howbectl image ls` and `rm`, and what `load` refuses before it uploads."""
+
+import os
+
+import pytest
+
+from h9s._pb import core_pb2
+from h9s._pb.images_pb2 import LoadedImage
+from h9s.api.loaded_images import NODE_FEATURE, object_name
+
+
+@pytest.fixture(autouse=True)
+def loaded(cluster):
+    image = LoadedImage()
+    image.metadata.name, image.spec.image, image.spec.size_bytes = (
+        object_name("shop"),
+        "shop:latest",
+        2_500_000,
+    )
+    image.spec.platforms.add(platform="linux/amd64", id="sha256:" + 64 * "a")
+    image.status.nodes.add(name="n1", state="Loaded")
+    image.status.nodes.add(name="n2", state="Failed", message="its disk is full")
+    image.status.nodes.add(name="deleted", state="Loaded")
+    cluster.put(image)
+    for name in ("n1", "n2", "away", "old"):
+        node = core_pb2.Node()
+        node.metadata.name = name
+        node.status.conditions.add(type="Ready", status=str(name != "away"))
+        node.status.declared_features.extend([] if name == "old" else [NODE_FEATURE])
+        cluster.put(node)
+
+
+def test_ls_says_which_nodes_lack_an_image_and_why(howbectl):
+    row = howbectl("image ls").lines[1]
+    assert row.split()[:5] == ["shop:latest", 12 * "a", "linux/amd64", "2.5MB", "1/4"]
+    assert row.endswith(
+        "n2: its disk is full; old: its howbelet is too old for loaded images: upgrade it; away: not ready"
+    )
+
+
+def test_rm_removes_all_or_nothing(howbectl):
+    assert "shpo:latest is not loaded" in howbectl("image rm shop shpo").stderr
+    assert howbectl("image rm shop docker.io/library/shop").lines == ["shop:latest removed"]
+    assert "No images are loaded" in howbectl("image ls").stderr
+
+
+def test_rm_needs_force_while_pods_use_the_image(howbectl, cluster):
+    for name, phase in (("web", "Running"), ("done", "Succeeded")):
+        pod = core_pb2.Pod()
+        pod.metadata.namespace, pod.metadata.name, pod.status.phase = "a", name, phase
+        pod.spec.init_containers.add(name="c", image="docker.io/library/shop")
+        cluster.put(pod)
+    assert "pods use shop:latest: a/web. " in howbectl("image rm shop").stderr
+    assert howbectl("image rm shop --force").exit_code == 0
+
+
+def test_load_refuses_a_terminal_a_missing_file_and_a_bad_name(howbectl):
+    ends = os.openpty()
+    try:
+        assert "is a terminal" in howbectl("image load", os.ttyname(ends[1])).stderr
+    finally:
+        for end in ends:
+            os.close(end)
+    assert "No such file" in howbectl("image load none.tar").stderr
+    assert "--name: 'Shop' is not the name" in howbectl("image load howbectl.yaml --name Shop").stderr
