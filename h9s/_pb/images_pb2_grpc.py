@@ -126,7 +126,7 @@ class ImageArchivesServicer(object):
     """
 
     def FetchArchive(self, request, context):
-        """Fails with Overloaded while the node serves enough others, and with NotFound if it lacks the archive.
+        """Fails with Overloaded while the node serves another one, and with NotFound if it lacks the archive.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

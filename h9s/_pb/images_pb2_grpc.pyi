@@ -79,7 +79,7 @@ class ImageArchivesStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> ImageArchivesAsyncStub: ...
     FetchArchive: _grpc.UnaryStreamMultiCallable[_images_pb2.FetchArchiveRequest, _images_pb2.FetchArchiveResponse]
-    """Fails with Overloaded while the node serves enough others, and with NotFound if it lacks the archive."""
+    """Fails with Overloaded while the node serves another one, and with NotFound if it lacks the archive."""
 
 @_typing.type_check_only
 class ImageArchivesAsyncStub(ImageArchivesStub):
@@ -87,7 +87,7 @@ class ImageArchivesAsyncStub(ImageArchivesStub):
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     FetchArchive: _aio.UnaryStreamMultiCallable[_images_pb2.FetchArchiveRequest, _images_pb2.FetchArchiveResponse]  # type: ignore[assignment]
-    """Fails with Overloaded while the node serves enough others, and with NotFound if it lacks the archive."""
+    """Fails with Overloaded while the node serves another one, and with NotFound if it lacks the archive."""
 
 class ImageArchivesServicer(metaclass=_abc_1.ABCMeta):
     """Served by howbelets, for other nodes."""
@@ -98,6 +98,6 @@ class ImageArchivesServicer(metaclass=_abc_1.ABCMeta):
         request: _images_pb2.FetchArchiveRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_images_pb2.FetchArchiveResponse], _abc.AsyncIterator[_images_pb2.FetchArchiveResponse]]:
-        """Fails with Overloaded while the node serves enough others, and with NotFound if it lacks the archive."""
+        """Fails with Overloaded while the node serves another one, and with NotFound if it lacks the archive."""
 
 def add_ImageArchivesServicer_to_server(servicer: ImageArchivesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -36,7 +36,7 @@ class DeviceError(RuntimeFailureError):
 
 #: Waiting reasons that may end when an object that the pod refers to changes.
 REFERENCE_FAILURES = frozenset(
-    {ContainerConfigError.waiting_reason, VolumeError.waiting_reason, "ErrImagePull"}
+    {ContainerConfigError.waiting_reason, VolumeError.waiting_reason, "ErrImagePull", "ErrImageNeverPull"}
 )
 
 

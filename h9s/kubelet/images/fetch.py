@@ -1,7 +1,7 @@
 """Fetches an archive from the nodes that have it.
 
-Each node serves only a few others at a time, and refuses the rest. These ask again, also the nodes that have
-got the archive meanwhile. So the number of holders multiplies with each round.
+Each node serves one other at a time, and refuses the rest. These ask again, also the nodes that have got the
+archive meanwhile. So the number of holders doubles with each round.
 """
 
 from __future__ import annotations

@@ -18,8 +18,6 @@ from h9s.time_limit import time_limit
 
 logger = logging.getLogger(__name__)
 
-#: How many nodes may fetch from this one at a time.
-MAX_DOWNLOADS = 2
 #: A node that takes no chunk for so long loses its turn.
 _STALL_SECONDS = 60.0
 
@@ -32,7 +30,7 @@ class ImagesServer(images_pb2_grpc.ImagesServicer, images_pb2_grpc.ImageArchives
         self._store = store
         self._on_upload = on_upload
         self._is_secure = is_secure
-        self._downloads = 0
+        self._is_sending = False
 
     def add_to(self, server: grpc.aio.Server) -> None:
         """Serve both services there."""
@@ -74,13 +72,13 @@ class ImagesServer(images_pb2_grpc.ImagesServicer, images_pb2_grpc.ImageArchives
     async def FetchArchive(  # type: ignore[override]  # grpc.aio also takes coroutines that write
         self, request: images_pb2.FetchArchiveRequest, context: Context
     ) -> None:
-        """Send an archive to another node."""
+        """Send an archive to another node. One at a time: it has it sooner, and can then serve others."""
         try:
             node = calling_node(context) if self._is_secure else context.peer()
             if not self._store.has(request.digest) or request.offset < 0:
                 raise NotFoundError("this node does not have the archive")
-            if self._downloads >= MAX_DOWNLOADS:
-                raise OverloadedError(f"this node already sends archives to {MAX_DOWNLOADS} others")
+            if self._is_sending:
+                raise OverloadedError("this node is sending an archive to another one")
             logger.info("sending archive %s to %s", request.digest, node)
             await self._send(request, context)
         except OSError as error:
@@ -89,7 +87,7 @@ class ImagesServer(images_pb2_grpc.ImagesServicer, images_pb2_grpc.ImageArchives
             await abort(context, error)
 
     async def _send(self, request: images_pb2.FetchArchiveRequest, context: Context) -> None:
-        self._downloads += 1
+        self._is_sending = True
         try:
             async with aclosing(
                 steps_in_thread(self._store.chunks(request.digest, request.offset))
@@ -98,4 +96,4 @@ class ImagesServer(images_pb2_grpc.ImagesServicer, images_pb2_grpc.ImageArchives
                     async with time_limit(_STALL_SECONDS):
                         await context.write(images_pb2.FetchArchiveResponse(data=chunk))
         finally:
-            self._downloads -= 1
+            self._is_sending = False

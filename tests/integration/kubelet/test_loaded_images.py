@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, aclosing
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -18,6 +18,7 @@ from h9s import pki
 from h9s._pb import core_pb2
 from h9s._pb.images_pb2 import LoadedImage
 from h9s.api.loaded_images import NODE_FEATURE, object_name
+from h9s.apiserver.nodes.node_monitor import NodeMonitor
 from h9s.cli.errors import CommandError
 from h9s.cli.resources.images import load_and_wait
 from h9s.client import Client
@@ -69,8 +70,8 @@ class Node:
         self._running.callback(task.cancel)
         node = core_pb2.Node()
         node.metadata.name = self.name
-        if (await self.client.look_up(core_pb2.Node, self.name))[0] is None:
-            await self.client.create(node)
+        node = (await self.client.look_up(core_pb2.Node, self.name))[0] or await self.client.create(node)
+        node.ClearField("status")
         node.status.conditions.add(type="Ready", status="True")
         node.status.addresses.add(type="InternalIP", address="127.0.0.1")
         node.status.daemon_endpoints.kubelet_endpoint.port = port
@@ -99,7 +100,6 @@ class Cluster:
         await node.stop()
         stored = await self.admin.get(core_pb2.Node, node.name)
         stored.status.ClearField("conditions")
-        stored.metadata.ClearField("resource_version")
         await self.admin.update_status(stored)
 
     async def load(
@@ -120,7 +120,9 @@ class Cluster:
 async def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cluster]:
     monkeypatch.setattr(client_images, "_POLL_SECONDS", 0.01)
     monkeypatch.setattr(fetch, "_PAUSE_SECONDS", 0.01)
-    async with serving(node_grace_period_ms=600_000) as apiserver, apiserver.client() as admin:
+    # The tests say which nodes are ready.
+    monkeypatch.setattr(NodeMonitor, "run", lambda _: asyncio.Event().wait())
+    async with serving() as apiserver, apiserver.client() as admin:
         made = Cluster(apiserver, admin, tmp_path)
         try:
             yield made
@@ -238,7 +240,7 @@ async def test_nodes_that_cannot_run_an_image_keep_its_archive(cluster: Cluster,
         await arm.images.resolve("shop:1")
 
 
-async def test_a_node_serves_only_so_many_others_at_a_time(cluster: Cluster, monkeypatch):
+async def test_a_node_serves_one_other_at_a_time(cluster: Cluster, monkeypatch):
     holder, other, _ = await cluster.start(2)
     await cluster.load(ONE)
     digest = sha256(docker_archive(ONE))
@@ -248,11 +250,7 @@ async def test_a_node_serves_only_so_many_others_at_a_time(cluster: Cluster, mon
         await asyncio.Event().wait()
 
     monkeypatch.setattr(images_server, "steps_in_thread", endless)
-    downloads = [fetch.download(other.client, holder.name, digest, 0) for _ in range(3)]
-    try:
-        assert [await anext(each) for each in downloads[:2]] == [b"first", b"first"]
+    async with aclosing(fetch.download(other.client, holder.name, digest, 0)) as first:
+        assert await anext(first) == b"first"
         with pytest.raises(OverloadedError):
-            await anext(downloads[2])
-    finally:
-        for each in downloads:
-            await each.aclose()
+            await anext(fetch.download(other.client, holder.name, digest, 0))
