@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable
 
 from h9s._pb import core_pb2, images_pb2
-from h9s.api import conditions
+from h9s.api import conditions, pods
 from h9s.api.image_names import SANDBOX_REPOSITORY, is_reference, short_name
 
 #: Among the declared features of a node whose howbelet takes loaded images.
@@ -54,7 +54,7 @@ def holders(image: images_pb2.LoadedImage) -> list[str]:
 
 def uses_image(pod: core_pb2.Pod, name: str) -> bool:
     """Whether a container of the pod has the image with this short name."""
-    return any(short_name(each.image) == name for each in (*pod.spec.init_containers, *pod.spec.containers))
+    return any(short_name(each.image) == name for each in pods.all_containers(pod))
 
 
 def platform_of(node: core_pb2.Node) -> str:

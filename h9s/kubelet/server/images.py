@@ -19,7 +19,7 @@ from h9s.time_limit import time_limit
 logger = logging.getLogger(__name__)
 
 #: A node that takes no chunk for so long loses its turn.
-_STALL_SECONDS = 60.0
+_STALL_SECONDS = 30.0
 
 
 class ImagesServer(images_pb2_grpc.ImagesServicer, images_pb2_grpc.ImageArchivesServicer):

@@ -40,8 +40,8 @@ TWO = replace(ONE, command=["two"])
 
 
 class Node:
-    def __init__(self, name: str, apiserver: Serving, folder: Path) -> None:
-        self.name, self.folder = name, folder
+    def __init__(self, name: str, apiserver: Serving, admin: Client, folder: Path) -> None:
+        self.name, self.folder, self._admin = name, folder, admin
         self.engine = MemoryEngine()
         self.free_bytes = 2 * RESERVE_BYTES
         own = pki.issue(
@@ -77,7 +77,7 @@ class Node:
         node.status.daemon_endpoints.kubelet_endpoint.port = port
         node.status.node_info.operating_system, node.status.node_info.architecture = "linux", architecture
         node.status.declared_features.append(NODE_FEATURE)
-        await self.client.update_status(node)
+        await self._admin.update_status(node)
 
     async def stop(self) -> None:
         await self._running.aclose()
@@ -88,8 +88,8 @@ class Node:
 
 class Cluster:
     def __init__(self, apiserver: Serving, admin: Client, folder: Path) -> None:
-        self.apiserver, self.admin = apiserver, admin
-        self.nodes = [Node(name, apiserver, folder / name) for name in ("n1", "n2", "n3")]
+        self.admin = admin
+        self.nodes = [Node(name, apiserver, admin, folder / name) for name in ("n1", "n2", "n3")]
 
     async def start(self, count: int = 3) -> list[Node]:
         for node in self.nodes[:count]:
