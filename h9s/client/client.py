@@ -383,7 +383,7 @@ class Client:
         """What a node's howbelet says about itself. Raises RefusedError if it does not answer."""
         request = api_pb2.InspectNodeRequest(node_name=name, metrics=metrics, pods=pods, path=path)
         # Measuring may take seconds, and asking another apiserver would only begin it again.
-        return await self._calls.call_any(methods.INSPECT_NODE, request, patient=bool(path))
+        return await self._calls.call_any(methods.INSPECT_NODE, request, patient=metrics or bool(path))
 
     async def logs(self, request: api_pb2.LogsRequest) -> AsyncGenerator[api_pb2.LogsResponse, None]:
         """A container's output, through any replica. Ends if the connection breaks."""

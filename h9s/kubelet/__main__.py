@@ -52,7 +52,7 @@ from h9s.kubelet.settings import HowbeletSettings, WorkerSettings
 from h9s.kubelet.snapshots.store import SnapshotStore
 from h9s.kubelet.snapshots.transfer import SnapshotsServer
 from h9s.kubelet.stats.components import parse_components
-from h9s.kubelet.stats.link_files import LinkFiles
+from h9s.kubelet.stats.link_files import remove_all_links
 from h9s.kubelet.stats.reports import NodeReports
 from h9s.kubelet.volumes import linux_mounts
 from h9s.kubelet.volumes.nfs import NfsMounts
@@ -309,7 +309,7 @@ async def _run(arguments: Arguments) -> None:
                 await remove_all_volumes(
                     VolumeManager(arguments.data_dir, may_mount=linux_mounts.may_mount(), nfs=nfs)
                 )
-                _remove_log_links(arguments.data_dir)
+                _remove_log_links(arguments)
                 logger.info("removed %d pods", count)
             else:
                 await _serve(
@@ -421,9 +421,9 @@ async def _serve(
             await stop(server)
 
 
-def _remove_log_links(data_dir: Path) -> None:
+def _remove_log_links(arguments: Arguments) -> None:
     try:
-        LinkFiles(data_dir).update({})
+        remove_all_links(arguments.data_dir, arguments.effective_log_dir())
     except OSError as error:
         logger.warning("links to the logs of removed containers stay: %s", error)
 

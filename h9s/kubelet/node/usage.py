@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
@@ -103,15 +103,16 @@ class UsageMeter:
         return self._response(*await self._window(), namespace)
 
     async def cpu_rates(self) -> CpuRates:
-        """The usage of the node, and of the containers that ran for the whole measurement."""
+        """The usage of the node, and of its running containers."""
         base, latest = await self._window()
-        seconds = latest.at - base.at
+        running = [container for pod in self._observed() for container in pod.running]
         containers = {
-            each: nano_cores(base.containers[each].cpu_nanos, after.cpu_nanos, seconds)
-            for each, after in latest.containers.items()
-            if each in base.containers
+            container.id: nano_cores(before.cpu_nanos, after.cpu_nanos, seconds)
+            for container, before, after, seconds in self._compared(running, base, latest)
         }
-        return CpuRates(nano_cores(base.node_cpu_nanos, latest.node_cpu_nanos, seconds), containers)
+        return CpuRates(
+            nano_cores(base.node_cpu_nanos, latest.node_cpu_nanos, latest.at - base.at), containers
+        )
 
     async def _window(self) -> tuple[UsageSnapshot, UsageSnapshot]:
         async with self._turn:
@@ -152,9 +153,23 @@ class UsageMeter:
     def _containers(
         self, running: Iterable[ObservedContainer], base: UsageSnapshot, latest: UsageSnapshot
     ) -> list[api_pb2.ContainerUsage]:
-        """The containers that were in both snapshots, or have started since the first."""
+        return [
+            api_pb2.ContainerUsage(
+                name=container.name,
+                cpu_millis=cpu_millis(before.cpu_nanos, after.cpu_nanos, seconds),
+                memory_bytes=after.memory_bytes,
+                measured_at_ms=int(self._clock.wall() * 1000),
+                window_ms=int(seconds * 1000),
+            )
+            for container, before, after, seconds in self._compared(running, base, latest)
+        ]
+
+    def _compared(
+        self, running: Iterable[ObservedContainer], base: UsageSnapshot, latest: UsageSnapshot
+    ) -> Iterator[tuple[ObservedContainer, ContainerSample, ContainerSample, float]]:
+        """The containers that were in both snapshots, or have started since the first: each with its two
+        samples and the seconds between them."""
         wall = self._clock.wall()
-        found = []
         for container in running:
             after = latest.containers.get(container.id)
             if after is None:
@@ -165,16 +180,7 @@ class UsageMeter:
                 if age < MIN_WINDOW:
                     continue
                 before, seconds = ContainerSample(0, 0), age
-            found.append(
-                api_pb2.ContainerUsage(
-                    name=container.name,
-                    cpu_millis=cpu_millis(before.cpu_nanos, after.cpu_nanos, seconds),
-                    memory_bytes=after.memory_bytes,
-                    measured_at_ms=int(wall * 1000),
-                    window_ms=int(seconds * 1000),
-                )
-            )
-        return found
+            yield container, before, after, seconds
 
 
 def _add_pod(

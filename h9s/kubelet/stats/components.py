@@ -4,23 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import gzip
-import http.client
+import io
 import logging
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import closing
+from http.client import HTTPException, parse_headers
 from typing import NamedTuple
 
 from h9s.config import is_address
 from h9s.errors import RefusedError, UsageError
 from h9s.exposition import Exposition, label_text
+from h9s.time_limit import time_limit
 
 logger = logging.getLogger(__name__)
 
 _CONTROLLER_MANAGER = "controller-manager"
 _SPEC = re.compile(r"(?P<job>[\w.-]+)(?:/(?P<name>[\w.-]+))?=(?P<address>.+)", re.ASCII)
 _SAMPLE = re.compile(r"(?P<name>[^{ ]+)(?:\{(?P<labels>.*)\})? (?P<value>[^{}]+)")
-#: How long a component may be silent, in seconds: for its own metrics, and for the states of all objects.
+#: How long a component may take, in seconds: for its own metrics, and for the states of all objects.
 _PATIENCE, _STATES_PATIENCE = 2.0, 25.0
 
 
@@ -48,7 +49,7 @@ def parse_components(texts: Iterable[str]) -> tuple[Component, ...]:
 
 async def all_metrics(node_name: str, own: str, components: Sequence[Component]) -> str:
     """The howbelet's `own` metrics and those of the components, as one text."""
-    answers = await asyncio.gather(*(asyncio.to_thread(_metrics_of, each) for each in components))
+    answers = await asyncio.gather(*map(_metrics_of, components))
     texts = {
         (each.job, f"{node_name}/{each.name}"): text for each, text in zip(components, answers, strict=True)
     }
@@ -80,26 +81,40 @@ async def object_states(components: Sequence[Component]) -> bytes:
     manager = next((each for each in components if each.job == _CONTROLLER_MANAGER), None)
     if manager is None:
         return gzip.compress(b"")
-    return await asyncio.to_thread(_get, manager, "/metrics?states=only", "gzip", _STATES_PATIENCE)
+    return await _get(manager, "/metrics?states=only", "gzip", _STATES_PATIENCE)
 
 
-def _metrics_of(component: Component) -> str | None:
+async def _metrics_of(component: Component) -> str | None:
     try:
-        return _get(component, "/metrics?states=false", "identity", _PATIENCE).decode(errors="replace")
+        return (await _get(component, "/metrics?states=false", "identity", _PATIENCE)).decode(
+            errors="replace"
+        )
     except RefusedError as error:
         logger.debug("%s", error.message)
         return None
 
 
-def _get(component: Component, path: str, encoding: str, seconds: float) -> bytes:
-    """The body, in this content encoding. Blocks. Raises RefusedError."""
+async def _get(component: Component, path: str, encoding: str, seconds: float) -> bytes:
+    """The body, in this content encoding. Raises RefusedError.
+
+    Not in a thread: a component that hangs would take the threads that pods need for their start.
+    """
     subject = f"the {component.job} at {component.address}"
+    host, _, port = component.address.rpartition(":")
     try:
-        with closing(http.client.HTTPConnection(component.address, timeout=seconds)) as connection:
-            connection.request("GET", path, headers={"Accept-Encoding": encoding})
-            with connection.getresponse() as response:
-                if response.status != 200 or response.getheader("Content-Encoding", "identity") != encoding:
-                    raise RefusedError(f"{subject} gives no metrics: {response.status} {response.reason}")
-                return response.read()
-    except (OSError, http.client.HTTPException) as error:
+        async with time_limit(seconds):
+            reader, writer = await asyncio.open_connection(host.strip("[]"), int(port))
+            try:
+                writer.write(f"GET {path} HTTP/1.0\r\nAccept-Encoding: {encoding}\r\n\r\n".encode())
+                status = await reader.readline()
+                headers = parse_headers(io.BytesIO(await reader.readuntil(b"\r\n\r\n")))
+                if status.split()[1:2] != [b"200"] or headers.get("Content-Encoding", "identity") != encoding:
+                    raise RefusedError(f"{subject} gives no metrics: {status.decode('latin-1').strip():.80}")
+                length = headers["Content-Length"]
+                return await (reader.read() if length is None else reader.readexactly(int(length)))
+            finally:
+                writer.transport.abort()
+    except TimeoutError:
+        raise RefusedError(f"{subject} has not answered within {seconds:g} s") from None
+    except (OSError, EOFError, ValueError, HTTPException, asyncio.LimitOverrunError) as error:
         raise RefusedError(f"{subject} does not answer: {error}") from error

@@ -98,6 +98,14 @@ class LinkFiles:
         self._recorded = links
 
 
+def remove_all_links(data_dir: Path, log_dir: Path | None) -> None:
+    """Remove a node's links, and the two directories unless others have links there. Raises OSError."""
+    LinkFiles(data_dir).update({})
+    for folder in (log_dir / "containers", log_dir / "pods") if log_dir is not None else ():
+        with suppress(OSError):
+            folder.rmdir()
+
+
 def _make(link: Path, target: str) -> None:
     """Leaves whatever has this name already."""
     if not os.path.lexists(link):

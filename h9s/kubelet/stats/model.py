@@ -102,5 +102,7 @@ class NodeStats:
     pods: tuple[ObservedPod, ...] = ()
     #: By container id.
     containers: Mapping[str, ContainerStats] = field(default_factory=dict)
+    #: By pod uid; includes containers that have ended.
+    pod_cpu_nanos: Mapping[str, int] = field(default_factory=dict)
     #: By pod uid; only of pods with a network of their own.
     pod_interfaces: Mapping[str, tuple[Interface, ...]] = field(default_factory=dict)

@@ -112,24 +112,23 @@ def _add_interfaces(samples: Samples, interfaces: Iterable[Interface]) -> None:
 def resource(node: NodeStats) -> str:
     """/metrics/resource. Its samples have time stamps, from which its readers compute rates."""
     out = Exposition(at=node.at)
-    _add_resources(out.of(), "node", [ContainerStats(node.cpu_nanos, node.working_set_bytes)])
+    _add_resources(out.of(), "node", node.cpu_nanos, node.working_set_bytes)
     for pod in node.pods:
-        namespace, name = pod.identity.namespace, pod.identity.name
+        uid, namespace, name = pod.identity
         containers = list(measured(node, pod))
         for container, stats in containers:
             samples = out.of(container=container.name, namespace=namespace, pod=name)
-            _add_resources(samples, "container", [stats])
+            _add_resources(samples, "container", stats.cpu_nanos, stats.working_set_bytes)
             samples.add("container_start_time_seconds", _STARTED, container.started_at)
         if containers:
-            _add_resources(out.of(namespace=namespace, pod=name), "pod", [stats for _, stats in containers])
+            memory = sum(stats.working_set_bytes for _, stats in containers)
+            _add_resources(out.of(namespace=namespace, pod=name), "pod", node.pod_cpu_nanos[uid], memory)
     return out.text()
 
 
-def _add_resources(samples: Samples, level: str, parts: Sequence[ContainerStats]) -> None:
-    samples.add(f"{level}_cpu_usage_seconds_total", _CPU, sum(part.cpu_nanos for part in parts) / 1e9)
-    samples.add(
-        f"{level}_memory_working_set_bytes", _WORKING_SET, sum(part.working_set_bytes for part in parts)
-    )
+def _add_resources(samples: Samples, level: str, cpu_nanos: int, working_set_bytes: int) -> None:
+    samples.add(f"{level}_cpu_usage_seconds_total", _CPU, cpu_nanos / 1e9)
+    samples.add(f"{level}_memory_working_set_bytes", _WORKING_SET, working_set_bytes)
 
 
 def kubelet(

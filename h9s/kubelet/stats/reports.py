@@ -19,6 +19,7 @@ from h9s.kubelet.pods.observed import ObservedPod
 from h9s.kubelet.runtime import Runtime, RuntimeInfo
 from h9s.kubelet.stats import components, kernel, prometheus
 from h9s.kubelet.stats.model import ClaimedVolume, NodeStats
+from h9s.kubelet.stats.pod_cpu import PodCpuCounters
 from h9s.kubelet.stats.summary import summary
 from h9s.kubelet.stats.volumes import VolumeMeter
 from h9s.metrics import REGISTRY
@@ -53,6 +54,7 @@ class NodeReports:
         self._others = others
         self._clock = clock
         self._host = HostCounters()
+        self._pod_cpu = PodCpuCounters()
         self._volumes = VolumeMeter(client)
 
     async def gzipped(self, path: str) -> bytes:
@@ -97,6 +99,7 @@ class NodeReports:
             if pod.sandbox and (spec := self._find(pod.identity.uid)) and not spec.spec.host_network
         }
         containers = await self._runtime.stats([container.id for pod in pods for container in pod.running])
+        pod_cpu_nanos = self._pod_cpu.update(pods, containers)
         interfaces = await self._runtime.interfaces(list(sandboxes))
         return await asyncio.to_thread(
             lambda: NodeStats(
@@ -111,6 +114,7 @@ class NodeReports:
                 file_system=kernel.file_system(self._data_dir),
                 pods=pods,
                 containers=containers,
+                pod_cpu_nanos=pod_cpu_nanos,
                 pod_interfaces={sandboxes[sandbox]: found for sandbox, found in interfaces.items()},
             )
         )

@@ -24,7 +24,7 @@ def summary(node: NodeStats, rates: CpuRates, volumes: Mapping[str, Sequence[Cla
         "node": _known(
             nodeName=node.name,
             startTime=_time(node.booted_at),
-            **_usage(time, [whole], [rates.node]),
+            **_usage(time, node.cpu_nanos, [whole], [rates.node]),
             network=_network(time, [node.interface] if node.interface else []),
             fs=_file_system(time, node.file_system) if node.file_system else None,
         ),
@@ -45,12 +45,13 @@ def _pod(node: NodeStats, pod: ObservedPod, rates: CpuRates, volumes: Sequence[C
             _known(
                 name=container.name,
                 startTime=_time(container.started_at),
-                **_usage(time, [stats], [rates.containers.get(container.id)]),
+                **_usage(time, stats.cpu_nanos, [stats], [rates.containers.get(container.id)]),
             )
             for container, stats in containers
         ],
         **_usage(
             time,
+            node.pod_cpu_nanos[identity.uid],
             [stats for _, stats in containers],
             [rates.containers.get(container.id) for container, _ in containers],
         ),
@@ -67,7 +68,9 @@ def _pod(node: NodeStats, pod: ObservedPod, rates: CpuRates, volumes: Sequence[C
     )
 
 
-def _usage(time: str | None, parts: Sequence[ContainerStats], nano_cores: Iterable[int | None]) -> _Document:
+def _usage(
+    time: str | None, cpu_nanos: int, parts: Sequence[ContainerStats], nano_cores: Iterable[int | None]
+) -> _Document:
     """CPU and memory of these together."""
     working_set = sum(part.working_set_bytes for part in parts)
     limit = _sum(part.memory_limit_bytes for part in parts)
@@ -75,7 +78,7 @@ def _usage(time: str | None, parts: Sequence[ContainerStats], nano_cores: Iterab
         "cpu": _known(
             time=time,
             usageNanoCores=_sum(nano_cores),
-            usageCoreNanoSeconds=sum(part.cpu_nanos for part in parts),
+            usageCoreNanoSeconds=cpu_nanos,
         ),
         "memory": _known(
             time=time,

@@ -25,6 +25,8 @@ _TAKEN_OVER = {
     *("join", "token", "token_file", "remove_pods", "cleanup", "longest_grace", "warm_sandboxes"),
     # The machine controller offers it.
     "local_api_port",
+    # The supervisor names its own components.
+    "component_metrics",
 }
 
 

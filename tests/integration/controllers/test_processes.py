@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gzip
 import signal
 import sys
+import urllib.error
 import urllib.request
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -17,7 +19,9 @@ from h9s._pb import coordination_pb2, core_pb2
 from h9s.client.cache import Cache
 from tests.integration.apiserver.serving import Serving, serving
 from tests.integration.controllers.control_plane import DEPLOYMENT, ControlPlane, Howbelet
+from tests.integration.kubelet.drivers import until
 from tests.integration.ports import free_ports
+from tests.scrapes import Scrape
 
 
 @contextlib.asynccontextmanager
@@ -74,6 +78,43 @@ async def test_they_bring_a_deployment_to_life_and_end_on_sigterm(tmp_path):
             running.send_signal(signal.SIGTERM)
             assert await asyncio.wait_for(running.wait(), 60) == 0
         assert await holder(plane, "howbe-controller-manager") == ""
+
+
+async def scrape(port: int, query: str = "", encoding: str = "identity") -> Scrape:
+    def get() -> bytes:
+        url = f"http://127.0.0.1:{port}/metrics{query}"
+        try:
+            with urllib.request.urlopen(
+                urllib.request.Request(url, headers={"Accept-Encoding": encoding})
+            ) as got:
+                return gzip.decompress(got.read()) if encoding == "gzip" else got.read()
+        except urllib.error.URLError:
+            return b""
+
+    return Scrape(await asyncio.to_thread(get))
+
+
+async def test_only_the_active_controller_manager_has_the_states_of_objects(tmp_path):
+    one, other = free_ports(2)
+
+    async def has(port, name):
+        return name in (await scrape(port)).names
+
+    async with (
+        serving() as server,
+        process(server, tmp_path, "h9s.controllers", "c1", f"--metrics-address=127.0.0.1:{one}") as first,
+    ):
+        await until(lambda: has(one, "kube_namespace_created"))
+        states, own = await scrape(one, "?states=only", "gzip"), await scrape(one, "?states=false")
+        assert states.values("kube_namespace_status_phase", namespace="default", phase="Active") == [1]
+        assert all(name.startswith("kube_") for name in states.names)
+        assert "process_cpu_seconds_total" in own.names
+        assert not own.names & states.names
+        async with process(server, tmp_path, "h9s.controllers", "c2", f"--metrics-address=127.0.0.1:{other}"):
+            await until(lambda: has(other, "process_cpu_seconds_total"))
+            assert not await has(other, "kube_namespace_created")
+            first.terminate()
+            await until(lambda: has(other, "kube_namespace_created"))
 
 
 async def test_a_standby_takes_over_when_the_active_one_is_killed(tmp_path):

@@ -67,3 +67,16 @@ def test_a_worker_whose_certificate_has_expired_can_join_again():
 def test_the_access_log_can_be_turned_off():
     assert "--no-access-log" not in arguments("ingress", ingress=True)
     assert "--no-access-log" in arguments("ingress", ingress=True, access_log=False)
+
+
+def test_the_howbelet_passes_on_the_metrics_of_the_others():
+    given = arguments("howbelet", metrics_host="0.0.0.0", ingress=True, log_dir="/srv/log")
+    passed_on = [word.split("=", 1)[1] for word in given if word.startswith("--component-metrics=")]
+    assert [text.partition("=")[0] for text in passed_on] == [*SERVER, "proxy", "ingress"]
+    assert "controller-manager=127.0.0.1:7450" in passed_on
+    assert ("--log-dir", "/srv/log") in itertools.pairwise(given)
+
+
+def test_only_the_controller_manager_is_told_who_gets_states():
+    assert arguments("controller-manager", state_metrics="all")[-2:] == ("--state-metrics", "all")
+    assert "--state-metrics" not in arguments("scheduler", state_metrics="all")

@@ -23,10 +23,12 @@ from tests.integration.apiserver.serving import CA
 from tests.integration.gateway.streams.clients import PODS, read_channels, upgraded
 from tests.integration.kubelet.drivers import until
 from tests.integration.kubelet.live import make_pod
+from tests.scrapes import Scrape
 from tests.unit.gateway.streams.spdy_client import StreamOpener
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(120, func_only=True)]
 
+NODE = "/api/v1/nodes/n1/proxy"
 V5 = ["v5.channel.k8s.io"]
 DIALOGUE = "read word; echo out $word; echo err >&2; exit 3"
 EXIT_3 = "command terminated with non-zero exit code: 3"
@@ -125,8 +127,42 @@ async def test_a_refusal_comes_before_the_stream(https, path, code, cause):
 async def test_a_user_without_rights_reaches_nothing(gateway):
     paths = ("log", "exec?command=true&stdout=1", "attach?stdout=1", "portforward", "proxy/")
     async with gateway.https(pki.issue(CA, common_name="n1", organization=pki.ROLE_NODE)) as https:
-        for path in (*(f"{PODS}/shell/{each}" for each in paths), "/api/v1/nodes/n1/proxy/pods"):
+        for path in (*(f"{PODS}/shell/{each}" for each in paths), f"{NODE}/pods", f"{NODE}/metrics/cadvisor"):
             assert (await https.get(path)).status == 403, path
+
+
+@pytest.mark.parametrize("encoding", ["gzip", "identity"])
+async def test_collectors_get_usage_through_the_node_proxy(https, encoding):
+    async def get(path):
+        async with https.session.get(f"{NODE}/{path}", headers={"Accept-Encoding": encoding}) as answer:
+            assert (answer.status, answer.headers.get("Content-Encoding", "identity")) == (200, encoding)
+            return await answer.read()
+
+    for path in ("metrics/cadvisor", "metrics/resource"):
+        [used] = Scrape(await get(path)).values("container_memory_working_set_bytes", pod="shell")
+        assert used > 0
+    assert Scrape(await get("metrics/components")).values("h9s_component_up", instance="n1/howbelet") == [1]
+    assert await get("metrics/state") == b""
+    summary = json.loads(await get("stats/summary"))
+    assert "shell" in [pod["podRef"]["name"] for pod in summary["pods"]]
+
+
+async def test_the_log_of_a_process_is_linked_in_the_format_of_cri(live):
+    await live.run(shell_pod("talker", "echo hello; exec sleep 600"))
+    folder = live.folder / "data/log/containers"
+
+    async def lines():
+        return [link.read_text().partition(" ")[2] for link in folder.glob("talker_default_main-*.log")]
+
+    async def is_linked():
+        return await lines() == ["stdout F hello\n"]
+
+    async def is_gone():
+        return not [link for link in folder.iterdir() if link.name.startswith("talker_")]
+
+    await until(is_linked)
+    await live.client.delete(core_pb2.Pod, "talker", "default")
+    await until(is_gone)
 
 
 async def test_nothing_runs_if_the_upgrade_fails(https, live, tmp_path):

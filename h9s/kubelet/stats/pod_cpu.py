@@ -1,0 +1,30 @@
+"""The CPU time of whole pods, which have no cgroup of their own that would count it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from h9s.kubelet.pods.observed import ObservedPod
+from h9s.kubelet.stats.model import ContainerStats
+
+
+class PodCpuCounters:
+    """A sum of the running containers would fall when one of them ends. Prometheus would take that for a
+    new counter, and all the time of the others for new use. So what was last seen of ended ones stays."""
+
+    def __init__(self) -> None:
+        #: By pod uid: the time of removed containers, and that of the others by id.
+        self._pods: dict[str, tuple[int, dict[str, int]]] = {}
+
+    def update(self, pods: Iterable[ObservedPod], stats: Mapping[str, ContainerStats]) -> dict[str, int]:
+        """Nanoseconds by pod uid. `pods`: all that there are. `stats`: by container id."""
+        earlier, self._pods = self._pods, {}
+        for pod in pods:
+            removed, before = earlier.get(pod.identity.uid, (0, {}))
+            now = {
+                run.id: max(before.get(run.id, 0), stats[run.id].cpu_nanos if run.id in stats else 0)
+                for run in pod.containers
+            }
+            removed += sum(nanos for container_id, nanos in before.items() if container_id not in now)
+            self._pods[pod.identity.uid] = (removed, now)
+        return {uid: removed + sum(now.values()) for uid, (removed, now) in self._pods.items()}
