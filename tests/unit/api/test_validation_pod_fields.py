@@ -216,3 +216,16 @@ def test_a_pod_that_an_older_version_stored_can_be_updated():
     new.spec.node_name = "n1"
     set_defaults(new)
     assert validate_update(new, old) == []
+
+
+@pytest.mark.parametrize(
+    ("name", "advice"),
+    [
+        ("serial", "is h9s.io/serial"),
+        ("gpu", "a GPU is nvidia.com/gpu"),
+        ("memroy", "did you mean 'memory'?"),
+    ],
+)
+def test_a_resource_without_a_domain_gets_advice(name, advice):
+    (fault,) = faults(pod(container=f"resources: {{limits: {{{name}: 1}}}}"))
+    assert fault.endswith(advice)

@@ -42,12 +42,16 @@ def test_settings_reach_the_howbelet():
         "howbelet",
         node_labels={"zone": "a"},
         node_taints=("gpu=yes:NoSchedule",),
+        devices=("serial=/dev/ttyUSB*",),
+        gpus=False,
+        image_gc={"image_gc_scope": "pulled"},
         runtime="process",
         pod_network="engine",
         ports=Ports(9000),
         metrics_host="10.0.0.1",
     )
     assert "--node-label=zone=a" in given
+    assert {"--device=serial=/dev/ttyUSB*", "--no-gpus", "--image-gc-scope=pulled"} <= set(given)
     assert "--node-taint=gpu=yes:NoSchedule" in given
     pairs = list(itertools.pairwise(given))
     assert ("--runtime", "process") in pairs

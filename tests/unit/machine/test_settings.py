@@ -48,6 +48,7 @@ def test_paths_are_relative_to_the_file(tmp_path):
         ("nodeTaints: ['a b=c:NoSchedule']", "node taint 'a b=c:NoSchedule': 'a b' is not a valid key"),
         ("nodeLabels: {a b: c}", "node label 'a b=c': 'a b' is not a valid key"),
         ("network: {podCIDR: 10.244.0.0/33}", "network.podCIDR: '10.244.0.0/33' is not a range"),
+        ("devices: [/dev/ttyUSB0]", "device '/dev/ttyUSB0': write NAME=PATH"),
         ("basePort: 80", "basePort: expected a port from 1024 to 65000, found 80"),
         ("backups: {keep: 0}", "backups.keep: expected a positive number, found 0"),
         ("nodeName: ''", "nodeName: is empty"),
@@ -60,3 +61,10 @@ def test_a_fault_is_named(tmp_path, text, message):
         load(tmp_path, text)
     assert str(tmp_path / "config.yaml") in refusal.value.message
     assert message in refusal.value.message
+
+
+def test_the_thresholds_for_images_are_checked_together(tmp_path):
+    settings = load(tmp_path, "imageGcHighThreshold: 70", image_gc_low_threshold=0)
+    assert settings.image_gc == {"image_gc_high_threshold": 70, "image_gc_low_threshold": 0}
+    with pytest.raises(UsageError, match=r"the low one \(80\) must be less than the high one \(70\)"):
+        load(tmp_path, "imageGcHighThreshold: 70")

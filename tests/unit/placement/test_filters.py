@@ -262,3 +262,12 @@ def test_a_node_is_read_with_its_pods():
     assert snapshot.pod_count == 2
     assert snapshot.free == Resources(3500, 7 * GI)
     assert snapshot.host_ports == (HostPort("TCP", 80),)
+
+
+def test_a_device_with_another_domain_or_a_typo_is_suggested():
+    node = make_node(extended={"h9s.io/serial": 1})
+    for name in ("example.com/serial", "h9s.io/seriel"):
+        (reason,) = rejections(PodRequirements(extended=((name, 1),)), node)
+        assert reason.summary == f"Insufficient {name} (did you mean h9s.io/serial?)"
+    (reason,) = rejections(PodRequirements(extended=(("h9s.io/serial", 2),)), node)
+    assert reason.summary == "Insufficient h9s.io/serial"

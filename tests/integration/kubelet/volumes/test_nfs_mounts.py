@@ -8,8 +8,13 @@ import os
 import pytest
 
 from h9s.kubelet.containers.run_options import VolumeError
-from h9s.kubelet.volumes import linux_mounts, nfs_helper
+from h9s.kubelet.docker import volume_filling
+from h9s.kubelet.process import mount_namespace
+from h9s.kubelet.runtime import Mount, RuntimeFailureError
+from h9s.kubelet.volumes import linux_mounts, nfs_helper, sub_paths
 from h9s.kubelet.volumes.nfs import Export, NfsMounts, Use
+from h9s.local.layout import Layout
+from h9s.local.manager import wipe
 from tests.integration.kubelet.drivers import until
 from tests.integration.kubelet.nfs_server import NfsServer, dead_mount
 
@@ -107,3 +112,36 @@ async def test_nothing_is_deleted_in_a_volume_that_stays_mounted(server, tmp_pat
         patch.setattr(linux_mounts, "unmount", lambda target: None)
         assert nfs_helper.main("remove", str(tmp_path / "nfs" / "u")) == 1
     assert (server.exports / "file").exists()
+
+
+async def test_wiping_a_local_cluster_deletes_nothing_on_a_server(server, tmp_path):
+    (server.exports / "file").touch()
+    layout = Layout(tmp_path / "cluster")
+    mounts = NfsMounts(layout.data_dir("n1") / linux_mounts.NFS_FOLDER, patience_seconds=AMPLE)
+    await mounts.prepare("u", "a", data("files:/"), ())
+    wipe(layout)
+    assert not layout.data_dir("n1").exists()
+    assert (server.exports / "file").exists()
+
+
+@pytest.mark.skipif(not os.path.exists("/dev/fuse"), reason="there is no FUSE")
+async def test_what_else_prepares_a_container_does_not_wait_for_a_dead_server(tmp_path, monkeypatch):
+    monkeypatch.setattr(volume_filling, "_SERVER_SECONDS", 0.2)
+    target = tmp_path / "nfs" / "u" / "data"
+    dead = Mount(str(target), "/etc/app/data", is_directory=True)
+    with dead_mount(target):
+        try:
+            assert mount_namespace.mounts_below(str(tmp_path)) == [str(target)]
+            outer = Mount(str(tmp_path), "/etc/app", read_only=True)
+            assert list(sub_paths.missing_below(outer, [outer, dead])) == [sub_paths.MountPoint("data", True)]
+            with pytest.raises(RuntimeFailureError, match="its server does not answer"):
+                await volume_filling._holds_nothing(dead)
+        finally:
+            linux_mounts.unmount(target)
+
+
+async def test_only_an_empty_directory_of_a_server_is_filled_from_the_image(tmp_path):
+    mount = Mount(str(tmp_path), "/data", is_directory=True)
+    assert await volume_filling._holds_nothing(mount)
+    (tmp_path / "file").touch()
+    assert not await volume_filling._holds_nothing(mount)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager
+from typing import Any
 
 import pytest
 
@@ -18,7 +19,7 @@ from tests.unit.kubelet.virtual_node import Node
 from tests.unit.kubelet.world import make_pod
 
 SERIAL, GPU = "h9s.io/serial", "nvidia.com/gpu"
-OPTIONS = {"devices": parse_devices(["serial=/dev/ttyUSB*"]), "gpus": True}
+OPTIONS: dict[str, Any] = {"devices": parse_devices(["serial=/dev/ttyUSB*"]), "gpus": True}
 
 
 @pytest.fixture

@@ -65,7 +65,8 @@ class Engine:
 
 class Node:
     def __init__(self, tmp_path, monkeypatch, **policy):
-        self.engine: Any = Engine()
+        engine: Any = Engine()
+        self.engine = engine
         self.clock = LoopClock(asyncio.get_running_loop())
         self.images = Images(self.engine, clock=self.clock)
         self.store = DockerImageStore(self.engine, self.images)

@@ -31,7 +31,7 @@ from h9s.machine.adoption.processes import OldProcess, parse_options
 from h9s.machine.adoption.record import adopted_paths
 from h9s.machine.identity import MachineIdentity
 from h9s.machine.layout import HOWBELET, Layout, Ports
-from h9s.machine.settings import MachineSettings
+from h9s.machine.settings import MachineSettings, load_settings
 from h9s.machine.supervisor.components import Component
 
 SLEEP = "import time; print('started', flush=True); time.sleep(600)"
@@ -179,3 +179,10 @@ def test_options_that_will_not_be_taken_over_are_named():
     process = howbelet("--node-name=m1", "--resync-seconds=5", "--runtime=auto")
     wanted = Component(HOWBELET, "h9s.kubelet.__main__", ("--node-name", "m1", "--runtime", "docker"))
     assert list(differences([process], [wanted])) == ["howbelet --resync-seconds: was 5.0, will be 10.0"]
+
+
+def test_devices_and_the_removal_of_images_go_on_as_before(tmp_path):
+    words = ("--node-name=m1", "--device=serial=/dev/ttyUSB*", "--no-gpus", "--image-gc-high-threshold=100")
+    settings = load_settings(tmp_path / "config.yaml", options_of([howbelet(*words)], None))
+    assert (settings.devices, settings.gpus) == (("serial=/dev/ttyUSB*",), False)
+    assert settings.image_gc == {"image_gc_high_threshold": 100}
