@@ -162,13 +162,14 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str, conne
         status = StatusSyncer(
             client, tracker, controller, node_name=arguments.node_name, addresses=arguments.address
         )
-        async with asyncio.TaskGroup() as group:
+        # The outer group ends last: HAProxy needs its tasks while it finishes its requests.
+        async with asyncio.TaskGroup() as outer, asyncio.TaskGroup() as group:
             renewal = CertificateRenewal(arguments.client_config, client)
             group.create_task(renewal.run(), name="certificate")
-            group.create_task(passwords.run(), name="passwords")
+            outer.create_task(passwords.run(), name="passwords")
             if access_log is not None:
                 tracker.on_endpoints(access_log.note_pods)
-                group.create_task(access_log.run(), name="access log")
+                outer.create_task(access_log.run(), name="access log")
             group.create_task(haproxy.run(), name="haproxy")
             await haproxy.start_with_last()
             group.create_task(tracker.run(), name="informers")

@@ -151,7 +151,7 @@ def _frontend(listen: ListenOptions) -> list[str]:
         *lines,
         "    option forwardfor",
         *_indented(access_log.CONFIGURATION),
-        "    http-request set-var(txn.host) req.hdr(host),host_only,lower,rtrim(.)",
+        "    http-request set-var(txn.host) req.fhdr(host),host_only,lower,rtrim(.)",
         "    http-request set-var(txn.path) path",
         # Before any redirect, authentication or rewrite.
         "    http-request return status 200 content-type text/plain "

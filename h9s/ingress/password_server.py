@@ -8,6 +8,7 @@ user, who cannot enter the data directory.
 from __future__ import annotations
 
 import asyncio
+import hmac
 import logging
 import os
 import socket
@@ -26,7 +27,7 @@ DIRECTORY_VARIABLE = "H9S_PASSWORDS_FD"
 _SOCKET = "check.sock"
 _THREADS = 2
 #: Of all connections, and of those for one hash: wrong passwords for one user must not keep others out.
-_MAX_WAITING, _MAX_WAITING_FOR_ONE = 512, 64
+_MAX_WAITING, _MAX_WAITING_FOR_ONE = 512, 256
 _ANSWER_SECONDS = 10.0
 
 
@@ -36,6 +37,8 @@ class _Queue:
     def __init__(self) -> None:
         self.lock = asyncio.Lock()
         self.length = 0
+        #: A browser sends many requests at once; they need only one check.
+        self.accepted: bytes | None = None
 
 
 class PasswordServer:
@@ -101,8 +104,11 @@ class PasswordServer:
         queue.length += 1
         try:
             async with queue.lock:
-                loop = asyncio.get_running_loop()
-                is_right = await loop.run_in_executor(self._threads, is_password, password, hashed)
+                if queue.accepted is None or not hmac.compare_digest(queue.accepted, password):
+                    loop = asyncio.get_running_loop()
+                    if not await loop.run_in_executor(self._threads, is_password, password, hashed):
+                        return b"no\n"
+                    queue.accepted = password
+                return b"yes\n"
         finally:
             queue.length -= 1
-        return b"yes\n" if is_right else b"no\n"

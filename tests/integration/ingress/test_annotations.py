@@ -151,6 +151,12 @@ async def test_text_stays_text(world):
     assert seen["url"] == "/'%22%23%7B%7D%5C%20%[src]%20if%20%C3%BC"
 
 
+async def test_requests_that_arrive_together_get_their_own_answers(world):
+    passwords = ["wrong", PASSWORD] * 10
+    asked = (world.status("shop", "/admin", headers=signed_in("bcrypt", one)) for one in passwords)
+    assert await asyncio.gather(*asked) == [401, 200] * 10
+
+
 @pytest.mark.parametrize("user", HASHES)
 async def test_only_the_right_password_is_accepted(world, user):
     for password, status in [("wrong", 401), (PASSWORD, 200), (PASSWORD, 200), ("wrong", 401), ("", 401)]:
@@ -172,6 +178,7 @@ async def test_no_spelling_of_a_path_avoids_its_protection(world):
     assert {one: await world.status("shop", one) for one in refused} == dict.fromkeys(refused, 400)
     for host in ("SHOP.example:80", "shop.example."):
         assert await world.status("shop", "/admin", headers={"Host": host}) == 401
+    assert await world.status("shop", "/admin", headers={"Host": "shop.example,plain.example"}) == 404
     assert await world.status("tie", "/same") == 401
     for target in ("/", "/administration", "/admin/health", "/.well-known/x"):
         assert await world.status("shop", target) == 200
