@@ -92,7 +92,19 @@ REDIS = Recipe(
     working_dir="/data",
     ports=[6379],
 )
-PROMETHEUS = Recipe(command=[], entrypoint=["prometheus"], packages=["prometheus"], ports=[9090])
+PROMETHEUS = Recipe(
+    command=[],
+    entrypoint=["prometheus"],
+    packages=["prometheus"],
+    left_out=(
+        "usr/bin/perl",
+        "usr/bin/promtool",
+        "usr/lib/x86_64-linux-gnu/perl",
+        "usr/share/javascript/moment-timezone/data/",
+        "usr/share/perl",
+    ),
+    ports=[9090],
+)
 PERL = Recipe(command=["perl", "-de0"], packages=["perl"])
 PYTHON = Recipe(command=["python3"], packages=_PYTHON_PACKAGES)
 CURL = Recipe(command=["curl"], packages=["curl", "ca-certificates"])

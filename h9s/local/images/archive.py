@@ -83,7 +83,8 @@ def write_root_archive(
         root.add_file("etc/group", group.encode(), 0o644)
         for package in packages:
             for entry, content in package_files(package):
-                root.add(entry, content)
+                if not entry.name.startswith(recipe.left_out):
+                    root.add(entry, content)
         for folder in _FOLDERS:
             root.add_folder(folder)
         root.add_file("bin/busybox", busybox, 0o755)

@@ -41,6 +41,8 @@ class Recipe:
     #: Beside root, by name, with the number of the user and of its group.
     users: Mapping[str, int] = field(default_factory=dict)
     working_dir: str = ""
+    #: The beginnings of paths that are not taken from the packages.
+    left_out: tuple[str, ...] = ()
     #: What the image is instead of the public one of its name; empty: the real programs.
     stands_in: str = ""
 
@@ -55,6 +57,7 @@ class Recipe:
             list(self.entrypoint),
             dict(self.users),
             self.working_dir,
+            *self.left_out,
         ]
         return hashlib.sha256(json.dumps(described, sort_keys=True).encode()).hexdigest()[:16]
 
