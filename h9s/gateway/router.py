@@ -12,7 +12,7 @@ from aiohttp import web
 from h9s.client import Client
 from h9s.clock import Clock
 from h9s.errors import H9sError
-from h9s.gateway import authentication, health, own_api, resource_metrics, reviews, streams
+from h9s.gateway import authentication, health, own_api, resource_metrics, reviews, scrape_targets, streams
 from h9s.gateway.aggregation import Aggregator
 from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.discovery import Discovery
@@ -146,6 +146,8 @@ class Router:
         if resource.deprecation_warning:
             request.warnings.append(resource.deprecation_warning)
         handler = self._by_kind.get(target.kind if resource.built_in_kind else "") or self._by_verb[verb]
+        if scrape_targets.is_asked_for(request, verb):
+            handler = scrape_targets.serve
         if verb == "watch":
             return await handler(request)
         seconds = _timeout(request.query.get("timeout", ""))

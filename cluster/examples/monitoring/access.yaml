@@ -17,7 +17,7 @@ metadata:
 rules:
 - apiGroups: [""]
   resources: [nodes]
-  verbs: [list, watch]
+  verbs: [list]
 - apiGroups: [""]
   resources: [nodes/proxy]
   verbs: [get]

@@ -28,6 +28,12 @@ data:
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.node }} is not ready"
+      - alert: H9sIngressCertificateEnds
+        expr: min by (namespace, secret) (h9s_ingress_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Secret {{ $labels.namespace }}/{{ $labels.secret }} ends in {{ $value | humanizeDuration }}"
   # The same as cluster/monitoring/alerts.yaml.
   components.yaml: |
     groups:

@@ -18,13 +18,19 @@ data:
       metrics_path: /metrics/components
       honor_labels: true
       scheme: https
-      tls_config: {ca_file: /var/run/secrets/kubernetes.io/serviceaccount/ca.crt}
-      authorization: {credentials_file: /var/run/secrets/kubernetes.io/serviceaccount/token}
-      kubernetes_sd_configs: [{role: node}]
+      tls_config: &tls {ca_file: /var/run/secrets/kubernetes.io/serviceaccount/ca.crt}
+      authorization: &token {credentials_file: /var/run/secrets/kubernetes.io/serviceaccount/token}
+      # Debian's Prometheus has no kubernetes_sd_configs.
+      http_sd_configs:
+      - url: https://kubernetes.default.svc/api/v1/nodes?as=targets
+        refresh_interval: 15s
+        tls_config: *tls
+        authorization: *token
       relabel_configs:
+      - {target_label: instance, source_labels: [__address__]}
       - {target_label: __address__, replacement: kubernetes.default.svc}
       - target_label: __metrics_path__
-        source_labels: [__meta_kubernetes_node_name, __metrics_path__]
+        source_labels: [instance, __metrics_path__]
         separator: /proxy
         replacement: /api/v1/nodes/$1
     # The states of objects. Only the machine of the active controller manager has any.
