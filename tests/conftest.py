@@ -29,6 +29,8 @@ def pytest_configure() -> None:
     signal.signal(signal.SIGINT, signal.default_int_handler)
     # Howbelets link logs in their data directories, not in this machine's /var/log.
     os.environ["H9S_LOG_DIR"] = "log"
+    # Whatever their addresses are, they leave the images of this machine's engine alone.
+    os.environ["H9S_IMAGE_GC_SCOPE"] = "pulled"
     # Tests that run at the same time take no port that another has found free.
     if worker := os.environ.get("PYTEST_XDIST_WORKER"):
         share = len(PORTS) // int(os.environ["PYTEST_XDIST_WORKER_COUNT"])

@@ -34,6 +34,8 @@ def test_a_host_is_fresh(machines: BareLaboratory):
     with pytest.raises(MachineError, match="No such file"):
         machines.run("h1", "h9s", "--version")
     assert machines.run("h1", "systemctl", "is-system-running").strip() == "running"
+    # However full this machine's disk is, h9s leaves the host its images.
+    assert "H9S_IMAGE_GC_SCOPE=pulled" in machines.run("h1", "systemctl", "show-environment").split()
 
 
 def test_new_files_are_what_a_host_created_changed_and_deleted(machines: BareLaboratory):
