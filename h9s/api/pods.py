@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
 
 from h9s._pb import core_pb2
-from h9s.api import conditions, quantity
+from h9s.api import components, conditions, quantity
 from h9s.api.quantity import ResourceList, parse_resource_list
 from h9s.errors import InvalidError
 
@@ -67,6 +67,12 @@ def sidecar_names(pod: core_pb2.Pod) -> set[str]:
 def is_ready(pod: core_pb2.Pod) -> bool:
     """Whether it serves: its condition Ready is True."""
     return conditions.is_true(pod.status.conditions, "Ready")
+
+
+def is_on_lost_node(pod: core_pb2.Pod) -> bool:
+    """Whether its node is not ready or has shut down. It neither starts nor ends until the node is back."""
+    ready = conditions.get(pod.status.conditions, "Ready")
+    return ready is not None and ready.reason in ("NodeNotReady", components.NODE_SHUTDOWN)
 
 
 def is_available(pod: core_pb2.Pod, min_ready_seconds: int, now: float) -> bool:

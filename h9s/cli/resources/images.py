@@ -33,11 +33,13 @@ async def load_and_wait(
     can_repeat: bool = True,
     timeout: float = WAIT_SECONDS,
     quiet: bool = False,
+    outlook: str = "The nodes keep trying: see `howbectl image ls`",
 ) -> list[LoadedImage]:
     """Load an archive, and wait for the nodes. Raises CommandError unless all ready ones have its images.
 
     `read` gives the archive; with `can_repeat` it is called again if an apiserver is lost. `source`: what
     messages call it. `name`, `size_bytes`: see `load_archive`. `quiet`: print only warnings.
+    `outlook`: how the error ends if a node lacks an image.
     """
     from h9s.client.images import UploadBrokenError, load_archive
 
@@ -59,12 +61,12 @@ async def load_and_wait(
                 ) from error
             click.echo("warning: the apiserver was lost during the upload; starting again", err=True)
         else:
-            await _wait_and_report(client, images, timeout, quiet=quiet)
+            await _wait_and_report(client, images, timeout, quiet=quiet, outlook=outlook)
             return images
 
 
 async def _wait_and_report(
-    client: Client, images: Sequence[LoadedImage], timeout: float, *, quiet: bool
+    client: Client, images: Sequence[LoadedImage], timeout: float, *, quiet: bool, outlook: str
 ) -> None:
     from h9s.client.images import wait_for_nodes
 
@@ -80,7 +82,7 @@ async def _wait_and_report(
             click.echo(f"warning: {name} goes to {some(found.away)} later: not ready now", err=True)
         faults += _faults(name, found)
     if faults:
-        raise CommandError(f"{'; '.join(faults)}. The nodes keep trying: see `howbectl image ls`")
+        raise CommandError(f"{'; '.join(faults)}. {outlook}")
 
 
 def _faults(name: str, found: Distribution) -> list[str]:

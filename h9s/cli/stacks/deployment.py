@@ -67,10 +67,12 @@ class StackDeployment:
         built = [await build_image(each, self.stack, quiet=self.quiet) for each in self.builds]
         present = await images.built_images(self.client, self.stack) if built else set()
         missing = [image for image in built if image.name not in present]
-        names = self._images_of_services(built)
+        manifests = self._manifests(self._images_of_services(built))
+        if built:  # somebody may have taken a port meanwhile
+            await self._write(manifests, dry_run=True)
         try:
             await images.load_images(self.client, missing, quiet=self.quiet)
-            done = await self._write(self._manifests(names), dry_run=False)
+            done = await self._write(manifests, dry_run=False)
         except H9sError:
             if missing:
                 await self._remove_unused_images()

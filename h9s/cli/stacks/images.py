@@ -25,13 +25,13 @@ if TYPE_CHECKING:
 
 async def require_permission_to_load(client: Client, service: str) -> None:
     """Raise CommandError before a long build if its result could not be handed out."""
-    needed = [
-        ResourceAccess(verb=verb, group="h9s.io", resource="loadedimages") for verb in ("create", "list")
-    ]
-    if any((await client.review_self(needed)).denials):
+    verbs = ("get", "list", "create")
+    needed = [ResourceAccess(verb=verb, group="h9s.io", resource="loadedimages") for verb in verbs]
+    review = await client.review_self([*needed, ResourceAccess(verb="list", resource="nodes")])
+    if denial := next(filter(None, review.denials), ""):
         raise CommandError(
-            f"service {service} has `build`, and you may not load images: that needs create and list on"
-            " loadedimages.h9s.io. Or give the service an `image` and add --no-build"
+            f"service {service} has `build`, and you may not load images: {denial}. Without that, give it an"
+            " `image` and add --no-build"
         )
 
 
@@ -48,7 +48,14 @@ async def load_images(client: Client, images: Iterable[BuiltImage], *, quiet: bo
     """Hand images to all nodes."""
     for image in images:
         source = f"the image of {image.service}"
-        await load_and_wait(client, partial(saved_image, image), source=source, name=image.name, quiet=quiet)
+        await load_and_wait(
+            client,
+            partial(saved_image, image),
+            source=source,
+            name=image.name,
+            quiet=quiet,
+            outlook="The stack is unchanged",
+        )
 
 
 async def remove_unused_images(client: Client, stack: Stack, in_use: Iterable[Pod]) -> None:

@@ -59,12 +59,6 @@ def replicas_of(workload: Workload) -> str:
     return f"{workload.status.ready_replicas}/{workload.spec.replicas}"
 
 
-def is_on_lost_node(pod: Pod) -> bool:
-    """Whether the pod's node is not ready. Such a pod neither starts nor ends until its node is back."""
-    ready = conditions.get(pod.status.conditions, "Ready")
-    return ready is not None and ready.reason == "NodeNotReady"
-
-
 def service_state(workload: Workload, all_pods: Iterable[Pod], warnings: Sequence[Event]) -> ServiceState:
     """Judge a service by its workload, the pods of its stack, and the warnings of its namespace."""
     own = [pod for pod in all_pods if _runs_for(pod, workload)]
@@ -82,7 +76,7 @@ def _runs_for(pod: Pod, workload: Workload) -> bool:
     if service_of(pod) != service_of(workload):
         return False
     if pod.metadata.HasField("deletion_timestamp"):
-        return is_on_lost_node(pod) and not isinstance(workload, Job)
+        return pods.is_on_lost_node(pod) and not isinstance(workload, Job)
     if isinstance(workload, Job):  # not the pods of the Job that it has replaced
         return any(owner.uid == workload.metadata.uid for owner in pod.metadata.owner_references)
     return not pods.is_terminal(pod)
@@ -97,7 +91,7 @@ def _outcome(workload: Workload, own: Sequence[Pod]) -> tuple[bool, str]:
         runs = mode_of(workload) == "one-off" and not failure and any(map(pods.is_ready, own))
         return runs or conditions.is_true(workload.status.conditions, "Complete"), failure
     # The status of a workload lags behind that of its pods.
-    are_ready = all(pods.is_ready(pod) or is_on_lost_node(pod) for pod in own)
+    are_ready = all(pods.is_ready(pod) or pods.is_on_lost_node(pod) for pod in own)
     try:
         is_rolled_out = rollouts.progress(workload).done
     except CommandError as error:
@@ -112,7 +106,7 @@ def _is_on_all_ready_nodes(workload: Workload, own: Sequence[Pod]) -> bool:
         or workload.metadata.generation > workload.status.observed_generation
     ):
         return False
-    status, lost = workload.status, [pod for pod in own if is_on_lost_node(pod)]
+    status, lost = workload.status, [pod for pod in own if pods.is_on_lost_node(pod)]
     outdated = sum(pod.metadata.HasField("deletion_timestamp") for pod in lost)
     wanted = status.desired_number_scheduled
     return status.updated_number_scheduled >= wanted - outdated and status.number_available >= wanted - len(
@@ -134,7 +128,7 @@ def _own_problem(workload: Workload, warnings: Sequence[Event], failure: str) ->
 
 def pod_problem(pod: Pod, warnings: Sequence[Event]) -> Problem | None:
     """Return what keeps a pod from being ready; None if nothing does, or it is just starting."""
-    if is_on_lost_node(pod):
+    if pods.is_on_lost_node(pod):
         return Problem(f"node {pod.spec.node_name} is not ready")
     if pods.is_ready(pod) or pod.status.phase == "Succeeded" or pod.metadata.HasField("deletion_timestamp"):
         return None

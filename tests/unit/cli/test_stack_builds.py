@@ -46,7 +46,7 @@ def loads(cluster: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     archives: list[bytes] = []
 
     async def load(
-        _client: Client, read: Callable[[], AsyncIterable[bytes]], *, name: str, source: str, quiet: bool
+        _client: Client, read: Callable[[], AsyncIterable[bytes]], *, name: str, source: str, **_: object
     ) -> None:
         archives.append(b"".join([chunk async for chunk in read()]))
         image = LoadedImage()

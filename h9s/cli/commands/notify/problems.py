@@ -133,7 +133,7 @@ class _Judge:
         active = [pod for pod in self._pods(workload) if pods.is_active(pod)]
         if isinstance(workload, apps_pb2.DaemonSet):
             # Its pods cannot move, and the lost node has a message of its own.
-            lost = {pod.spec.node_name for pod in self._pods(workload) if _is_on_lost_node(pod)}
+            lost = {pod.spec.node_name for pod in self._pods(workload) if pods.is_on_lost_node(pod)}
             wanted -= len(lost)
             active = [pod for pod in active if pod.spec.node_name not in lost]
         faults = [(pod, self._fault(pod)) for pod in active]
@@ -191,7 +191,7 @@ class _Judge:
         """Why the pod does not run as it should; "" if it does, or only starts."""
         if pod.status.phase == "Succeeded":
             return ""
-        if _is_on_lost_node(pod):
+        if pods.is_on_lost_node(pod):
             return f"its node {pod.spec.node_name} is not ready"
         scheduled = conditions.get(pod.status.conditions, "PodScheduled")
         if scheduled is not None and scheduled.reason == "Unschedulable":
@@ -259,8 +259,3 @@ def _has_ended(job: batch_pb2.Job) -> bool:
 
 def _is_deleted(workload: Workload) -> bool:
     return workload.metadata.HasField("deletion_timestamp")
-
-
-def _is_on_lost_node(pod: core_pb2.Pod) -> bool:
-    ready = conditions.get(pod.status.conditions, "Ready")
-    return ready is not None and ready.reason in ("NodeNotReady", components.NODE_SHUTDOWN)
