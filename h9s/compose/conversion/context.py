@@ -108,7 +108,7 @@ class Service:
     annotations: dict[str, str] = field(default_factory=dict)
     pod: Model = field(default_factory=dict)
     container: Model = field(default_factory=dict)
-    #: Whether it mounts a named volume.
+    #: Whether it writes to a volume or path that outlives its pod.
     has_data: bool = False
     #: The named volumes that it mounts and that are on one machine.
     local_volumes: set[str] = field(default_factory=set)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import posixpath
 from pathlib import Path
 
@@ -97,15 +98,16 @@ def _bind(service: Service, entry: Keys, target: str) -> dict[str, files.File]:
         try:
             tree = files.read_tree(Path(source))
         except InvalidError as error:
-            entry.note("", f"{shown} is not copied ({error.message}): the node must have {source}")
+            advice = f"put it at {source} on a node, and choose that node with a placement constraint"
+            entry.note("", f"{shown} is not copied ({error.message}): {advice}")
             # With a type it is not created empty on a machine that lacks it.
             host_path["type"] = (
-                "Directory" if Path(source).is_dir() else "File" if Path(source).is_file() else ""
+                "Directory" if os.path.isdir(source) else "File" if os.path.isfile(source) else ""
             )
         else:
             if tree.keys() - _PLACEHOLDERS:
                 return tree
-            if not Path(source).exists() and (
+            if not os.path.exists(source) and (
                 must_exist or entry.boolean("read_only") or _is_file_name(source, target)
             ):
                 raise entry.error("", f"{shown} does not exist")
@@ -119,6 +121,7 @@ def _bind(service: Service, entry: Keys, target: str) -> dict[str, files.File]:
         options.note("create_host_path", "ignored: a missing path is created as a folder")
     if source.endswith("/docker.sock"):
         entry.note("", "this Docker knows only the containers of the pod's machine, and nothing of services")
+    service.has_data |= not entry.boolean("read_only")
     propagation = _PROPAGATIONS.get(options.peek("propagation"), "")
     _mount(service, {"hostPath": host_path}, target, entry, mountPropagation=propagation)
     return {}

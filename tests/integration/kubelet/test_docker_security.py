@@ -87,3 +87,17 @@ async def test_kernel_settings_hold_in_the_pod(live):
     )
     await live.run(make_pod("tuned", sleeper(), security_context=settings))
     assert await told(live, "tuned", "cat", "/proc/sys/net/ipv4/ip_unprivileged_port_start") == "81"
+
+
+async def test_an_empty_volume_gets_the_files_and_mode_of_the_image_once(live, tmp_path):
+    for name in ("filling", "filled"):
+        container = sleeper()
+        container.volume_mounts.add(name="etc", mount_path="/etc")
+        pod = make_pod(name, container)
+        pod.spec.volumes.add(name="etc").host_path.path = str(tmp_path)
+        pod.metadata.annotations.update({"h9s.io/fill-from-image": "/etc", "h9s.io/user": "root:55"})
+        await live.run(pod)
+        assert await told(live, name, "id", "-g") == "55"
+        assert await told(live, name, "stat", "-c", "%u %a", "/etc") == "0 755"
+        assert ("changed" in (tmp_path / "passwd").read_text()) == (name == "filled")
+        await told(live, name, "sh", "-c", "echo changed:x:9:9::/:/bin/sh >> /etc/passwd")
