@@ -99,13 +99,6 @@ def _job(service: Service, restart: str, attempts: int | None) -> Model:
         "completions": service.replicas,
         "parallelism": service.replicas,
         "backoffLimit": limit if repeats else 0,
-        # The loss of its machine is not the task's failure. It runs again once it has surely ended there.
-        "podFailurePolicy": {
-            "rules": [
-                {"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]}
-            ]
-        },
-        "podReplacementPolicy": "Failed",
         "template": _template(service),
     }
 

@@ -11,7 +11,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
-from jsonschema import ValidationError, validators
+from jsonschema import Draft202012Validator, ValidationError, validators
 
 from h9s.api.suggestions import suggestion
 from h9s.compose.project import Model, Places, refuse
@@ -72,7 +72,7 @@ def _validator() -> Any:
     }
     # Without `$schema`: jsonschema would go back to its own keywords wherever it meets one.
     schema = {key: value for key, value in specification().items() if key != "$schema"}
-    return validators.extend(validators.validator_for(specification()), keywords)(schema)  # type: ignore[no-untyped-call]
+    return validators.extend(Draft202012Validator, keywords)(schema)  # type: ignore[no-untyped-call]
 
 
 def _unknown_keys(_validator: Any, allowed: Any, value: Any, schema: Model) -> Iterator[ValidationError]:

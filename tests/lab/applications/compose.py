@@ -62,9 +62,8 @@ async def scenario(outage: Outage) -> None:
         return list((await outage.client.list(core_pb2.Pod, STACK, label_selector=selector)).items)
 
     async def pod_of(service: str) -> str:
-        return next(
-            pod.metadata.name for pod in await pods(service) if pod.spec.node_name == "h2" and is_ready(pod)
-        )
+        found = [pod for pod in await pods(service) if pod.spec.node_name != outage.victim]
+        return max(found, key=is_ready).metadata.name
 
     async def reaches(service: str, url: str, text: str) -> None:
         async def missing() -> str:
