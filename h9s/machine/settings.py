@@ -98,7 +98,8 @@ def load_settings(path: Path, options: machine_pb2.MachineConfiguration) -> Mach
         configuration.ClearField(descriptor.name)  # type: ignore[arg-type]
     configuration.MergeFrom(options)
     settings = _settings(configuration, folder=path.parent)
-    settings.acme.check(has_ingress=settings.ingress)
+    # The file may keep the address while the ingress is off.
+    settings.acme.check(has_ingress=settings.ingress or not options.acme_email)
     if options.acme_ca_file:
         # Only then: a file that is lost later must not keep the control plane from starting.
         settings.acme.tls_context()

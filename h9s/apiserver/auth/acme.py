@@ -5,7 +5,6 @@ from __future__ import annotations
 from h9s._pb import api_pb2, config_pb2, networking_pb2
 from h9s.api import acme
 from h9s.api.kinds import ApiObject, Kind, kind_of
-from h9s.api.objects import from_any
 from h9s.apiserver.auth.authorization import forbidden
 from h9s.pki import ROLE_NODE, Identity
 from h9s.store.protocol import View
@@ -20,8 +19,7 @@ def is_secret_of_node(caller: Identity, operation: api_pb2.Operation, kind: Kind
     `authorize_secret` decides; its other Secrets are refused before anything is read."""
     if caller.role != ROLE_NODE or kind is not _SECRET or operation.verb not in _VERBS:
         return False
-    sent = from_any(operation.object)
-    assert isinstance(sent, config_pb2.Secret)
+    sent = config_pb2.Secret.FromString(operation.object.value)
     return acme.is_account(sent.metadata.namespace, sent.metadata.name) or acme.is_issued(sent)
 
 

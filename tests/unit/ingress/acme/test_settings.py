@@ -53,8 +53,9 @@ def test_a_machine_takes_them_from_its_file_and_its_command_line(tmp_path, encod
     settings = load_settings(file, configuration_of({"ingress": True, "acme_server": SERVER}))
     assert settings.acme.arguments() == (*GOOD, f"--acme-ca-file={tmp_path}/ca.pem")
     assert len(settings.acme.tls_context().get_ca_certs()) == 1
+    assert not load_settings(file, machine_pb2.MachineConfiguration(ingress=False)).ingress
     with pytest.raises(UsageError, match="needs --ingress"):
-        load_settings(file, machine_pb2.MachineConfiguration(acme_server=SERVER))
+        load_settings(file, machine_pb2.MachineConfiguration(acme_email=EMAIL, acme_server=SERVER))
 
 
 def test_a_local_cluster_keeps_them_until_they_are_changed(tmp_path):
