@@ -98,7 +98,7 @@ class LocalClusterAdoption:
         yield f"the local cluster stops; its state stays in {self.local.state_dir}, where `h9s up` finds it"
         yield f"the nodes {nodes} end, with their labels and taints; {settings.node_name} takes their place"
         yield "all pods start again: logs and emptyDir volumes of the old ones are not taken over"
-        yield "volumes of the class local-path are copied"
+        yield "volumes of the class local-path are copied, but not their snapshots"
         yield "the history of objects (`howbectl history`) begins anew"
         if self.found.runtime != settings.runtime:
             yield (

@@ -11,7 +11,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import TypeVar, cast
 
-from h9s._pb import core_pb2, network_pb2, services_pb2, volumes_pb2
+from h9s._pb import core_pb2, network_pb2, services_pb2, snapshots_pb2, volumes_pb2
 from h9s.api import cluster_network, storage
 from h9s.api.defaults import set_defaults
 from h9s.api.kinds import ApiObject, kind_of
@@ -59,6 +59,8 @@ class MovedState:
             if claim.metadata.annotations.get(storage.SELECTED_NODE) in self._old_nodes:
                 claim.metadata.annotations[storage.SELECTED_NODE] = self._node
                 self._set(stored, claim)
+        for stored, _ in (*self._each(snapshots_pb2.ClaimSnapshot), *self._each(snapshots_pb2.ClaimRestore)):
+            self._delete(stored.key)
         if new_network:
             self._forget_addresses()
         objects = self._state.objects - self._deleted

@@ -30,8 +30,9 @@ _NOT_USED = (
     "tkinter",
     "turtledemo",
 )
-#: `iptables` lets packets of pods pass where Docker forbids it; cluster/compose.yaml uses the others.
-_PROGRAMS = ("iptables", "sh", "cat", "ls", "mount", "rm")
+#: `iptables` lets packets of pods pass where Docker forbids it; volume snapshots use the next three, and
+#: cluster/compose.yaml the others.
+_PROGRAMS = ("iptables", "tar", "cp", "sync", "sh", "cat", "ls", "mount", "rm")
 _SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 #: Libraries that no other one names: they are loaded when they are needed.
 _LOADED_LATER = ("libnftables.so.1", "libgcc_s.so.1")
