@@ -21,6 +21,7 @@ from h9s.kubelet.docker.image_store import DockerImageStore
 from h9s.kubelet.docker.images import Images
 from h9s.kubelet.docker.logs import read_log
 from h9s.kubelet.docker.oom_events import OomEvents
+from h9s.kubelet.docker.pausing import Pauses
 from h9s.kubelet.docker.sandboxes import Sandboxes, force_remove
 from h9s.kubelet.docker.volume_filling import VolumeFiller
 from h9s.kubelet.network import pod_connections
@@ -70,6 +71,7 @@ class DockerRuntime:
         """`network` connects the pods; None: the engine does. `allow_cached_images`: use the local image
         where its registry cannot be reached."""
         self._engine = engine
+        self._pauses = Pauses(engine)
         self._network = network
         self._control_groups = CgroupReader()
         self._owner = owner
@@ -162,17 +164,10 @@ class DockerRuntime:
                 raise
 
     async def pause_container(self, container_id: str) -> None:
-        await self._change_pause(container_id, "pause", unless="is already paused")
+        await self._pauses.pause(container_id)
 
     async def unpause_container(self, container_id: str) -> None:
-        await self._change_pause(container_id, "unpause", unless="is not paused")
-
-    async def _change_pause(self, container_id: str, action: str, *, unless: str) -> None:
-        try:
-            await self._engine.call(action, "POST", f"/containers/{container_id}/{action}")
-        except RuntimeFailureError as error:
-            if not (says_not_running(error) or unless in error.message):
-                raise
+        await self._pauses.unpause(container_id)
 
     async def remove_container(self, container_id: str) -> None:
         await force_remove(self._engine, container_id)
@@ -265,7 +260,8 @@ class DockerRuntime:
         return read_log(self._engine, self._cache, container_id, options)
 
     async def exec(self, container_id: str, options: ExecOptions) -> ExecSession:
-        return await DockerExec.start(self._engine, container_id, options)
+        async with self._pauses.lock(container_id):
+            return await DockerExec.start(self._engine, container_id, options)
 
     async def attach(self, container_id: str, options: AttachOptions) -> ExecSession:
         inspection = await self._cache.get_or_inspect(container_id)

@@ -49,7 +49,7 @@ class ClaimUsers:
         self._find = find
         #: One for a namespace: a pod with two claims must not be thawed for one while the other is read.
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        self._to_thaw: set[str] = set()
+        self._leftovers: set[str] = set()
         self._has_leftovers = asyncio.Event()
 
     async def recover(self) -> None:
@@ -63,14 +63,14 @@ class ClaimUsers:
             await self._has_leftovers.wait()
             await asyncio.sleep(_THAW_RETRY_SECONDS)
             self._has_leftovers.clear()
-            await self._thaw(list(self._to_thaw))
+            await self._thaw(list(self._leftovers))
 
     @asynccontextmanager
     async def frozen(self, claim: ClaimKey) -> AsyncIterator[None]:
         """Within the block, no container of the claim's pods runs. Raises RuntimeFailureError, OSError."""
         async with self._held(claim, Hold.FROZEN):
             ids = await self._running(claim)
-            if self._to_thaw.intersection(ids):
+            if self._leftovers.intersection(ids):
                 raise RuntimeFailureError("a pod could not be thawed yet after the last snapshot")
             self._notes.mkdir(exist_ok=True)
             for container_id in ids:
@@ -141,20 +141,25 @@ class ClaimUsers:
             await self._runtime.pause_container(container_id)
 
     async def _thaw(self, ids: Collection[str]) -> None:
-        await asyncio.gather(*map(self._unpause, ids))
+        """Where this fails or is cancelled, `run` takes over."""
+        waiting = set(ids)
+        try:
+            await asyncio.gather(*(self._unpause(each, waiting) for each in ids))
+        finally:
+            self._leftovers = self._leftovers.difference(ids) | waiting
+            if waiting:
+                self._has_leftovers.set()
 
-    async def _unpause(self, container_id: str) -> None:
+    async def _unpause(self, container_id: str, waiting: set[str]) -> None:
+        """Takes the container out of `waiting` if it succeeds."""
         try:
             with suppress(GoneError):
                 await self._runtime.unpause_container(container_id)
             self._note(container_id).unlink(missing_ok=True)
         except (RuntimeFailureError, OSError) as error:
-            if container_id not in self._to_thaw:
-                logger.warning("container %s cannot be thawed yet: %s", container_id, error)
-            self._to_thaw.add(container_id)
-            self._has_leftovers.set()
+            logger.warning("container %s cannot be thawed yet: %s", container_id, error)
         else:
-            self._to_thaw.discard(container_id)
+            waiting.discard(container_id)
 
     def _note(self, container_id: str) -> Path:
         return self._notes / quote(container_id, safe="")

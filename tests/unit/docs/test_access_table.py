@@ -122,6 +122,7 @@ def test_an_administrator_is_refused_only_what_belongs_to_daemons():
         ("Cluster", "AnnounceGateway"),
         ("Access", "IssueFrontProxyCertificate"),
         ("ImageArchives", "FetchArchive"),
+        ("Snapshots", "FetchSnapshot"),
         ("Sessions", "SignIn"),
         ("Sessions", "SignOut"),
         ("/ui/session", "create"),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from h9s.kubelet.pods.observed import State
-from h9s.kubelet.runtime import Mount, Runtime
+from h9s.kubelet.runtime import ExecOptions, Mount, Runtime
 from tests.integration.kubelet.drivers import Bench, until
 
 COUNTER = "(while :; do echo >> {0}/count; done) & wait"
@@ -41,3 +41,16 @@ async def test_a_paused_container_writes_nothing_until_it_is_unpaused(
     await bench.ended(container_id)
     await runtime.pause_container(container_id)
     await runtime.unpause_container(container_id)
+
+
+async def test_a_command_that_has_just_been_started_does_not_keep_a_container_paused(
+    bench: Bench, runtime: Runtime
+):
+    container_id = await bench.run("sleep", "1000")
+    for _ in range(3):
+        session = await runtime.exec(container_id, ExecOptions(["true"]))
+        await runtime.pause_container(container_id)
+        await runtime.unpause_container(container_id)
+        assert not [piece async for piece in session.output()]
+        assert await session.exit_code() == 0
+        await session.close()

@@ -227,6 +227,21 @@ async def test_a_deleted_snapshot_and_a_new_howbelet_thaw_the_pods(
     await world.until(lambda: not node.runtime.paused and not node.files())
 
 
+async def test_a_thaw_that_is_interrupted_is_repeated(world: World, monkeypatch: pytest.MonkeyPatch):
+    runtime, hangs = world.n1.runtime, asyncio.Event()
+
+    async def hang_once(_: str) -> None:
+        monkeypatch.undo()
+        hangs.set()
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(runtime, "unpause_container", hang_once)
+    await world.order_snapshot()
+    await world.until(hangs.is_set)
+    await world.client.delete(ClaimSnapshot, "s", "default")
+    await world.until(lambda: not runtime.paused)
+
+
 async def test_a_restore_replaces_the_content_while_the_pods_are_stopped_and_only_once(
     world: World, monkeypatch: pytest.MonkeyPatch
 ):
