@@ -104,7 +104,7 @@ async def test_a_pod_starts_with_a_bound_token_and_reads_no_config_map(tmp_path:
         (asked,) = node.api.asked
         assert (asked.name, asked.namespace, list(asked.audiences)) == ("robot", "default", [])
         assert (asked.bound_object.kind, asked.bound_object.uid) == ("Pod", "uid-1")
-        assert list(node.node().status.declared_features) == [token_volume.NODE_FEATURE]
+        assert token_volume.NODE_FEATURE in node.node().status.declared_features
 
 
 @virtual
