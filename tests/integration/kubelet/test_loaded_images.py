@@ -187,6 +187,25 @@ async def test_an_upload_outlasts_one_of_its_nodes(cluster: Cluster):
     assert [node.engine.names for node in others] == 2 * [{"shop:1": ONE.id}]
 
 
+async def test_a_broken_upload_is_repeated_if_the_archive_can_be_read_again(cluster: Cluster, monkeypatch):
+    node, *_ = await cluster.start(1)
+    calls, upload_image = [], cluster.admin.upload_image
+
+    async def recorded() -> Any:
+        calls.append(await upload_image())
+        return calls[-1]
+
+    async def break_the_first_two() -> None:
+        if len(calls) <= 2:
+            calls[-1].cancel()
+
+    monkeypatch.setattr(cluster.admin, "upload_image", recorded)
+    with pytest.raises(CommandError, match=r"apiserver was lost .* Nothing was loaded"):
+        await cluster.load(ONE, midway=break_the_first_two, can_repeat=False)
+    await cluster.load(ONE, midway=break_the_first_two)
+    assert (len(calls), node.engine.names) == (3, {"shop:1": ONE.id})
+
+
 async def test_an_interrupted_upload_leaves_nothing(cluster: Cluster):
     nodes = await cluster.start()
     loading = asyncio.create_task(cluster.load(ONE, midway=asyncio.Event().wait))
