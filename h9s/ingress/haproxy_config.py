@@ -90,9 +90,10 @@ def render(contents: Contents, slots: Mapping[str, ServerSlots], listen: ListenO
         MAIN: _text(
             [
                 *_global(listen, has_scripts=has_scripts),
-                *_frontend(listen),
+                *_frontend(listen, has_challenges=bool(contents.challenges)),
                 *_indented(_routing(has_scripts=has_scripts)),
                 *_indented(_https_redirect(listen)),
+                "    http-request set-header X-Forwarded-Proto %[ssl_fc,iif(https,http)]",
                 "    use_backend %[var(txn.route),field(1,|)]",
                 *_backends(contents, slots),
             ]
@@ -138,7 +139,11 @@ def _global(listen: ListenOptions, *, has_scripts: bool) -> list[str]:
     ]
 
 
-def _frontend(listen: ListenOptions) -> list[str]:
+def _frontend(listen: ListenOptions, *, has_challenges: bool) -> list[str]:
+    challenge = (
+        "    http-request return status 200 content-type text/plain "
+        f'lf-string "%[path,map_str({CHALLENGES})]" if {{ path,map_str({CHALLENGES}) -m found }}'
+    )
     lines = ["frontend ingress"]
     for host in listen.hosts:
         address = f"[{host}]" if ":" in host else host
@@ -154,16 +159,7 @@ def _frontend(listen: ListenOptions) -> list[str]:
         "    http-request set-var(txn.host) req.fhdr(host),host_only,lower,rtrim(.)",
         "    http-request set-var(txn.path) path",
         # Before any redirect, authentication or rewrite.
-        "    http-request return status 200 content-type text/plain "
-        f'lf-string "%[path,map_str({CHALLENGES})]" if {{ path,map_str({CHALLENGES}) -m found }}',
-        # A proxy in front may have ended TLS. A client that only claims so harms nobody else.
-        "    acl is_https ssl_fc",
-        "    acl is_https req.hdr(X-Forwarded-Proto,1) -m str -i https wss",
-        "    acl is_https req.hdr(Forwarded,1) -m sub -i proto=https proto=\\x22https",
-        "    http-request set-var(txn.scheme) str(https) if is_https",
-        "    http-request set-var(txn.scheme,ifnotset) str(http)",
-        "    http-request set-header X-Forwarded-Proto https if { ssl_fc }",
-        "    http-request set-header X-Forwarded-Proto http if !{ ssl_fc }",
+        *([challenge] if has_challenges else []),
         "    http-request set-header X-Forwarded-Host %[req.hdr(host)]",
         # Do not repeat requests that may have had an effect.
         "    http-request disable-l7-retry if !{ method GET HEAD OPTIONS }",
@@ -191,15 +187,23 @@ def _routing(*, has_scripts: bool) -> list[str]:
 
 def _https_redirect(listen: ListenOptions) -> list[str]:
     port = "" if listen.https_port in (0, 443) else f":{listen.https_port}"
-    when = "{ var(txn.route),field(3,|) -m str %s }"
+    when = "var(txn.route),field(3,|) -m str"
     return [
+        # A proxy in front may have ended TLS. A client that only claims so harms nobody else.
+        "acl is_https ssl_fc",
+        "acl is_https req.hdr(X-Forwarded-Proto,1) -m str -i https wss",
+        "acl is_https req.hdr(Forwarded,1) -m sub -i proto=https proto=\\x22https",
+        # Routes without annotations or a certificate need none of this.
+        "http-request set-var(txn.scheme) str(http) unless { var(txn.route) -m end |never| }",
+        "http-request set-var(txn.scheme) str(https) if { var(txn.scheme) -m found } is_https",
+        "acl is_http var(txn.scheme) -m str http",
+        f"acl wants_https {when} always",
+        f"acl wants_https_by_host {when} by-host",
         f"acl has_certificate var(txn.host) -m str -f {_SECURE_HOSTS}",
         f"acl has_certificate var(txn.host),regsub(^[^.]+,*) -m str -f {_SECURE_HOSTS}",
-        "acl is_http var(txn.scheme) -m str http",
         "acl is_challenge path_beg /.well-known/acme-challenge/",
         f"http-request redirect code 308 location https://%[var(txn.host)]{port}%[pathq]"
-        f" if {when % 'always'} is_http !is_challenge"
-        f" || {when % 'by-host'} is_http !is_challenge has_certificate",
+        " if is_http wants_https !is_challenge || is_http wants_https_by_host !is_challenge has_certificate",
     ]
 
 
@@ -216,7 +220,7 @@ def _route_value(rules: Rules, match: Match, secure: Collection[str]) -> str:
             redirect = "always"
         elif not host or host.startswith("*"):
             redirect = "by-host"
-    path = route_id(match) if annotations.backend != BackendOptions() else ""
+    path = route_id(match) if origin.www_of or annotations.backend != BackendOptions() else ""
     return "|".join([_backend_of_route(rules, match), "/".join(origin.ingress), redirect, path])
 
 
