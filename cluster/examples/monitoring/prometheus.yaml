@@ -19,7 +19,7 @@ data:
       honor_labels: true
       scheme: https
       tls_config: &tls {ca_file: /var/run/secrets/kubernetes.io/serviceaccount/ca.crt}
-      authorization: &token {credentials_file: /var/run/secrets/kubernetes.io/serviceaccount/token}
+      authorization: &token {type: Bearer, credentials_file: /var/run/secrets/kubernetes.io/serviceaccount/token}
       # Debian's Prometheus has no kubernetes_sd_configs.
       http_sd_configs:
       - url: https://kubernetes.default.svc/api/v1/nodes?as=targets
