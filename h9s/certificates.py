@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from prometheus_client import Counter, Gauge
 
@@ -57,7 +57,10 @@ class CertificateInfo:
     @classmethod
     def of(cls, certificate_pem: bytes) -> CertificateInfo:
         """Read the first certificate in a PEM text. Raises InvalidError."""
-        return cls._of(_parse(certificate_pem)[0])
+        try:
+            return cls._of(_parse(certificate_pem)[0])
+        except (ValueError, UnsupportedAlgorithm, x509.DuplicateExtension) as error:
+            raise InvalidError(f"the certificate cannot be read: {error}") from error
 
     @classmethod
     def _of(cls, certificate: x509.Certificate) -> CertificateInfo:
@@ -132,7 +135,7 @@ def publish_expiry(certificate_pem: bytes, authorities_pem: bytes) -> None:
 def _parse(pem: bytes) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(pem)
-    except ValueError as error:
+    except (ValueError, x509.InvalidVersion) as error:
         raise InvalidError(f"not a certificate in PEM: {error}") from error
 
 

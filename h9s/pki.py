@@ -224,7 +224,7 @@ def is_pair(certificate: bytes, key: bytes) -> bool:
         own = serialization.load_pem_private_key(key, password=None).public_key()
         form = (serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
         return certified.public_bytes(*form) == own.public_bytes(*form)
-    except (ValueError, TypeError, UnsupportedAlgorithm) as error:
+    except (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion) as error:
         raise InvalidError("not a certificate and a key in PEM") from error
 
 

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 from typing import Any
+
+import pytest
 
 from h9s import pki
 from h9s._pb import config_pb2, meta_pb2
-from h9s.errors import UnavailableError
+from h9s.certificates import CertificateInfo
+from h9s.errors import InvalidError, UnavailableError
 from h9s.ingress.certificates import CertificateReader
 from h9s.ingress.haproxy import HaproxyError
 
@@ -116,3 +120,20 @@ async def test_the_number_of_parallel_checks_is_limited():
     await world.reader.read([("default", name) for name in world.secrets])
     assert len(world.reader.bundles) == 20
     assert world.most_at_once <= 4
+
+
+@pytest.mark.parametrize(
+    ("field", "unknown"),
+    [("a003020102", "a003020107"), ("2a8648ce3d0201", "2a8648ce3d0209")],
+    ids=["version", "type of key"],
+)
+async def test_a_certificate_of_an_unknown_kind_is_an_error_of_its_secret(field, unknown):
+    odd = secret()
+    der = ssl.PEM_cert_to_DER_cert(odd.data["tls.crt"].decode())
+    odd.data["tls.crt"] = ssl.DER_cert_to_PEM_cert(
+        der.replace(bytes.fromhex(field), bytes.fromhex(unknown), 1)
+    ).encode()
+    assert await World(web=odd).reader.read([WEB]) == {WEB: "its tls.crt or tls.key cannot be read"}
+    # `howbectl notify` reads the same Secrets.
+    with pytest.raises(InvalidError):
+        CertificateInfo.of(odd.data["tls.crt"])
