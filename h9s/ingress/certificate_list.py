@@ -35,6 +35,12 @@ def certificate_names(rules: Rules, bundles: Mapping[Key, bytes]) -> list[tuple[
     return found
 
 
+def secure_names(names: Iterable[tuple[Key, Sequence[str]]], bundles: Mapping[Key, bytes]) -> set[str]:
+    """Those of `certificate_names` that their certificate is for. A host that is new in `tls:`, or has failed
+    its validation, is not among them."""
+    return {host for secret, hosts in names for host in hosts if is_among(host, names_of(bundles[secret]))}
+
+
 def is_among(host: str, names: Collection[str]) -> bool:
     """Whether a certificate for these names, which may be wildcards, fits a host."""
     return host in names or f"*.{host.partition('.')[2]}" in names

@@ -10,6 +10,7 @@ import asyncio
 import re
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
+from functools import lru_cache
 
 from cryptography import x509
 
@@ -47,6 +48,8 @@ def bundle_of(secret: config_pb2.Secret) -> bytes:
     return b"\n".join([certificate.strip(), key.strip(), b""])
 
 
+# Each configuration asks for those of all certificates.
+@lru_cache(maxsize=4096)
 def names_of(bundle: bytes) -> tuple[str, ...]:
     """The DNS names of a bundle's certificate, including wildcards; none if it is damaged."""
     try:

@@ -17,7 +17,13 @@ from h9s.ingress import access_log
 from h9s.ingress.annotation_config import annotation_lines, answer, route_id, with_lua
 from h9s.ingress.annotations import BackendOptions
 from h9s.ingress.backends import Backend, ServerSlots, server_name
-from h9s.ingress.certificate_list import certificate_file, certificate_lines, certificate_names, is_among
+from h9s.ingress.certificate_list import (
+    certificate_file,
+    certificate_lines,
+    certificate_names,
+    is_among,
+    secure_names,
+)
 from h9s.ingress.htpasswd import PasswordSource, Users
 from h9s.ingress.lua_data import ANY_HOST, render_data, scripted_hosts
 from h9s.ingress.rules import Key, Match, Rules, Target
@@ -74,7 +80,7 @@ def render(contents: Contents, slots: Mapping[str, ServerSlots], listen: ListenO
     """All files of a configuration, by name. HAProxy reads them from its working directory."""
     rules = contents.rules
     names = certificate_names(rules, contents.bundles)
-    secure = {name for _, some in names for name in some} if listen.https_port else set()
+    secure = secure_names(names, contents.bundles) if listen.https_port else set()
     values = {match: _route_value(rules, match, secure) for match in rules.routes}
     scripted = scripted_hosts(rules)
     mapped = {match: value for match, value in values.items() if match.host not in scripted}

@@ -68,7 +68,7 @@ class World:
         self.log.note_pods(pods)
         rules = rules_of(ingresses, (), services(service("web")))
         backend = Backend(tuple(Address(host, pod_port) for host in PODS))
-        names = ["www-less.example", "www.www-less.example"]
+        names = [f"{name}.example" for name in ("secure", "optional", "*.wild", "www-less", "www.www-less")]
         made = pki.issue(pki.create_ca("x"), common_name="x", organization="x", dns_names=names, server=True)
         self.contents = Contents(
             rules,

@@ -34,6 +34,7 @@ INGRESSES = [
     site("plain"),
     site("secure", tls=tls("secure.example")),
     site("optional", {"ssl-redirect": "false"}, tls=tls("optional.example")),
+    site("uncovered", tls=tls("uncovered.example")),
     site("pending", tls=tls("pending.example", secret="none")),
     site("forced", {"force-ssl-redirect": "true"}),
     site("wild", host="*.wild.example", tls=tls("a.wild.example")),
@@ -97,7 +98,7 @@ async def test_http_goes_to_https_where_there_is_a_certificate(world):
         assert await world.status(name, "/.well-known/acme-challenge/token") == 200
         for header in ({"X-Forwarded-Proto": "https"}, {"Forwarded": 'for=192.0.2.1;proto="https"'}):
             assert await world.status(name, headers=header) == 200
-    for name in ("plain", "optional", "pending", "b.wild"):
+    for name in ("plain", "optional", "pending", "uncovered", "b.wild"):
         assert await world.status(name) == 200
 
 
