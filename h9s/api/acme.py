@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 
-from h9s._pb import config_pb2
+from h9s._pb import config_pb2, networking_pb2
 
 NAMESPACE = "h9s-system"
 #: The Lease of the howbe-ingress that orders.
@@ -16,6 +16,22 @@ ACCOUNT_PREFIX = "h9s-acme-account-"
 TLS_TYPE = "kubernetes.io/tls"
 #: On a Secret that h9s has made: the digest of its certificate.
 ISSUED_ANNOTATION = "h9s.io/acme-certificate"
+#: On the same: the hosts that were ordered, separated by commas. An authority may add others.
+HOSTS_ANNOTATION = "h9s.io/acme-hosts"
+#: On an Ingress, "false": h9s gets no certificates for it.
+ACME_ANNOTATION = "h9s.io/acme"
+_CERT_MANAGER = ("cert-manager.io/issuer", "cert-manager.io/cluster-issuer")
+_CERT_MANAGER_DEFAULT = "kubernetes.io/tls-acme"
+
+
+def wants_certificates(ingress: networking_pb2.Ingress) -> bool:
+    """False if the Ingress is cert-manager's, or has opted out."""
+    annotations = ingress.metadata.annotations
+    return not (
+        any(name in annotations for name in _CERT_MANAGER)
+        or annotations.get(_CERT_MANAGER_DEFAULT, "").lower() == "true"
+        or annotations.get(ACME_ANNOTATION, "").lower() == "false"
+    )
 
 
 def is_account(namespace: str, name: str) -> bool:

@@ -12,12 +12,12 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import NoReturn, Protocol
 
+from h9s.api.acme import wants_certificates
 from h9s.client import Client
 from h9s.client.events import EventRecorder
 from h9s.client.object_watches import ObjectWatches
 from h9s.ingress import metrics
 from h9s.ingress.acme.challenges import ChallengeResponder
-from h9s.ingress.acme.wanted import wants_certificates
 from h9s.ingress.backends import Backend, ServerSlots, backend_of, slot_commands
 from h9s.ingress.certificates import MISSING, CertificateReader
 from h9s.ingress.change_tracker import Changes, ChangeTracker

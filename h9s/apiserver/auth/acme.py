@@ -12,6 +12,8 @@ from h9s.store.protocol import View
 _SECRET = kind_of(config_pb2.Secret)
 _INGRESS = kind_of(networking_pb2.Ingress)
 _VERBS = (api_pb2.Operation.CREATE, api_pb2.Operation.UPDATE)
+_TLS_ENTRIES = ("tls.crt", "tls.key")
+_ANNOTATIONS = (acme.ISSUED_ANNOTATION, acme.HOSTS_ANNOTATION)
 
 
 def is_secret_of_node(caller: Identity, operation: api_pb2.Operation, kind: Kind) -> bool:
@@ -23,10 +25,13 @@ def is_secret_of_node(caller: Identity, operation: api_pb2.Operation, kind: Kind
     return acme.is_account(sent.metadata.namespace, sent.metadata.name) or acme.is_issued(sent)
 
 
-def authorize_secret(caller: Identity, new: ApiObject | None, old: ApiObject | None, view: View) -> None:
-    """Raise ForbiddenError unless the Secret is an ACME account, or a certificate that an Ingress names and
-    that h9s has made, before the write as after it."""
-    assert isinstance(new, config_pb2.Secret)
+def authorize_secret(
+    caller: Identity, operation: api_pb2.Operation, old: ApiObject | None, view: View
+) -> None:
+    """Raise ForbiddenError unless the Secret is an ACME account, or a certificate that h9s may get and has
+    made, before the write as after it."""
+    # As it was sent: webhooks and policies may add what the node may not.
+    new = config_pb2.Secret.FromString(operation.object.value)
     metadata = new.metadata
     before = old if isinstance(old, config_pb2.Secret) else config_pb2.Secret()
     if acme.is_account(metadata.namespace, metadata.name):
@@ -34,7 +39,8 @@ def authorize_secret(caller: Identity, new: ApiObject | None, old: ApiObject | N
         is_allowed = new.type in ("", "Opaque")
     else:
         is_issued = acme.is_issued(new) and (old is None or acme.is_issued(before))
-        is_allowed = is_issued and _is_certificate(metadata.namespace, metadata.name, view)
+        has_same_rest = _rest_of(new) == _rest_of(before)
+        is_allowed = is_issued and has_same_rest and _is_wanted(metadata.namespace, metadata.name, view)
     has_same_owners = all(
         list(getattr(metadata, name)) == list(getattr(before.metadata, name))
         for name in ("owner_references", "finalizers")
@@ -43,10 +49,26 @@ def authorize_secret(caller: Identity, new: ApiObject | None, old: ApiObject | N
         raise forbidden(caller, "write secrets, except the certificates that it gets for Ingresses")
 
 
-def _is_certificate(namespace: str, name: str, view: View) -> bool:
-    """Whether an Ingress of the namespace has its certificate in this Secret, and not only its passwords."""
-    return any(
-        tls.secret_name == name
-        for found in view.siblings(f"{_INGRESS.key_prefix}{namespace}/")
-        for tls in networking_pb2.Ingress.FromString(found.value).spec.tls
+def _rest_of(secret: config_pb2.Secret) -> tuple[object, ...]:
+    """What a node must not set beside a certificate: pods may take other entries as variables or files, and
+    controllers act on labels and annotations."""
+    metadata = secret.metadata
+    return (
+        {name: value for name, value in secret.data.items() if name not in _TLS_ENTRIES},
+        {name: text for name, text in metadata.annotations.items() if name not in _ANNOTATIONS},
+        dict(secret.string_data),
+        dict(metadata.labels),
+        secret.immutable,
     )
+
+
+def _is_wanted(namespace: str, name: str, view: View) -> bool:
+    """Whether Ingresses of the namespace have their certificate in this Secret, and all leave it to h9s."""
+    mention = name.encode()
+    ingresses = (
+        networking_pb2.Ingress.FromString(found.value)
+        for found in view.siblings(f"{_INGRESS.key_prefix}{namespace}/")
+        if mention in found.value
+    )
+    naming = [one for one in ingresses if any(tls.secret_name == name for tls in one.spec.tls)]
+    return bool(naming) and all(map(acme.wants_certificates, naming))

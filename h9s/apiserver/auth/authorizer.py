@@ -247,7 +247,7 @@ class Authorizer:
         """
         name = operation.key.name if new is None else new.metadata.name or new.metadata.generate_name
         if acme.is_secret_of_node(caller, operation, kind):
-            acme.authorize_secret(caller, new, old, self._store.view())
+            acme.authorize_secret(caller, operation, old, self._store.view())
         elif caller.role != ROLE_USER:
             verb = operation.verb
             # Garbage collectors before feature level 5 change owners with a plain update.

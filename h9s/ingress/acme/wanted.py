@@ -10,13 +10,10 @@ from typing import NamedTuple
 
 from h9s._pb.networking_pb2 import Ingress
 from h9s.addresses import is_ip
+from h9s.api.acme import wants_certificates
 from h9s.client.informer import key_of
 from h9s.ingress.rules import Fault, Key
 
-#: On an Ingress, "false": h9s gets no certificates for it.
-ACME_ANNOTATION = "h9s.io/acme"
-_CERT_MANAGER = ("cert-manager.io/issuer", "cert-manager.io/cluster-issuer")
-_CERT_MANAGER_DEFAULT = "kubernetes.io/tls-acme"
 #: Let's Encrypt's limit for one certificate.
 MAX_HOSTS = 100
 NO_CERTIFICATE = "NoCertificate"
@@ -47,16 +44,6 @@ class Demand:
 def digest(*parts: object) -> str:
     """A short name for these values."""
     return hashlib.sha256(repr(parts).encode()).hexdigest()[:16]
-
-
-def wants_certificates(ingress: Ingress) -> bool:
-    """False if the Ingress is cert-manager's, or has opted out."""
-    annotations = ingress.metadata.annotations
-    return not (
-        any(name in annotations for name in _CERT_MANAGER)
-        or annotations.get(_CERT_MANAGER_DEFAULT, "").lower() == "true"
-        or annotations.get(ACME_ANNOTATION, "").lower() == "false"
-    )
 
 
 def demand_of(ingresses: Iterable[Ingress], served: Collection[Key], recorded: Mapping[str, str]) -> Demand:

@@ -20,6 +20,23 @@ from tests.integration.apiserver.serving import CLOCK, serving
 from tests.integration.ingress.test_ingress import ingress
 
 ACCOUNT = acme.ACCOUNT_PREFIX + "0123"
+LABELLING = """
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingAdmissionPolicy
+metadata: {name: label}
+spec:
+  matchConstraints:
+    resourceRules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [secrets]}]
+  reinvocationPolicy: Never
+  mutations:
+  - patchType: ApplyConfiguration
+    applyConfiguration: {expression: 'Object{metadata: Object.metadata{labels: {"team": "shop"}}}'}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingAdmissionPolicyBinding
+metadata: {name: label}
+spec: {policyName: label}
+"""
 
 
 def issued(name, before=None, chain=b"chain"):
@@ -59,6 +76,42 @@ async def test_a_node_writes_only_accounts_and_the_certificates_that_h9s_has_mad
         made.data["tls.crt"] = b"bought"
         with pytest.raises(ForbiddenError):
             await node.commit([issued("made", await admin.update(made))])
+
+
+async def test_a_node_writes_no_certificate_that_is_left_to_others_and_nothing_beside_one():
+    async with serving() as cluster, cluster.client() as admin, cluster.client("n1", pki.ROLE_NODE) as node:
+        for name, secret, annotations in (
+            ("made", "made", {}),
+            ("managed", "managed", {"cert-manager.io/issuer": "own"}),
+            ("willing", "shared", {}),
+            ("unwilling", "shared", {acme.ACME_ANNOTATION: "false"}),
+        ):
+            (one,) = codec.load_manifests(ingress(name, "a.example", "web", tls=secret))
+            one.metadata.annotations.update(annotations)
+            await admin.create(one)
+        refused = [issued("managed"), issued("shared")]
+        for more in (
+            config_pb2.Secret(data={"LD_PRELOAD": b"x"}),
+            config_pb2.Secret(string_data={"LD_PRELOAD": "x"}),
+            config_pb2.Secret(immutable=True),
+            config_pb2.Secret(metadata=meta_pb2.ObjectMeta(labels={"a": "b"})),
+            config_pb2.Secret(metadata=meta_pb2.ObjectMeta(annotations={"a": "b"})),
+        ):
+            more.MergeFromString(issued("made").object.value)
+            refused.append(ops.create(more))
+        for operation in refused:
+            with pytest.raises(ForbiddenError):
+                await node.commit([operation])
+
+        # Others may add to it, and that stays through a renewal.
+        for one in codec.load_manifests(LABELLING):
+            await admin.create(one)
+        await node.commit([issued("made")])
+        made = await admin.get(config_pb2.Secret, "made")
+        assert made.metadata.labels == {"team": "shop"}
+        made.metadata.annotations["note"] = "shop"
+        made.data["ca.crt"] = b"ca"
+        await node.commit([issued("made", await admin.update(made), b"renewed")])
 
 
 async def test_a_repeated_commit_succeeds_and_shows_a_node_no_secret():
