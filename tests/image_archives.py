@@ -73,7 +73,7 @@ def docker_archive(*images: Image) -> bytes:
 
 
 def oci_files(annotations: Mapping[str, str], *images: Image) -> dict[str, bytes | str]:
-    """One index for several platforms, with compressed layers, an attestation and a platform left out."""
+    """One index for several platforms, with compressed layers, an attestation and platforms left out."""
     files: dict[str, bytes | str] = {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}'}
 
     def blob(content: Any) -> dict[str, Any]:
@@ -86,7 +86,9 @@ def oci_files(annotations: Mapping[str, str], *images: Image) -> dict[str, bytes
         for image in images
     ]
     attestation = blob({"config": blob({}), "layers": []}) | {"platform": {"os": "unknown"}}
-    index = blob({"manifests": [*manifests, attestation, {"digest": sha256(b"left out")}]})
+    absent = {"digest": sha256(b"left out")}
+    index = blob({"manifests": [*manifests, attestation, absent, blob({"config": absent, "layers": []})]})
+    index["mediaType"] = "application/vnd.oci.image.index.v1+json"
     return {
         **files,
         "index.json": json.dumps({"manifests": [{**index, "annotations": annotations}]}).encode(),

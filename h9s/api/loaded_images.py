@@ -19,6 +19,7 @@ COPIES = 2
 #: The most data in one message.
 CHUNK_BYTES = 1024 * 1024
 _MAX_NAME_LENGTH = 255
+_FALLBACK_REPOSITORY = "h9s/loaded"
 
 
 def name_fault(image: str) -> str:
@@ -29,6 +30,8 @@ def name_fault(image: str) -> str:
         return f"{image} has a digest, and a loaded image is named by a tag"
     if short_name(image).startswith(f"{SANDBOX_REPOSITORY}:"):
         return f"{image} is the name of the sandbox image, which each node makes for itself"
+    if short_name(image).startswith(f"{_FALLBACK_REPOSITORY}:"):
+        return f"{image} is among the names that nodes use themselves: choose another"
     return ""
 
 
@@ -37,6 +40,11 @@ def object_name(image: str) -> str:
     name = short_name(image)
     readable = re.sub("[^a-z0-9]+", "-", name.lower())[-50:].strip("-")
     return f"{readable}-{hashlib.sha256(name.encode(errors='replace')).hexdigest()[:10]}"
+
+
+def fallback_tag(image: str) -> str:
+    """The tag of a loaded image in an engine that has another image under its name."""
+    return f"{_FALLBACK_REPOSITORY}:{object_name(image)}"
 
 
 def report_of(image: images_pb2.LoadedImage, node_name: str) -> images_pb2.LoadedImageReport | None:

@@ -49,9 +49,14 @@ class DockerImageLoader:
         except (RuntimeFailureError, ValueError) as error:
             raise RuntimeFailureError(f"the Docker Engine does not take it: {error}") from error
         # "Loaded image ID: sha256:..."
-        if found := DIGEST.search(output):
-            return found[0]
-        raise RuntimeFailureError(f"the Docker Engine does not say which image it has loaded: {output!r}")
+        found = DIGEST.search(output)
+        if found is None:
+            raise RuntimeFailureError(f"the Docker Engine does not say which image it has loaded: {output!r}")
+        # With containerd's image store this is no error to the engine, although the image cannot run.
+        if cause := output.partition(f"Error unpacking image {found[0]}:")[2].strip():
+            await self.remove_if_unused(found[0])
+            raise RuntimeFailureError(f"the Docker Engine cannot unpack it: {cause}")
+        return found[0]
 
     async def tag(self, image_id: str, name: str) -> None:
         _, repository, tag = parse_reference(name)
@@ -73,7 +78,7 @@ class DockerImageLoader:
         except RuntimeUnavailableError:
             raise
         except RuntimeFailureError as error:
-            logger.info("the replaced image %s stays: %s", image_id, error.message)
+            logger.info("the image %s stays: %s", image_id, error.message)
 
     async def _inspect(self, image: str) -> Any:
         try:

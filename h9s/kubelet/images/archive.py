@@ -29,6 +29,10 @@ _MAX_JSON_BYTES = 4 * 1024 * 1024
 #: How many links, or indexes, may lead from one to the next.
 _MAX_DEPTH = 4
 _MAX_IMAGES = 1000
+_INDEX_TYPES = (
+    "application/vnd.oci.image.index.v1+json",
+    "application/vnd.docker.distribution.manifest.list.v2+json",
+)
 _NO_IMAGES = (
     "it is a tar archive, but has neither manifest.json nor index.json. If it is a container's file system"
     " (docker export), use docker save instead"
@@ -165,14 +169,17 @@ class _Contents:
         self._manifests = 0
 
     def images(self) -> Iterator[ArchivedImage]:
-        """Docker 25 and later write both formats, and older engines read only the first."""
-        if "manifest.json" in self._members:
+        """Docker 25 and later write both formats. Their manifest.json has every image, but only for one
+        platform; their index.json may lack images and layers. An image may come twice."""
+        is_docker = "manifest.json" in self._members
+        if is_docker:
             for entry in self._json(self._member("manifest.json")):
                 yield self._image(entry["Config"], entry["Layers"] or (), entry.get("RepoTags") or ())
-        elif "index.json" in self._members:
+        if "index.json" in self._members:
             for descriptor in self._json(self._member("index.json"))["manifests"] or ():
-                yield from self._described(descriptor, _oci_names(descriptor), depth=0)
-        else:
+                if not is_docker or descriptor.get("mediaType") in _INDEX_TYPES:
+                    yield from self._described(descriptor, _oci_names(descriptor), depth=0)
+        elif not is_docker:
             raise InvalidError(_NO_IMAGES)
 
     def _described(self, descriptor: Any, names: list[str], *, depth: int) -> Iterator[ArchivedImage]:
@@ -187,7 +194,10 @@ class _Contents:
                 if _blob(each) in self._members:
                     yield from self._described(each, names, depth=depth + 1)
         # BuildKit stores attestations as images of the platform unknown/unknown.
-        elif descriptor.get("platform", {}).get("os") != "unknown":
+        elif descriptor.get("platform", {}).get("os") == "unknown":
+            return
+        # Of some platforms that were not saved, containerd has the manifest and nothing else.
+        elif depth == 0 or _blob(manifest["config"]) in self._members:
             yield self._image(_blob(manifest["config"]), map(_blob, manifest["layers"]), names)
 
     def _image(self, config_name: str, layer_names: Iterable[str], names: Iterable[str]) -> ArchivedImage:

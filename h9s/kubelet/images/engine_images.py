@@ -1,4 +1,8 @@
-"""Puts loaded images into the engine under their names, takes them out again, and remembers both."""
+"""Puts loaded images into the engine, takes them out again, and remembers both.
+
+The engine may be the one that its user builds with, and other nodes may share it. So a node moves and removes
+only the tags that it has made. Pods do not depend on them: they run a loaded image by its id.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +14,7 @@ from contextlib import aclosing
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+from h9s.api.loaded_images import fallback_tag
 from h9s.errors import InvalidError
 from h9s.kubelet.images.archive import engine_archive, read_images
 from h9s.kubelet.images.threads import in_thread, steps_in_thread
@@ -22,12 +27,11 @@ logger = logging.getLogger(__name__)
 @dataclass(frozen=True)
 class Record:
     """An image in the engine. `id`: as in the LoadedImage. `engine_id`: the same, unless the engine keeps its
-    images in containerd. `is_ours`: false if the engine had it under this name before, as on the machine
-    that has built it."""
+    images in containerd. `tag`: the one that this node has made; "" if the image is somebody else's."""
 
     id: str
     engine_id: str
-    is_ours: bool
+    tag: str
 
 
 class EngineImages:
@@ -54,21 +58,33 @@ class EngineImages:
         return await self._loader.find(record.engine_id) if record and record.id == image_id else None
 
     async def has(self, name: str, image_id: str) -> bool:
-        """Whether the image is there, and the name too. Somebody may have built another image under it."""
-        return bool(await self.find(name, image_id) and await self._loader.find(name))
+        """Whether the image is there, and still has its tag."""
+        record = self._records.get(name)
+        if record is None or record.id != image_id:
+            return False
+        return await self._loader.find(record.tag or record.engine_id) == record.engine_id
 
     async def load(self, name: str, image_id: str, archive: Path) -> None:
-        """Give the name to that image of the archive. Raises InvalidError if there is none."""
+        """Make that image of the archive the one for the name. Raises InvalidError if there is none."""
         async with self._changing:
-            old, named = self._records.get(name), await self._loader.find(name)
-            known = next((each.engine_id for each in self._records.values() if each.id == image_id), image_id)
-            engine_id = await self._loader.find(known) or await self._load(image_id, archive)
-            is_ours = named != engine_id or (old is not None and old.engine_id == engine_id and old.is_ours)
-            # Before the name exists, so that it is never forgotten.
-            await self._save({**self._records, name: Record(image_id, engine_id, is_ours)})
-            await self._loader.tag(engine_id, name)
-            if old is not None and old.is_ours and old.engine_id != engine_id:
-                await self._loader.remove_if_unused(old.engine_id)
+            old = self._records.get(name)
+            same = [each for each in self._records.values() if each.id == image_id]
+            found = await self._loader.find(same[0].engine_id if same else image_id)
+            engine_id = found or await self._load(image_id, archive)
+            named = await self._loader.find(name)
+            if named is None or (old is not None and (old.tag, old.engine_id) == (name, named)):
+                tag = name
+            elif found is None or any(each.tag for each in same):
+                tag = fallback_tag(name)
+            else:
+                tag = ""
+            new = Record(image_id, engine_id, tag)
+            # Before the tag exists, so that it is never forgotten.
+            await self._save({**self._records, name: new})
+            if tag:
+                await self._loader.tag(engine_id, tag)
+            if old is not None and old != new:
+                await self._release(old)
 
     async def _load(self, image_id: str, archive: Path) -> str:
         for image in await in_thread(read_images, archive):
@@ -78,14 +94,21 @@ class EngineImages:
         raise InvalidError(f"the archive has no image {image_id}")
 
     async def remove(self, name: str) -> None:
-        """Take the name away, unless somebody else has made it. Containers keep their image."""
+        """Forget the name, and remove what this node has made for it. Containers keep their image."""
         async with self._changing:
             record = self._records.get(name)
             if record is None:
                 return
-            if record.is_ours and await self._loader.find(name) == record.engine_id:
-                await self._loader.untag(name)
+            await self._release(record)
             await self._save({key: value for key, value in self._records.items() if key != name})
+
+    async def _release(self, record: Record) -> None:
+        if not record.tag:
+            return
+        if await self._loader.find(record.tag) == record.engine_id:
+            await self._loader.untag(record.tag)
+        else:
+            await self._loader.remove_if_unused(record.engine_id)
 
     async def _save(self, records: dict[str, Record]) -> None:
         content = json.dumps({name: asdict(record) for name, record in records.items()})

@@ -39,6 +39,7 @@ def test_similar_names_are_different_objects():
         ("shop:1", object_name("shop:2"), DIGEST, ["metadata.name"]),
         ("docker.io/shop:1", "", DIGEST, ["spec.image"]),
         ("h9s/pause:1", "", DIGEST, ["spec.image"]),
+        ("h9s/loaded:shop", "", DIGEST, ["spec.image"]),
         (DIGEST, "", DIGEST, ["spec.image"]),
         ("shop:1", "", "sha256:../../key", ["spec.archive"]),
     ],

@@ -25,9 +25,7 @@ def node_with_image(folder: Path) -> Node:
     node.runtime.missing_images.add(REFERENCE)
     (folder / "images").mkdir()
     (folder / "images" / f"{ID[7:]}.tar").touch()
-    (folder / "images/engine.json").write_text(
-        json.dumps({NAME: {"id": ID, "engine_id": ID, "is_ours": True}})
-    )
+    (folder / "images/engine.json").write_text(json.dumps({NAME: {"id": ID, "engine_id": ID, "tag": NAME}}))
     return node
 
 

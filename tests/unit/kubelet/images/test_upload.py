@@ -70,6 +70,21 @@ async def test_an_oci_layout_gives_one_name_for_several_platforms(store, key):
     assert found == {"localhost/shop:1": {"linux/amd64": SHOP.id, "linux/arm64": ARM.id}}
 
 
+@pytest.mark.parametrize("name", ["", "shop:1"])
+async def test_docker_with_containerd_lists_its_other_platforms_only_in_the_index(store, name):
+    """As on a laptop with an ARM processor that builds for both. Saved by its id, the image has no name."""
+    files = oci_files({} if name else {"io.containerd.image.name": "docker.io/library/shop:1"}, ARM, SHOP)
+    archive = tar(files | docker_files(replace(ARM, names=() if name else ARM.names)))
+    found = await upload(store, archive, name=name)
+    assert found == {"shop:1": {"linux/amd64": SHOP.id, "linux/arm64": ARM.id}}
+
+
+@pytest.mark.parametrize("manifests", [None, [{"digest": sha256(b"a manifest without layers")}]])
+async def test_the_index_of_docker_without_containerd_is_not_needed(store, manifests):
+    archive = tar(docker_files(SHOP) | {"index.json": json.dumps({"manifests": manifests}).encode()})
+    assert await upload(store, archive) == {"shop:1": {"linux/amd64": SHOP.id}}
+
+
 async def test_a_given_name_replaces_those_of_the_one_image(store):
     assert "several images" in await refusal(store, docker_archive(SHOP, OTHER), name="mine")
     for image in (OTHER, replace(SHOP, names=())):
@@ -79,9 +94,11 @@ async def test_a_given_name_replaces_those_of_the_one_image(store):
 
 
 async def test_the_engine_gets_one_image_and_nothing_that_could_name_it(store):
-    hidden = oci_files({"io.containerd.image.name": "hidden:1"}, ARM) | {"repositories": b'{"hidden": {}}'}
-    archive = tar(hidden | docker_files(SHOP, OTHER))
-    assert "hidden:1" not in await upload(store, archive)
+    hidden = {"repositories": b'{"hidden": {"latest": ""}}'}
+    archive = tar(
+        hidden | oci_files({"io.containerd.image.name": "index:1"}, SHOP) | docker_files(SHOP, OTHER)
+    )
+    assert "hidden:latest" not in await upload(store, archive)
     path = store.path(sha256(archive))
     files = untar(b"".join(engine_archive(path, read_images(path)[1])))
     (entry,) = json.loads(files.pop("manifest.json"))
