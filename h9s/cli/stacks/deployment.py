@@ -65,8 +65,7 @@ class StackDeployment:
         """Deploy the stack, and return what was done. If this raises, the stack is as it was."""
         await self.check()
         built = [await build_image(each, self.stack, quiet=self.quiet) for each in self.builds]
-        present = await images.built_images(self.client, self.stack) if built else set()
-        missing = [image for image in built if image.name not in present]
+        missing = await images.missing_images(self.client, self.stack, built) if built else []
         manifests = self._manifests(self._images_of_services(built))
         if built:  # somebody may have taken a port meanwhile
             await self._write(manifests, dry_run=True)

@@ -8,8 +8,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from h9s._pb.cluster_pb2 import ResourceAccess
-from h9s._pb.core_pb2 import Pod
+from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.images_pb2 import LoadedImage
+from h9s.api.loaded_images import holders, ready_nodes
 from h9s.api.pods import all_containers
 from h9s.cli.errors import CommandError
 from h9s.cli.printers.objects import print_warning
@@ -35,13 +36,21 @@ async def require_permission_to_load(client: Client, service: str) -> None:
         )
 
 
-async def built_images(client: Client, stack: Stack) -> set[str]:
-    """Return the names of the stack's images that the cluster has."""
+async def built_images(client: Client, stack: Stack) -> dict[str, LoadedImage]:
+    """Return the stack's images that the cluster lists, by their names."""
     try:
         loaded = (await client.list(LoadedImage)).items
     except ForbiddenError:  # such a user has built none
-        return set()
-    return {each.spec.image for each in loaded if each.spec.image.startswith(image_prefix(stack))}
+        return {}
+    return {each.spec.image: each for each in loaded if each.spec.image.startswith(image_prefix(stack))}
+
+
+async def missing_images(client: Client, stack: Stack, built: Iterable[BuiltImage]) -> list[BuiltImage]:
+    """Return those that no ready node has. The cluster may list them all the same, as after a restore."""
+    listed = await built_images(client, stack)
+    ready = {node.metadata.name for node in ready_nodes((await client.list(Node)).items)}
+    present = {name for name, image in listed.items() if ready.intersection(holders(image))}
+    return [image for image in built if image.name not in present]
 
 
 async def load_images(client: Client, images: Iterable[BuiltImage], *, quiet: bool) -> None:
@@ -61,7 +70,7 @@ async def load_images(client: Client, images: Iterable[BuiltImage], *, quiet: bo
 async def remove_unused_images(client: Client, stack: Stack, in_use: Iterable[Pod]) -> None:
     """Remove the stack's built images that none of these pods runs."""
     needed = {container.image for pod in in_use for container in all_containers(pod)}
-    unused = sorted(await built_images(client, stack) - needed)
+    unused = sorted((await built_images(client, stack)).keys() - needed)
     if unused:
         try:
             await remove_images(client, unused)

@@ -11,7 +11,7 @@ import pytest
 
 from h9s._pb import cluster_pb2
 from h9s._pb.apps_pb2 import Deployment
-from h9s._pb.core_pb2 import Namespace
+from h9s._pb.core_pb2 import Namespace, Node
 from h9s._pb.images_pb2 import LoadedImage
 from h9s.api.kinds import APPLICATIONS_LEVEL
 from h9s.api.loaded_images import object_name
@@ -34,6 +34,13 @@ DEPLOY = "stack deploy -d -c - shop"
 WEB = "services: {web: {build: .}}"
 
 
+def node(ready: str) -> Node:
+    made = Node()
+    made.metadata.name = "n1"
+    made.status.conditions.add(type="Ready", status=ready)
+    return made
+
+
 @pytest.fixture(autouse=True)
 def loads(cluster: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
     """The archives that were loaded."""
@@ -43,6 +50,7 @@ def loads(cluster: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     for server in cluster.servers:
         cluster.statuses[server] = cluster_pb2.ClusterStatusResponse(feature_level=APPLICATIONS_LEVEL)
+    cluster.put(node("True"))
     archives: list[bytes] = []
 
     async def load(
@@ -51,6 +59,7 @@ def loads(cluster: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
         archives.append(b"".join([chunk async for chunk in read()]))
         image = LoadedImage()
         image.metadata.name, image.spec.image = object_name(name), name
+        image.status.nodes.add(name="n1")
         cluster.put(image)
         if archives[-1] == b"huge":
             raise CommandError(f"no node has room for {source}")
@@ -85,6 +94,15 @@ def test_only_a_changed_build_is_loaded_and_rolled_out(
     assert loaded(howbectl) == [image_of(cluster)] != [first]
     howbectl("stack rm -d shop")
     assert loaded(howbectl) == []
+
+
+def test_an_unchanged_build_is_loaded_again_if_its_nodes_are_lost(
+    howbectl: Howbectl, cluster: FakeCluster, loads: list[bytes]
+) -> None:
+    howbectl(DEPLOY, stdin=WEB)
+    cluster.put(node("Unknown"))
+    assert "deployment.apps/web unchanged" in howbectl(DEPLOY, stdin=WEB).lines
+    assert loads == [b"one", b"one"]
 
 
 def test_a_service_runs_the_image_that_another_one_builds(howbectl: Howbectl, cluster: FakeCluster) -> None:
