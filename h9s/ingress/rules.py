@@ -30,6 +30,8 @@ MAX_PATH_LENGTH = 4096
 _PATH_CHARACTERS = "".join(map(chr, range(0x21, 0x7F)))
 #: A path that cert-manager adds to an Ingress. The authority has no password, and follows no rewrite.
 _CHALLENGE = re.compile(r"/\.well-known/acme-challenge/[\w-]+")
+#: An Exact path with one of these is meant as a regular expression, which it is for ingress-nginx.
+_OPERATOR = re.compile(r"[(\[|*+?$\\]")
 
 #: (namespace, name).
 Key: TypeAlias = tuple[str, str]
@@ -226,7 +228,7 @@ class _RuleCollector:
         message = ""
         if len(match.path) > MAX_PATH_LENGTH:
             message = f"a path has {len(match.path)} characters; the limit is {MAX_PATH_LENGTH}"
-        elif annotations.has_regex_paths and not match.exact:
+        elif annotations.has_regex_paths and (not match.exact or _OPERATOR.search(path.path)):
             try:
                 match = Match(host, pattern_of(path.path).text, exact=False, regex=True)
             except PatternError as error:

@@ -133,6 +133,16 @@ def test_the_challenge_of_cert_manager_needs_no_password():
     assert found.routes == {Match("a.example", f"{challenge}/", exact=False): Target("default", "web", 80)}
 
 
+def test_an_exact_path_is_a_regular_expression_if_it_looks_like_one():
+    # `kubectl create ingress` makes every path Exact that does not end in "*".
+    paths = [path(text, kind="Exact") for text in ("/api(/|$)(.*)", "/a.html")]
+    assert set(rules(site({"rewrite-target": "/$2"}, *paths)).routes) == {
+        Match("a.example", "/api(/|$)(.*)", exact=False, regex=True),
+        Match("a.example", "/a.html", exact=True),
+    }
+    assert all(match.exact for match in rules(site({}, *paths)).routes)
+
+
 def test_a_host_with_rules_of_its_own_is_not_redirected():
     found = rules(site({"from-to-www-redirect": "true"}), ingress("www", rule("www.a.example")))
     assert [origin.www_of for origin in found.origins.values()] == ["", ""]
