@@ -30,7 +30,7 @@ from h9s.ingress.acme.issuer import Issuer
 from h9s.ingress.acme.settings import AcmeSettings, acme_options, given_settings
 from h9s.ingress.change_tracker import ChangeTracker
 from h9s.ingress.controller import COMPONENT, Controller
-from h9s.ingress.haproxy import Haproxy
+from h9s.ingress.haproxy import Haproxy, has_configuration
 from h9s.ingress.haproxy_config import ListenOptions
 from h9s.ingress.password_server import DIRECTORY_VARIABLE, PasswordServer
 from h9s.ingress.rules import DEFAULT_CLASS
@@ -198,10 +198,17 @@ def _authority(arguments: Arguments) -> Connect | None:
         return None
     if not arguments.http_port:
         raise UsageError("--acme-email needs an --http-port: the authority validates hosts by HTTP")
+    try:
+        settings.tls_context()
+    except UsageError as error:
+        if not has_configuration(arguments.data_dir):
+            raise
+        # A lost file must not stop the sites. Each order reads it again, and reports it.
+        click.echo(f"Warning: {error.message}", err=True)
     # Not at the top: these libraries take memory that others need not spend.
     from h9s.ingress.acme.acme_client import connect
 
-    return partial(connect, settings, settings.tls_context(), SystemClock())
+    return partial(connect, settings, SystemClock())
 
 
 def _find(program: str) -> str:

@@ -312,6 +312,11 @@ class Haproxy:
                 writer.close()
 
 
+def has_configuration(data_dir: Path) -> bool:
+    """Whether a howbe-ingress with this data directory has served before."""
+    return ConfigFolder.current_of(data_dir / _FOLDER).exists()
+
+
 def running_haproxies(data_dir: Path) -> list[int]:
     """The process ids of HAProxies that the last howbe-ingress with this data directory has started and not
     stopped, because it was killed. They still accept requests."""

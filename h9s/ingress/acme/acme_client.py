@@ -7,7 +7,6 @@ library's messages and signed requests.
 from __future__ import annotations
 
 import asyncio
-import ssl
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, TypeVar
@@ -23,6 +22,7 @@ from josepy.jwk import JWK
 
 from h9s import __version__
 from h9s.clock import Clock
+from h9s.errors import UsageError
 from h9s.ingress.acme.authority import PENDING, AuthorityError, Authorization, Order, Session
 from h9s.ingress.acme.challenges import KEY_AUTHORIZATION
 from h9s.ingress.acme.settings import AcmeSettings
@@ -46,9 +46,13 @@ _PASSING = ("badNonce", "rateLimited", "serverInternal", "orderNotReady")
 
 @asynccontextmanager
 async def connect(
-    settings: AcmeSettings, tls: ssl.SSLContext, clock: Clock, account_key: bytes, *, seconds: float = 30.0
+    settings: AcmeSettings, clock: Clock, account_key: bytes, *, seconds: float = 30.0
 ) -> AsyncIterator[Session]:
-    """A session with the authority. `seconds`: the limit for each request."""
+    """A session with the authority. `seconds`: the limit for each request. Raises AuthorityError."""
+    try:
+        tls = await asyncio.to_thread(settings.tls_context)
+    except UsageError as error:
+        raise AuthorityError(error.message, affects_all=True) from error
     transport = Transport(tls, clock, seconds=seconds)
     try:
         yield _Session(settings, transport, account_key)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -50,6 +51,15 @@ async def test_a_host_gets_a_trusted_certificate_beside_one_that_is_refused(tmp_
                 assert sum("acme-challenge" in request for request in web.requests) == 1
                 assert pebble.certificates_issued() == 1
                 assert (await client.get(config_pb2.Secret, "site-tls")).type == "kubernetes.io/tls"
+
+                # Without its CA file, it still starts and serves.
+                await world.stop()
+                Path(pebble.settings.ca_file).unlink()
+                await world.start(*pebble.settings.arguments())
+                await world.create(ingress("late", "late.example", "web", tls="late-tls"))
+                late = await until(partial(world.events, "late"))
+                assert "--acme-ca-file: cannot read" in late["CertificateFailed"]
+                assert await until(partial(secure_answer, world.https, "a.example", trust)) == "web"
             finally:
                 await world.stop()
                 await web.stop()

@@ -19,7 +19,6 @@ from h9s.ingress.acme.transport import retry_after_seconds
 
 CA = pki.create_ca("authority")
 OWN = pki.issue(CA, common_name="authority", organization="test", ip_addresses=["127.0.0.1"], server=True)
-TRUST = ssl.create_default_context(cadata=CA.certificate.decode())
 NONCE = {"Replay-Nonce": "bm9uY2U"}
 HOSTS = ["a.example", "b.example"]
 
@@ -53,7 +52,7 @@ async def dripping(request):
 
 
 @asynccontextmanager
-async def session_with(folder, *, trust=TRUST, seconds=30.0, **handlers):
+async def session_with(folder, *, trust=CA.certificate, seconds=30.0, **handlers):
     """Gives a session, and the URL below which the handlers are."""
 
     async def handle(request):
@@ -74,9 +73,10 @@ async def session_with(folder, *, trust=TRUST, seconds=30.0, **handlers):
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls).start()
     base = f"https://127.0.0.1:{runner.addresses[0][1]}"
-    settings = AcmeSettings("ops@example.org", f"{base}/directory")
+    (folder / "ca.pem").write_bytes(trust)
+    settings = AcmeSettings("ops@example.org", f"{base}/directory", str(folder / "ca.pem"))
     try:
-        async with connect(settings, trust, SystemClock(), new_key(), seconds=seconds) as session:
+        async with connect(settings, SystemClock(), new_key(), seconds=seconds) as session:
             yield session, base
     finally:
         await runner.cleanup()
@@ -106,7 +106,7 @@ async def failure_with(folder, **options) -> AuthorityError:
         ({"directory": raw(b"x" * 300_000)}, "more than 262144 bytes"),
         ({"directory": raw(b"", 302, Location="http://127.0.0.1:1/")}, "a URL without TLS"),
         ({"directory": dripping, "seconds": 0.2}, "has not answered within 0.2 s"),
-        ({"trust": ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)}, "see --acme-ca-file"),
+        ({"trust": pki.create_ca("other").certificate}, "see --acme-ca-file"),
         ({"nonce": raw(b"")}, "no valid nonce"),
         ({"account": problem("badNonce", 400, detail="stale")}, "stale (badNonce)"),
         ({"account": problem("invalidContact", 400, detail="no\n\x1bsuch")}, "no  such (invalidContact)"),

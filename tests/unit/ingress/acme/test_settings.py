@@ -39,7 +39,8 @@ GOOD = [f"--acme-email={EMAIL}", f"--acme-server={SERVER}"]
     ids=range(10),
 )
 def test_bad_options_are_refused_at_the_start(tmp_path, option, message):
-    result = CliRunner().invoke(main, [f"--client-config={tmp_path}/none", *GOOD, option])
+    files = [f"--client-config={tmp_path}/none", f"--data-dir={tmp_path}"]
+    result = CliRunner().invoke(main, [*files, *GOOD, option])
     assert result.exit_code == 1
     assert message in result.output
 
