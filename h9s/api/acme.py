@@ -24,14 +24,18 @@ _CERT_MANAGER = ("cert-manager.io/issuer", "cert-manager.io/cluster-issuer")
 _CERT_MANAGER_DEFAULT = "kubernetes.io/tls-acme"
 
 
-def wants_certificates(ingress: networking_pb2.Ingress) -> bool:
-    """False if the Ingress is cert-manager's, or has opted out."""
+def opt_out_of(ingress: networking_pb2.Ingress) -> str:
+    """The annotation by which the Ingress is cert-manager's, or wants no certificates; "" if it has none."""
     annotations = ingress.metadata.annotations
-    return not (
-        any(name in annotations for name in _CERT_MANAGER)
-        or annotations.get(_CERT_MANAGER_DEFAULT, "").lower() == "true"
-        or annotations.get(ACME_ANNOTATION, "").lower() == "false"
-    )
+    for name, value in ((_CERT_MANAGER_DEFAULT, "true"), (ACME_ANNOTATION, "false")):
+        if annotations.get(name, "").lower() == value:
+            return name
+    return next((name for name in _CERT_MANAGER if name in annotations), "")
+
+
+def wants_certificates(ingress: networking_pb2.Ingress) -> bool:
+    """Whether h9s may get its certificates."""
+    return not opt_out_of(ingress)
 
 
 def is_account(namespace: str, name: str) -> bool:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import NoReturn, Protocol
 
-from h9s.api.acme import wants_certificates
+from h9s.api.acme import opt_out_of
 from h9s.client import Client
 from h9s.client.events import EventRecorder
 from h9s.client.object_watches import ObjectWatches
@@ -24,7 +24,7 @@ from h9s.ingress.change_tracker import Changes, ChangeTracker
 from h9s.ingress.haproxy import HaproxyError
 from h9s.ingress.haproxy_config import Contents, ListenOptions, backend_name, render
 from h9s.ingress.htpasswd import PasswordReader, PasswordSource
-from h9s.ingress.rules import Fault, Key, Rules, Target, rules_of
+from h9s.ingress.rules import Fault, Rules, Target, rules_of
 from h9s.time_limit import time_limit
 
 logger = logging.getLogger(__name__)
@@ -293,15 +293,16 @@ class Controller:
         if self._certificates.is_incomplete:
             loop = asyncio.get_running_loop()
             self._retry = loop.call_later(_RETRY_SECONDS, self._tracker.mark_rules_changed)
-        return [
-            Fault(named[secret], "BadCertificate", f"secret {secret[1]!r}: {error}")
-            for secret, error in errors.items()
-            if error != MISSING or not self._is_ordered_for(named[secret])
-        ]
-
-    def _is_ordered_for(self, key: Key) -> bool:
-        ingress = self._tracker.ingresses.get(*key)
-        return self._gets_certificates and ingress is not None and wants_certificates(ingress)
+        faults = []
+        for secret, error in errors.items():
+            message = f"secret {secret[1]!r}: {error}"
+            ingress = self._tracker.ingresses.get(*named[secret])
+            if error == MISSING and self._gets_certificates and ingress is not None:
+                if not (annotation := opt_out_of(ingress)):
+                    continue
+                message += f"; h9s gets no certificate because of the annotation {annotation}"
+            faults.append(Fault(named[secret], "BadCertificate", message))
+        return faults
 
     async def _read_passwords(self, rules: Rules) -> list[Fault]:
         """Read the passwords that the rules refer to. Returns their errors."""

@@ -169,6 +169,8 @@ async def test_secrets_of_others_are_never_touched():
         await world.skip(100 * DAY)
         assert [order.hosts for order in world.authority.orders] == [("late.example",), ("r.example",)]
         assert [await world.chain(name) for name in ("own", "late", "replaced")] == [b"", b"", b"bought"]
+        (warning,) = await world.warnings("managed")
+        assert warning.endswith("no certificate because of the annotation cert-manager.io/issuer")
 
 
 @virtual
