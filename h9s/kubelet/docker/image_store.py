@@ -12,7 +12,7 @@ from h9s.kubelet.docker import pause_image
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.images import Images
 from h9s.kubelet.images.garbage_policy import DiskUsage, StoredImage, usual_name
-from h9s.kubelet.runtime import GoneError
+from h9s.kubelet.runtime import GoneError, RuntimeFailureError
 
 #: An engine with containerd's image store says so in its status, and does not tell where that is.
 _CONTAINERD_STORE = ["driver-type", "io.containerd.snapshotter.v1"]
@@ -56,9 +56,19 @@ class DockerImageStore:
         with suppress(GoneError):
             # The names that it has now: a tag may have moved to a newer image.
             now = await self._engine.call("inspect_image", "GET", f"/images/{image.id}/json")
-            for name in (*(now.get("RepoTags") or ()), *(now.get("RepoDigests") or ()), image.id):
-                with suppress(GoneError):
-                    await self._engine.call("remove_image", "DELETE", f"/images/{name}")
+            for name in (*(now.get("RepoTags") or ()), *(now.get("RepoDigests") or ())):
+                await self._remove_name(name)
+            await self._engine.call("remove_image", "DELETE", f"/images/{image.id}")
+
+    async def _remove_name(self, name: str) -> None:
+        try:
+            with suppress(GoneError):
+                await self._engine.call("remove_image", "DELETE", f"/images/{name}")
+        except RuntimeFailureError as error:
+            # On a full disk, the engine drops the name, cannot write that down, and keeps the image. Without
+            # names it can go by its id, which writes nothing.
+            if "no space left on device" not in error.message:
+                raise
 
 
 def _names(listed: list[str] | None) -> tuple[str, ...]:

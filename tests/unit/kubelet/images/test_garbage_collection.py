@@ -27,6 +27,7 @@ class Engine:
         self.containers: list[str] = []
         self.others = 0
         self.locked = ""
+        self.is_full = False
 
     def add(self, *tags: str, size: int = 4, parent: str = "") -> str:
         key = f"sha256:{tags[0]}"
@@ -58,6 +59,8 @@ class Engine:
             if name == self.locked:
                 raise RuntimeFailureError("a build uses it")
             image["RepoTags"] = [tag for tag in image["RepoTags"] if tag != name]
+            if self.is_full and name != image["Id"]:
+                raise RuntimeFailureError("write .tmp-repositories.json3775: no space left on device")
             if not image["RepoTags"]:
                 del self.images[image["Id"]]
         return image
@@ -129,6 +132,17 @@ async def test_the_longest_unused_go_from_85_down_to_80_percent(tmp_path, monkey
     assert node.engine.tags() == {"a:1", "b:1", "e:1"}
     message = "the disk of the images was 85% full, and is 77% full without the unused c:1, d:1"
     assert node.events == [("Normal", "ImagesRemoved", message)]
+
+
+@virtual
+async def test_images_go_from_a_disk_that_is_too_full_to_record_their_names(tmp_path, monkeypatch):
+    node = Node(tmp_path, monkeypatch, minimum_age_seconds=0)
+    node.engine.add("a:1", "a:2", size=20)
+    node.engine.add("b:1", size=20)
+    node.engine.others, node.engine.is_full = 60, True
+    await node.run(1)
+    assert [image["RepoTags"] for image in node.engine.images.values()] == [["b:1"]]
+    assert [event[1] for event in node.events] == ["ImagesRemoved"]
 
 
 @virtual
