@@ -12,6 +12,7 @@ from h9s._pb import config_pb2, core_pb2, meta_pb2
 from h9s.cli.options import DURATION, command, pass_session
 from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
+from h9s.errors import ForbiddenError
 
 if TYPE_CHECKING:
     from h9s.cli.commands.notify.alerts import Alert
@@ -63,7 +64,12 @@ def COMMAND(session: Session, url: str, after: float, name: str, is_test: bool) 
             click.echo(printable(sentence(alert)))
 
     async def work(client: Client) -> None:
-        await client.get(core_pb2.Namespace, metadata.namespace)
+        try:
+            await client.get(core_pb2.Namespace, metadata.namespace)
+        except ForbiddenError as error:
+            if namespace:
+                raise
+            raise ForbiddenError(f"{error.message}; to watch only one namespace, name it with -n") from error
         scope = f"the namespace {namespace}" if namespace else "the cluster"
         click.echo(f"watching {scope}; messages go to {webhook.host}", err=True)
         await Notifier(

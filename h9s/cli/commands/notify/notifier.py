@@ -102,7 +102,13 @@ class Notifier:
             return
         state.data[_SENDER] = f"{self._identity} {self._client.clock.wall():.0f}"
         state = await self._client.update(state)
-        await self._deliver(alerts)
+        try:
+            await self._deliver(alerts)
+        except DeliveryError:
+            # Another notifier may reach the webhook.
+            del state.data[_SENDER]
+            await self._client.update(state)
+            raise
         self._unrecorded = alerts
         await self._record(state)
 

@@ -28,7 +28,7 @@ class World:
         self.webhook_fails = self.webhook_hangs = False
         self.after_delivery = lambda: None
 
-    def start(self):
+    def start(self, send=None):
         config = ClientConfig(servers=self.cluster.servers, ca=b"", certificate=b"", key=b"")
         clock = LoopClock(asyncio.get_running_loop())
         notifier = Notifier(
@@ -37,7 +37,7 @@ class World:
             cluster="h9s",
             after=120,
             observe=self.observe,
-            send=self.send,
+            send=send or self.send,
             warn=self.warnings.append,
         )
         self.tasks.append(asyncio.create_task(notifier.run()))
@@ -138,6 +138,19 @@ async def test_a_webhook_that_fails_gets_the_message_later_with_one_warning(worl
     world.webhook_fails = False
     assert await world.sent_within(600) == [UNWELL]
     assert world.warnings == ["it answers 500; trying again"]
+
+
+@in_world
+async def test_another_notifier_takes_over_from_one_that_does_not_reach_the_webhook(world):
+    async def time_out(alerts):
+        await asyncio.sleep(10)
+        raise DeliveryError("it has not answered")
+
+    world.problems = {WEB: Problem("it crashes", is_final=True)}
+    world.start(time_out)
+    assert await world.sent_within(5) == []
+    world.start()
+    assert await world.sent_within(600) == [UNWELL]
 
 
 @in_world
