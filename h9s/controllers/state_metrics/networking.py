@@ -6,14 +6,15 @@ Lists in these objects may repeat an entry. Prometheus refuses a repeated series
 from __future__ import annotations
 
 from h9s._pb import networking_pb2, services_pb2
-from h9s.controllers.state_metrics.common import begin, flag
+from h9s.controllers.state_metrics.common import add_existence, begin, flag
 from h9s.exposition import Exposition
 
 
 def add_service(out: Exposition, service: services_pb2.Service) -> None:
     """Add all metrics of a Service."""
-    spec = service.spec
-    samples = begin(out, "service", service.metadata).of(uid=service.metadata.uid)
+    metadata, spec = service.metadata, service.spec
+    samples = out.of(namespace=metadata.namespace, service=metadata.name, uid=metadata.uid)
+    add_existence(samples, "service", metadata)
     samples.add(
         "kube_service_info",
         "Its addresses.",

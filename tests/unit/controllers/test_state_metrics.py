@@ -76,6 +76,10 @@ spec: {schedule: "0 * * * *"}
 status: {lastScheduleTime: "1970-01-01T01:00:00Z"}
 ---
 apiVersion: v1
+kind: Service
+metadata: {name: web, namespace: shop, uid: u3}
+---
+apiVersion: v1
 kind: ResourceQuota
 metadata: {name: small, namespace: shop}
 status: {hard: {requests.cpu: "2"}, used: {requests.cpu: 500m}}
@@ -143,6 +147,7 @@ async def text_of(objects: list[Any]) -> bytes:
         ("kube_job_failed", {"job_name": "once", "condition": "true"}, [1]),
         ("kube_job_status_failed", {"reason": "BackoffLimitExceeded"}, [2]),
         ("kube_cronjob_next_schedule_time", {"cronjob": "hourly"}, [7200]),
+        ("kube_service_labels", {"service": "web", "uid": "u3"}, [1]),
         ("kube_resourcequota", {"resource": "requests.cpu"}, [2, 0.5]),
         ("kube_ingress_path", {"path": '/"\\.\n', "service_name": "web", "service_port": "80"}, [1]),
     ],
