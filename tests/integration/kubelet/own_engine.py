@@ -87,8 +87,8 @@ class OwnEngine:
 
 @asynccontextmanager
 async def own_engine(*, live_restore: bool, disk_bytes: int = 0) -> AsyncIterator[OwnEngine]:
-    """An engine that has the image for tests. Nothing of it is left afterwards. `disk_bytes`: its data is on
-    a file system of that size."""
+    """An engine without images. Nothing of it is left afterwards. `disk_bytes`: its data is on a file system
+    of that size."""
     # The path of a socket may have 107 characters.
     with tempfile.TemporaryDirectory(prefix="h9s-engine-") as folder:
         (Path(folder) / "daemon.json").write_text("{}")
@@ -100,7 +100,6 @@ async def own_engine(*, live_restore: bool, disk_bytes: int = 0) -> AsyncIterato
                 (Path(folder) / "data").mkdir()
                 linux_mounts.mount_tmpfs(Path(folder) / "data", size_bytes=disk_bytes)
             await engine.start(live_restore=live_restore)
-            await asyncio.to_thread(engine.provide_image)
             yield engine
         finally:
             await engine.stop()

@@ -42,6 +42,7 @@ async def test_pods_outlive_a_restart_of_the_engine_or_start_again(tmp_path):
         own_engine(live_restore=True) as engine,
         living("docker", tmp_path, engine=engine.address) as live,
     ):
+        await asyncio.to_thread(engine.provide_image)
         pod = await live.run(make_pod("web", server()))
 
         async def answers() -> bytes:

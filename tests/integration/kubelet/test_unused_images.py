@@ -10,7 +10,7 @@ import docker
 import pytest
 
 from h9s._pb import core_pb2
-from tests.integration.kubelet.drivers import IMAGE, until
+from tests.integration.kubelet.drivers import until
 from tests.integration.kubelet.live import living
 from tests.integration.kubelet.own_engine import own_engine
 
@@ -29,15 +29,15 @@ def add_image(engine, name, size):
 
 
 async def test_unused_images_go_but_not_that_of_somebody_elses_stopped_container(tmp_path):
-    async with own_engine(live_restore=False, disk_bytes=50 * MIB) as own:
+    async with own_engine(live_restore=False, disk_bytes=20 * MIB) as own:
         with docker.APIClient(own.address) as engine:
-            add_image(engine, "theirs", 41 * MIB)
+            add_image(engine, "theirs", 4 * MIB)
             add_image(engine, "old", MIB)
             engine.tag("old:1", "example.org/old", "2")
             engine.tag("theirs:1", "theirs", "2")
             engine.create_container("theirs:1", "none")
-            assert engine.images(IMAGE)
             options = ["--minimum-image-ttl-duration=0", "--image-gc-scope=all", "--pod-network=engine"]
+            options += ["--image-gc-high-threshold=20", "--image-gc-low-threshold=10"]
             async with living("docker", tmp_path, engine=own.address, options=options) as live:
 
                 async def told():
