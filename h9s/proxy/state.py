@@ -2,7 +2,7 @@
 
 `ProxyState` gets each change and recomputes only the affected Services; `rules_of` computes the rules of a
 single Service. If two Services claim the same address and port (the cluster does not allocate external
-addresses), the older one gets it.
+addresses), the older one gets it. A Service that forwards all ports has its cluster IP to itself.
 """
 
 from __future__ import annotations
@@ -148,10 +148,13 @@ class ProxyState:
         #: port.
         self._computed: dict[ServiceKey, ServiceRules] = {}
         self._claims: defaultdict[FrontendKey, set[ServiceKey]] = defaultdict(set)
+        #: The Services that forward all ports, by their cluster IPs.
+        self._reserved: dict[str, ServiceKey] = {}
         #: What `take_changes` has returned so far.
         self._returned: dict[ServiceKey, ServiceRules] = {}
         self._returned_machine = Machine()
         self._dirty: set[ServiceKey] = set()
+        self._dirty_addresses: set[str] = set()
         self._machine_dirty = False
 
     def service_changed(self, old: services_pb2.Service | None, new: services_pb2.Service | None) -> None:
@@ -159,9 +162,15 @@ class ProxyState:
         if old is not None:
             self._services.pop(_key(old), None)
             self._dirty.add(_key(old))
+            if self._reserved.get(old.spec.cluster_ip) == _key(old):
+                del self._reserved[old.spec.cluster_ip]
+                self._dirty_addresses.add(old.spec.cluster_ip)
         if new is not None:
             self._services[_key(new)] = new
             self._dirty.add(_key(new))
+            if has_all_ports(new) and is_ipv4(new.spec.cluster_ip):
+                self._reserved[new.spec.cluster_ip] = _key(new)
+                self._dirty_addresses.add(new.spec.cluster_ip)
 
     def slice_changed(
         self, old: services_pb2.EndpointSlice | None, new: services_pb2.EndpointSlice | None
@@ -241,6 +250,10 @@ class ProxyState:
                 rivals |= self._claims[claim]
                 if not self._claims[claim]:
                     del self._claims[claim]
+        addresses, self._dirty_addresses = self._dirty_addresses, set()
+        for claim in self._claims if addresses else ():
+            if claim.address in addresses:
+                rivals |= self._claims[claim]
         return rivals
 
     def _without_dns(self, rules: ServiceRules) -> ServiceRules:
@@ -258,6 +271,8 @@ class ProxyState:
         return replace(rules, frontends=kept)
 
     def _owner(self, claim: FrontendKey) -> ServiceKey:
+        if claim.address in self._reserved:
+            return self._reserved[claim.address]
         claimants = self._claims[claim]
         if len(claimants) == 1:
             return next(iter(claimants))

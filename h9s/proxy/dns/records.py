@@ -11,7 +11,6 @@ import copy
 import ipaddress
 from collections import defaultdict
 from collections.abc import Iterator
-from itertools import product
 from typing import NamedTuple, TypeAlias
 
 import dns.name
@@ -90,9 +89,10 @@ def slice_records(
     further = aliases if is_headless else []
     if stacks.has_all_ports(service):
         further = [*further, *filter(None, (_try_below(each, "tasks") for each in (name, *aliases)))]
+    everybody = _Collector()
     for endpoint in _published(service, endpoint_slice):
-        for each, address in product(further, endpoint.addresses):
-            found.add_address(each, address)
+        for address in endpoint.addresses if further else ():
+            everybody.add_address(name, address)
         target = _target(endpoint, name) if is_headless or endpoint.hostname else None
         if target is None:
             continue
@@ -104,7 +104,8 @@ def slice_records(
                 found.add_address(name, address)
             for port in endpoint_slice.ports:
                 _add_srv(found, name, port.name, port.protocol, port.port, target.name)
-    return found.records()
+    # The names share one set of records, so that many aliases cost little.
+    return {each: kinds for kinds in everybody.records().values() for each in further} | found.records()
 
 
 def as_headless(service: services_pb2.Service) -> services_pb2.Service:

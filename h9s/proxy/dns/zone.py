@@ -28,7 +28,7 @@ from h9s.proxy.dns.records import Records, address_record, services_domain
 SCHEMA_VERSION = "1.1.0"
 #: The TTL of positive and negative answers, in seconds.
 TTL_SECONDS = 5
-#: Identifies who has set some records.
+#: Identifies who has set some records. For a Service, it begins with its namespace and name.
 Owner: TypeAlias = tuple[str, ...]
 #: A name's labels in lower case, which dictionaries compare much faster than names.
 _Key: TypeAlias = tuple[bytes, ...]
@@ -130,7 +130,7 @@ class Zone:
         key = _key(name)
         there = self._at.get(key)
         if there is not None:
-            return _of_kind(there.values(), kind)
+            return _of_kind(self._without_aliases(key, there), kind)
         if not self._labels_of_apex(key):
             return LookupResult(Outcome.NOT_IN_ZONE)
         if key in self._always:
@@ -138,6 +138,14 @@ class Zone:
         if name.is_subdomain(self._pods):
             return self._pod(name, kind)
         return LookupResult(Outcome.NO_DATA if self._names_below[key] else Outcome.NX_DOMAIN)
+
+    def _without_aliases(self, key: _Key, there: dict[Owner, _Kinds]) -> Iterable[_Kinds]:
+        """The records of the Service whose name this is, if it has any: then aliases do not count."""
+        if len(there) == 1:
+            return there.values()
+        # SERVICE.NAMESPACE.svc.DOMAIN
+        service = tuple(label.decode("ascii", "replace") for label in key[: -len(self._domain_key) - 2][-1:])
+        return [kinds for owner, kinds in there.items() if owner[1:2] == service] or there.values()
 
     def _pod(self, name: Name, kind: RdataType) -> LookupResult:
         """`10-244-1-7.default.pod.cluster.local` resolves to that address, even if no pod has it."""

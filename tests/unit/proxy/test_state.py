@@ -171,6 +171,21 @@ def test_the_older_of_two_services_gets_an_external_address():
     assert {each.key.address for each in changes["default", "a"].frontends} == {"10.96.0.2", "203.0.113.1"}
 
 
+def test_nobody_takes_a_port_of_a_service_that_forwards_all():
+    state = ProxyState(OWN)
+    port = services_pb2.ServicePort(port=5432, protocol="TCP")
+    tell(state, None, service("a", external_ips=["10.96.0.1"], cluster_ip="10.96.0.2", ports=[port]))
+    state.take_changes()
+    database = service("db", created=2)
+    database.metadata.annotations["h9s.io/all-ports"] = "true"
+    tell(state, None, database)
+    changes = state.take_changes().services
+    assert [each.key.address for each in changes["default", "a"].frontends] == ["10.96.0.2"]
+    assert [each.key.address for each in changes["default", "db"].frontends] == ["10.96.0.1"]
+    tell(state, database, None)
+    assert len(state.take_changes().services["default", "a"].frontends) == 2
+
+
 def test_a_change_affects_only_its_service():
     state = ProxyState(OWN)
     for name in ("a", "b"):

@@ -24,6 +24,17 @@ def lookup(zone, name, kind="A"):
     return texts(found.records) if found.outcome is Outcome.FOUND else found.outcome
 
 
+def test_an_alias_does_not_take_the_name_of_a_service():
+    zone = make_zone()
+    put(zone, service())
+    for name, address in (("a", "10.96.0.8"), ("b", "10.96.0.9")):
+        other = service(name, ip=address)
+        other.metadata.annotations["h9s.io/aliases"] = "WEB,both"
+        put(zone, other)
+    assert lookup(zone, "web.default.svc.cluster.local") == ["10.96.0.7"]
+    assert lookup(zone, "both.default.svc.cluster.local") == ["10.96.0.8", "10.96.0.9"]
+
+
 def test_names_are_case_insensitive():
     zone = make_zone()
     put(zone, service())
