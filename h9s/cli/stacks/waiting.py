@@ -11,7 +11,9 @@ import click
 
 from h9s._pb import api_pb2
 from h9s._pb.core_pb2 import Event, Pod
+from h9s._pb.services_pb2 import Service
 from h9s.cli.errors import CommandError
+from h9s.cli.printers.objects import print_warning
 from h9s.cli.printers.tables import printable
 from h9s.cli.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
 from h9s.cli.stacks.progress import Problem, ServiceState, service_state
@@ -59,10 +61,20 @@ async def wait_for_services(
         is_late = bool(timeout) and now - began >= timeout
         if all(state.is_up for state in states):
             if now - steady_since >= settle or is_late:
+                await _warn_of_ports_in_use(client, stack)
                 return
         elif is_late or any(state.has_failed for state in states):
             raise CommandError(await _explain(client, stack, states))
         await asyncio.sleep(INTERVAL)
+
+
+async def _warn_of_ports_in_use(client: Client, stack: Stack) -> None:
+    """Only a node's proxy knows that a program of its machine has a published port."""
+    _, warnings = await read_pods(client, stack)
+    events = [event for event in warnings if event.reason == "PortInUse"]
+    for service in await read_members(client, stack, [Service]) if events else ():
+        for text in sorted({e.message for e in events if e.involved_object.uid == service.metadata.uid}):
+            print_warning(printable(f"service {service_of(service)} may not be reached: {text}"))
 
 
 async def _read_states(client: Client, stack: Stack, services: Sequence[str]) -> list[ServiceState]:

@@ -9,6 +9,7 @@ import pytest
 from h9s._pb import cluster_pb2, core_pb2
 from h9s._pb.apps_pb2 import DaemonSet, Deployment
 from h9s._pb.batch_pb2 import Job
+from h9s._pb.services_pb2 import Service
 from h9s.api.kinds import APPLICATIONS_LEVEL
 from h9s.cli.stacks import waiting
 from h9s.cli.stacks.members import Stack
@@ -90,6 +91,16 @@ def test_the_cause_is_named(
     assert f"web: 0/1, waiting: {cause}" in result.stderr
     assert ("| no \\x1b[2Jdatabase" in result.stderr) == (harm is crashes)
     assert howbectl("stack ps shop").lines[1].endswith(cause)
+
+
+def test_a_port_that_a_machine_keeps_is_named(howbectl: Howbectl, cluster: FakeCluster) -> None:
+    howbectl(f"{DEPLOY} -d", stdin=WEB)
+    set_ready(cluster, 1)
+    event = core_pb2.Event(type="Warning", reason="PortInUse", message="port 80/TCP is in use")
+    event.metadata.name, event.metadata.namespace = "port", "shop"
+    event.involved_object.uid = cluster.stored(Service, "web", "shop").metadata.uid
+    cluster.put(event)
+    assert "service web may not be reached: port 80/TCP is in use" in howbectl(DEPLOY, stdin=WEB).stderr
 
 
 def test_a_service_that_is_up_ends_the_waiting(howbectl: Howbectl, cluster: FakeCluster) -> None:
