@@ -41,8 +41,8 @@ def refuse(faults: Sequence[str]) -> None:
 @dataclass(frozen=True)
 class Project:
     """`model` has the specification's long syntax, absolute paths, and all of `SECTIONS`. Beyond that, a
-    service has `file_variables` in place of `env_file`, a bind of the user's own files has `local`, and a
-    config or secret has the `environment_value` of its variable."""
+    service has `file_variables` in place of `env_file`, a bind of the user's own files has `local` ("home"
+    after `~`), and a config or secret has the `environment_value` of its variable."""
 
     name: str
     #: The folder of the first file.

@@ -108,8 +108,8 @@ class Service:
     annotations: dict[str, str] = field(default_factory=dict)
     pod: Model = field(default_factory=dict)
     container: Model = field(default_factory=dict)
-    #: Whether it writes to a volume or path that outlives its pod.
-    has_data: bool = False
+    #: What it may write to and what outlives its pod: names of claims, and paths of its machine.
+    written: set[str] = field(default_factory=set)
     #: The named volumes that it mounts and that are on one machine.
     local_volumes: set[str] = field(default_factory=set)
 
@@ -127,6 +127,11 @@ class Service:
         if self.keys.integer("scale", replicas) != replicas:
             raise self.keys.error("scale", "it differs from deploy.replicas: keep one")
         return replicas
+
+    @property
+    def writes_alone(self) -> bool:
+        """Whether it has data that only one of its pods may use at a time, as a database has."""
+        return bool(self.written) and (self.deploy.peek("mode") == "global" or self.replicas <= 1)
 
 
 def _text(content: bytes) -> str | None:

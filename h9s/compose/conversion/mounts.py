@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import posixpath
+import re
 from pathlib import Path
 
 from h9s.api import stacks
@@ -19,6 +20,8 @@ _PROPAGATIONS = {"rslave": "HostToContainer", "slave": "HostToContainer"}
 _PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore"}
 #: Where a copy is in its volume. Mounted as a subPath, it has none of the volume's own links.
 _COPY = "copy"
+#: Paths that people mount without `:ro`, although nothing is kept there.
+_NO_DATA = re.compile(r"/(?:dev|proc|sys|run|var/run|etc/localtime|etc/timezone)(?:/|$)")
 
 
 def convert_mounts(service: Service) -> None:
@@ -57,6 +60,9 @@ def _mount(
         known.append({"name": name, **source})
     mount = {"name": name, "mountPath": target, "readOnly": bool(entry and entry.boolean("read_only"))}
     service.container.setdefault("volumeMounts", []).append(mount | options)
+    data = source.get("persistentVolumeClaim", {}).get("claimName") or source.get("hostPath", {}).get("path")
+    if data and not mount["readOnly"] and not _NO_DATA.match(data):
+        service.written.add(data)
 
 
 def _in_memory(size: str) -> Model:
@@ -111,7 +117,7 @@ def _bind(service: Service, entry: Keys, target: str) -> dict[str, files.File]:
                 must_exist or entry.boolean("read_only") or _is_file_name(source, target)
             ):
                 raise entry.error("", f"{shown} does not exist")
-            claim, name = volumes.folder_volume(service, source)
+            claim, name = volumes.folder_volume(service, source, in_home=entry.peek("local") == "home")
             entry.note(
                 "", f"{shown} has no files: the volume {name} takes its place, on a machine of the cluster"
             )
@@ -121,7 +127,6 @@ def _bind(service: Service, entry: Keys, target: str) -> dict[str, files.File]:
         options.note("create_host_path", "ignored: a missing path is created as a folder")
     if source.endswith("/docker.sock"):
         entry.note("", "this Docker knows only the containers of the pod's machine, and nothing of services")
-    service.has_data |= not entry.boolean("read_only")
     propagation = _PROPAGATIONS.get(options.peek("propagation"), "")
     _mount(service, {"hostPath": host_path}, target, entry, mountPropagation=propagation)
     return {}

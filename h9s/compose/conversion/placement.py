@@ -18,7 +18,7 @@ _LABELS = {
     "node.platform.arch": _ARCHITECTURE,
 }
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
-_REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 
 
 def convert_placement(service: Service) -> None:
@@ -29,7 +29,7 @@ def convert_placement(service: Service) -> None:
         terms.append(_is(_ARCHITECTURE, "==", architecture))
     affinity = pod.setdefault("affinity", {})
     if terms:
-        affinity["nodeAffinity"] = {_REQUIRED: {"nodeSelectorTerms": [{"matchExpressions": terms}]}}
+        affinity["nodeAffinity"] = {REQUIRED: {"nodeSelectorTerms": [{"matchExpressions": terms}]}}
     own = {"labelSelector": {"matchLabels": service.stack.selector(service.name)}}
     labels = [_label(entry, "spread", entry.take("spread", "")) for entry in keys.entries("preferences")]
     pod["topologySpreadConstraints"] = [
@@ -38,15 +38,25 @@ def convert_placement(service: Service) -> None:
     ]
     most = keys.integer("max_replicas_per_node")
     if most == 1:
-        affinity["podAntiAffinity"] = {_REQUIRED: [{"topologyKey": _HOSTNAME, **own}]}
+        affinity["podAntiAffinity"] = {REQUIRED: [on_machine_of(service.stack.selector(service.name))]}
     elif most:
         keys.note("max_replicas_per_node", "only 1 is enforced; replicas are spread over the machines")
+    paths = sorted(data for data in service.written if data.startswith("/"))
+    is_placed = "constraints" in keys or service.local_volumes or service.deploy.peek("mode") == "global"
+    if paths and not is_placed:
+        text = f"each machine has its own {paths[0]}, and a new pod may start on any of them"
+        service.keys.note("volumes", f"{text}: use a named volume, or a placement constraint")
     if service.local_volumes:
         # No other machine has its data. A replacement would only start beside it when the machine is back.
         pod["tolerations"] = [
             {"key": f"node.kubernetes.io/{state}", "operator": "Exists", "effect": "NoExecute"}
             for state in ("not-ready", "unreachable")
         ]
+
+
+def on_machine_of(labels: dict[str, str]) -> Model:
+    """The term of an affinity or anti-affinity to pods with these labels."""
+    return {"labelSelector": {"matchLabels": labels}, "topologyKey": _HOSTNAME}
 
 
 def _constraint(keys: Keys, text: str) -> Model | None:

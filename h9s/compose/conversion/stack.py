@@ -54,6 +54,7 @@ def convert(
             services[name] = _service(Service(context, name, keys), (images or {}).get(name))
     convert_networking(list(services.values()))
     volumes.keep_together(list(services.values()))
+    volumes.keep_writers_apart(list(services.values()))
     awaited: dict[str, set[str]] = {}
     for name in services:
         for other, dependency in project.services[name].get("depends_on", {}).items():

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import posixpath
+from collections import Counter
 from collections.abc import Sequence
 
 from h9s.compose.conversion.context import Service, Stack, digest, metadata_of, object_name
 from h9s.compose.conversion.keys import Keys
+from h9s.compose.conversion.placement import REQUIRED, on_machine_of
 from h9s.compose.project import Model, Places
 
 _CLAIM = "v1/PersistentVolumeClaim"
 #: A claim must name a size. Neither the default class nor NFS enforces it.
 _SIZE = {"storage": "1Gi"}
 _GROUP_LABEL = "h9s.io/volume-group"
+_WRITER_LABEL = "writer.h9s.io/"
 #: Where the volumes of global services are, on each machine.
 _PER_MACHINE = "/var/lib/h9s-volumes"
 
@@ -25,7 +28,6 @@ def named_volume(service: Service, source: str) -> tuple[Model, bool]:
     keys.accept("driver", "local")
     options = keys.peek("driver_opts") or {}
     flags = [flag for flag in str(options.get("o", "")).split(",") if flag]
-    service.has_data = True
     if keys.boolean("external"):
         keys.note("external", f"pods wait until the PersistentVolumeClaim {name} exists")
         return _claim(name), False
@@ -47,12 +49,11 @@ def named_volume(service: Service, source: str) -> tuple[Model, bool]:
     return _local(service, name, keys, metadata_of(keys)), True
 
 
-def folder_volume(service: Service, folder: str) -> tuple[Model, str]:
-    """The source and name of the claim that stands for an empty folder of the project."""
-    stack = service.stack
-    # Not by the absolute path: the project may be deployed from another folder the next time.
-    name = object_name("folder-" + posixpath.relpath(folder, stack.directory).replace("..", "up"))
-    service.has_data = True
+def folder_volume(service: Service, folder: str, *, in_home: bool) -> tuple[Model, str]:
+    """The source and name of the claim that stands for an empty folder of the user."""
+    # Not by the absolute path: the next deploy may come from another folder, or another user.
+    start, prefix = (posixpath.expanduser("~"), "home-") if in_home else (service.stack.directory, "folder-")
+    name = object_name(prefix + posixpath.relpath(folder, start).replace("..", "up"))
     return _local(service, name, Keys({}, ("volumes", folder), Places()), None), name
 
 
@@ -71,9 +72,27 @@ def keep_together(services: Sequence[Service]) -> None:
         for service in members:
             service.labels[_GROUP_LABEL] = digest(min(group))
             labels = service.stack.selector() | {_GROUP_LABEL: service.labels[_GROUP_LABEL]}
-            term = {"labelSelector": {"matchLabels": labels}, "topologyKey": "kubernetes.io/hostname"}
-            affinity = {"requiredDuringSchedulingIgnoredDuringExecution": [term]}
-            service.pod.setdefault("affinity", {})["podAffinity"] = affinity
+            service.pod.setdefault("affinity", {})["podAffinity"] = {REQUIRED: [on_machine_of(labels)]}
+
+
+def keep_writers_apart(services: Sequence[Service]) -> None:
+    """Let a pod start only when the one before it has left its data: also if that one was deleted or
+    evicted, or had another service's name. Services that share data in the file may run together."""
+    writers = Counter(data for service in services for data in service.written)
+    for service in services:
+        if not service.writes_alone:
+            if service.written & service.local_volumes:
+                shared = ", ".join(sorted(service.written & service.local_volumes))
+                service.keys.note(
+                    "volumes", f"all replicas run on one machine, and write to the same {shared}"
+                )
+            continue
+        for data in sorted(service.written):
+            key = _WRITER_LABEL + (f"path-{digest(data)}" if data.startswith("/") else data)
+            service.labels[key] = "only" if writers[data] == 1 else service.object_name
+            labels = service.stack.selector() | {key: service.labels[key]}
+            apart = service.pod.setdefault("affinity", {}).setdefault("podAntiAffinity", {})
+            apart.setdefault(REQUIRED, []).append(on_machine_of(labels))
 
 
 def _claim(name: str) -> Model:

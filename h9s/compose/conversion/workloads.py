@@ -110,8 +110,11 @@ def _strategy(service: Service, *, is_global: bool) -> Model:
     if starts_first and service.container.get("ports"):
         update.note("order", "old pods stop first, since they hold a port of their machine")
         starts_first = False
-    if not starts_first and not is_global and service.has_data and service.replicas <= 1:
-        # Only this waits until the old pod has ended, so that two never write the same files.
+    elif starts_first and service.writes_alone:
+        update.note("order", "the old pod stops first, so that two never write to its volumes")
+        starts_first = False
+    if service.writes_alone and not is_global:
+        # Only this waits until the old pod has ended, on whichever machine it is.
         return {"type": "Recreate"}
     limits = {"maxSurge": step if starts_first else 0, "maxUnavailable": 0 if starts_first else step}
     return {"type": "RollingUpdate", "rollingUpdate": limits}

@@ -122,7 +122,7 @@ class LongSyntax:
                 raise ValueError("a bind needs a source")
             long["source"] = self.path(written)
             if written[0] != "/" or any(isinstance(text, InWorkingDirectory) for text in (entry, written)):
-                long["local"] = True
+                long["local"] = "home" if written[0] == "~" else True
         return [long]
 
     def _resource(self, entry: Model) -> Model:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import base64
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from h9s.compose import builds
+from h9s.compose.conversion.placement import REQUIRED
 from h9s.kubelet.containers.environment import expand
 from tests.unit.compose.projects import Converted, read, web, write
 
@@ -131,6 +133,55 @@ def test_a_service_with_a_volume_never_runs_twice_on_it():
     assert found.volume_at("/a") == found.volume_at("/b")
 
 
+def excludes(new: Any, old: Any) -> bool:
+    """Whether a pod of the first template waits until one of the second has left the machine."""
+    terms = new["spec"].get("affinity", {}).get("podAntiAffinity", {}).get(REQUIRED, ())
+    return any(t["labelSelector"]["matchLabels"].items() <= old["metadata"]["labels"].items() for t in terms)
+
+
+@pytest.mark.parametrize("volume", ["data", "outer", "./empty", "/srv/db"])
+def test_a_pod_waits_until_the_one_before_it_has_left_its_data(volume):
+    def template(name: str, more: str = "") -> Any:
+        service = f"{name}: {{image: a, volumes: ['{volume}:/v'], {more}}}"
+        found = Converted(f"services: {{{service}}}\nvolumes: {{data: , outer: {{external: true}}}}")
+        return (found.all("Deployment") or found.all("Job"))[0]["spec"]["template"]
+
+    old = template("db")
+    assert all(excludes(new, old) for new in (old, template("renamed"), template("db", "restart: no")))
+    several = template("db", "scale: 2")
+    assert not any(excludes(new, several) for new in (old, several))
+
+
+def test_services_that_share_a_volume_in_the_file_run_together():
+    found = Converted(web("volumes: ['a:/a']", top="  other: {image: a, volumes: ['a:/a']}\nvolumes: {a: }"))
+    one, other = found.template(), found.template("other")
+    assert (excludes(one, one), excludes(one, other), excludes(other, one)) == (True, False, False)
+
+
+@pytest.mark.parametrize(
+    ("volume", "deploy", "strategy", "warning"),
+    [
+        ("a:/v", "{update_config: {order: start-first}}", "Recreate", "the old pod stops first"),
+        ("a:/v:ro", "{update_config: {order: start-first}}", "RollingUpdate", ""),
+        ("a:/v", "{replicas: 2}", "RollingUpdate", "write to the same a"),
+        ("/srv/db:/v", "{}", "Recreate", "each machine has its own /srv/db"),
+        ("/srv/db:/v", "{placement: {constraints: [node.hostname == a]}}", "Recreate", ""),
+        ("/etc/localtime:/v", "{}", "RollingUpdate", ""),
+    ],
+)
+def test_what_endangers_data_is_named(volume, deploy, strategy, warning):
+    found = Converted(web(f"volumes: ['{volume}']", f"deploy: {deploy}", top="volumes: {a: }"))
+    assert found.one("Deployment")["spec"]["strategy"]["type"] == strategy
+    assert [warning in each for each in found.warnings] == ([True] if warning else [])
+
+
+def test_a_folder_of_the_home_is_the_same_volume_for_everybody(monkeypatch):
+    for home in ("ann", "users/bob"):
+        monkeypatch.setenv("HOME", str(Path(home).absolute()))
+        found = Converted(web("volumes: ['~/db:/v']"))
+        assert found.volume_at("/v")["persistentVolumeClaim"] == {"claimName": "home-db"}
+
+
 def test_services_whose_volumes_must_meet_stay_on_one_machine():
     found = Converted(
         web(
@@ -139,7 +190,7 @@ def test_services_whose_volumes_must_meet_stay_on_one_machine():
             + "volumes: {a: , b: , c: }",
         )
     )
-    affinities = [found.template(name)["spec"].get("affinity") for name in ("web", "a", "b", "c")]
+    affinities = [found.template(n)["spec"]["affinity"].get("podAffinity") for n in ("web", "a", "b", "c")]
     assert affinities[0] == affinities[1] == affinities[2] != affinities[3] is None
 
 
