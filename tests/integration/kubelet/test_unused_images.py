@@ -10,13 +10,21 @@ import docker
 import pytest
 
 from h9s._pb import core_pb2
+from tests.integration.apiserver.serving import serving
 from tests.integration.kubelet.drivers import until
-from tests.integration.kubelet.live import living
+from tests.integration.kubelet.live import Live
 from tests.integration.kubelet.own_engine import own_engine
 
 pytestmark = [pytest.mark.docker, pytest.mark.skipif(os.geteuid() != 0, reason="an engine needs root")]
 
 MIB = 1 << 20
+OPTIONS = (
+    "--pod-network=engine",
+    "--image-gc-scope=all",
+    "--image-gc-high-threshold=20",
+    "--image-gc-low-threshold=10",
+    "--minimum-image-ttl-duration=0",
+)
 
 
 def add_image(engine, name, size):
@@ -28,6 +36,27 @@ def add_image(engine, name, size):
     engine.import_image_from_data(archive.getvalue(), repository=name, tag="1")
 
 
+async def collect(engine, folder):
+    """Run a howbelet until no more images can go; the messages of its events by reason. It has no pods, so
+    no second one needs to clean up."""
+    async with serving() as cluster, cluster.client() as client:
+
+        async def told():
+            found = {
+                each.reason: each.message for each in (await client.list(core_pb2.Event, "default")).items
+            }
+            return found if "FreeDiskSpaceFailed" in found else None
+
+        live = Live(cluster, client, "docker", folder, engine=engine)
+        live.options = OPTIONS
+        try:
+            await live.start()
+            return await until(told)
+        finally:
+            if live.howbelet is not None and live.howbelet.returncode is None:
+                await live.stop()
+
+
 async def test_unused_images_go_but_not_that_of_somebody_elses_stopped_container(tmp_path):
     async with own_engine(live_restore=False, disk_bytes=20 * MIB) as own:
         with docker.APIClient(own.address) as engine:
@@ -36,15 +65,7 @@ async def test_unused_images_go_but_not_that_of_somebody_elses_stopped_container
             engine.tag("old:1", "example.org/old", "2")
             engine.tag("theirs:1", "theirs", "2")
             engine.create_container("theirs:1", "none")
-            options = ["--minimum-image-ttl-duration=0", "--image-gc-scope=all", "--pod-network=engine"]
-            options += ["--image-gc-high-threshold=20", "--image-gc-low-threshold=10"]
-            async with living("docker", tmp_path, engine=own.address, options=options) as live:
-
-                async def told():
-                    events = (await live.client.list(core_pb2.Event, "default")).items
-                    found = {each.reason: each.message for each in events}
-                    return found if "FreeDiskSpaceFailed" in found else None
-
-                assert "old:" in (await until(told))["ImagesRemoved"]
+            told = await collect(own.address, tmp_path)
+            assert "old:" in told["ImagesRemoved"]
             left = [sorted(image["RepoTags"]) for image in engine.images(all=True)]
             assert sorted(left) == [["h9s/pause:1"], ["theirs:1", "theirs:2"]]
