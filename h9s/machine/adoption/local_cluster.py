@@ -82,7 +82,7 @@ class LocalClusterAdoption:
 
     def options(self) -> machine_pb2.MachineConfiguration:
         """The settings that the machine had."""
-        found = machine_pb2.MachineConfiguration()
+        found = machine_pb2.MachineConfiguration(devices=self.found.devices)
         if self.found.base_port != DEFAULT_BASE_PORT:
             found.base_port = self.found.base_port
         if self.found.ingress:

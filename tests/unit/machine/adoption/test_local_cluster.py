@@ -166,3 +166,8 @@ async def test_two_damaged_replicas_are_refused_since_writes_may_be_missing(loca
 def test_other_directories_are_refused(tmp_path):
     with pytest.raises(UsageError, match="has no cluster"):
         LocalClusterAdoption.of(tmp_path)
+
+
+def test_the_machine_goes_on_offering_its_devices(tmp_path):
+    save_settings(replace(SETTINGS, devices=("serial=/dev/ttyUSB*",)), tmp_path)
+    assert list(LocalClusterAdoption.of(tmp_path).options().devices) == ["serial=/dev/ttyUSB*"]
