@@ -36,10 +36,13 @@ def add_owners(samples: Samples, name: str, metadata: meta_pb2.ObjectMeta) -> No
         samples.add(name, "Its owners.", 1, owner_kind=kind, owner_name=owner, owner_is_controller=controls)
 
 
-def add_conditions(samples: Samples, name: str, conditions: Iterable[meta_pb2.Condition]) -> None:
+def add_conditions(
+    samples: Samples, name: str, conditions: Iterable[meta_pb2.Condition], *, with_reason: bool = False
+) -> None:
     """Three samples for each condition."""
-    for kind, status in statuses(conditions).items():
-        samples.of(condition=kind).add_choice(name, "Its conditions.", "status", STATUSES, status)
+    for kind, condition in {each.type: each for each in conditions}.items():
+        labels = {"condition": kind} | ({"reason": condition.reason} if with_reason else {})
+        samples.of(**labels).add_choice(name, "Its conditions.", "status", STATUSES, condition.status.lower())
 
 
 def statuses(conditions: Iterable[meta_pb2.Condition]) -> dict[str, str]:

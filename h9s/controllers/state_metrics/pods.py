@@ -44,6 +44,7 @@ def add_pod(out: Exposition, pod: core_pb2.Pod) -> None:
     samples.add(
         "kube_pod_deletion_timestamp", "When it is to be gone.", moment(metadata, "deletion_timestamp")
     )
+    _add_reasons(samples, pod)
     _add_claims(samples, pod)
     _add_status(samples, status)
     _add_containers(samples, "kube_pod_container", spec.containers, status.container_statuses, spec.node_name)
@@ -54,6 +55,15 @@ def add_pod(out: Exposition, pod: core_pb2.Pod) -> None:
         status.init_container_statuses,
         spec.node_name,
     )
+
+
+def _add_reasons(samples: Samples, pod: core_pb2.Pod) -> None:
+    # The usual query for pods that are stuck in their deletion needs this 0.
+    reasons = {"NodeLost": 0} if pod.metadata.HasField("deletion_timestamp") else {}
+    if pod.status.reason:
+        reasons[pod.status.reason] = 1
+    for reason, value in reasons.items():
+        samples.add("kube_pod_status_reason", "Why it is in its phase.", value, reason=reason)
 
 
 def _add_claims(samples: Samples, pod: core_pb2.Pod) -> None:
@@ -77,8 +87,6 @@ def _add_status(samples: Samples, status: core_pb2.PodStatus) -> None:
             _QOS_CLASSES,
             status.qos_class,
         )
-    if status.reason:
-        samples.add("kube_pod_status_reason", "Why it is in its phase.", 1, reason=status.reason)
     known = statuses(status.conditions)
     if "Ready" in known:
         samples.add_choice(
@@ -129,6 +137,7 @@ def _add_containers(
                 image=status.image,
                 image_id=status.image_id,
                 container_id=status.container_id,
+                **({"restart_policy": container.restart_policy} if container.restart_policy else {}),
             )
             _add_container_status(samples, prefix, status)
 

@@ -25,7 +25,7 @@ def add_deployment(out: Exposition, deployment: apps_pb2.Deployment) -> None:
     spec, status = deployment.spec, deployment.status
     samples = begin(out, "deployment", deployment.metadata)
     _add_generations(samples, "deployment", deployment.metadata.generation, status.observed_generation)
-    add_conditions(samples, "kube_deployment_status_condition", status.conditions)
+    add_conditions(samples, "kube_deployment_status_condition", status.conditions, with_reason=True)
     samples.add("kube_deployment_spec_replicas", _WANTED, spec.replicas)
     samples.add("kube_deployment_spec_paused", "Whether it is paused.", spec.paused)
     samples.add("kube_deployment_status_replicas", _PRESENT, status.replicas)

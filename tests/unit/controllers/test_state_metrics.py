@@ -46,9 +46,14 @@ status:
 ---
 apiVersion: v1
 kind: Pod
-metadata: {name: bare, namespace: shop, uid: u2}
-spec: {containers: [{name: app, image: "shop:1"}]}
-status: {phase: Pending, conditions: [{type: PodScheduled, status: "False", reason: Unschedulable}]}
+metadata: {name: bare, namespace: shop, uid: u2, deletionTimestamp: "1970-01-01T01:00:00Z"}
+spec:
+  initContainers: [{name: side, image: "shop:1", restartPolicy: Always}]
+  containers: [{name: app, image: "shop:1"}]
+status:
+  phase: Pending
+  conditions: [{type: PodScheduled, status: "False", reason: Unschedulable}]
+  initContainerStatuses: [{name: side}]
 ---
 apiVersion: v1
 kind: Node
@@ -62,7 +67,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata: {name: web, namespace: shop}
 spec: {replicas: 10}
-status: {availableReplicas: 7}
+status: {availableReplicas: 7, conditions: [{type: Progressing, status: "False", reason: Stuck}]}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -131,6 +136,9 @@ async def text_of(objects: list[Any]) -> bytes:
         ("kube_pod_status_ready", {"condition": "false"}, [1]),
         ("kube_pod_status_unschedulable", {"pod": "bare"}, [1]),
         ("kube_pod_start_time", {}, []),
+        ("kube_pod_status_reason", {"reason": "NodeLost"}, [0]),
+        ("kube_pod_init_container_info", {"restart_policy": "Always"}, [1]),
+        ("kube_deployment_status_condition", {"reason": "Stuck"}, [0, 1, 0]),
         ("kube_pod_container_status_restarts_total", {"container": "app"}, [3]),
         ("kube_pod_container_status_waiting_reason", {"reason": "CrashLoopBackOff"}, [1]),
         ("kube_pod_container_status_last_terminated_reason", {"reason": "OOMKilled"}, [1]),
