@@ -3,8 +3,10 @@
 isort:skip_file
 h9s's own: snapshots of the volumes of the local-path provisioner."""
 
+from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
+from google.protobuf.internal import containers as _containers
 from h9s._pb import meta_pb2 as _meta_pb2
 from h9s._pb import volumes_pb2 as _volumes_pb2
 import builtins as _builtins
@@ -77,6 +79,26 @@ Global___ClaimSnapshotSpec: _TypeAlias = ClaimSnapshotSpec  # noqa: Y015
 class ClaimSnapshotStatus(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class ClaimLabelsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     PHASE_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     VOLUME_NAME_FIELD_NUMBER: _builtins.int
@@ -85,6 +107,7 @@ class ClaimSnapshotStatus(_message.Message):
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     SHA256_FIELD_NUMBER: _builtins.int
     FROZEN_MILLISECONDS_FIELD_NUMBER: _builtins.int
+    CLAIM_LABELS_FIELD_NUMBER: _builtins.int
     phase: _builtins.str
     """Empty at first; then Taking, Copying (to spec.node_name), and Ready or Failed."""
     message: _builtins.str
@@ -101,6 +124,10 @@ class ClaimSnapshotStatus(_message.Message):
     def claim_spec(self) -> _volumes_pb2.PersistentVolumeClaimSpec:
         """What a new claim is made from."""
 
+    @_builtins.property
+    def claim_labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The claim gets them back if a restore makes it again."""
+
     def __init__(
         self,
         *,
@@ -112,10 +139,11 @@ class ClaimSnapshotStatus(_message.Message):
         size_bytes: _builtins.int = ...,
         sha256: _builtins.str = ...,
         frozen_milliseconds: _builtins.int = ...,
+        claim_labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["claim_spec", b"claim_spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["claim_spec", b"claim_spec", "frozen_milliseconds", b"frozen_milliseconds", "message", b"message", "node_name", b"node_name", "phase", b"phase", "sha256", b"sha256", "size_bytes", b"size_bytes", "volume_name", b"volume_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claim_labels", b"claim_labels", "claim_spec", b"claim_spec", "frozen_milliseconds", b"frozen_milliseconds", "message", b"message", "node_name", b"node_name", "phase", b"phase", "sha256", b"sha256", "size_bytes", b"size_bytes", "volume_name", b"volume_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

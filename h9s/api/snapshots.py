@@ -10,6 +10,7 @@ import copy
 from typing import TypeAlias, TypeVar
 
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
+from h9s.api.revisions import REVISION_GAP
 
 PENDING, FAILED = "", "Failed"
 TAKING, COPYING, READY = "Taking", "Copying", "Ready"
@@ -27,6 +28,12 @@ S = TypeVar("S", ClaimSnapshot, ClaimRestore)
 def is_over(obj: Order) -> bool:
     """Whether its phase is final."""
     return obj.status.phase in (READY, SUCCEEDED, FAILED)
+
+
+def is_from_backup(obj: Order, revision: int) -> bool:
+    """Whether it is unfinished, and was last written before a backup of the cluster was restored. It may
+    have been carried out long ago, and must not be again. `revision`: the cluster's."""
+    return not is_over(obj) and revision - int(obj.metadata.resource_version or revision) >= REVISION_GAP
 
 
 def with_phase(obj: S, phase: str, message: str = "") -> S:

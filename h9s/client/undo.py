@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from h9s._pb import api_pb2
+from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api.custom_kinds import CustomKinds
 from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_by
 from h9s.api.undo import new_from_old, restored
@@ -23,6 +24,11 @@ Commit = Callable[[Sequence[api_pb2.Operation]], Awaitable[api_pb2.CommitRespons
 _ATTEMPTS = 50
 #: The longest pause before the next attempt, in seconds.
 _MAX_BACKOFF = 0.03
+#: The kinds whose deleted objects do not come back, and why.
+_NOT_CREATED_AGAIN: dict[type[ApiObject], str] = {
+    ClaimSnapshot: "its archive is deleted, and a new one would have today's content",
+    ClaimRestore: "it would replace the content of its claim once more",
+}
 
 
 class Target(NamedTuple):
@@ -51,8 +57,8 @@ async def undo(client: Client, targets: Sequence[Target], revision: int, commit:
     """Make all targets as they were at the revision, or none. `commit` sends the transaction, if anything
     differs. On a conflict with another change, everything is read again, so no change is lost.
 
-    Raises NotFoundError if a target did not exist then, RefusedError if one is being deleted, and
-    InvalidError if a past state cannot replace the present one.
+    Raises NotFoundError if a target did not exist then, RefusedError if one is being deleted or cannot come
+    back, and InvalidError if a past state cannot replace the present one.
     """
     past = [await _read_past(client, target, revision) for target in targets]
     planned: list[Restoration] = []
@@ -90,6 +96,10 @@ async def _plan(client: Client, target: Target, old: ApiObject) -> Restoration:
     try:
         current = await get_object(client, kind, name, namespace)
     except NotFoundError:
+        if reason := _NOT_CREATED_AGAIN.get(type(old)):
+            raise RefusedError(
+                f"{kind.singular}.{kind.group}/{name} is not created again: {reason}"
+            ) from None
         existing = await _find_existing_owners(client, old, namespace)
         remarks = tuple(
             f"its owner {owner.kind} {owner.name!r} no longer exists; it now has no owner"

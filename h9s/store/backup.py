@@ -11,6 +11,7 @@ import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 
 from h9s._pb import backup_pb2
+from h9s.api.revisions import REVISION_GAP
 from h9s.errors import DamagedError
 from h9s.store.clocks import Clocks
 from h9s.store.history_view import HistoryView
@@ -19,9 +20,6 @@ from h9s.store.model import ALL_KEYS, KeyValue
 from h9s.store.snapshot import StateSnapshot
 from h9s.store.snapshot import decode as decode_snapshot
 from h9s.store.snapshot import encode as encode_snapshot
-
-#: A cluster that does nothing but write makes fewer revisions in a day.
-REVISION_GAP = 10**9
 
 
 def values_to_restore(revision: int, past: HistoryView) -> dict[str, KeyValue | None]:

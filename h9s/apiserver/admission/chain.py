@@ -31,6 +31,7 @@ from h9s.apiserver.commit.read_write_set import ReadWriteSet, TrackedKey
 from h9s.errors import ForbiddenError, NotFoundError, RefusedError, UnavailableError
 
 _NODE = kind_of(core_pb2.Node)
+_VOLUME = kind_of(volumes_pb2.PersistentVolume)
 _LIMITED = (core_pb2.Pod, volumes_pb2.PersistentVolumeClaim)
 _RULES = (config_pb2.LimitRange, config_pb2.ResourceQuota)
 
@@ -108,18 +109,29 @@ class Admission:
     # Validate
 
     def validate(self, new: ApiObject, old: ApiObject | None, index: int) -> None:
-        """Raise ForbiddenError if the object exceeds a LimitRange. Updates of pods are not checked. Raises
-        RefusedError if a replica would not understand it."""
+        """Raise ForbiddenError if the object exceeds a LimitRange (updates of pods are not checked), or is a
+        claim that leaves its volume. Raises RefusedError if a replica would not understand it."""
         if self._cluster_level() < APPLICATIONS_LEVEL and storage.mentions_nfs(new):
             raise RefusedError(
                 "nfs volumes cannot be stored until every replica has been started with this version of h9s: "
                 "see `howbectl cluster status`"
             )
+        if isinstance(new, volumes_pb2.PersistentVolumeClaim) and isinstance(old, type(new)):
+            self._check_move(new, old.spec.volume_name, index)
         if not isinstance(new, _LIMITED) or (isinstance(new, core_pb2.Pod) and old is not None):
             return
         ranges = self._limit_ranges(new.metadata.namespace, index)
         if ranges and (violations := limit_ranges.violations(new, ranges)):
             raise _forbidden(new, "; ".join(violations))
+
+    def _check_move(self, claim: volumes_pb2.PersistentVolumeClaim, before: str, index: int) -> None:
+        """The volume that a claim leaves is deleted. So only a restore may move it, which creates the new
+        volume in the same transaction: an undo or an old manifest does not."""
+        if before in ("", claim.spec.volume_name):
+            return
+        volume = self._keys.read_object(_VOLUME, "", claim.spec.volume_name, index)
+        if volume.stored is not None or volume.value is None:
+            raise _forbidden(claim, f'its volume is "{before}": only `howbectl volume restore` changes that')
 
     # Charge quota
 

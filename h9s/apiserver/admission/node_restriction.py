@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from h9s._pb import core_pb2, images_pb2
+from h9s.api import snapshots
 from h9s.api.kinds import ApiObject
 from h9s.api.node_labels import may_node_set
 from h9s.errors import ForbiddenError
@@ -39,6 +40,19 @@ def restrict_image_reports(caller: Identity, new: ApiObject | None, old: ApiObje
     )
     if {each.name: each for each in after} != {each.name: each for each in before}:
         raise ForbiddenError(f"node {caller.name!r} may not change what other nodes report about an image")
+
+
+def restrict_snapshot_reports(caller: Identity, new: ApiObject | None, old: ApiObject | None) -> None:
+    """Raise ForbiddenError if a node changes more of a snapshot or restore than the result of its work. The
+    rest tells other nodes which volume to write, and which archive to trust."""
+    if not isinstance(new, snapshots.Order) or not isinstance(old, snapshots.Order):
+        return
+    results = {"phase", "message", "inode"}
+    if old.status.phase == snapshots.TAKING:
+        results |= {"size_bytes", "sha256", "frozen_milliseconds"}
+    for field in old.status.DESCRIPTOR.fields:
+        if field.name not in results and getattr(new.status, field.name) != getattr(old.status, field.name):
+            raise ForbiddenError(f"node {caller.name!r} may not change status.{field.json_name}")
 
 
 def _changed(new: Mapping[str, str], old: Mapping[str, str]) -> set[str]:

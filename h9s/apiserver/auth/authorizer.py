@@ -13,7 +13,11 @@ from h9s._pb import api_pb2, cluster_pb2, core_pb2, network_pb2, rbac_pb2
 from h9s.api.kinds import RBAC_GROUP, ApiObject, CustomKind, Kind, is_unknown_kind, kind_of
 from h9s.api.objects import decode, object_key
 from h9s.api.upgrades import NAMESPACE, is_upgrade_order
-from h9s.apiserver.admission.node_restriction import restrict_image_reports, restrict_node
+from h9s.apiserver.admission.node_restriction import (
+    restrict_image_reports,
+    restrict_node,
+    restrict_snapshot_reports,
+)
 from h9s.apiserver.admission.policies.params import NAMING_PARAMS, needed_to_write
 from h9s.apiserver.auth import access_review, acme, authorization, gateway_requests, session_leases
 from h9s.apiserver.auth.attributes import (
@@ -261,6 +265,7 @@ class Authorizer:
                 restrict_node(caller, new, old)
             if caller.role == ROLE_NODE:
                 restrict_image_reports(caller, new, old)
+                restrict_snapshot_reports(caller, new, old)
         elif isinstance(new, GRANTING) and MASTERS not in caller.groups:
             held = self.grants(caller, new.metadata.namespace if kind.namespaced else "")
             refuse_escalation(caller, held, new, old, read=read or self._read)

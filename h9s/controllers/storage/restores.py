@@ -46,6 +46,7 @@ def decide(state: RestoreState) -> Decision:
         is_deleted = snapshot.metadata.HasField("deletion_timestamp")
         return NOTHING_TO_DO if is_deleted else Decision((operations.delete(snapshot),))
     try:
+        state.around.require_current(restore)
         decision = _start(state) if restore.status.phase == snapshots.PENDING else _follow(state)
     except RefusedError as error:
         return failure(restore, error.message)
@@ -148,6 +149,9 @@ def _bind(state: RestoreState, snapshot: ClaimSnapshot) -> Decision:
     if old is None:
         claim = volumes_pb2.PersistentVolumeClaim(spec=snapshot.status.claim_spec)
         claim.metadata.namespace, claim.metadata.name = restore.metadata.namespace, restore.spec.claim_name
+        # They tell a stack that the claim is its own. A copy is not.
+        if restore.spec.claim_name == snapshot.spec.claim_name:
+            claim.metadata.labels.update(snapshot.status.claim_labels)
     else:
         claim = copy.deepcopy(old)
         claim.metadata.annotations[storage.RESTORED_VOLUME] = name
@@ -155,6 +159,10 @@ def _bind(state: RestoreState, snapshot: ClaimSnapshot) -> Decision:
     node = state.around.nodes[restore.status.node_name]
     directory = node.metadata.annotations.get(storage.LOCAL_PATH_DIRECTORY, "")
     volume = local_path.new_volume(name, claim, _class_of(claim, state), node, directory)
+    left = state.around.volume
+    if old is not None and left is not None and storage.refers_to(left, old):
+        # Somebody may have set Retain on the volume itself.
+        volume.spec.persistent_volume_reclaim_policy = left.spec.persistent_volume_reclaim_policy
     return Decision(
         (
             operations.create(volume),

@@ -28,13 +28,21 @@ class Surroundings:
     claim: volumes_pb2.PersistentVolumeClaim | None
     volume: volumes_pb2.PersistentVolume | None
     nodes: Mapping[str, core_pb2.Node]
+    #: The cluster's.
+    revision: int = 0
 
     @classmethod
     def of(cls, obj: ClaimSnapshot | ClaimRestore, cluster: Cluster) -> Surroundings:
         """As the cache has them."""
         claim = cluster.claims.get(obj.metadata.namespace, obj.spec.claim_name)
         volume = cluster.volumes.get("", claim.spec.volume_name) if claim is not None else None
-        return cls(claim, volume, {node.metadata.name: node for node in cluster.nodes.items()})
+        nodes = {node.metadata.name: node for node in cluster.nodes.items()}
+        return cls(claim, volume, nodes, cluster.cache.revision)
+
+    def require_current(self, obj: snapshots.Order) -> None:
+        """Raises RefusedError if it has come back with a backup."""
+        if snapshots.is_from_backup(obj, self.revision):
+            raise RefusedError("it was unfinished when the cluster was restored, and is not done again")
 
     def node_fault(self, name: str) -> str:
         """Why the node cannot work with snapshots now; "" if it can."""
@@ -74,6 +82,7 @@ def decide(snapshot: ClaimSnapshot, around: Surroundings) -> Decision:
     if snapshots.is_over(snapshot):
         return NOTHING_TO_DO
     try:
+        around.require_current(snapshot)
         if snapshot.status.phase == snapshots.PENDING:
             return Decision((operations.update_status(_started(snapshot, around)),))
         around.require_nodes(*snapshots.nodes_of(snapshot))
@@ -89,6 +98,7 @@ def _started(snapshot: ClaimSnapshot, around: Surroundings) -> ClaimSnapshot:
     assert around.claim is not None
     spec = around.claim.spec
     started.status.volume_name = spec.volume_name
+    started.status.claim_labels.update(around.claim.metadata.labels)
     started.status.claim_spec.CopyFrom(
         volumes_pb2.PersistentVolumeClaimSpec(
             access_modes=spec.access_modes,

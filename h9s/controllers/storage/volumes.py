@@ -109,7 +109,7 @@ def _reclaim(snapshot: VolumeState) -> Decision:
 
 def _unbind(snapshot: VolumeState) -> Decision:
     """The claim is bound to another volume. Delete this one if it was provisioned for the claim; otherwise
-    make it available again."""
+    make it available again, unless it has the claim's data from before a restore."""
     volume = snapshot.volume
     guard = (
         () if snapshot.claim is None else (operations.check(snapshot.claim, uid=snapshot.claim.metadata.uid),)
@@ -118,6 +118,8 @@ def _unbind(snapshot: VolumeState) -> Decision:
         return Decision(
             (*guard, operations.delete(volume, mod_revision=int(volume.metadata.resource_version)))
         )
+    if snapshot.claim is not None and storage.RESTORED_VOLUME in snapshot.claim.metadata.annotations:
+        return _phase(snapshot, RELEASED)
     if storage.BOUND_BY_CONTROLLER not in volume.metadata.annotations:
         return _phase(snapshot, AVAILABLE)
     changed = copy.deepcopy(volume)

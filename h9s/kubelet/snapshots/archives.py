@@ -60,11 +60,18 @@ async def clone(directory: Path, target: Path) -> None:
     await _run("cp", "--archive", "--reflink=auto", "--", str(directory), str(target), beside=target)
 
 
-async def pack(directory: Path, archive: Path) -> None:
-    """Write the archive. Sockets are left out. Raises H9sError, also if a file changes meanwhile."""
+async def pack(directory: Path, archive: Path, label: str) -> None:
+    """Write the archive. Sockets are left out. `tar --test-label` shows the label. Raises H9sError, also if a
+    file changes meanwhile."""
     await _run(
         *("tar", "--create", "--format=posix", "--sparse", "--blocking-factor=512", *_FAITHFUL),
-        *("--warning=no-file-ignored", f"--file={archive}", f"--directory={directory}", "."),
+        *(
+            "--warning=no-file-ignored",
+            f"--label={label}",
+            f"--file={archive}",
+            f"--directory={directory}",
+            ".",
+        ),
         beside=archive,
     )
 

@@ -107,15 +107,19 @@ class Jobs:
     async def _take(self, snapshot: ClaimSnapshot, work: Path) -> ClaimSnapshot:
         directory = await self._directory(snapshot)
         archive, clone = work / "snapshot.tar", work / "clone"
+        namespace, claim = snapshot.metadata.namespace, snapshot.spec.claim_name
+        label = f"snapshot {snapshot.metadata.name} of claim {claim} in namespace {namespace}"
         archives.require_space(work)
         # A clone takes no time for the data, only for the files.
         is_cloned = await in_thread(archives.has_reflinks, work)
-        async with self._users.frozen((snapshot.metadata.namespace, snapshot.spec.claim_name)):
+        async with self._users.frozen((namespace, claim)):
             began = self._clock.monotonic()
-            await (archives.clone(directory, clone) if is_cloned else archives.pack(directory, archive))
+            await (
+                archives.clone(directory, clone) if is_cloned else archives.pack(directory, archive, label)
+            )
         frozen_seconds = self._clock.monotonic() - began
         if is_cloned:
-            await archives.pack(clone, archive)
+            await archives.pack(clone, archive, label)
         await archives.check_paths(archive)
         is_complete = snapshots.nodes_of(snapshot) == [self._node_name]
         taken = snapshots.with_phase(snapshot, snapshots.READY if is_complete else snapshots.COPYING)

@@ -11,6 +11,7 @@ from h9s._pb import volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api import snapshots
 from h9s.api.kinds import is_unknown_kind
+from h9s.api.revisions import may_be_restored
 from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.errors import H9sError, InvalidError, NotFoundError
@@ -21,6 +22,9 @@ from h9s.kubelet.volumes.remove_tree import remove_tree
 logger = logging.getLogger(__name__)
 
 _RETRY_SECONDS = 10.0
+#: A restored backup may change no snapshot. It must be noticed all the same, or the next deletion would count
+#: as one of its losses.
+_RESYNC_SECONDS = 60.0
 
 
 class SnapshotManager:
@@ -31,7 +35,7 @@ class SnapshotManager:
         self._store = store
         self._jobs = jobs
         self._node_name = node_name
-        self._snapshots = Informer(client, ClaimSnapshot)
+        self._snapshots = Informer(client, ClaimSnapshot, resync_seconds=_RESYNC_SECONDS)
         self._restores = Informer(client, ClaimRestore)
         #: By `job_of`. A job that is done stays until its object shows that.
         self._tasks: dict[tuple[str, bool], asyncio.Task[None]] = {}
@@ -62,7 +66,7 @@ class SnapshotManager:
                 await self._changed.wait()
 
     def _start_and_cancel(self, group: asyncio.TaskGroup) -> None:
-        orders: list[snapshots.Order] = [*self._snapshots.items(), *self._restores.items()]
+        orders: list[snapshots.Order] = [*_current(self._snapshots), *_current(self._restores)]
         wanted = {
             job_of(order): order
             for order in orders
@@ -95,13 +99,23 @@ class SnapshotManager:
                 self._may_have_garbage.set()
 
     async def _remove_archives(self) -> None:
-        found = self._store.archives()
-        for snapshot in self._snapshots.items():
+        """Those without an object. If it may have gone with a restored backup, they are only set aside."""
+        found, revision = self._store.archives(), self._snapshots.revision
+        if not (found or self._tasks):
+            return
+        for snapshot in _current(self._snapshots):
             if self._node_name in snapshots.nodes_of(snapshot):
                 found.pop(snapshot.metadata.uid, None)
+        noted = self._store.noted_revision()
         for archive in found.values():
-            await asyncio.to_thread(archive.unlink)
-            logger.info("removed %s: its snapshot is gone", archive)
+            if noted is None or may_be_restored(earlier=noted, now=revision):
+                moved = await asyncio.to_thread(self._store.set_aside, archive)
+                logger.warning("the cluster does not know the snapshot in %s: it is kept", moved)
+            else:
+                await asyncio.to_thread(archive.unlink)
+                logger.info("removed %s: its snapshot is gone", archive)
+        if revision != noted:
+            await asyncio.to_thread(self._store.note_revision, revision)
 
     async def _remove_work(self) -> None:
         """What a crash has left. That of a job which has begun again goes when the job ends."""
@@ -124,6 +138,10 @@ class SnapshotManager:
             except NotFoundError:
                 exists = False
             await asyncio.to_thread(self._store.settle_volume, name, keep=exists)
+
+
+def _current(informer: Informer[snapshots.S]) -> list[snapshots.S]:
+    return [each for each in informer.items() if not snapshots.is_from_backup(each, informer.revision)]
 
 
 async def _follow(informer: Informer[Any]) -> NoReturn:

@@ -3,6 +3,8 @@
     .snapshots/archives/UID.tar    complete snapshots
     .snapshots/work/UID.RANDOM/    what is being written for the snapshot or restore with this uid
     .snapshots/unbound/VOLUME      marks a restored directory whose PersistentVolume may never be created
+    .snapshots/unknown/UID.tar     snapshots that a restored backup of the cluster lacks; they stay
+    .snapshots/revision            the revision at which archives and objects were last compared
 
 Only the howbelet's user can enter `.snapshots`: unpacked content may have setuid programs and device nodes.
 All methods block, and raise OSError.
@@ -42,6 +44,25 @@ class SnapshotStore:
         folder = self._folder("archives")
         file.replace(self.archive(uid))
         _sync(folder, self._own, self.root)
+
+    def set_aside(self, archive: Path) -> Path:
+        """Move an archive to where it is never removed, durably."""
+        moved = archive.replace(self._folder("unknown") / archive.name)
+        _sync(moved.parent, archive.parent, self._own)
+        return moved
+
+    def noted_revision(self) -> int | None:
+        """The last of `note_revision`; None if it is missing or damaged."""
+        try:
+            return int((self._own / "revision").read_bytes())
+        except (FileNotFoundError, ValueError):
+            return None
+
+    def note_revision(self, revision: int) -> None:
+        """Note at which revision the archives were compared with the cluster's objects."""
+        new = self._folder("archives").with_name("revision.new")
+        new.write_text(str(revision))
+        new.replace(self._own / "revision")
 
     def new_work_directory(self, uid: str) -> Path:
         """An empty directory. A tar that has outlived its howbelet may still write to an earlier one."""

@@ -6,14 +6,16 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, meta_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec, ClaimSnapshot, ClaimSnapshotSpec
 from h9s.api import snapshots, storage
 from h9s.api.objects import from_any
+from h9s.api.revisions import REVISION_GAP, may_be_restored
 from h9s.api.validation.storage import claim_update_faults
 from h9s.controllers.decision import Decision
-from h9s.controllers.storage import local_path, moved_claims, restores
+from h9s.controllers.storage import local_path, moved_claims, restores, volumes
 from h9s.controllers.storage.classes import local_path_class
 from h9s.controllers.storage.snapshots import Surroundings, decide
 from tests.unit.controllers.storage_world import make_claim, make_node, make_pod, make_volume
@@ -28,6 +30,7 @@ def surroundings(*, lost: str = "", old: str = "") -> Surroundings:
             node.metadata.annotations[snapshots.NODE_SUPPORT] = "true"
     claim = make_claim("data", cls="local-path", volume_name="pvc-1")
     claim.metadata.uid, claim.status.phase = "claim-uid", "Bound"
+    claim.metadata.labels["h9s.io/stack"] = "shop"
     return Surroundings(
         claim, local_path.new_volume("pvc-1", claim, local_path_class(), nodes["n1"], "/v"), nodes
     )
@@ -130,6 +133,37 @@ def test_a_deleted_claim_is_made_again_where_the_snapshot_is():
     assert decision.operations[1].verb == api_pb2.Operation.CREATE
     assert (claim.spec.volume_name, claim.spec.storage_class_name) == (volume.metadata.name, "local-path")
     assert (volume.metadata.labels[storage.HOSTNAME_LABEL], restore.status.phase) == ("n2", "Succeeded")
+
+
+@pytest.mark.parametrize(("name", "labels"), [("data", {"h9s.io/stack": "shop"}), ("copy", {})])
+def test_a_claim_that_is_made_again_has_its_labels_and_a_copy_has_none(name: str, labels: dict[str, str]):
+    state = ordered(replace(surroundings(), claim=None, volume=None))
+    state.restore.spec.claim_name = name
+    _, claim, _ = written(restores.decide(in_phase(state, snapshots.BINDING)))
+    assert claim.metadata.labels == labels
+
+
+def test_a_move_keeps_the_policy_retain_and_offers_the_old_data_to_nobody():
+    around = surroundings()
+    assert around.volume is not None
+    around.volume.spec.persistent_volume_reclaim_policy = "Retain"
+    around.volume.metadata.annotations[storage.BOUND_BY_CONTROLLER] = "yes"
+    new, claim, _ = written(restores.decide(in_phase(ordered(around, node_name="n3"), snapshots.BINDING)))
+    assert new.spec.persistent_volume_reclaim_policy == "Retain"
+    (old,) = written(volumes.decide(volumes.VolumeState(around.volume, claim, True, Timestamp())))
+    assert (old.status.phase, old.spec.claim_ref.uid) == ("Released", "claim-uid")
+
+
+def test_what_was_unfinished_in_a_backup_is_not_done_again():
+    snapshot, state = new_snapshot(), ordered(replace(surroundings(), revision=REVISION_GAP + 70))
+    snapshot.metadata.resource_version = state.restore.metadata.resource_version = "70"
+    assert "is not done again" in why_failed(restores.decide(state))
+    assert "is not done again" in why_failed(decide(snapshot, state.around))
+    assert not snapshots.is_from_backup(snapshots.with_phase(snapshot, snapshots.READY), REVISION_GAP + 70)
+    assert not snapshots.is_from_backup(snapshot, REVISION_GAP + 69)
+    assert may_be_restored(earlier=900, now=REVISION_GAP + 70)
+    assert may_be_restored(earlier=REVISION_GAP + 900, now=REVISION_GAP + 70)
+    assert not may_be_restored(earlier=REVISION_GAP + 70, now=REVISION_GAP + 900)
 
 
 def test_a_moved_claim_keeps_its_identity_and_its_pods_on_other_nodes_are_deleted():

@@ -7,8 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from h9s._pb import backup_pb2
+from h9s.api.revisions import REVISION_GAP
 from h9s.errors import CompactedError, DamagedError
-from h9s.store.backup import REVISION_GAP, decode, encode, state_at_revision, values_to_restore
+from h9s.store.backup import decode, encode, state_at_revision, values_to_restore
 from h9s.store.history_view import HistoryView
 from h9s.store.keyspace import KeyspaceView
 from h9s.store.state_machine import StateMachine

@@ -75,7 +75,7 @@ def listing(root: Path) -> dict[str, object]:
 
 async def through_an_archive(volume: Path, copy: Path) -> None:
     archive = volume.with_suffix(".tar")
-    await archives.pack(volume, archive)
+    await archives.pack(volume, archive, "label")
     await archives.check_paths(archive)
     assert archive.stat().st_size < 2**20
     await archives.unpack(archive, copy)
@@ -126,10 +126,10 @@ async def test_a_path_that_could_not_be_unpacked_is_refused_when_it_is_packed(
 
 async def test_a_failure_of_tar_is_one_line(tmp_path: Path):
     with pytest.raises(RefusedError, match=r"^tar: .*missing: Cannot open: No such file or directory$"):
-        await archives.pack(tmp_path / "missing", tmp_path / "archive")
+        await archives.pack(tmp_path / "missing", tmp_path / "archive", "label")
 
 
 async def test_a_machine_without_tar_says_so(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(UnsupportedError, match="need GNU tar"):
-        await archives.pack(tmp_path, tmp_path / "archive")
+        await archives.pack(tmp_path, tmp_path / "archive", "label")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
+import tarfile
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, contextmanager
 from dataclasses import replace
@@ -18,9 +19,12 @@ from h9s import pki
 from h9s._pb import core_pb2, meta_pb2, volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec, ClaimSnapshot, ClaimSnapshotSpec
 from h9s.api import pods, snapshots
+from h9s.api.kinds import kind_of
+from h9s.api.revisions import REVISION_GAP
 from h9s.client.batching import BatchingClient
+from h9s.client.undo import Target, undo
 from h9s.clock import SystemClock
-from h9s.errors import ForbiddenError
+from h9s.errors import ForbiddenError, RefusedError
 from h9s.kubelet.howbelet import Howbelet
 from h9s.kubelet.runtime import RuntimeUnavailableError
 from h9s.kubelet.server.server import MetricsServer, PodsServer, serve, stop
@@ -163,7 +167,7 @@ class Gate:
         for name in names:
             monkeypatch.setattr(archives, name, partial(self._call, getattr(archives, name)))
 
-    async def _call(self, function: Any, *arguments: Path) -> None:
+    async def _call(self, function: Any, *arguments: Any) -> None:
         self.reached.set()
         await self.opened.wait()
         await function(*arguments)
@@ -306,6 +310,51 @@ async def test_a_copy_on_another_node_is_whole_or_leaves_nothing(world: World):
     await world.until(lambda: not world.n1.files() and not world.n2.files())
     assert sorted(os.listdir(world.n2.store.root)) == [".snapshots", world.note("copy").parent.name]
     assert (len(world.plane.all(Claim)), world.plane.all(ClaimSnapshot)) == (2, [])
+
+
+async def test_an_undo_neither_takes_a_claim_from_its_volume_nor_repeats_an_order(world: World):
+    snapshot = await world.snapshot()
+    there = await world.end_of(
+        await world.order_restore(snapshot_name="s", claim_name="data", node_name="n2")
+    )
+    await world.until(lambda: world.note().is_relative_to(world.n2.folder))
+    assert await world.restore(node_name="n1") == ""
+    revision = int(there.metadata.resource_version)
+    with pytest.raises(ForbiddenError, match="only `howbectl volume restore` changes that"):
+        await undo(world.client, [Target(kind_of(Claim), "default", "data")], revision, world.client.commit)
+    for order in (there, snapshot):
+        await world.client.delete(type(order), order.metadata.name, "default")
+        target = Target(kind_of(order), "default", order.metadata.name)
+        with pytest.raises(RefusedError, match="is not created again"):
+            await undo(world.client, [target], revision, world.client.commit)
+
+
+async def test_a_node_cannot_redirect_a_restore(world: World, monkeypatch: pytest.MonkeyPatch):
+    await world.snapshot()
+    gate = Gate(monkeypatch, "unpack")
+    name = (await world.order_restore(snapshot_name="s", claim_name="data", node_name="n2")).metadata.name
+    await world.until(gate.reached.is_set)
+    redirected = await world.client.get(ClaimRestore, name, "default")
+    redirected.status.node_name = "n1"
+    with pytest.raises(ForbiddenError, match=r"may not change status\.nodeName"):
+        await world.n2.client.update_status(redirected)
+
+
+async def test_an_archive_that_a_restored_cluster_does_not_know_is_kept(world: World):
+    node, snapshot = world.n1, await world.snapshot()
+    await world.until(node.store.noted_revision)
+    await world.plane.stop("n1")
+    await world.client.delete(ClaimSnapshot, "s", "default")
+    # As if the node had last seen a cluster with other revisions.
+    node.store.note_revision(REVISION_GAP)
+    await node.start()
+    kept = node.store.root / ".snapshots" / "unknown" / f"{snapshot.metadata.uid}.tar"
+    await world.until(kept.exists)
+    with tarfile.open(kept) as archive:
+        assert archive.pax_headers["GNU.volume.label"] == "snapshot s of claim data in namespace default"
+    await world.snapshot()
+    await world.client.delete(ClaimSnapshot, "s", "default")
+    await world.until(lambda: node.files() == [kept.name])
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a small disk")

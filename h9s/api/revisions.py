@@ -1,0 +1,9 @@
+"""What revisions tell about a restored backup of the cluster."""
+
+#: A restored cluster continues this much higher. One that does nothing but write makes fewer in a day.
+REVISION_GAP = 10**9
+
+
+def may_be_restored(*, earlier: int, now: int) -> bool:
+    """Whether a backup may have been restored between two revisions that one client has seen."""
+    return now < earlier or now // REVISION_GAP != earlier // REVISION_GAP
