@@ -35,7 +35,7 @@ async def temporary_cluster(
     The state directory stays, with the logs. With `gateways` it has a kubeconfig; the user's is not changed.
     """
     requested = RequestedSettings(
-        find_base_port(workers=workers, rng=system_random()), workers, runtime, ingress, gateways
+        find_base_port(workers=workers, rng=system_random()), workers, runtime, ingress, gateways=gateways
     )
     try:
         yield await bring_up(state_dir, requested, example=example, progress=NoProgress())

@@ -26,7 +26,7 @@ def mounted(tmp_path: Path, volume_paths: dict[str, VolumePath], *mounts: dict[s
     asyncio.run(volumes.container_mounts(make_pod(container), container, volume_paths, {}))
 
 
-def place(tmp_path: Path, name: str, **options: bool) -> VolumePath:
+def place(tmp_path: Path, name: str, **options) -> VolumePath:
     (tmp_path / name).mkdir()
     return VolumePath(tmp_path / name, **options)
 
