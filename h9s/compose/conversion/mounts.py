@@ -144,6 +144,11 @@ def _copy(service: Service, entry: Keys, target: str, tree: dict[str, files.File
         entry.note("", f"the container gets a copy of {files.shown(source)}, which it cannot change")
     elif not Path(source).is_relative_to(service.stack.directory):
         entry.note("", f"{files.shown(source)} is outside of the project, and is copied into a Secret")
+    private = [name for name, file in tree.items() if not file.mode & 0o004]
+    user = (service.keys.peek("user") or "root").partition(":")[0]
+    if private and user not in ("0", "root"):
+        path = files.shown(Path(source, private[0]))
+        entry.note("", f"the copy of {path} belongs to root, and its mode lets no other user read it")
     items = [
         {"key": f"file-{index}", "path": posixpath.join(_COPY, name).rstrip("/"), "mode": file.mode}
         for index, (name, file) in enumerate(tree.items())

@@ -125,6 +125,16 @@ def test_binds_of_the_project_are_copied_become_a_volume_or_are_named():
     assert all(cause in warning for cause, warning in zip(causes, found.warnings, strict=True))
 
 
+@pytest.mark.parametrize(
+    ("user", "mode", "count"), [("1000", 0o600, 1), ("1000", 0o644, 0), ("0:0", 0o600, 0)]
+)
+def test_a_copy_that_the_user_cannot_read_is_named(user, mode, count):
+    write({"key": "a"})
+    Path("key").chmod(mode)
+    warnings = Converted(web(f"user: '{user}'", "volumes: ['./key:/key:ro']")).warnings
+    assert ["the copy of key belongs to root" in each for each in warnings] == [True] * count
+
+
 def test_a_service_with_a_volume_never_runs_twice_on_it():
     found = Converted(web("volumes: ['data:/a', 'data:/b:nocopy', /c]", top="volumes: {data: }"))
     assert found.one("Deployment")["spec"]["strategy"] == {"type": "Recreate"}
