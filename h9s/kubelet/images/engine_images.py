@@ -72,12 +72,16 @@ class EngineImages:
             found = await self._loader.find(same[0].engine_id if same else image_id)
             engine_id = found or await self._load(image_id, archive)
             named = await self._loader.find(name)
+            # The fallback tag also tells it to a node that has lost its records.
+            is_ours = (
+                found is None
+                or any(each.tag for each in same)
+                or await self._loader.find(fallback_tag(name)) == engine_id
+            )
             if named is None or (old is not None and (old.tag, old.engine_id) == (name, named)):
                 tag = name
-            elif found is None or any(each.tag for each in same):
-                tag = fallback_tag(name)
             else:
-                tag = ""
+                tag = fallback_tag(name) if is_ours else ""
             new = Record(image_id, engine_id, tag)
             # Before the tag exists, so that it is never forgotten.
             await self._save({**self._records, name: new})

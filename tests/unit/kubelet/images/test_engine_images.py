@@ -61,6 +61,14 @@ async def test_a_newer_build_keeps_the_name_when_a_pruned_image_is_loaded_again(
     assert (engine.names, engine.ids) == ({NAME: OWN}, {OWN})
 
 
+async def test_a_node_that_has_lost_its_records_still_removes_the_fallback_tag(tmp_path):
+    build(engine := MemoryEngine())
+    await load(EngineImages(engine, tmp_path / "lost.json"), ONE, tmp_path)
+    await load(node := EngineImages(engine, tmp_path / "engine.json"), ONE, tmp_path)
+    await node.remove(NAME)
+    assert (engine.names, engine.ids) == ({NAME: OWN}, {OWN})
+
+
 async def test_earlier_builds_stay_when_they_are_replaced(tmp_path):
     node = EngineImages(engine := MemoryEngine(), tmp_path / "engine.json")
     for image in (ONE, TWO):
