@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from h9s._pb import core_pb2
+from h9s._pb import core_pb2, volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimSnapshot
 from h9s.api import conditions
 from h9s.kubelet.snapshots.store import SnapshotStore
@@ -63,8 +63,11 @@ async def scenario(outage: Outage) -> None:
     await python("open('/data/orders', 'w').write('saved')")
     assert f"on {victim} and h4" in await howbectl("volume", "snapshot", "data-db-0", "kept", "--node", "h4")
     await python("open('/data/orders', 'w').write('not saved')")
+    assert "created on h4" in await howbectl("volume", "copy", "data-db-0", "trial", "--node", "h4")
+    copy = (await client.get(volumes_pb2.PersistentVolumeClaim, "trial", NAMESPACE)).spec.volume_name
     snapshot = await client.get(ClaimSnapshot, "kept", NAMESPACE)
     roots = [outage.lab.layout.howbelet_dir(host) / "local-path" for host in (victim, "h4")]
+    assert (roots[1] / copy / "orders").read_text() == "not saved"
     files = [SnapshotStore(root).archive(snapshot.metadata.uid) for root in roots]
     files.append(roots[0] / snapshot.status.volume_name)
     assert all(file.exists() for file in files)
