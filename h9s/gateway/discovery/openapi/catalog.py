@@ -117,7 +117,7 @@ def _own_field(field: FieldDescriptor, api_version: str) -> Field:
     shape = MAP if value is not field else LIST if field.is_repeated else ""
     if value.message_type is None:
         return Field(field.number, field.json_name, shape, _SCALAR_NAMES[value.type])
-    name = value.message_type.name
+    name = "Time" if value.message_type.name == "Timestamp" else value.message_type.name
     home = next((each for each in (META, "v1") if f"{each}.{name}" in messages()), api_version)
     return Field(field.number, field.json_name, shape, f"{home}.{name}")
 
