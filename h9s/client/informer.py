@@ -246,9 +246,13 @@ class Informer(Collection[M]):
         """
         if not self._resync_seconds:
             await self._list_and_watch()
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._list_and_watch())
-            group.create_task(self._resync())
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._list_and_watch())
+                group.create_task(self._resync())
+        except ExceptionGroup as errors:
+            # Callers catch the same errors with and without resyncs.
+            raise errors.exceptions[0] from errors.exceptions[0].__cause__
         raise AssertionError("these tasks do not end")
 
     async def _list_and_watch(self) -> NoReturn:
