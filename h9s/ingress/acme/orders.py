@@ -13,6 +13,7 @@ from functools import partial
 
 from h9s._pb import config_pb2
 from h9s._pb.acme_pb2 import AcmeOrder, AcmeState, AcmeUse
+from h9s.certificates import date_of
 from h9s.client import Client
 from h9s.client.events import EventRecorder, EventSeverity
 from h9s.errors import ForbiddenError, H9sError
@@ -27,7 +28,7 @@ from h9s.ingress.acme.authority import (
     Order,
     Session,
 )
-from h9s.ingress.acme.schedule import DELAYED, ERROR_BACKOFF, date_of, next_step
+from h9s.ingress.acme.schedule import DELAYED, ERROR_BACKOFF, next_step
 from h9s.ingress.acme.state import StateStore, count_failure
 from h9s.ingress.acme.tls_secrets import (
     Stored,

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from datetime import UTC, datetime
 from typing import NamedTuple
 
 from h9s._pb.acme_pb2 import AcmeFailure, AcmeState
+from h9s.certificates import date_of
 from h9s.ingress.acme.tls_secrets import Stored
 from h9s.ingress.acme.wanted import Wanted, digest
 from h9s.ingress.rules import Fault
@@ -115,11 +115,6 @@ def next_step(
     if time > now:
         return Step((), min(time, next_retry), tuple(notices))
     return Step(hosts, notices=tuple(notices), failures=failures)
-
-
-def date_of(time: float) -> str:
-    """A time as messages show it."""
-    return f"{datetime.fromtimestamp(time, UTC):%Y-%m-%d %H:%M} UTC"
 
 
 def _due_time(wanted: Wanted, usable: Sequence[str], stored: Stored) -> float:
