@@ -40,6 +40,16 @@ async def scenario(outage: Outage) -> None:
         command = [sys.executable, "-I", "-S", "-c", GET, f"http://{address}:9090/{path}"]
         return await run(lab.command("h1", command))
 
+    async def page(path: str) -> str:
+        answers = []
+
+        async def missing() -> str:
+            answers.append(await get(path))
+            return "" if answers[-1] else "an answer"
+
+        await until(missing, path, interval=1.0)
+        return answers[-1]
+
     async def query(expression: str) -> list[Any]:
         answer = await get(f"api/v1/query?{urlencode({'query': expression})}")
         return list(json.loads(answer)["data"]["result"]) if answer else []
@@ -51,8 +61,8 @@ async def scenario(outage: Outage) -> None:
         await until(missing, expression, interval=1.0)
 
     await holds(f"sum(up) == {3 * len(lab.topology.hosts)} and sum(h9s_raft_has_leader) == 3")
-    assert "<title>h9s</title>" in await get("user/")
-    panels = json.loads(await get("user/h9s.json"))["panels"]
+    assert "<title>h9s</title>" in await page("user/")
+    panels = json.loads(await page("user/h9s.json"))["panels"]
     # All panels have data.
     await holds(" and ".join(f"count({panel['targets'][0]['expr']})" for panel in panels))
     replica = lab.topology.host(outage.victim).replica_id
