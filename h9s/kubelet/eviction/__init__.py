@@ -1,0 +1,1 @@
+"""Keeps pods from using up the machine's memory, disks and process ids."""

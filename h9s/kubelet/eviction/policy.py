@@ -1,0 +1,144 @@
+"""How much of a machine is kept from pods, and when a resource counts as short. Pure."""
+
+from __future__ import annotations
+
+import enum
+import math
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from fractions import Fraction
+from typing import NamedTuple
+
+from h9s.api import quantity
+from h9s.durations import parse_duration
+from h9s.errors import InvalidError, UsageError
+
+MI, GI = 1 << 20, 1 << 30
+DEFAULT_TRANSITION_PERIOD = "1m"
+#: pods: the kernel keeps all pods together out of the reserve.
+ENFORCEMENTS = ("pods", "none")
+RESERVABLE = ("cpu", "memory", "ephemeral-storage", "pid")
+
+
+class Signal(enum.StrEnum):
+    """What can run short, by Kubernetes' names. nodefs has the howbelet's data, imagefs the engine's."""
+
+    MEMORY = "memory.available"
+    NODE_BYTES = "nodefs.available"
+    NODE_INODES = "nodefs.inodesFree"
+    IMAGE_BYTES = "imagefs.available"
+    IMAGE_INODES = "imagefs.inodesFree"
+    PIDS = "pid.available"
+
+
+class Amount(NamedTuple):
+    """A share of a capacity, but no more than `at_most`."""
+
+    share: Fraction
+    at_most: Fraction | float = math.inf
+
+    def of(self, capacity: int) -> int:
+        """The amount for this capacity."""
+        return int(min(self.share * capacity, self.at_most))
+
+
+# A share alone would call a large disk full that has room for months.
+_DISK, _INODES = Amount(Fraction(1, 10), 5 * GI), Amount(Fraction(1, 20), 100_000)
+_PIDS = Amount(Fraction(1, 4), 4096)
+_THRESHOLDS = {
+    Signal.MEMORY: Amount(Fraction(1, 5), 100 * MI),
+    Signal.NODE_BYTES: _DISK,
+    Signal.NODE_INODES: _INODES,
+    Signal.IMAGE_BYTES: _DISK,
+    Signal.IMAGE_INODES: _INODES,
+    Signal.PIDS: _PIDS,
+}
+#: People work with disks that are nearly full.
+_GUEST_THRESHOLDS = dict.fromkeys((Signal.NODE_BYTES, Signal.IMAGE_BYTES), Amount(Fraction(1, 10), 256 * MI))
+
+
+@dataclass(frozen=True)
+class EvictionPolicy:
+    """`reserved` and `thresholds` have only what differs from the defaults. `transition_seconds`: how long a
+    condition outlasts the shortage. `is_server`: the control plane runs on the machine too."""
+
+    reserved: Mapping[str, Amount] = field(default_factory=dict)
+    thresholds: Mapping[Signal, Amount] = field(default_factory=dict)
+    transition_seconds: float = parse_duration(DEFAULT_TRANSITION_PERIOD)
+    bounds_pods: bool = False
+    is_server: bool = False
+
+    def threshold(self, signal: Signal, capacity: int) -> int:
+        """With less than this available, the resource is short."""
+        return self.thresholds.get(signal, _THRESHOLDS[signal]).of(capacity)
+
+    def reserve(self, resource: str, capacity: int) -> int:
+        """What is kept for h9s and the system; cpu in thousandths."""
+        if resource in self.reserved:
+            return self.reserved[resource].of(capacity)
+        match resource:
+            case "cpu":
+                return min(200 if self.is_server else 100, capacity // 4)
+            case "memory":
+                # A larger machine runs more pods, and the engine has processes for each.
+                more = min(max(capacity - GI, 0) // 20, 2 * GI) // MI * MI
+                return min((512 if self.is_server else 256) * MI + more, capacity * 3 // 5)
+            case "pid":
+                return _PIDS.of(capacity)
+        return min(GI, capacity // 10)
+
+    def allocatable(self, resource: str, capacity: int) -> int:
+        """What pods can use together before one of them is evicted."""
+        signal = {"memory": Signal.MEMORY, "ephemeral-storage": Signal.NODE_BYTES, "pid": Signal.PIDS}
+        margin = self.threshold(signal[resource], capacity) if resource in signal else 0
+        return max(capacity - self.reserve(resource, capacity) - margin, 0)
+
+
+def eviction_policy(
+    *,
+    system_reserved: str = "",
+    eviction_hard: str = "",
+    eviction_pressure_transition_period: str = DEFAULT_TRANSITION_PERIOD,
+    enforce_node_allocatable: str = "",
+    is_server: bool = False,
+    is_guest: bool = False,
+) -> EvictionPolicy:
+    """The policy of the howbelet's options. `is_guest`: the node is on somebody's own computer. Raises
+    UsageError."""
+    if enforce_node_allocatable not in ("", *ENFORCEMENTS):
+        raise UsageError(
+            f"enforce node allocatable: there is no {enforce_node_allocatable!r}; there are pods, none"
+        )
+    try:
+        seconds = parse_duration(eviction_pressure_transition_period)
+    except ValueError as error:
+        raise UsageError(f"eviction pressure transition period: {error}") from error
+    if seconds < 0:
+        raise UsageError("eviction pressure transition period: it is negative")
+    given = _amounts("eviction hard", eviction_hard, "<", [signal.value for signal in Signal])
+    return EvictionPolicy(
+        reserved=_amounts("system reserved", system_reserved, "=", RESERVABLE),
+        thresholds=(_GUEST_THRESHOLDS if is_guest else {}) | {Signal(key): given[key] for key in given},
+        transition_seconds=seconds,
+        bounds_pods=enforce_node_allocatable == "pods" if enforce_node_allocatable else not is_guest,
+        is_server=is_server,
+    )
+
+
+def _amounts(setting: str, text: str, sign: str, names: Collection[str]) -> dict[str, Amount]:
+    found = {}
+    for entry in filter(None, map(str.strip, text.split(","))):
+        name, has_sign, value = (part.strip() for part in entry.partition(sign))
+        if not has_sign or name not in names:
+            raise UsageError(f"{setting}: {entry!r} is not NAME{sign}AMOUNT with one of {', '.join(names)}")
+        try:
+            number = quantity.parse(value.removesuffix("%"))
+        except InvalidError as error:
+            raise UsageError(f"{setting}: {name}: {error.message}") from error
+        if number < 0 or (value.endswith("%") and number >= 100):
+            raise UsageError(f"{setting}: {name}: {value} is negative, or leaves nothing for pods")
+        if value.endswith("%"):
+            found[name] = Amount(number / 100)
+        else:
+            found[name] = Amount(Fraction(1), number * 1000 if name == "cpu" else number)
+    return found

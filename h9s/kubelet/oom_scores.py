@@ -1,0 +1,40 @@
+"""Whom the kernel kills first when memory runs out: the process with the highest score. See proc(5)."""
+
+from __future__ import annotations
+
+import logging
+from pathlib import Path
+
+logger = logging.getLogger(__name__)
+
+#: Kubernetes' numbers: of the kubelet, and of pods by their QoS class.
+_OWN, _GUARANTEED, _BEST_EFFORT = -999, -997, 1000
+_LOWEST_BURSTABLE, _HIGHEST_BURSTABLE = 3, 999
+OWN_FILE = Path("/proc/self/oom_score_adj")
+
+
+def protect(file: Path = OWN_FILE) -> None:
+    """Have the kernel kill this process, and those that it starts, last. Logs it if the kernel refuses."""
+    try:
+        file.write_text(str(_OWN), encoding="ascii")
+    except OSError as error:
+        logger.warning(
+            "the kernel refuses h9s a negative OOM score (%s; it takes CAP_SYS_RESOURCE): if memory runs out,"
+            " it may kill h9s before other programs",
+            error.strerror,
+        )
+
+
+def is_protected(file: Path = OWN_FILE) -> bool:
+    """Whether this process has the score of `protect`."""
+    return int(file.read_text(encoding="ascii")) <= _OWN
+
+
+def container_score(qos_class: str, *, request_bytes: int, node_bytes: int, may_protect: bool = False) -> int:
+    """BestEffort goes before Burstable, and among those the one with the smallest request. A Guaranteed
+    container keeps the neutral 0 unless `may_protect`: a lower score takes a privilege. Pure."""
+    if qos_class == "Guaranteed":
+        return _GUARANTEED if may_protect else 0
+    if qos_class == "BestEffort" or not node_bytes:
+        return _BEST_EFFORT
+    return max(_LOWEST_BURSTABLE, min(1000 - 1000 * request_bytes // node_bytes, _HIGHEST_BURSTABLE))
