@@ -118,6 +118,8 @@ class Calls:
         self.rng = rng
         self.name = name
         self.observer = observer or _metrics_of(name)
+        #: How long the last answer took, by the path of its method.
+        self._answer_seconds: dict[str, float] = {}
 
     async def call_leader(
         self,
@@ -211,7 +213,8 @@ class Calls:
                 await asyncio.sleep(wait)
                 tried.clear()
                 continue
-            limit = deadline - now if patient else min(self.policy.patience(timeouts), deadline - now)
+            patience = self.policy.patience(timeouts, usual=self._answer_seconds.get(method.path, 0.0))
+            limit = deadline - now if patient else min(patience, deadline - now)
             try:
                 answer = await self.transport.unary(server, method, request, timeout=limit)
             except H9sError as error:
@@ -235,6 +238,7 @@ class Calls:
                 timeouts += isinstance(error, TimeoutExpiredError)
                 last = error
             else:
+                self._answer_seconds[method.path] = self.clock.monotonic() - now
                 self._observe(method, "OK", started)
                 return answer, server
 

@@ -51,6 +51,8 @@ _UNKNOWN_METHOD = "Method not found!"
 #: What it says if a connection ends during the TLS handshake, and of a key that it cannot use. A server that
 #: does not accept a client's certificate only closes the connection.
 _HANDSHAKE_FAILED = ("Socket closed", "Connection reset by peer", "Failed to create security handshaker")
+#: What it says if the TCP connection stood, but its own time for the handshakes ran out.
+_HANDSHAKE_TOO_SLOW = ("Endpoint closing", "Handshake timed out", "before receiving SETTINGS frame")
 #: What an apiserver of an earlier version says to a gateway. During an upgrade, another one may serve it.
 _GATEWAYS_UNKNOWN = "organization is 'h9s:gateway'"
 #: What one says that knows no users, to a gateway and to others.
@@ -112,6 +114,11 @@ def error_of_call(error: grpc.aio.AioRpcError, server: str) -> H9sError:
         return NotConnectedError(f"{server}: {reason}")
     cls = _BY_CODE.get(error.code(), InternalError)
     return cls(f"{server}: {details}")
+
+
+def is_slow_handshake(error: BaseException) -> bool:
+    """Whether a translated error says that the server is there, but connecting to it took too long."""
+    return isinstance(error, NotConnectedError) and any(sign in error.message for sign in _HANDSHAKE_TOO_SLOW)
 
 
 def translate(error: BaseException, server: str, config: ClientConfig, *, clock: Clock) -> BaseException:

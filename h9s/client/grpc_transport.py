@@ -6,6 +6,7 @@ There is one channel per server, opened when it is first needed. This module ret
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Generic, TypeVar, cast
@@ -15,7 +16,7 @@ import grpc.aio
 from google.protobuf.message import Message
 
 from h9s._pb import api_pb2
-from h9s.client.grpc_errors import translate
+from h9s.client.grpc_errors import is_slow_handshake, translate
 from h9s.client.shared_commit_stream import SharedCommitStream
 from h9s.client.transport import (
     COMMIT_STREAM,
@@ -37,11 +38,16 @@ _SYSTEM_CLOCK = SystemClock()
 #: The largest message, in bytes, in either direction.
 MAX_MESSAGE_BYTES = 64 * 1024 * 1024
 
+#: Despite its name, this option is how long gRPC tries to connect, handshakes included.
+_CONNECT_LIMIT = "grpc.min_reconnect_backoff_ms"
+#: A transport doubles that limit for a server whose handshakes take longer, up to this.
+_LONGEST_CONNECT_MS = 16_000
+
 #: For every channel to a server of h9s.
 CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
     # Reconnect soon after a server is back, and give up an attempt that hangs after a second.
     ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.min_reconnect_backoff_ms", 1000),
+    (_CONNECT_LIMIT, 1000),
     ("grpc.max_reconnect_backoff_ms", 500),
     # Detect a server that is stopped or cut off within little more than a second, on streams too.
     ("grpc.keepalive_time_ms", 500),
@@ -68,7 +74,13 @@ PATIENT_OPTIONS: tuple[tuple[str, Any], ...] = (
 BULK_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.keepalive_time_ms", 2000),
     ("grpc.keepalive_timeout_ms", 5000),
-    ("grpc.min_reconnect_backoff_ms", 3000),
+    (_CONNECT_LIMIT, 3000),
+)
+
+#: For single questions that have no other server to turn to: only the call's own time limit ends them.
+UNHURRIED_OPTIONS: tuple[tuple[str, Any], ...] = (
+    ("grpc.keepalive_timeout_ms", 60_000),
+    (_CONNECT_LIMIT, 60_000),
 )
 
 #: For servers: accept as many pings as these channels send.
@@ -124,10 +136,12 @@ class DrainingChannels:
     def __init__(self) -> None:
         self._closing: dict[grpc.aio.Channel, asyncio.Task[None]] = {}
 
-    def add(self, channels: Iterable[grpc.aio.Channel]) -> None:
-        """Let these finish their calls. gRPC itself disconnects a channel that is idle for long."""
+    def add(self, channels: Iterable[grpc.aio.Channel], *, seconds: float = _DRAIN_SECONDS) -> None:
+        """Let these finish their calls, for so long. gRPC itself disconnects a channel that is idle for
+        long."""
         for channel in channels:
-            self._closing[channel] = asyncio.create_task(self._close_later(channel), name="old-channel")
+            closing = self._close_later(channel, seconds)
+            self._closing[channel] = asyncio.create_task(closing, name="old-channel")
 
     async def close(self) -> None:
         """Cancel the calls that are left."""
@@ -136,9 +150,9 @@ class DrainingChannels:
             task.cancel()
             await channel.close()
 
-    async def _close_later(self, channel: grpc.aio.Channel) -> None:
+    async def _close_later(self, channel: grpc.aio.Channel, seconds: float) -> None:
         # Without gRPC's own grace period: during that, a channel cannot be closed earlier.
-        await asyncio.sleep(_DRAIN_SECONDS)
+        await asyncio.sleep(seconds)
         self._closing.pop(channel, None)
         await channel.close()
 
@@ -160,8 +174,10 @@ class GrpcTransport:
         self._clock = clock
         self._draining = DrainingChannels()
         self._target_name = target_name
-        self._changed_options = changed_options
+        self._options = dict(CHANNEL_OPTIONS) | dict(changed_options)
         self._channels: dict[str, grpc.aio.Channel] = {}
+        #: For servers that were slow to connect to: the limit in milliseconds, and when it may grow again.
+        self._connect_limits: dict[str, tuple[int, float]] = {}
         self._callables: dict[tuple[str, str], Any] = {}
         self._commit_streams: dict[tuple[str, Metadata], SharedCommitStream] = {}
         self._closed = False
@@ -224,7 +240,25 @@ class GrpcTransport:
         await self._draining.close()
 
     def _translated(self, error: BaseException, server: str) -> BaseException:
-        return translate(error, server, self._config, clock=self._clock)
+        translated = translate(error, server, self._config, clock=self._clock)
+        if is_slow_handshake(translated):
+            self._allow_more_time(server)
+        return translated
+
+    def _connect_limit(self, server: str) -> tuple[int, float]:
+        return self._connect_limits.get(server, (self._options[_CONNECT_LIMIT], -math.inf))
+
+    def _allow_more_time(self, server: str) -> None:
+        """Connect anew with twice the time. gRPC would begin the same handshake again and again, and keep a
+        slow machine too busy to finish one."""
+        limit, earliest = self._connect_limit(server)
+        now = self._clock.monotonic()
+        # All calls on a channel report the same failure.
+        if limit >= _LONGEST_CONNECT_MS or now < earliest or server not in self._channels:
+            return
+        self._connect_limits[server] = (2 * limit, now + limit / 1000)
+        self._draining.add([self._channels.pop(server)], seconds=0.0)
+        self._callables = {key: each for key, each in self._callables.items() if key[0] != server}
 
     def commit_stream(self, server: str, metadata: Metadata) -> SharedCommitStream:
         """The stream for Commits to the server that have this metadata."""
@@ -244,11 +278,9 @@ class GrpcTransport:
             if self._closed:
                 raise ClientClosedError("this client is closed")
             if server not in self._channels:
+                options = self._options | {_CONNECT_LIMIT: self._connect_limit(server)[0]}
                 self._channels[server] = open_channel(
-                    server,
-                    self._config,
-                    target_name=self._target_name,
-                    changed_options=self._changed_options,
+                    server, self._config, target_name=self._target_name, changed_options=[*options.items()]
                 )
             found = getattr(self._channels[server], shape)(
                 method.path,

@@ -18,8 +18,8 @@ _Stream: TypeAlias = Duplex[api_pb2.HeartbeatRequest, api_pb2.HeartbeatResponse]
 
 #: Between two checks of the node's health.
 _CHECK_SECONDS = 1.0
-#: How long a replica may take to accept a stream.
-_OPEN_SECONDS = 4.0
+#: How long a replica may take to accept a stream: at first, and after several have not.
+_OPEN_SECONDS, _LONGEST_OPEN_SECONDS = 4.0, 16.0
 #: How long to wait until the replica has received the last message.
 _LAST_MESSAGE_SECONDS = 0.5
 
@@ -29,6 +29,7 @@ class HeartbeatStreams:
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
+        self._open_seconds = _OPEN_SECONDS
 
     async def hold(
         self, node_name: str, *, is_healthy: Callable[[], bool], on_accepted: Callable[[], None]
@@ -47,6 +48,8 @@ class HeartbeatStreams:
         try:
             await self._run_stream(server, node_name, is_healthy, on_accepted)
         except H9sError as error:
+            if isinstance(error, TimeoutExpiredError):
+                self._open_seconds = min(2 * self._open_seconds, _LONGEST_OPEN_SECONDS)
             if is_retriable(error):
                 calls.record_failure(server, error, started=started)
             raise
@@ -59,7 +62,8 @@ class HeartbeatStreams:
         stream: _Stream = self._calls.transport.duplex(server, HEARTBEAT_STREAM)
         end: asyncio.Task[api_pb2.HeartbeatResponse | None] | None = None
         try:
-            interval = await _open(stream, request, server)
+            interval = await _open(stream, request, server, self._open_seconds)
+            self._open_seconds = _OPEN_SECONDS
             on_accepted()
             end = asyncio.create_task(stream.read())
             due = clock.monotonic() + interval
@@ -87,17 +91,15 @@ class HeartbeatStreams:
                 await asyncio.gather(end, return_exceptions=True)
 
 
-async def _open(stream: _Stream, request: api_pb2.HeartbeatRequest, server: str) -> float:
+async def _open(stream: _Stream, request: api_pb2.HeartbeatRequest, server: str, seconds: float) -> float:
     """Send the first message. Returns the interval between messages, in seconds."""
     try:
-        async with time_limit(_OPEN_SECONDS):
+        async with time_limit(seconds):
             with suppress(UnavailableError):
                 await stream.write(request)
             answer = await stream.read()
     except TimeoutError:
-        raise TimeoutExpiredError(
-            f"{server} accepts no heartbeats: no answer in {_OPEN_SECONDS:g} s"
-        ) from None
+        raise TimeoutExpiredError(f"{server} accepts no heartbeats: no answer in {seconds:g} s") from None
     if answer is None:
         raise UnavailableError(f"{server} ended the heartbeats")
     return answer.interval_ms / 1000

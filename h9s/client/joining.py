@@ -16,7 +16,7 @@ from h9s._pb import cluster_pb2
 from h9s.certificates import CertificateInfo, infos
 from h9s.client import join_tokens
 from h9s.client.calls import Calls
-from h9s.client.grpc_transport import GrpcTransport, Metadata
+from h9s.client.grpc_transport import UNHURRIED_OPTIONS, GrpcTransport, Metadata
 from h9s.client.join_tokens import SERVER, WORKER
 from h9s.client.retry import DEFAULT_POLICY, RetryPolicy
 from h9s.client.servers import Servers
@@ -188,7 +188,7 @@ class _JoinTransport(GrpcTransport):
 
     def __init__(self, ca: bytes, *, clock: Clock, check_clock: CheckClock) -> None:
         """`ca`: the trusted CAs; empty: trust whatever certificate a server shows."""
-        super().__init__(_config(ca), clock=clock)
+        super().__init__(_config(ca), clock=clock, changed_options=UNHURRIED_OPTIONS)
         self._wall, self._check_clock = clock.wall, check_clock
         self._verifies = bool(ca)
         self._logged: dict[str, str] = {}
@@ -204,7 +204,9 @@ class _JoinTransport(GrpcTransport):
                 if self._wall() < begin:
                     # gRPC would refuse the certificate. It was signed later than its validity begins.
                     self._check_clock(self._wall() - begin - BACKDATE_SECONDS)
-                self.use(_config(certificate))
+                if certificate != self._config.ca:
+                    # Otherwise the channel stays: it may just have finished a slow handshake.
+                    self.use(_config(certificate))
             return await super().unary(server, method, request, timeout=timeout, metadata=metadata)
         except UntrustedServerError:
             raise

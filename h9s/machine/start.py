@@ -16,13 +16,14 @@ from h9s.local.kubeconfigs.user_context import UserContext
 from h9s.machine import systemd
 from h9s.machine.adoption.adoption import Adoption, add_options, find_adoption
 from h9s.machine.adoption.replacement import await_replacement
-from h9s.machine.checks.engine import ask_engine, engine_address
+from h9s.machine.checks.engine import ask_engine, engine_address, without_live_restore
 from h9s.machine.checks.preflight import uses_engine
 from h9s.machine.docker_settings import DAEMON_JSON, enable_live_restore, may_enable
 from h9s.machine.identity import SERVER, WORKER, MachineIdentity, Role
 from h9s.machine.join_commands import introduction
 from h9s.machine.joining.tokens import JoinTokens
 from h9s.machine.layout import Layout
+from h9s.machine.pace import slowness
 from h9s.machine.readiness import await_gateway, await_ready
 from h9s.machine.service import StartRequest, run
 from h9s.machine.settings import MachineSettings, load_settings
@@ -102,8 +103,8 @@ def _install(request: StartRequest) -> None:
     is_changed = request.save_options()
     if identity is not None and (note := request.add_context(is_new=is_new)):
         click.echo(note)
-    if _needs_live_restore(request) and enable_live_restore(note=layout.docker_note):
-        click.echo(f"{DAEMON_JSON}: added live-restore, so that pods survive a restart of Docker")
+    if uses_engine(settings, request.role):
+        _set_live_restore(layout)
     systemd.install(program=Path(sys.argv[0]).absolute(), command=_COMMANDS[request.role])
     if identity is None:
         click.echo(f"no server answers yet at {', '.join(settings.join)}: the service keeps trying")
@@ -118,17 +119,22 @@ def _install(request: StartRequest) -> None:
         click.echo(f"{layout.configuration} has changed: `systemctl restart h9s` applies it")
 
 
-def _needs_live_restore(request: StartRequest) -> bool:
-    if not uses_engine(request.settings, request.role):
-        return False
-    return may_enable(asyncio.run(ask_engine(engine_address(), clock=SystemClock())))
+def _set_live_restore(layout: Layout) -> None:
+    """Let pods survive a restart of Docker, or say why they will not."""
+    engine = asyncio.run(ask_engine(engine_address(), clock=SystemClock()))
+    if may_enable(engine) and enable_live_restore(note=layout.docker_note):
+        click.echo(f"{DAEMON_JSON}: added live-restore, so that pods survive a restart of Docker")
+    elif engine.error:
+        click.echo(f"warning: live-restore was not checked: {engine.error}. Run this command again", err=True)
+    elif not engine.live_restore:
+        click.echo(f"warning: {without_live_restore(engine)}", err=True)
 
 
 async def _set_up_soon(request: StartRequest, tokens: JoinTokens) -> MachineIdentity | None:
     """Set up the machine; None if no server answers."""
     # Restoring and adopting wait for nobody, and take longer the more there is.
     waits = request.backup is None and request.adoption is None
-    seconds = _ANSWER_SECONDS if waits else None
+    seconds = _ANSWER_SECONDS * slowness() if waits else None
     try:
         async with time_limit(seconds):
             return await request.set_up(tokens)

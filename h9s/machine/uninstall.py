@@ -31,6 +31,7 @@ from h9s.machine.checks.processes import load_supervisor
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.installation import Installation
 from h9s.machine.layout import HOWBELET, PROXY, Layout
+from h9s.machine.pace import slowness
 from h9s.machine.supervisor.stop_pods import stop_pods
 
 #: How long the cluster may take to answer, and the supervisor to stop, in seconds.
@@ -96,7 +97,7 @@ class Uninstallation:
 
     def _open_client(self) -> Client:
         config = ClientConfig.load(self._layout.admin_config)
-        retry = RetryPolicy(deadline=_ANSWER_SECONDS)
+        retry = RetryPolicy(deadline=_ANSWER_SECONDS * slowness())
         return Client(config, clock=self._clock, rng=system_random(), retry=retry, name="h9s")
 
     async def _remove_replica(self, name: str, *, force: bool) -> str:
@@ -145,7 +146,7 @@ class Uninstallation:
         if state is None:
             return
         os.kill(state.pid, signal.SIGTERM)
-        deadline = self._clock.monotonic() + _STOP_SECONDS
+        deadline = self._clock.monotonic() + _STOP_SECONDS * slowness()
         while load_supervisor(self._layout.supervisor_state) is not None:
             if self._clock.monotonic() > deadline:
                 raise TimeoutExpiredError(f"h9s (process {state.pid}) does not stop")

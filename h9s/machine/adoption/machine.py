@@ -26,7 +26,6 @@ from h9s.client.join_tokens import JoinTokens, require_valid_pair
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import RefusedError, UsageError
-from h9s.local.probes import leader_of
 from h9s.machine.adoption.join_tokens import derive_tokens
 from h9s.machine.adoption.options import differences, options_of
 from h9s.machine.adoption.processes import (
@@ -42,6 +41,7 @@ from h9s.machine.adoption.processes import (
 )
 from h9s.machine.adoption.record import save_adopted_paths
 from h9s.machine.adoption.replica_data import separate_replica_data
+from h9s.machine.checks.servers import find_leader
 from h9s.machine.identity import SERVER, WORKER, MachineIdentity, require_valid_name
 from h9s.machine.joining.addresses import find_address, source_address
 from h9s.machine.joining.patience import retry_on
@@ -264,7 +264,7 @@ def adopted_configuration(
 
 async def _require_dispensable(client: Client, replica_id: str) -> None:
     """Raise RefusedError if the cluster serves, and would not without this replica."""
-    leader = await leader_of(client, client.config.servers)
+    leader = await find_leader(client, client.config.servers)
     if leader is not None and (fault := restart_fault(leader, replica_id)):
         raise RefusedError(f"{fault}: adopt this server when `howbectl cluster status` shows all of them")
 

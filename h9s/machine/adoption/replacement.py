@@ -5,29 +5,24 @@ from __future__ import annotations
 from functools import partial
 
 from h9s.client.client import Client
-from h9s.clock import SystemClock, system_random
+from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.local.probes import leader_of
-from h9s.local.waiting import wait_until
 from h9s.machine.checks.processes import load_supervisor
+from h9s.machine.checks.servers import find_leader, open_client
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.layout import HOWBELET, Layout
+from h9s.machine.readiness import await_on_this_machine
 from h9s.machine.upgrade.readiness import missing_components, missing_replica
-
-_TIMEOUT_SECONDS = 90.0
 
 
 async def await_replacement(identity: MachineIdentity, layout: Layout) -> None:
     """Wait until all components run and a server's replica has the whole log. Until then, the cluster may not
     be able to do without another server. Raises TimeoutExpiredError with what is missing."""
     path = layout.admin_config if identity.role == SERVER else layout.client_config(HOWBELET)
-    async with Client(
-        ClientConfig.load(path), clock=SystemClock(), rng=system_random(), name="h9s"
-    ) as client:
-        await wait_until(
+    async with open_client(ClientConfig.load(path), clock=SystemClock(), name="h9s") as client:
+        await await_on_this_machine(
             partial(_missing, client, identity, layout),
             what=f"h9s to take over {identity.node_name}",
-            timeout=_TIMEOUT_SECONDS,
         )
 
 
@@ -38,5 +33,5 @@ async def _missing(client: Client, identity: MachineIdentity, layout: Layout) ->
         return missing
     if identity.role != SERVER:
         return ""
-    leader = await leader_of(client, client.config.servers)
+    leader = await find_leader(client, client.config.servers)
     return "a leader" if leader is None else missing_replica(leader, identity.replica_id)

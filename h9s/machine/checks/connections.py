@@ -38,15 +38,20 @@ async def try_port(
     """Connect to a TCP port and close the connection."""
     result = SILENT
     try:
-        async with time_limit(timeout):
-            _, writer = await asyncio.open_connection(host, port)
-        writer.close()
+        # In a thread, the kernel keeps the time: a busy event loop would see the limit before the answer.
+        await asyncio.to_thread(lambda: socket.create_connection((host, port), timeout).close())
         result = OPEN
     except ConnectionRefusedError:
         result = REFUSED
-    except (OSError, TimeoutError):
+    except OSError:
         pass
     return PortAnswer(host, port, purpose, result, is_required=is_required)
+
+
+async def is_listening(address: str, *, timeout: float) -> bool:
+    """Whether a program listens at "host:port". The kernel answers for it, however slow it is."""
+    host, _, port = address.rpartition(":")
+    return (await try_port(host.strip("[]"), int(port), "", timeout=timeout)).result == OPEN
 
 
 def try_overlay(host: str) -> PortAnswer:

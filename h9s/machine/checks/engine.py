@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import os
+import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -15,7 +17,8 @@ from h9s.kubelet.runtime_choice import DEFAULT_ENGINE
 from h9s.machine.checks.fault import Fault
 from h9s.time_limit import time_limit
 
-_TIMEOUT_SECONDS = 2.0
+#: An engine that is absent refuses at once, so only a slow one needs this time.
+_TIMEOUT_SECONDS = 60.0
 
 
 @dataclass(frozen=True)
@@ -24,6 +27,9 @@ class EngineFacts:
 
     address: str
     error: str = ""
+    #: With an error: whether the time ran out, and whether this machine has Docker's program.
+    is_slow: bool = False
+    is_installed: bool = False
     version: str = ""
     live_restore: bool = True
     is_in_swarm: bool = False
@@ -46,13 +52,16 @@ async def ask_engine(address: str, *, clock: Clock, timeout: float = _TIMEOUT_SE
     try:
         async with time_limit(timeout):
             await client.connect()
-            info = await client.call("info", "GET", "/info")
+            # Unlike a call, a stream ends with the time limit.
+            async with client.stream("GET", "/info") as response:
+                info = json.loads(await response.read())
     except TimeoutError:
-        return EngineFacts(
-            address, error=f"the Docker Engine at {address} did not answer within {timeout:g} s"
-        )
+        late = f"the Docker Engine at {address} did not answer within {timeout:g} s"
+        return EngineFacts(address, error=late, is_slow=True)
+    except ValueError:
+        return EngineFacts(address, error=f"{address} does not answer as a Docker Engine")
     except H9sError as error:
-        return EngineFacts(address, error=error.message)
+        return EngineFacts(address, error=error.message, is_installed=shutil.which("dockerd") is not None)
     finally:
         await client.close()
     return EngineFacts(
@@ -71,12 +80,7 @@ async def ask_engine(address: str, *, clock: Clock, timeout: float = _TIMEOUT_SE
 def engine_faults(engine: EngineFacts, *, connects_pods: bool) -> Iterator[Fault]:
     """What hinders pods on this engine. `connects_pods`: pods of all machines are to reach each other."""
     if engine.error:
-        yield Fault(
-            engine.error,
-            "install Docker (Debian: apt install docker.io, Fedora: dnf install moby-engine) and start it "
-            "(systemctl enable --now docker), or choose plain processes without images and isolation: "
-            "--runtime process",
-        )
+        yield Fault(engine.error, _remedy_for_silence(engine))
         return
     if not engine.memory_limit:
         yield Fault(
@@ -90,11 +94,28 @@ def engine_faults(engine: EngineFacts, *, connects_pods: bool) -> Iterator[Fault
             "run h9s as root on the engine's own machine, or accept that with --pod-network engine",
         )
     if not engine.live_restore:
-        # Docker does not start with both.
-        before = "run `docker swarm leave`, " if engine.is_in_swarm else ""
-        yield Fault(
-            "a restart of Docker stops all pods of this machine",
-            f'{before}write {{"live-restore": true}} into /etc/docker/daemon.json, '
-            "then run `systemctl reload docker`",
-            is_warning=True,
-        )
+        yield without_live_restore(engine)
+
+
+def without_live_restore(engine: EngineFacts) -> Fault:
+    """The warning for an engine that lacks this setting."""
+    # Docker does not start with both.
+    before = "run `docker swarm leave`, " if engine.is_in_swarm else ""
+    return Fault(
+        "a restart of Docker stops all pods of this machine",
+        f'{before}write {{"live-restore": true}} into /etc/docker/daemon.json, '
+        "then run `systemctl reload docker`",
+        is_warning=True,
+    )
+
+
+def _remedy_for_silence(engine: EngineFacts) -> str:
+    if engine.is_slow:
+        return "it is overloaded or hangs: look at `top` and `journalctl -u docker`, and try again"
+    if engine.is_installed:
+        return "start it (systemctl enable --now docker), or name its address in $DOCKER_HOST"
+    return (
+        "install Docker (Debian: apt install docker.io, Fedora: dnf install moby-engine) and start it "
+        "(systemctl enable --now docker), or choose plain processes without images and isolation: "
+        "--runtime process"
+    )

@@ -8,8 +8,7 @@ from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from h9s import __version__
-from h9s.client.client import Client
-from h9s.clock import Clock, system_random
+from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import H9sError
 from h9s.kubeconfig import LOCAL_API_HOST
@@ -29,12 +28,18 @@ from h9s.machine.checks.fault import Fault
 from h9s.machine.checks.kernel import kernel_faults, look_at_kernel
 from h9s.machine.checks.machine_files import MachineFiles
 from h9s.machine.checks.replica_data import read_replica_data, replica_data_faults
-from h9s.machine.checks.servers import ServerAnswer, ask_servers, client_configs, cluster_view
+from h9s.machine.checks.servers import (
+    ANSWER_SECONDS,
+    ServerAnswer,
+    ask_servers,
+    client_configs,
+    cluster_view,
+    open_client,
+)
 from h9s.machine.checks.supervised import last_lines, read_log, restarting, supervised_faults
 from h9s.machine.layout import GATEWAY, MACHINE_CONTROLLER
+from h9s.machine.pace import slowness
 
-#: How long another machine may take to answer, in seconds.
-_TIMEOUT = 1.5
 _OVERLAY_PREFIX = "h9v-"
 
 
@@ -59,14 +64,15 @@ class Reached:
 
 async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
     """Run all checks that make sense on this machine. Reading its keys needs root."""
+    timeout = ANSWER_SECONDS * slowness()
     checks = await asyncio.gather(
         _processes(files, clock),
         _disk(files, clock),
         asyncio.to_thread(_certificates, files, clock.wall()),
         _kernel(files),
         _docker(files, clock),
-        _cluster(files, clock),
-        _gateways(files),
+        _cluster(files, clock, timeout),
+        _gateways(files, timeout),
     )
     errors = tuple(Fault(error, "correct this file") for error in files.errors)
     return [Check("files", "all can be read", errors), *(check for found in checks for check in found)]
@@ -138,12 +144,12 @@ async def _docker(files: MachineFiles, clock: Clock) -> list[Check]:
     return [Check("docker", finding, tuple(faults))]
 
 
-async def _cluster(files: MachineFiles, clock: Clock) -> list[Check]:
+async def _cluster(files: MachineFiles, clock: Clock, timeout: float) -> list[Check]:
     if files.client is None:
         return [
             Check("clock", "", tuple(control_plane.all_clock_faults([], is_synchronized=is_synchronized())))
         ]
-    reached = await _reach(files, files.client, clock)
+    reached = await _reach(files, files.client, clock, timeout)
     answers, view = reached.answers, cluster_view(reached.answers)
     others = [answer.clock_ahead for answer in answers if answer.clock_ahead is not None]
     difference = (
@@ -170,15 +176,16 @@ async def _cluster(files: MachineFiles, clock: Clock) -> list[Check]:
     return found
 
 
-async def _gateways(files: MachineFiles) -> list[Check]:
+async def _gateways(files: MachineFiles, timeout: float) -> list[Check]:
     if files.client is None or files.supervisor is None:
         return []
     ports = files.settings.ports
     wanted = {MACHINE_CONTROLLER: (LOCAL_API_HOST, ports.local_api)}
     if files.apiserver is not None:
         wanted[GATEWAY] = (_host(files.apiserver.api_address), ports.gateway)
+    # On this machine, a program that is absent refuses at once.
     missing = await asyncio.gather(
-        *(missing_gateway(*address, files.client.ca, timeout=_TIMEOUT) for address in wanted.values())
+        *(missing_gateway(*address, files.client.ca, timeout=4 * timeout) for address in wanted.values())
     )
     faults = tuple(
         Fault(f"kubectl needs {what}", f"see what the {component} logs: `journalctl --unit h9s`")
@@ -200,18 +207,20 @@ def _server_faults(files: MachineFiles, reached: Reached) -> Iterator[Fault]:
             yield control_plane.silent_server_fault(answer, port=port.result, tls=tls)
 
 
-async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock) -> Reached:
+async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock, timeout: float) -> Reached:
     own = files.apiserver.api_address if files.apiserver is not None else ""
     # At the virtual address, only the API answers.
     other_hosts = sorted({_host(address) for address in config.servers} - {_host(own), files.settings.vip})
-    async with Client(config, clock=clock, rng=system_random(), name="doctor") as client:
+    async with open_client(config, clock=clock, name="doctor") as client:
         answers, apis, ports = await asyncio.gather(
-            ask_servers(client, timeout=_TIMEOUT),
-            asyncio.gather(*(try_port(*_split(one), "the API", timeout=_TIMEOUT) for one in config.servers)),
+            ask_servers(client, timeout=timeout),
+            asyncio.gather(
+                *(try_port(*_split(one), "the API", timeout=ANSWER_SECONDS) for one in config.servers)
+            ),
             _try_ports(files, other_hosts),
         )
     silent = {
-        answer.address: (api, await _tls_error(api, config))
+        answer.address: (api, await _tls_error(api, config, timeout))
         for answer, api in zip(answers, apis, strict=True)
         if answer.status is None
     }
@@ -219,10 +228,10 @@ async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock) -> Rea
     return Reached(answers, silent, [port for port in ports if port.host in live])
 
 
-async def _tls_error(api: PortAnswer, config: ClientConfig) -> str:
+async def _tls_error(api: PortAnswer, config: ClientConfig, timeout: float) -> str:
     if api.result != OPEN:
         return ""
-    return await tls_error(api.host, api.port, authorities=config.ca, timeout=_TIMEOUT)
+    return await tls_error(api.host, api.port, authorities=config.ca, timeout=timeout)
 
 
 async def _try_ports(files: MachineFiles, hosts: Iterable[str]) -> list[PortAnswer]:
@@ -234,7 +243,7 @@ async def _try_ports(files: MachineFiles, hosts: Iterable[str]) -> list[PortAnsw
         # A server need not be a worker.
         wanted.append((ports.howbelet, "logs and the health of its node", False))
     tries: list[Awaitable[PortAnswer]] = [
-        try_port(host, port, purpose, is_required=is_required, timeout=_TIMEOUT)
+        try_port(host, port, purpose, is_required=is_required, timeout=ANSWER_SECONDS)
         for host in hosts
         for port, purpose, is_required in wanted
     ]

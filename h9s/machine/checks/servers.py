@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -11,9 +11,20 @@ from h9s._pb import cluster_pb2
 from h9s.cli.cluster_status import ClusterView
 from h9s.client.client import Client
 from h9s.client.control_plane import load_members
+from h9s.client.grpc_transport import UNHURRIED_OPTIONS, GrpcTransport
+from h9s.client.retry import DEFAULT_POLICY, RetryPolicy
+from h9s.clock import Clock, system_random
 from h9s.config import ClientConfig
-from h9s.errors import H9sError, UsageError
+from h9s.errors import H9sError, TimeoutExpiredError, UsageError
+from h9s.local.probes import leader_of
+from h9s.machine.checks.connections import is_listening
 from h9s.machine.layout import CONTROLLER_MANAGER, GATEWAY, HOWBELET, MACHINE_CONTROLLER, SCHEDULER, Layout
+from h9s.machine.pace import slowness
+
+#: How long a server may take to answer a usual machine, in seconds.
+ANSWER_SECONDS = 1.5
+#: One that does not, although it takes connections, is asked again with so many times as long.
+_SECOND_TRY = 4
 
 
 @dataclass(frozen=True)
@@ -60,6 +71,22 @@ def load_client_config(paths: Iterable[Path]) -> ClientConfig | None:
     return ClientConfig(tuple(servers), found[0].ca, found[0].certificate, found[0].key)
 
 
+def open_client(
+    config: ClientConfig, *, clock: Clock, name: str, retry: RetryPolicy = DEFAULT_POLICY
+) -> Client:
+    """A client for the commands of this machine: it does not give up slow connections."""
+    transport = GrpcTransport(config, changed_options=UNHURRIED_OPTIONS)
+    return Client(config, clock=clock, rng=system_random(), retry=retry, name=name, transport=transport)
+
+
+async def find_leader(client: Client, servers: Collection[str]) -> cluster_pb2.ClusterStatusResponse | None:
+    """The status of the leader among these servers, even if it or this machine is slow."""
+    if leader := await leader_of(client, servers):
+        return leader
+    timeout = ANSWER_SECONDS * slowness()
+    return cluster_view(await asyncio.gather(*(_ask(client, server, timeout) for server in servers))).leader
+
+
 async def ask_servers(client: Client, *, timeout: float) -> list[ServerAnswer]:
     """The answers of all servers of the client's configuration."""
     return await asyncio.gather(*(_ask(client, server, timeout) for server in client.config.servers))
@@ -68,13 +95,27 @@ async def ask_servers(client: Client, *, timeout: float) -> list[ServerAnswer]:
 async def _ask(client: Client, server: str, timeout: float) -> ServerAnswer:
     before = client.clock.wall()
     try:
-        status = await client.cluster_status(server, timeout=timeout)
+        status = await _status(client, server, timeout)
     except H9sError as error:
         return ServerAnswer(server, error=error.message)
-    now = (before + client.clock.wall()) / 2
+    told = status.wall_time_ms / 1000
     # Older versions do not tell their time.
-    ahead = now - status.wall_time_ms / 1000 if status.wall_time_ms else None
+    ahead = least_ahead(told, before=before, after=client.clock.wall()) if told else None
     return ServerAnswer(server, status, clock_ahead=ahead)
+
+
+async def _status(client: Client, server: str, timeout: float) -> cluster_pb2.ClusterStatusResponse:
+    try:
+        return await client.cluster_status(server, timeout=timeout)
+    except TimeoutExpiredError:
+        if not await is_listening(server, timeout=ANSWER_SECONDS / 3):
+            raise
+    return await client.cluster_status(server, timeout=_SECOND_TRY * timeout)
+
+
+def least_ahead(told: float, *, before: float, after: float) -> float:
+    """By how much this machine's clock is certainly ahead of one that showed `told` during a call."""
+    return min(max(told, before), after) - told
 
 
 def cluster_view(answers: Iterable[ServerAnswer]) -> ClusterView:

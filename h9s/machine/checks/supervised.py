@@ -12,7 +12,7 @@ from h9s.machine.supervisor.state import SupervisorState
 _RESTARTS = 3
 _RECENT_SECONDS = 600.0
 _SHOWN_LINES, _READ_LINES = 3, 2000
-_TIMEOUT_SECONDS = 2.0
+_TIMEOUT_SECONDS = 30.0
 
 
 def read_log() -> list[str]:

@@ -17,7 +17,7 @@ from h9s.client.client import Client
 from h9s.client.election import NAMESPACE
 from h9s.client.gateways import list_gateways
 from h9s.client.retry import RetryPolicy
-from h9s.clock import Clock, SystemClock, system_random
+from h9s.clock import Clock, SystemClock
 from h9s.errors import H9sError, UsageError
 from h9s.local.layout import Layout as LocalLayout
 from h9s.local.layout import default_state_dir
@@ -39,15 +39,21 @@ from h9s.machine.checks.processes import (
     load_supervisor,
     runs_supervisor,
 )
-from h9s.machine.checks.servers import ask_servers, client_configs, cluster_view, load_client_config
+from h9s.machine.checks.servers import (
+    ANSWER_SECONDS,
+    ask_servers,
+    client_configs,
+    cluster_view,
+    load_client_config,
+    open_client,
+)
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.layout import HOWBELET, Layout
+from h9s.machine.pace import slowness
 from h9s.machine.supervisor.state import SupervisorState
-from h9s.time_limit import time_limit
 
-#: How long the cluster may take to answer, in seconds.
-_PATIENCE = 2.0
-_SERVER_TIMEOUT = 1.5
+#: How long the lists may take on a usual machine once a server has answered, in seconds.
+_PATIENCE = 10.0
 _LIVE_PHASES = ("Pending", "Running", "Unknown", "")
 
 
@@ -140,7 +146,7 @@ def _recorded(path: Path) -> ComponentState:
 
 
 def ask_cluster(configs: Iterable[Path], *, identity: MachineIdentity | None, clock: Clock) -> ClusterState:
-    """What the cluster says of this machine, or of all nodes without an `identity`, within two seconds."""
+    """What the cluster says of this machine, or of all nodes without an `identity`."""
     try:
         config = load_client_config(configs)
     except UsageError as error:
@@ -148,28 +154,28 @@ def ask_cluster(configs: Iterable[Path], *, identity: MachineIdentity | None, cl
     if config is None:
         return ClusterState(error="this machine has no client configuration")
 
+    factor = slowness()
+
     async def ask() -> ClusterState:
-        policy = RetryPolicy(deadline=_PATIENCE)
-        async with Client(config, clock=clock, rng=system_random(), retry=policy, name="status") as client:
-            return await ask_through(client, identity)
+        policy = RetryPolicy(deadline=_PATIENCE * factor)
+        async with open_client(config, clock=clock, retry=policy, name="status") as client:
+            return await ask_through(client, identity, timeout=ANSWER_SECONDS * factor)
 
     return asyncio.run(ask())
 
 
-async def ask_through(client: Client, identity: MachineIdentity | None) -> ClusterState:
-    """The same through a client."""
-    objects = asyncio.create_task(_nodes_and_addresses(client, identity))
-    answers = await ask_servers(client, timeout=_SERVER_TIMEOUT)
+async def ask_through(
+    client: Client, identity: MachineIdentity | None, *, timeout: float = ANSWER_SECONDS
+) -> ClusterState:
+    """The same through a client. `timeout`: for the first answer of each server."""
+    answers = await ask_servers(client, timeout=timeout)
     view = cluster_view(answers)
     if not any(answer.status for answer in answers):
-        objects.cancel()
-        await asyncio.wait([objects])
         return ClusterState(error=f"no server answers at {', '.join(answer.address for answer in answers)}")
     try:
-        nodes, addresses, gateways = await objects
-    except (H9sError, TimeoutError) as error:
-        reason = error.message if isinstance(error, H9sError) else "its nodes were not listed in time"
-        return ClusterState(error=reason)
+        nodes, addresses, gateways = await _nodes_and_addresses(client, identity)
+    except H9sError as error:
+        return ClusterState(error=error.message)
     is_server = identity is not None and identity.role == SERVER
     return ClusterState(
         summary=view.summary(),
@@ -186,13 +192,12 @@ async def _nodes_and_addresses(
 ) -> tuple[tuple[NodeState, ...], tuple[str, ...], tuple[str, ...]]:
     """The nodes, the virtual addresses of this machine, and the addresses of the gateways."""
     name = identity.node_name if identity is not None else ""
-    async with time_limit(_PATIENCE):
-        nodes, pods, leases, gateways = await asyncio.gather(
-            client.list(core_pb2.Node, field_selector=f"metadata.name={name}" if name else "", stale_ok=True),
-            client.list(core_pb2.Pod, field_selector=f"spec.nodeName={name}" if name else "", stale_ok=True),
-            client.list(coordination_pb2.Lease, NAMESPACE, label_selector=VIRTUAL_IP_LABEL, stale_ok=True),
-            list_gateways(client, stale_ok=True),
-        )
+    nodes, pods, leases, gateways = await asyncio.gather(
+        client.list(core_pb2.Node, field_selector=f"metadata.name={name}" if name else "", stale_ok=True),
+        client.list(core_pb2.Pod, field_selector=f"spec.nodeName={name}" if name else "", stale_ok=True),
+        client.list(coordination_pb2.Lease, NAMESPACE, label_selector=VIRTUAL_IP_LABEL, stale_ok=True),
+        list_gateways(client, stale_ok=True),
+    )
     found = tuple(_node(node, pods.items) for node in nodes.items)
     held = tuple(address for address, holder in held_addresses(leases.items).items() if holder == name)
     return found, held, tuple(f"{host}:{port}" for host, port in gateways)

@@ -16,6 +16,7 @@ from enum import Enum
 from h9s.client.joining import fetch_certificate
 from h9s.clock import Clock
 from h9s.errors import TimeoutExpiredError, UnavailableError
+from h9s.machine.checks.connections import is_listening
 from h9s.machine.settings import MachineSettings
 from h9s.network.local_address import is_local
 
@@ -81,7 +82,8 @@ async def _ask(address: str) -> Answer:
     try:
         await fetch_certificate(address, timeout=_TIMEOUT_SECONDS)
     except TimeoutExpiredError:
-        return Answer.SILENT
+        # A server that is only slow must not get a second cluster beside it.
+        return Answer.CLUSTER if await is_listening(address, timeout=_TIMEOUT_SECONDS) else Answer.SILENT
     except UnavailableError as error:
         return Answer.REFUSED if isinstance(error.__cause__, ConnectionError) else Answer.SILENT
     return Answer.CLUSTER

@@ -17,7 +17,7 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 #: Until an apiserver answers. Its first answer takes it some tenths of a second (`join_tokens.derive_key`).
-UNLIMITED = RetryPolicy(attempt_timeout=5.0, deadline=math.inf)
+UNLIMITED = RetryPolicy(attempt_timeout=5.0, attempt_timeout_maximum=40.0, deadline=math.inf)
 
 #: How long another machine may seem to have the name of this one. If it is this one, before it lost its disk,
 #: the cluster notices within this time that it is gone.

@@ -12,9 +12,9 @@ from h9s.api import conditions
 from h9s.api.components import READY
 from h9s.client.client import Client
 from h9s.errors import H9sError, RefusedError, TimeoutExpiredError
-from h9s.local.probes import leader_of
 from h9s.local.progress import Progress, Step
 from h9s.local.waiting import wait_until
+from h9s.machine.checks.servers import find_leader
 from h9s.machine.upgrade.order import (
     Answer,
     Order,
@@ -62,7 +62,7 @@ class ClusterUpgrade:
 
         Raises RefusedError at the first machine that fails; those after it are not touched.
         """
-        leader = await leader_of(self._client, self._client.config.servers)
+        leader = await find_leader(self._client, self._client.config.servers)
         if leader is None:
             raise RefusedError("no server answers that it leads the cluster: `h9s doctor` says why")
         machines = upgrade_sequence(leader, (await self._client.list(core_pb2.Node)).items)

@@ -11,17 +11,18 @@ from pathlib import Path
 from h9s._pb import cluster_pb2, core_pb2, machine_pb2
 from h9s.addresses import format_address
 from h9s.client.client import Client
-from h9s.clock import Clock, SystemClock, system_random
+from h9s.clock import Clock, SystemClock
 from h9s.errors import H9sError, RefusedError, TimeoutExpiredError, UnavailableError, UsageError
-from h9s.local.probes import fetch, leader_of
+from h9s.local.probes import fetch
 from h9s.local.progress import Progress, Step
 from h9s.local.waiting import wait_until
 from h9s.machine import systemd
 from h9s.machine.checks.processes import load_supervisor
-from h9s.machine.checks.servers import client_configs, load_client_config
+from h9s.machine.checks.servers import client_configs, find_leader, load_client_config, open_client
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.installation import Installation
 from h9s.machine.layout import Layout
+from h9s.machine.pace import slowness
 from h9s.machine.settings import MachineSettings, load_settings
 from h9s.machine.upgrade import compatibility
 from h9s.machine.upgrade.installed import InstalledVersions
@@ -34,9 +35,9 @@ from h9s.machine.upgrade.readiness import (
     restart_fault,
 )
 
-#: How long a machine may take to be ready after its restart, and a component to answer, in seconds.
+#: How long a usual machine may take to be ready after its restart, and a component to answer, in seconds.
 _READY_SECONDS = 120.0
-_ANSWER_SECONDS = 2.0
+_ANSWER_SECONDS = 20.0
 _INTERVAL_SECONDS = 0.2
 
 
@@ -134,7 +135,7 @@ class MachineUpgrade:
         servers = [server for server in client.config.servers if server != virtual]
         if self._identity.role != SERVER or len(servers) > 1:
             return False
-        return await leader_of(client, servers) is None
+        return await find_leader(client, servers) is None
 
     async def _switch(self, name: str) -> None:
         async with self.client() as client:
@@ -167,7 +168,7 @@ class MachineUpgrade:
 
     async def _require_dispensable(self, client: Client) -> cluster_pb2.ClusterStatusResponse:
         """Return the leader's status. Raises RefusedError if the cluster is not healthy enough."""
-        leader = await leader_of(client, client.config.servers)
+        leader = await find_leader(client, client.config.servers)
         if leader is None:
             raise RefusedError("no server answers that it leads the cluster: `h9s doctor` says why")
         if self._identity.role == SERVER and (fault := restart_fault(leader, self._identity.replica_id)):
@@ -203,12 +204,13 @@ class MachineUpgrade:
             if state is None and is_service and systemd.service_state() == "failed":
                 raise UnavailableError("h9s ends as soon as it starts: `journalctl -u h9s` shows why")
 
+        factor = slowness()
         await wait_until(
             missing,
             watch=refuse_broken,
             what=f"the restart of {self._identity.node_name}",
-            timeout=_READY_SECONDS,
-            interval=_INTERVAL_SECONDS,
+            timeout=_READY_SECONDS * factor,
+            interval=_INTERVAL_SECONDS * factor,
             on_missing=step.waiting_for,
             clock=self._clock,
         )
@@ -227,7 +229,7 @@ class MachineUpgrade:
             except (OSError, TimeoutError, ValueError):
                 return f"{component.name} to be ready"
         if self._identity.role == SERVER:
-            leader = await leader_of(client, client.config.servers)
+            leader = await find_leader(client, client.config.servers)
             if (
                 missing := "a leader"
                 if leader is None
@@ -242,4 +244,4 @@ class MachineUpgrade:
         """A client with the most rights that this machine has."""
         config = load_client_config(client_configs(self._layout))
         assert config is not None, "every machine of a cluster has one"
-        return Client(config, clock=self._clock, rng=system_random(), name="upgrade")
+        return open_client(config, clock=self._clock, name="upgrade")

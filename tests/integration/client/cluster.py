@@ -115,6 +115,8 @@ class Wire:
     def __init__(self) -> None:
         self.port = 0
         self.target_port = 0
+        #: How long each new connection passes on nothing, in seconds.
+        self.handshake_delay = 0.0
         self._flowing = asyncio.Event()
         self._flowing.set()
         self._server = StreamServer(self._pass_on)
@@ -142,6 +144,7 @@ class Wire:
         await self._server.close()
 
     async def _pass_on(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await asyncio.sleep(self.handshake_delay)
         async with held(asyncio.open_connection("127.0.0.1", self.target_port)) as (far_reader, far_writer):
             await asyncio.gather(self._pump(reader, far_writer), self._pump(far_reader, writer))
 

@@ -335,3 +335,10 @@ async def test_logs_and_exec_go_through_any_replica(cluster):
         await call.write(api_pb2.ExecRequest(stdin_eof=True))
         assert (await call.read()).exit_code == 3
         assert await call.read() is None
+
+
+async def test_a_handshake_that_takes_longer_than_the_first_limit_gets_more_time(cluster):
+    for wire in cluster.wires:
+        wire.handshake_delay = 1.3
+    async with cluster.client() as client:
+        assert (await client.create(pod("web"))).metadata.name == "web"

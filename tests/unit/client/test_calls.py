@@ -403,3 +403,17 @@ async def test_a_refused_certificate_does_not_end_a_call_that_may_succeed(policy
     async with new_client(api, retry=policy) as client:
         assert not (await client.list(core_pb2.Pod)).items
     assert now() >= back_at
+
+
+@virtual
+async def test_calls_that_are_always_slow_are_not_always_repeated(monkeypatch):
+    api = FakeApi()
+    async with new_client(api) as client:
+        await client.create(pod("web"))
+        monkeypatch.setattr("h9s.testing.fake_api.LATENCY", 1.5)
+        sent = []
+        for _ in range(3):
+            api.requests.clear()
+            await client.get(core_pb2.Pod, "web")
+            sent.append(sum(method == "Get" for _, method in api.requests))
+        assert sent == [3, 1, 1]
