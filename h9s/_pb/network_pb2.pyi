@@ -59,6 +59,8 @@ class ClusterNetworkSpec(_message.Message):
     NODE_PORT_RANGE_FIELD_NUMBER: _builtins.int
     LOAD_BALANCER_ADDRESSES_FIELD_NUMBER: _builtins.int
     UPSTREAM_DNS_FIELD_NUMBER: _builtins.int
+    TRANSPORT_FIELD_NUMBER: _builtins.int
+    TRUSTED_NETWORKS_FIELD_NUMBER: _builtins.int
     pod_cidr: _builtins.str
     node_prefix_length: _builtins.int
     """Of a node's own range, out of podCIDR."""
@@ -69,6 +71,10 @@ class ClusterNetworkSpec(_message.Message):
     """What names in the cluster end in."""
     node_port_range: _builtins.str
     """"30000-32767"."""
+    transport: _builtins.str
+    """How pod traffic travels between machines: direct, vxlan or wireguard. Empty only until all replicas of a cluster
+    that is older than this field are upgraded; that means direct, with every network trusted.
+    """
     @_builtins.property
     def load_balancer_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Ranges ("192.168.1.0/28") and first and last addresses ("192.168.1.5-192.168.1.9") for Services of type LoadBalancer."""
@@ -76,6 +82,10 @@ class ClusterNetworkSpec(_message.Message):
     @_builtins.property
     def upstream_dns(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Where names outside the cluster are asked for, "address" or "address:port". Empty: what each node's resolv.conf says."""
+
+    @_builtins.property
+    def trusted_networks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Ranges outside the cluster that may reach pods and cluster IPs by a route."""
 
     def __init__(
         self,
@@ -88,10 +98,12 @@ class ClusterNetworkSpec(_message.Message):
         node_port_range: _builtins.str = ...,
         load_balancer_addresses: _abc.Iterable[_builtins.str] | None = ...,
         upstream_dns: _abc.Iterable[_builtins.str] | None = ...,
+        transport: _builtins.str = ...,
+        trusted_networks: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_domain", b"cluster_domain", "dns_address", b"dns_address", "load_balancer_addresses", b"load_balancer_addresses", "node_port_range", b"node_port_range", "node_prefix_length", b"node_prefix_length", "pod_cidr", b"pod_cidr", "service_cidr", b"service_cidr", "upstream_dns", b"upstream_dns"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_domain", b"cluster_domain", "dns_address", b"dns_address", "load_balancer_addresses", b"load_balancer_addresses", "node_port_range", b"node_port_range", "node_prefix_length", b"node_prefix_length", "pod_cidr", b"pod_cidr", "service_cidr", b"service_cidr", "transport", b"transport", "trusted_networks", b"trusted_networks", "upstream_dns", b"upstream_dns"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,4 +1,5 @@
-"""The address and port ranges of the cluster, read from its one ClusterNetwork object. IPv4 only."""
+"""The address ranges, port ranges and transport of the cluster, read from its one ClusterNetwork object.
+IPv4 only."""
 
 from __future__ import annotations
 
@@ -23,6 +24,17 @@ RESERVED_SERVICE_ADDRESSES = 16
 _DNS_OFFSET = 10
 _PORT_RANGE = re.compile(r"(\d{1,5})-(\d{1,5})")
 _MAX_PORT = 65535
+
+#: Routes to nodes on the same link, and VXLAN to the others.
+DIRECT = "direct"
+VXLAN = "vxlan"
+WIREGUARD = "wireguard"
+TRANSPORTS = (DIRECT, VXLAN, WIREGUARD)
+#: What a node declares if it can use the transport.
+NODE_FEATURES = {VXLAN: "VXLANTransport", WIREGUARD: "WireGuardTransport"}
+#: The feature level that brought `transport` and `trustedNetworks`.
+TRANSPORT_LEVEL = 8
+EVERY_NETWORK = "0.0.0.0/0"
 
 
 @dataclass(frozen=True)
@@ -79,6 +91,11 @@ def _ranges(serialized: bytes) -> Ranges:
         node_ports=port_range(spec.node_port_range),
         load_balancers=tuple(address_range(text) for text in spec.load_balancer_addresses),
     )
+
+
+def trusted_networks(spec: network_pb2.ClusterNetworkSpec) -> tuple[IPv4Network, ...]:
+    """The networks that may reach pods and cluster IPs by a route. `spec` must be valid."""
+    return tuple(map(IPv4Network, spec.trusted_networks if spec.transport else [EVERY_NETWORK]))
 
 
 def set_defaults(network: network_pb2.ClusterNetwork) -> None:

@@ -69,7 +69,7 @@ from h9s.apiserver.rpc.sessions import SessionsService
 from h9s.apiserver.secret_encryption import SecretEncryption, SecretKey
 from h9s.apiserver.settings import Settings
 from h9s.apiserver.system_objects.address_repair import AddressRepair
-from h9s.apiserver.system_objects.bootstrap import create_system_objects
+from h9s.apiserver.system_objects.bootstrap import complete_network, create_system_objects
 from h9s.apiserver.system_objects.extension_authentication import ExtensionAuthentication
 from h9s.apiserver.system_objects.gateway_monitor import GatewayMonitor
 from h9s.apiserver.system_objects.roles import SystemRoles
@@ -360,5 +360,6 @@ class ApiServer:
         await extensions.check()
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(roles.run(), name="system-roles")
+            tasks.create_task(complete_network(self._store, self._committer), name="cluster-network")
             tasks.create_task(extensions.run(), name="extension-authentication")
             await SystemServices(self._store, self._committer, self._gateways).run()

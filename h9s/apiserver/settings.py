@@ -15,7 +15,7 @@ from google.protobuf.message import Message
 from h9s._pb import apiserver_pb2, network_pb2
 from h9s.addresses import format_address, is_ip
 from h9s.api import validation
-from h9s.api.cluster_network import NAME
+from h9s.api.cluster_network import DIRECT, NAME
 from h9s.api.defaults import set_defaults
 from h9s.api.manifests import json_mapping
 from h9s.apiserver.data.data_dir import AUDIT
@@ -171,6 +171,7 @@ def new_network(spec: network_pb2.ClusterNetworkSpec, *, source: Path) -> networ
     """The ClusterNetwork with this spec and the defaults. Raises UsageError if it is not valid."""
     network = network_pb2.ClusterNetwork(spec=spec)
     network.metadata.name = NAME
+    network.spec.transport = spec.transport or DIRECT
     set_defaults(network)
     faults = validation.validate_create(network)
     _refuse([f"network{fault.path.removeprefix('spec')}: {fault.message}" for fault in faults], source)

@@ -123,6 +123,11 @@ class Links:
                 mtu=mtu,
             )
 
+    def add_wireguard(self, name: str) -> None:
+        """Create a device of the kernel's WireGuard."""
+        with _step(f"create WireGuard device {name}", errno.EEXIST):
+            self._route.link("add", ifname=name, kind="wireguard")
+
     def remove_link(self, name: str) -> None:
         """Remove a device; for a veth pair, both ends."""
         link = self.link(name)

@@ -123,10 +123,10 @@ class Request(NamedTuple):
     body: bytes
 
 
-def exchange(requests: Sequence[Request]) -> list[Message]:
+def exchange(requests: Sequence[Request], *, protocol: int = _NETLINK_ROUTE) -> list[Message]:
     """Send several requests together. Returns the answers, acknowledgements included. Works in this
     thread's network namespace. Raises OSError for the first refusal."""
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_ROUTE) as kernel:
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol) as kernel:
         kernel.bind((0, 0))
         kernel.send(
             b"".join(
@@ -140,3 +140,16 @@ def exchange(requests: Sequence[Request]) -> list[Message]:
             answers += messages(kernel.recv(_RECEIVE_BYTES))
             open_ones -= {answer.sequence for answer in answers}
         return answers
+
+
+_NETLINK_GENERIC, _CONTROLLER, _GET_FAMILY, _FAMILY_NAME = 16, 0x10, 3, 2
+
+
+def has_generic_family(name: str) -> bool:
+    """Whether the kernel has this family of generic netlink. It loads the family's module if there is one."""
+    body = bytes([_GET_FAMILY, 1, 0, 0]) + attribute(_FAMILY_NAME, name.encode() + b"\0")
+    try:
+        exchange([Request(_CONTROLLER, 0, body)], protocol=_NETLINK_GENERIC)
+    except FileNotFoundError:
+        return False
+    return True

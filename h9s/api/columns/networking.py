@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from h9s._pb import network_pb2, networking_pb2, services_pb2
+from h9s.api.cluster_network import DIRECT, trusted_networks
 from h9s.api.columns.column import AGE, NAME, NONE, UNSET, Column, joined, label_text, selector_text
 
 _HTTP, _HTTPS = "80", "443"
@@ -115,6 +116,8 @@ COLUMNS: dict[type[Any], tuple[Column, ...]] = {
         Column("Service-CIDR", lambda found: found.spec.service_cidr),
         Column("DNS", lambda found: found.spec.dns_address),
         Column("Domain", lambda found: found.spec.cluster_domain),
+        Column("Transport", lambda found: found.spec.transport or DIRECT, wide=True),
+        Column("Trusted", lambda found: joined([*map(str, trusted_networks(found.spec))]), wide=True),
         Column("Node-Ports", lambda found: found.spec.node_port_range, wide=True),
         Column("Load-Balancer", lambda found: joined(found.spec.load_balancer_addresses), wide=True),
         Column("Upstream-DNS", lambda found: joined(found.spec.upstream_dns), wide=True),

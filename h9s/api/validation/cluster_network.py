@@ -12,7 +12,7 @@ from h9s.api.validation.metadata import Faults
 from h9s.errors import FieldFault
 
 #: Mutable fields. Nodes, Services and pods already have addresses from the others.
-_CHANGEABLE = ("node_port_range", "load_balancer_addresses", "upstream_dns")
+_CHANGEABLE = ("node_port_range", "load_balancer_addresses", "upstream_dns", "transport", "trusted_networks")
 #: Valid prefix lengths of the service range: from a million addresses to thirty.
 _SERVICE_PREFIXES = (12, 27)
 _LONGEST_NODE_PREFIX = 30
@@ -47,6 +47,11 @@ def cluster_network_faults(network: network_pb2.ClusterNetwork) -> Faults:
         except ValueError:
             message = f"{text!r} is not of the form address or address:port"
             faults.append(FieldFault(f"spec.upstreamDNS[{index}]", message))
+    if spec.transport not in ("", *cluster_network.TRANSPORTS):
+        message = f"{spec.transport!r} is none of {', '.join(cluster_network.TRANSPORTS)}"
+        faults.append(FieldFault("spec.transport", message))
+    for index, text in enumerate(spec.trusted_networks):
+        _block(text, f"spec.trustedNetworks[{index}]", faults)
     return faults
 
 

@@ -15,14 +15,14 @@ from typing import Any, cast
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from h9s._pb import config_pb2, core_pb2, volumes_pb2
+from h9s._pb import config_pb2, core_pb2, network_pb2, volumes_pb2
 from h9s.api import storage
 from h9s.api.custom_kinds import CustomKinds
 from h9s.api.kinds import APPLICATIONS_LEVEL, EXTENSIONS_LEVEL, ApiObject, Kind, kind_of
 from h9s.api.objects import decode, encode
 from h9s.api.quantity import ResourceList
 from h9s.api.quotas import count_resource, counted_custom_kinds, counted_kinds
-from h9s.apiserver.admission import limit_ranges, quotas, service_accounts
+from h9s.apiserver.admission import limit_ranges, quotas, service_accounts, transport
 from h9s.apiserver.admission.addresses import Addresses
 from h9s.apiserver.admission.quotas import RESOURCE_QUOTA
 from h9s.apiserver.admission.service_accounts import SERVICE_ACCOUNT
@@ -89,9 +89,11 @@ class Admission:
         return bool(ranges) and limit_ranges.set_resource_defaults(new, ranges)
 
     def mutate_update(self, new: ApiObject, old: ApiObject) -> None:
-        """Keep the service account and the addresses of `old` where `new` has none, in place."""
+        """Keep the service account, addresses and transport of `old` where `new` has none, in place."""
         service_accounts.keep_account(new, old)
         self._addresses.keep(new, old)
+        if isinstance(new, network_pb2.ClusterNetwork) and isinstance(old, type(new)):
+            transport.keep(new.spec, old.spec)
 
     def allocate_addresses(self, new: ApiObject, old: ApiObject | None, index: int) -> None:
         """Allocate what a valid Service or Node needs, in place. Raises InvalidError."""
@@ -110,12 +112,15 @@ class Admission:
 
     def validate(self, new: ApiObject, old: ApiObject | None, index: int) -> None:
         """Raise ForbiddenError if the object exceeds a LimitRange (updates of pods are not checked), or is a
-        claim that leaves its volume. Raises RefusedError if a replica would not understand it."""
+        claim that leaves its volume. Raises RefusedError if a replica or node would not understand it."""
         if self._cluster_level() < APPLICATIONS_LEVEL and storage.mentions_nfs(new):
             raise RefusedError(
                 "nfs volumes cannot be stored until every replica has been started with this version of h9s: "
                 "see `howbectl cluster status`"
             )
+        if isinstance(new, network_pb2.ClusterNetwork) and isinstance(old, type(new)):
+            nodes = (core_pb2.Node.FromString(value) for _, value in self._keys.scan_unguarded(_NODE, ""))
+            transport.require_possible(new.spec, old.spec, nodes, cluster_level=self._cluster_level())
         if isinstance(new, volumes_pb2.PersistentVolumeClaim) and isinstance(old, type(new)):
             self._check_move(new, old.spec.volume_name, index)
         if not isinstance(new, _LIMITED) or (isinstance(new, core_pb2.Pod) and old is not None):

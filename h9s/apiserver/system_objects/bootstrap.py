@@ -1,4 +1,5 @@
-"""Creates the ClusterNetwork and the system namespaces of a new cluster."""
+"""Creates the ClusterNetwork and the system namespaces of a new cluster, and completes the network of an
+upgraded one."""
 
 from __future__ import annotations
 
@@ -7,18 +8,21 @@ import logging
 from collections.abc import Sequence
 
 from h9s._pb import api_pb2, core_pb2, network_pb2
+from h9s.api import cluster_network
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.api.objects import object_key, to_any
+from h9s.api.objects import decode, object_key, to_any
 from h9s.apiserver.auth.authentication import SYSTEM
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import SYSTEM_NAMESPACES
+from h9s.client import operations
 from h9s.errors import AlreadyExistsError, H9sError
+from h9s.periods import sleep_until_next
 from h9s.store.protocol import Store
 
 logger = logging.getLogger(__name__)
 
 _TIMEOUT_SECONDS = 5.0
-_LOOK_SECONDS = 0.05
+_LOOK_SECONDS, _UPGRADE_LOOK_SECONDS = 0.05, 2.0
 
 
 async def create_system_objects(
@@ -33,6 +37,26 @@ async def create_system_objects(
         leads = store.leadership().ready
         if not (leads and await _create(missing[0], committer)):
             await asyncio.sleep(_LOOK_SECONDS)
+
+
+async def complete_network(store: Store, committer: Committer) -> None:
+    """Return once the ClusterNetwork has a transport. When all replicas know that field, the leader writes
+    down what an older cluster has: direct routes that are open to every network."""
+    while found := store.view().get(cluster_network.KEY):
+        network = decode(cluster_network.CLUSTER_NETWORK, found.value, found.mod_revision)
+        assert isinstance(network, network_pb2.ClusterNetwork)
+        if network.spec.transport:
+            return
+        if store.leadership().ready and store.cluster_level() >= cluster_network.TRANSPORT_LEVEL:
+            network.spec.transport = cluster_network.DIRECT
+            network.spec.trusted_networks[:] = [cluster_network.EVERY_NETWORK]
+            request = api_pb2.CommitRequest(operations=[operations.update(network)])
+            try:
+                await committer.commit(request, SYSTEM, timeout=_TIMEOUT_SECONDS)
+                return
+            except H9sError as error:
+                logger.warning("cannot write the transport into the ClusterNetwork yet: %s", error.message)
+        await sleep_until_next(_UPGRADE_LOOK_SECONDS)
 
 
 def _namespace(name: str) -> core_pb2.Namespace:

@@ -15,8 +15,8 @@ from typing import NamedTuple
 #: The level of this version. 1: the first version. 2: changes of members, authors of revisions. 3: a
 #: separate clock for request ids (`store/clocks.py`). 4: further kinds (`api/kinds.py`). 5: users, roles
 #: that act, admission webhooks and policies, custom kinds. 6: sessions of the web page. 7: loaded
-#: images, volume snapshots, NFS volumes.
-FEATURE_LEVEL = 7
+#: images, volume snapshots, NFS volumes. 8: the transport and the trusted networks of pods.
+FEATURE_LEVEL = 8
 #: From this level on, revisions have authors, and old revisions are in archives instead of in memory.
 AUTHORS_LEVEL = 2
 

@@ -4,16 +4,17 @@ import asyncio
 
 import pytest
 
-from h9s._pb import config_pb2, network_pb2, networking_pb2
+from h9s._pb import config_pb2, core_pb2, network_pb2, networking_pb2
+from h9s.api.cluster_network import NODE_FEATURES, TRANSPORT_LEVEL
 from h9s.api.kinds import kind_of
 from h9s.api.objects import object_key
 from h9s.apiserver.auth.authentication import SYSTEM
 from h9s.apiserver.auth.authorization import authorize_read, authorize_reference
 from h9s.apiserver.commit.object_metadata import NAMESPACE, SYSTEM_NAMESPACES
 from h9s.apiserver.settings import default_network
-from h9s.apiserver.system_objects.bootstrap import create_system_objects
+from h9s.apiserver.system_objects.bootstrap import complete_network, create_system_objects
 from h9s.client.operations import create, delete, update, update_status
-from h9s.errors import ForbiddenError, InvalidError
+from h9s.errors import ForbiddenError, InvalidError, RefusedError
 from h9s.store.protocol import Leadership
 from tests.unit.apiserver.support import (
     ADMIN,
@@ -68,6 +69,72 @@ def test_only_administrators_write_it_and_nobody_deletes_it():
     moved.spec.pod_cidr = "10.200.0.0/16"
     with pytest.raises(InvalidError, match="cannot be changed"):
         world.commit(update(moved))
+
+
+@virtual
+async def test_a_new_cluster_trusts_no_network_and_an_upgraded_one_keeps_its_routed_access(monkeypatch):
+    assert (default_network().spec.transport, default_network().spec.trusted_networks) == ("direct", [])
+    cluster, level = Cluster(), TRANSPORT_LEVEL - 1
+    monkeypatch.setattr(cluster.store, "cluster_level", lambda: level)
+    network = default_network()
+    network.spec.ClearField("transport")
+    await cluster.commit(create(network), caller=SYSTEM)
+    completed = asyncio.create_task(complete_network(cluster.store, cluster.committer))
+    await asyncio.sleep(10)
+    assert cluster.get(network).spec == network.spec
+    with pytest.raises(RefusedError, match="until every replica"):
+        await cluster.commit(update(with_transport("vxlan")))
+    level = TRANSPORT_LEVEL
+    await completed
+    spec = cluster.get(network).spec
+    assert (spec.transport, spec.trusted_networks) == ("direct", ["0.0.0.0/0"])
+
+
+def with_transport(transport, *trusted):
+    network = default_network()
+    network.spec.transport = transport
+    network.spec.trusted_networks.extend(trusted)
+    return network
+
+
+@virtual
+async def test_an_update_that_does_not_know_the_transport_changes_neither_it_nor_whom_the_cluster_trusts():
+    cluster, network = Cluster(), with_transport("wireguard", "192.0.2.0/24")
+    await cluster.commit(create(network), caller=SYSTEM)
+    await cluster.commit(update(with_transport("")))
+    assert cluster.get(network).spec == network.spec
+    await cluster.commit(update(with_transport("wireguard")))
+    assert cluster.get(network).spec.trusted_networks == []
+
+
+@pytest.mark.parametrize(
+    ("features", "transport", "refusal"),
+    [
+        ([], "vxlan", "node n1 runs an older h9s"),
+        ([], "wireguard", "node n1 runs an older h9s"),
+        (["vxlan"], "wireguard", "node n1 has no WireGuard.*install wireguard-go"),
+        (["vxlan"], "vxlan", ""),
+        (["vxlan", "wireguard"], "wireguard", ""),
+        (["vxlan"], "ipsec", "none of direct, vxlan, wireguard"),
+    ],
+)
+@virtual
+async def test_the_transport_changes_only_if_all_nodes_can_follow(features, transport, refusal):
+    cluster = Cluster()
+    await cluster.commit(create(default_network()), caller=SYSTEM)
+    node = core_pb2.Node(metadata={"name": "n1"})
+    # This one does not connect pods, so it has no say.
+    await cluster.commit(create(node), create(core_pb2.Node(metadata={"name": "n2"})))
+    node = cluster.get(node)
+    node.status.conditions.add(type="NetworkUnavailable", status="False")
+    node.status.declared_features.extend(NODE_FEATURES[each] for each in features)
+    await cluster.commit(update_status(node))
+    if refusal:
+        with pytest.raises((RefusedError, InvalidError), match=refusal):
+            await cluster.commit(update(with_transport(transport)))
+    else:
+        await cluster.commit(update(with_transport(transport)))
+    assert cluster.get(default_network()).spec.transport == ("direct" if refusal else transport)
 
 
 def test_allocations_are_the_apiservers_own_and_everybody_sees_them():

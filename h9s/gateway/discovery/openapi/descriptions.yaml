@@ -205,6 +205,8 @@ fields:
     nodePrefixLength: The prefix length of each node's part of podCIDR.
     podCIDR: The range for the addresses of pods.
     serviceCIDR: The range for the addresses of Services.
+    transport: How pod traffic travels between machines, one of direct, vxlan and wireguard.
+    trustedNetworks: The ranges outside the cluster that may reach pods and cluster IPs by a route.
     upstreamDNS: The servers for names outside the cluster; by default those of each node.
   ClusterRole:
     aggregationRule: Selects other ClusterRoles whose rules this one collects.

@@ -1,0 +1,46 @@
+"""Admission of a change to the transport or the trusted networks of the ClusterNetwork. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from h9s._pb import core_pb2
+from h9s._pb.network_pb2 import ClusterNetworkSpec
+from h9s.api.cluster_network import NODE_FEATURES, TRANSPORT_LEVEL, VXLAN
+from h9s.errors import RefusedError
+
+
+def keep(new: ClusterNetworkSpec, old: ClusterNetworkSpec) -> None:
+    """An update without a transport, as older programs and manifests send it, keeps that of `old`, and its
+    trusted networks unless it names some. In place."""
+    if not new.transport:
+        new.transport = old.transport
+        if not new.trusted_networks:
+            new.trusted_networks.extend(old.trusted_networks)
+
+
+def require_possible(
+    new: ClusterNetworkSpec, old: ClusterNetworkSpec, nodes: Iterable[core_pb2.Node], *, cluster_level: int
+) -> None:
+    """Raise RefusedError if a replica or a node could not follow the change."""
+    is_changed = (new.transport, [*new.trusted_networks]) != (old.transport, [*old.trusted_networks])
+    if is_changed and cluster_level < TRANSPORT_LEVEL:
+        raise RefusedError(
+            "transport and trustedNetworks cannot be set until every replica has been started with this "
+            "version of h9s: see `howbectl cluster status`"
+        )
+    if new.transport == old.transport or new.transport not in NODE_FEATURES:
+        return
+    reasons = sorted(filter(None, (_hindrance(node, new.transport) for node in nodes)))
+    if reasons:
+        raise RefusedError(f"the transport cannot be {new.transport} yet: {'; '.join(reasons)}")
+
+
+def _hindrance(node: core_pb2.Node, transport: str) -> str:
+    features = node.status.declared_features
+    connects_pods = any(condition.type == "NetworkUnavailable" for condition in node.status.conditions)
+    if not connects_pods or NODE_FEATURES[transport] in features:
+        return ""
+    if NODE_FEATURES[VXLAN] not in features:
+        return f"node {node.metadata.name} runs an older h9s (upgrade or delete it)"
+    return f"node {node.metadata.name} has no WireGuard in its kernel (install wireguard-go there)"

@@ -1,0 +1,218 @@
+"""Creates and configures a WireGuard device: the kernel's, else one of the program `wireguard-go`. Blocks.
+
+Works in the network namespace of the calling thread. Keys are in base64, as WireGuard's tools print them.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import shutil
+import socket
+import subprocess
+import tempfile
+from base64 import b64decode, b64encode
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, field, replace
+from ipaddress import IPv4Network
+from pathlib import Path
+from typing import Any, Protocol
+
+from pyroute2 import WireGuard
+from pyroute2.netlink.exceptions import NetlinkError
+
+from h9s.network import netlink
+from h9s.network.links import Link, LinkError, Links
+
+PORT = 8473
+#: Often enough for the shortest time that a NAT usually remembers a UDP flow, 30 s.
+KEEPALIVE_SECONDS = 25
+_PROGRAM = "wireguard-go"
+_SOCKETS = Path("/var/run/wireguard")
+_TIMEOUT_SECONDS = 30.0
+
+
+@dataclass(frozen=True)
+class WireGuardPeer:
+    """The other end of a tunnel. `endpoint`: its address and port; None: unknown, or to be left as it is.
+    `handshake`: the wall-clock time of the last one; 0: never."""
+
+    ranges: frozenset[IPv4Network] = frozenset()
+    endpoint: tuple[str, int] | None = None
+    handshake: int = 0
+
+
+@dataclass
+class Configuration:
+    """What a device has; peers by their public key."""
+
+    private_key: str = field(default="", repr=False)
+    port: int = 0
+    peers: dict[str, WireGuardPeer] = field(default_factory=dict)
+
+
+class WireGuardDevice(Protocol):
+    """An existing device. Failures raise LinkError."""
+
+    def read(self) -> Configuration:
+        """Its present configuration."""
+
+    def listen(self, private_key: str) -> None:
+        """Use this key, at PORT."""
+
+    def set_peer(self, key: str, peer: WireGuardPeer | None) -> None:
+        """Add or change a peer, which keeps its session; None removes it."""
+
+
+def unavailable_reason() -> str:
+    """Why this machine cannot use WireGuard, and what to do; "" if it can. Loads the kernel's module."""
+    if netlink.has_generic_family("wireguard") or _program() is not None:
+        return ""
+    return f"the kernel has no WireGuard: install the package {_PROGRAM}"
+
+
+def create(links: Links, name: str) -> None:
+    """Create a device. Raises LinkError."""
+    if netlink.has_generic_family("wireguard"):
+        links.add_wireguard(name)
+    elif (program := _program()) is not None:
+        _start(program, name)
+    else:
+        raise LinkError(unavailable_reason(), errno.EOPNOTSUPP)
+
+
+def device(link: Link) -> WireGuardDevice:
+    """The configuration of a device that `create` has made."""
+    return _KernelDevice(link.name) if link.kind == "wireguard" else _ProgramDevice(link.name)
+
+
+def _program() -> str | None:
+    return shutil.which(_PROGRAM, path=f"{os.environ.get('PATH', '')}:/usr/local/bin:/usr/bin")
+
+
+def _start(program: str, name: str) -> None:
+    """The program goes to the background when the device exists, and ends when the device is removed. So it
+    outlives this process, as a device of the kernel does."""
+    # With a log level, it would keep its output open in the background.
+    environment = {"PATH": f"{Path(program).parent}:/usr/bin"}
+    with _doing(f"start {_PROGRAM}"), tempfile.TemporaryFile("w+") as output:
+        status = subprocess.call(
+            [program, name],
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            env=environment,
+            start_new_session=True,
+            timeout=_TIMEOUT_SECONDS,
+        )
+        if status:
+            output.seek(0)
+            raise LinkError(f"{_PROGRAM} cannot create {name}: {output.read().strip()[-300:]}", 0)
+
+
+class _KernelDevice:
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def read(self) -> Configuration:
+        found = Configuration()
+        with _doing(f"read {self._name}"), closing(WireGuard()) as kernel:
+            # A long list comes in several messages, which may divide a peer.
+            for message in kernel.info(self._name):
+                found.private_key = (message.get_attr("WGDEVICE_A_PRIVATE_KEY") or b"").decode() or (
+                    found.private_key
+                )
+                found.port = message.get_attr("WGDEVICE_A_LISTEN_PORT") or found.port
+                for entry in message.get_attr("WGDEVICE_A_PEERS") or ():
+                    key, peer = entry.get_attr("WGPEER_A_PUBLIC_KEY").decode(), _kernel_peer(entry)
+                    first = found.peers.get(key, peer)
+                    found.peers[key] = replace(first, ranges=first.ranges | peer.ranges)
+        return found
+
+    def listen(self, private_key: str) -> None:
+        self._set(private_key=private_key, listen_port=PORT)
+
+    def set_peer(self, key: str, peer: WireGuardPeer | None) -> None:
+        settings: dict[str, Any] = {"public_key": key, "remove": peer is None}
+        if peer is not None:
+            settings["persistent_keepalive"] = KEEPALIVE_SECONDS
+            settings["replace_allowed_ips"] = True
+            if peer.ranges:
+                settings["allowed_ips"] = [str(one) for one in peer.ranges]
+            if peer.endpoint is not None:
+                settings["endpoint_addr"], settings["endpoint_port"] = peer.endpoint
+        self._set(peer=settings)
+
+    def _set(self, **settings: Any) -> None:
+        with _doing(f"configure {self._name} at UDP port {PORT}"), closing(WireGuard()) as kernel:
+            kernel.set(self._name, **settings)
+
+
+def _kernel_peer(entry: Any) -> WireGuardPeer:
+    endpoint, time = entry.get_attr("WGPEER_A_ENDPOINT"), entry.get_attr("WGPEER_A_LAST_HANDSHAKE_TIME")
+    return WireGuardPeer(
+        frozenset(IPv4Network(one["addr"]) for one in entry.get_attr("WGPEER_A_ALLOWEDIPS") or ()),
+        (endpoint["addr"], endpoint["port"]) if endpoint else None,
+        time["tv_sec"] if time else 0,
+    )
+
+
+class _ProgramDevice:
+    """Speaks WireGuard's cross-platform protocol: lines of `name=value`, with keys in hexadecimal."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def read(self) -> Configuration:
+        found, key = Configuration(), ""
+        for name, value in self._exchange("get=1"):
+            peer = found.peers.get(key, WireGuardPeer())
+            if name == "private_key":
+                found.private_key = b64encode(bytes.fromhex(value)).decode()
+            elif name == "listen_port":
+                found.port = int(value)
+            elif name == "public_key":
+                key = b64encode(bytes.fromhex(value)).decode()
+                found.peers[key] = WireGuardPeer()
+            elif name == "allowed_ip":
+                found.peers[key] = replace(peer, ranges=peer.ranges | {IPv4Network(value)})
+            elif name == "endpoint":
+                host, _, port = value.rpartition(":")
+                found.peers[key] = replace(peer, endpoint=(host, int(port)))
+            elif name == "last_handshake_time_sec":
+                found.peers[key] = replace(peer, handshake=int(value))
+        return found
+
+    def listen(self, private_key: str) -> None:
+        self._exchange("set=1", f"private_key={b64decode(private_key).hex()}", f"listen_port={PORT}")
+
+    def set_peer(self, key: str, peer: WireGuardPeer | None) -> None:
+        lines = ["remove=true"]
+        if peer is not None:
+            lines = ["endpoint={}:{}".format(*peer.endpoint)] if peer.endpoint is not None else []
+            lines += [f"persistent_keepalive_interval={KEEPALIVE_SECONDS}", "replace_allowed_ips=true"]
+            lines += [f"allowed_ip={one}" for one in peer.ranges]
+        self._exchange("set=1", f"public_key={b64decode(key).hex()}", *lines)
+
+    def _exchange(self, *lines: str) -> list[tuple[str, str]]:
+        with _doing(f"configure {self._name} at UDP port {PORT}"), socket.socket(socket.AF_UNIX) as program:
+            program.settimeout(_TIMEOUT_SECONDS)
+            program.connect(str(_SOCKETS / f"{self._name}.sock"))
+            program.sendall("\n".join([*lines, "", ""]).encode())
+            with program.makefile(encoding="ascii") as answer:
+                found = []
+                while line := answer.readline().strip():
+                    name, _, value = line.partition("=")
+                    found.append((name, value))
+            if number := abs(int(dict(found).get("errno", errno.ECONNRESET))):
+                raise OSError(number, os.strerror(number))
+        return found
+
+
+@contextmanager
+def _doing(what: str) -> Iterator[None]:
+    try:
+        yield
+    except (NetlinkError, OSError, subprocess.TimeoutExpired) as error:
+        raise LinkError(f"cannot {what}: {error}", 0) from error
