@@ -1,4 +1,4 @@
-"""Keeps the conditions of nodes up to date that say whether a proxy and an ingress controller run there.
+"""Keeps the conditions of nodes up to date that say whether a proxy and an ingress controller work there.
 
 These components report to the leader while they work (see `proxy_monitor`). Only changes are committed, and
 none for a node that is not ready: its whole machine may be lost.
@@ -51,44 +51,55 @@ _COMPONENTS = {
 }
 
 
+class _Report(NamedTuple):
+    """When a component last reported, and what it said is wrong; "" if nothing."""
+
+    time: float
+    fault: str
+
+
 class _Node(NamedTuple):
-    """A stored Node. `states`: by component, the status of its condition, if there is one."""
+    """A stored Node. `states`: by component, the status and message of its condition, if there is one."""
 
     found: KeyValue
     name: str
     is_ready: bool
-    states: Mapping[str, str]
+    states: Mapping[str, tuple[str, str]]
 
 
 def _read(found: KeyValue) -> _Node:
     node = core_pb2.Node.FromString(found.value)
-    status = {condition.type: condition.status for condition in node.status.conditions}
+    status = {one.type: (one.status, one.message) for one in node.status.conditions}
     states = {
         name: status[component.condition]
         for name, component in _COMPONENTS.items()
         if component.condition in status
     }
-    return _Node(found, node.metadata.name, status.get(READY) == "True", states)
+    return _Node(found, node.metadata.name, conditions.is_true(node.status.conditions, READY), states)
 
 
 def changed_conditions(
-    states: Mapping[str, str], reported: Mapping[str, float], *, now: float, fresh: bool
+    states: Mapping[str, tuple[str, str]], reported: Mapping[str, _Report], *, now: float, fresh: bool
 ) -> list[meta_pb2.Condition]:
     """The conditions of a node that change. Pure.
 
-    `states`: by component, the status of its condition. `reported`: by component, the time of its last
+    `states`: by component, the status and message of its condition. `reported`: by component, its last
     report. `fresh`: the leader is new, so a missing report means nothing yet.
     """
     changes = []
     for name, component in _COMPONENTS.items():
-        status = states.get(name, "")
-        reported_at = reported.get(name)
-        if reported_at is not None and now - reported_at < GRACE_SECONDS:
-            if status != "True":
+        status, message = states.get(name, ("", ""))
+        report = reported.get(name)
+        if report is not None and now - report.time < GRACE_SECONDS:
+            if report.fault and (status, message) != ("False", report.fault):
+                condition = meta_pb2.Condition(type=component.condition, status="False")
+                condition.reason, condition.message = "ComponentFails", report.fault
+                changes.append(condition)
+            elif not report.fault and status != "True":
                 condition = meta_pb2.Condition(type=component.condition, status="True")
                 condition.reason, condition.message = "ComponentReports", f"{name} reports"
                 changes.append(condition)
-        elif status == "True" and not fresh:
+        elif status in ("True", "False") and not fresh:
             condition = meta_pb2.Condition(
                 type=component.condition, status="Unknown", reason="ComponentSilent"
             )
@@ -105,8 +116,8 @@ class ComponentMonitor:
         self._proxies = proxies
         self._committer = committer
         self._clock = clock
-        #: By node and component: the time of the last report.
-        self._reported: dict[str, dict[str, float]] = {}
+        #: By node and component: the last report.
+        self._reported: dict[str, dict[str, _Report]] = {}
         self._term = 0
         self._checked_at = self._leader_since = clock.monotonic()
         #: By key: unchanged nodes are not decoded again.
@@ -132,7 +143,7 @@ class ComponentMonitor:
         if not leadership.ready:
             self._term = 0
             return
-        self._record(self._proxies.active_proxies(), now)
+        self._record(self._proxies.faults(), now)
         fresh = now - self._leader_since < GRACE_SECONDS
         for node in self._read_nodes():
             reported = self._reported.get(node.name)
@@ -141,14 +152,16 @@ class ComponentMonitor:
                 if changes:
                     await self._commit(node.found, changes)
 
-    def _record(self, names: Iterable[str], now: float) -> None:
-        """`names`: a component and its nodes, as in "howbe-proxy/n1,n2". Forgets nodes without reports."""
-        for name in names:
+    def _record(self, faults: Mapping[str, str], now: float) -> None:
+        """`faults`: by component and nodes, as in "howbe-proxy/n1,n2". Forgets nodes without reports."""
+        for name, fault in faults.items():
             component, _, nodes = name.partition("/")
             for node in nodes.split(","):
-                self._reported.setdefault(node, {})[component] = now
+                self._reported.setdefault(node, {})[component] = _Report(now, fault)
         silent = [
-            node for node, reported in self._reported.items() if now - max(reported.values()) >= GRACE_SECONDS
+            node
+            for node, reported in self._reported.items()
+            if now - max(reported.values()).time >= GRACE_SECONDS
         ]
         for node in silent:
             del self._reported[node]

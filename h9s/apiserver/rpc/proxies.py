@@ -32,7 +32,7 @@ class ProxiesService(Service, network_pb2_grpc.ProxiesServicer):
         async for report in requests:
             if not report.name:
                 raise InvalidError("a report needs the name of the proxy")
-            self._monitor.report(report.name, report.applied_revision)
+            self._monitor.report(report.name, report.applied_revision, report.fault)
         return network_pb2.ProxyReportResponse()
 
     @grpc_method
