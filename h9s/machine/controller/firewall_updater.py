@@ -1,0 +1,94 @@
+"""Keeps the rules of h9s in this machine's firewall current, also in one that is turned on later."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Hashable, Sequence
+from typing import NoReturn
+
+from h9s.client.client import Client
+from h9s.errors import H9sError
+from h9s.machine.firewall.cluster_watch import ClusterWatch
+from h9s.machine.firewall.commands import exclusive
+from h9s.machine.firewall.firewall import Firewall, FirewallError
+from h9s.machine.firewall.needs import Machine, Needs, needs_of
+from h9s.machine.layout import Layout
+
+logger = logging.getLogger(__name__)
+
+#: Between two looks while all firewalls are off, and while one is on.
+_OFF_SECONDS, _ON_SECONDS = 3.0, 1.0
+_RETRY_SECONDS = 10.0
+#: Rules that were changed without a trace in the firewall's files are mended after this time.
+_COMPARE_SECONDS = 600.0
+
+
+class FirewallUpdater:
+    """Without an active firewall it asks the cluster nothing, and while nothing changes it seldom starts a
+    program."""
+
+    def __init__(
+        self,
+        client: Client,
+        layout: Layout,
+        *,
+        machine: Callable[[], Machine],
+        installed: Callable[[], Sequence[Firewall]],
+    ) -> None:
+        self._client = client
+        self._layout = layout
+        self._machine = machine
+        self._installed = installed
+        self._firewalls: dict[str, Firewall] = {}
+        #: By firewall: its stamp and the needs when it was last compared, and when to do so anyway.
+        self._compared: dict[str, tuple[Hashable, Needs, float]] = {}
+        self._faults: dict[str, str] = {}
+
+    async def run(self) -> NoReturn:
+        """Run until cancelled."""
+        while True:
+            try:
+                if self._active():
+                    await self._follow()
+            except* (H9sError, OSError) as errors:
+                # This process also holds the virtual addresses.
+                logger.warning("cannot keep the firewall's rules current: %r", errors.exceptions[0])
+                await asyncio.sleep(_RETRY_SECONDS)
+            await asyncio.sleep(_OFF_SECONDS)
+
+    async def _follow(self) -> None:
+        watch = ClusterWatch(self._client, node_name=self._machine().node_name)
+        async with asyncio.TaskGroup() as group:
+            watching = group.create_task(watch.run())
+            while self._active():
+                await asyncio.sleep(_ON_SECONDS)
+                await self.update(needs_of(self._machine(), watch.facts()))
+            watching.cancel()
+
+    def _active(self) -> list[tuple[Firewall, Hashable]]:
+        firewalls = [self._firewalls.setdefault(each.name, each) for each in self._installed()]
+        return [(each, stamp) for each in firewalls if (stamp := each.stamp()) is not None]
+
+    async def update(self, needs: Needs) -> None:
+        """Mend the active firewalls where something has changed. A fault is logged once, and tried again."""
+        for firewall, stamp in self._active():
+            now, last = self._client.clock.monotonic(), self._compared.get(firewall.name)
+            if last is not None and last[:2] == (stamp, needs) and now < last[2]:
+                continue
+            fault = ""
+            try:
+                async with exclusive(self._layout):
+                    for change in await firewall.apply(needs):
+                        logger.info("%s: %s", firewall.name, change)
+            except FirewallError as error:
+                fault = error.message
+            if fault and fault != self._faults.get(firewall.name):
+                logger.warning("%s may block the cluster: %s", firewall.name, fault)
+            self._faults[firewall.name] = fault
+            # The stamp of before: somebody else may have changed a rule meanwhile.
+            self._compared[firewall.name] = (
+                stamp,
+                needs,
+                now + (_RETRY_SECONDS if fault else _COMPARE_SECONDS),
+            )

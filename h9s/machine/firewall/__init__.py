@@ -1,0 +1,1 @@
+"""Opens what the cluster needs in ufw and firewalld, through their own commands."""

@@ -1,0 +1,108 @@
+"""The firewall's part in `h9s server`, `agent`, `doctor` and `uninstall`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+from collections.abc import AsyncIterator, Iterable
+
+from h9s.client.client import Client
+from h9s.clock import SystemClock, system_random
+from h9s.config import ClientConfig
+from h9s.machine.firewall.cluster_watch import ClusterWatch
+from h9s.machine.firewall.firewall import Firewall, FirewallError, find_program, run_command
+from h9s.machine.firewall.firewalld import Firewalld
+from h9s.machine.firewall.needs import Machine, Needs, needs_of
+from h9s.machine.firewall.ufw import Ufw
+from h9s.machine.identity import SERVER, MachineIdentity
+from h9s.machine.layout import HOWBELET, MACHINE_CONTROLLER, Layout
+from h9s.machine.settings import MachineSettings
+from h9s.network.route_table import main_routes
+from h9s.time_limit import time_limit
+
+_ANSWER_SECONDS = 15.0
+_LOCK_SECONDS = 0.2
+
+
+def installed_firewalls() -> list[Firewall]:
+    """Those that this machine has, whether they are on or off."""
+    known: dict[str, Firewall] = {"ufw": Ufw(run_command), "firewall-cmd": Firewalld(run_command)}
+    return [firewall for program, firewall in known.items() if find_program(program)]
+
+
+def active_firewalls() -> list[Firewall]:
+    """Those that are on."""
+    return [firewall for firewall in installed_firewalls() if firewall.stamp() is not None]
+
+
+def this_machine(identity: MachineIdentity, settings: MachineSettings) -> Machine:
+    """This machine, as its firewall has to know it."""
+    uses_engine = (settings.runtime, settings.pod_network) == ("docker", "engine")
+    return Machine(
+        identity.node_name, identity.role == SERVER, settings, _range_of("docker0") if uses_engine else ""
+    )
+
+
+def _range_of(device: str) -> str:
+    """The first range that is routed to a device; "" if there is none."""
+    return next((str(route.destination) for route in main_routes() if route.device == device), "")
+
+
+async def ask_needs(machine: Machine, layout: Layout, *, seconds: float) -> Needs:
+    """The needs by what the cluster says within this time. Raises UsageError without credentials."""
+    config = ClientConfig.load(layout.client_config(MACHINE_CONTROLLER if machine.is_server else HOWBELET))
+    async with Client(config, clock=SystemClock(), rng=system_random(), name="h9s") as client:
+        watch = ClusterWatch(client, node_name=machine.node_name)
+        watching = asyncio.create_task(watch.run())
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with time_limit(seconds):
+                    await watch.wait_until_complete()
+        finally:
+            watching.cancel()
+            # Whatever has failed, the needs say that they are not complete.
+            await asyncio.gather(watching, return_exceptions=True)
+        return needs_of(machine, watch.facts())
+
+
+@contextlib.asynccontextmanager
+async def exclusive(layout: Layout) -> AsyncIterator[None]:
+    """Let one process of h9s at a time change the firewall."""
+    layout.run.mkdir(parents=True, exist_ok=True, mode=0o700)
+    with (layout.run / "firewall.lock").open("w") as file:
+        while True:
+            try:
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                break
+            except BlockingIOError:
+                await asyncio.sleep(_LOCK_SECONDS)
+        yield
+
+
+async def open_firewalls(identity: MachineIdentity, settings: MachineSettings, layout: Layout) -> list[str]:
+    """Open what is needed, unless the machine controller was faster. Returns the lines that tell the user."""
+    firewalls = active_firewalls()
+    if not firewalls:
+        return []
+    needs = await ask_needs(this_machine(identity, settings), layout, seconds=_ANSWER_SECONDS)
+    lines = []
+    for firewall in firewalls:
+        headline = f"{firewall.name} is on, and h9s leaves it alone. It has to allow:"
+        if settings.manage_firewall:
+            try:
+                async with exclusive(layout):
+                    await firewall.apply(needs)
+                headline = (
+                    f"{firewall.name}: h9s has allowed this, and follows the members (`{firewall.listing}`):"
+                )
+            except FirewallError as error:
+                headline = f"warning: {error.message}\n{firewall.name} has to allow:"
+        lines += [headline, *(f"  {line}" for line in needs.describe())]
+    return lines
+
+
+async def withdraw(firewalls: Iterable[Firewall]) -> str:
+    """Remove the rules of h9s, and say so. Raises FirewallError."""
+    names = [firewall.name for firewall in firewalls if await firewall.withdraw()]
+    return f"the rules of h9s are removed from {' and '.join(names)}" if names else "has no rules of h9s"

@@ -1,0 +1,93 @@
+"""What h9s asks of a firewall, and how it runs the firewall's commands."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shlex
+import shutil
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from subprocess import DEVNULL, PIPE
+from typing import Protocol
+
+from h9s.errors import H9sError
+from h9s.machine.firewall.needs import Needs
+from h9s.time_limit import time_limit
+
+#: Runs a command and returns its output. Raises FirewallError.
+Run = Callable[[Sequence[str]], Awaitable[str]]
+
+#: These programs are slow, and reloading takes a busy small machine long.
+_COMMAND_SECONDS = 120.0
+
+
+class FirewallError(H9sError):
+    """A command of the firewall has failed; the message has its own."""
+
+
+@dataclass(frozen=True)
+class Difference:
+    """How a firewall differs from the needs, as rules in its own words. `overruled`: the administrator's
+    rules that forbid exactly what is needed."""
+
+    missing: tuple[str, ...] = ()
+    surplus: tuple[str, ...] = ()
+    overruled: tuple[str, ...] = ()
+
+
+class Firewall(Protocol):
+    """A firewall that is installed. Its coroutines raise FirewallError."""
+
+    name: str
+    #: The command that lists the rules of h9s.
+    listing: str
+
+    def stamp(self) -> Hashable | None:
+        """None while it is off; otherwise a value that changes with its saved rules. Starts no program."""
+
+    async def compare(self, needs: Needs) -> Difference:
+        """Changes nothing."""
+
+    async def apply(self, needs: Needs) -> list[str]:
+        """Make the rules of h9s what is needed, now and after a reboot. Returns what was changed."""
+
+    async def withdraw(self) -> bool:
+        """Remove all rules of h9s, also while it is off. Returns whether there were any."""
+
+
+def find_program(name: str) -> str | None:
+    """The path of a program; None if it is not installed."""
+    return shutil.which(name, path=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin:/usr/bin")
+
+
+def change_times(paths: Iterable[Path]) -> tuple[int | None, ...]:
+    """When each file was last written; None for those that are missing."""
+
+    def changed(path: Path) -> int | None:
+        try:
+            return path.stat().st_mtime_ns
+        except FileNotFoundError:
+            return None
+
+    return tuple(map(changed, paths))
+
+
+async def run_command(words: Sequence[str]) -> str:
+    """A `Run`. The program is never killed: it could leave half of the rules."""
+    program, english = find_program(words[0]) or words[0], {**os.environ, "LC_ALL": "C", "LANGUAGE": "C"}
+    try:
+        process = await asyncio.create_subprocess_exec(
+            program, *words[1:], stdin=DEVNULL, stdout=PIPE, stderr=PIPE, env=english
+        )
+        async with time_limit(_COMMAND_SECONDS):
+            output, errors = await process.communicate()
+    except TimeoutError:
+        raise FirewallError(f"`{shlex.join(words)}` does not end") from None
+    except OSError as error:
+        raise FirewallError(f"cannot run {words[0]}: {error.strerror}") from error
+    if process.returncode:
+        said = (errors or output).decode(errors="replace").strip()
+        raise FirewallError(f"`{shlex.join(words)}` failed: {said}")
+    return output.decode(errors="replace")

@@ -1,0 +1,203 @@
+"""The rules of h9s in firewalld: two policies of its own. No zone is changed.
+
+A zone for members would take them out of the administrator's zone, with all that it allows and forbids. A
+policy adds to every zone. With a positive priority it comes after the zone's own rules, so those hold.
+"""
+
+from __future__ import annotations
+
+import shlex
+import tempfile
+from collections.abc import Hashable, Iterator
+from pathlib import Path
+
+from h9s.machine.firewall.firewall import Difference, Run, change_times
+from h9s.machine.firewall.needs import Needs
+
+_INPUT, _FORWARD = "h9s-input", "h9s-forward"
+_EGRESS_ZONES = {_INPUT: "HOST", _FORWARD: "ANY"}
+_POLICY = """\
+<?xml version="1.0" encoding="utf-8"?>
+<policy priority="100" target="CONTINUE">
+  <description>Kept by h9s, which removes rules that others add here.</description>
+  <ingress-zone name="ANY"/>
+  <egress-zone name="{egress}"/>
+</policy>
+"""
+_RUNTIME, _PERMANENT = ("firewall-cmd",), ("firewall-cmd", "--permanent")
+#: The lists of a zone or a policy, and their names in options such as --add-port.
+_LISTS = {
+    "interfaces": "interface",
+    "sources": "source",
+    "services": "service",
+    "ports": "port",
+    "protocols": "protocol",
+    "source-ports": "source-port",
+    "icmp-blocks": "icmp-block",
+    "forward-ports": "forward-port",
+    "rich rules": "rich-rule",
+}
+_SWITCHES = ("masquerade", "forward", "icmp-block-inversion")
+
+
+def rules_for(needs: Needs) -> dict[str, list[str]]:
+    """The rich rules of each policy, as firewalld prints them. Pure."""
+    inward = []
+    for each in needs.openings:
+        to = f' destination address="{each.destination}"' if each.destination else ""
+        for who in [""] if each.sources is None else [_match("source", one) for one in each.sources]:
+            inward += [
+                f'rule{who}{to} port port="{port}" protocol="{each.protocol}" accept' for port in each.ports
+            ]
+    sides = ("source", "destination") if needs.forwarded else ()
+    onward = [f"rule{_match(side, needs.forwarded)} accept" for side in sides]
+    return {_INPUT: list(dict.fromkeys(inward)), _FORWARD: onward}
+
+
+def _match(side: str, address: str) -> str:
+    return f' family="{"ipv6" if ":" in address else "ipv4"}" {side} address="{address}"'
+
+
+def settings_in(listing: str) -> dict[str, list[str]]:
+    """What each zone or policy has in the output of --list-all-zones or --list-all-policies, as the ends of
+    options: "port=80/tcp" for --add-port=80/tcp. Pure."""
+    found: dict[str, list[str]] = {}
+    settings: list[str] = []
+    key = ""
+    for line in filter(str.strip, listing.splitlines()):
+        if not line[0].isspace():
+            settings = found.setdefault(line.split()[0], [])
+        elif line.startswith("\t"):
+            settings += [f"{_LISTS[key]}={line.strip()}"] if key in _LISTS else []
+        else:
+            key, _, values = line.strip().partition(":")
+            if key in _LISTS:
+                settings += [f"{_LISTS[key]}={value}" for value in values.split()]
+            elif key in _SWITCHES and values.strip() == "yes":
+                settings.append(key)
+    return found
+
+
+def _changes(wanted: list[str], present: list[str]) -> tuple[list[str], list[str]]:
+    return [each for each in wanted if each not in present], [each for each in present if each not in wanted]
+
+
+def _rule_changes(listing: str, needs: Needs) -> Iterator[tuple[str, list[str], list[str]]]:
+    """Each policy, the rules that it lacks, and those that it has to lose."""
+    policies = settings_in(listing)
+    for policy, wanted in rules_for(needs).items():
+        settings = (each.partition("=") for each in policies.get(policy, ()))
+        missing, surplus = _changes(wanted, [value for key, _, value in settings if key == "rich-rule"])
+        yield policy, missing, surplus if needs.is_complete else []
+
+
+class Firewalld:
+    """A `Firewall`."""
+
+    name = "firewalld"
+    listing = f"firewall-cmd --info-policy {_INPUT}"
+
+    def __init__(self, run: Run, *, etc: Path = Path("/etc/firewalld"), proc: Path = Path("/proc")) -> None:
+        self._run = run
+        self._files = [etc / "policies" / f"{policy}.xml" for policy in _EGRESS_ZONES]
+        self._proc = proc
+        self._process: Path | None = None
+
+    def stamp(self) -> Hashable | None:
+        """See `Firewall`."""
+        if self._process is None or not _is_firewalld(self._process):
+            processes = (each for each in self._proc.iterdir() if each.name.isdecimal())
+            self._process = next(filter(_is_firewalld, processes), None)
+        return None if self._process is None else (self._process, change_times(self._files))
+
+    async def compare(self, needs: Needs) -> Difference:
+        """See `Firewall`."""
+        changes = list(_rule_changes(await self._run([*_RUNTIME, "--list-all-policies"]), needs))
+        return Difference(
+            missing=tuple(rule for _, missing, _ in changes for rule in missing),
+            surplus=tuple(rule for _, _, surplus in changes for rule in surplus),
+        )
+
+    async def apply(self, needs: Needs) -> list[str]:
+        """See `Firewall`."""
+        done = []
+        saved = await self._run([*_PERMANENT, "--list-all-policies"])
+        for policy in sorted(_EGRESS_ZONES.keys() - settings_in(saved).keys()):
+            await self._create(policy)
+            done.append(f"new policy {policy}")
+        done += await self._set_rules(_PERMANENT, saved, needs)
+        running = await self._run([*_RUNTIME, "--list-all-policies"])
+        if _EGRESS_ZONES.keys() <= settings_in(running).keys():
+            done += await self._set_rules(_RUNTIME, running, needs)
+        else:
+            # Nothing else makes a new policy act.
+            await self._reload()
+            done.append("reload")
+        return list(dict.fromkeys(done))
+
+    async def withdraw(self) -> bool:
+        """See `Firewall`."""
+        is_on = self.stamp() is not None
+        saved = [file.stem for file in self._files if file.exists()]
+        for policy in saved:
+            await self._run(
+                [*(_PERMANENT if is_on else ["firewall-offline-cmd"]), f"--delete-policy={policy}"]
+            )
+        for file in self._files:
+            # firewalld keeps a copy of whatever it changes.
+            file.with_suffix(".xml.old").unlink(missing_ok=True)
+        if is_on and _EGRESS_ZONES.keys() & set((await self._run([*_RUNTIME, "--get-policies"])).split()):
+            await self._reload()
+            return True
+        return bool(saved)
+
+    async def _create(self, policy: str) -> None:
+        with tempfile.NamedTemporaryFile("w", suffix=".xml", encoding="utf-8") as file:
+            file.write(_POLICY.format(egress=_EGRESS_ZONES[policy]))
+            file.flush()
+            await self._run([*_PERMANENT, f"--new-policy-from-file={file.name}", f"--name={policy}"])
+
+    async def _set_rules(self, command: tuple[str, ...], listing: str, needs: Needs) -> list[str]:
+        done = []
+        for policy, missing, surplus in _rule_changes(listing, needs):
+            for verb, rules in (("add", missing), ("remove", surplus)):
+                if rules:
+                    options = [f"--{verb}-rich-rule={rule}" for rule in rules]
+                    await self._run([*command, f"--policy={policy}", *options])
+                    done += [f"{verb} {shlex.quote(rule)}" for rule in rules]
+        return done
+
+    async def _reload(self) -> None:
+        """A reload forgets what the administrator has changed without --permanent: that may be the rule by
+        which they are logged in. So it is changed again."""
+        before = await self._running_settings()
+        await self._run([*_RUNTIME, "--reload"])
+        after = await self._running_settings()
+        changes = {owner: _changes(before[owner], after[owner]) for owner in before if owner in after}
+        # Removals first: an interface or a source can be in one zone only.
+        for owner, (_, returned) in changes.items():
+            for setting in returned:
+                await self._run([*_RUNTIME, owner, f"--remove-{setting}"])
+        for owner, (lost, _) in changes.items():
+            for setting in lost:
+                await self._run([*_RUNTIME, owner, f"--add-{setting}"])
+
+    async def _running_settings(self) -> dict[str, list[str]]:
+        """By the option that selects each zone or policy."""
+        zones = settings_in(await self._run([*_RUNTIME, "--list-all-zones"]))
+        policies = settings_in(await self._run([*_RUNTIME, "--list-all-policies"]))
+        return {
+            # Docker fills its zone again by itself.
+            **{f"--zone={name}": found for name, found in zones.items() if name != "docker"},
+            **{f"--policy={name}": found for name, found in policies.items() if name not in _EGRESS_ZONES},
+        }
+
+
+def _is_firewalld(process: Path) -> bool:
+    """Whether it is the firewalld of this machine, and not of a container."""
+    try:
+        name = (process / "comm").read_bytes()
+        return name == b"firewalld\n" and (process / "ns/net").samefile(process.parent / "self/ns/net")
+    except OSError:
+        # It has ended.
+        return False

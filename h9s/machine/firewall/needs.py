@@ -1,0 +1,157 @@
+"""What a machine's firewall has to let through. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass
+from ipaddress import ip_address
+
+from h9s._pb import core_pb2, network_pb2
+from h9s.addresses import is_ip
+from h9s.api.pods import is_terminal
+from h9s.machine import layout
+from h9s.machine.settings import MachineSettings
+
+VXLAN_PORT, WIREGUARD_PORT = 8472, 8473
+_DNS_PORT = 53
+_INGRESS_PORTS = (80, 443)
+_OF_SERVERS = (layout.APISERVER, layout.GATEWAY, layout.SCHEDULER, layout.CONTROLLER_MANAGER)
+
+
+@dataclass(frozen=True)
+class ClusterFacts:
+    """What is known of the cluster. `servers`: their addresses; `pods`: those of this machine.
+    `is_complete`: otherwise there may be more, so nothing may be closed."""
+
+    network: network_pb2.ClusterNetworkSpec | None = None
+    nodes: Collection[core_pb2.Node] = ()
+    servers: Collection[str] = ()
+    pods: Collection[core_pb2.Pod] = ()
+    health_check_ports: Collection[int] = ()
+    is_complete: bool = False
+
+
+@dataclass(frozen=True)
+class Opening:
+    """Ports of this machine. `sources`: addresses and ranges; None: anyone. `destination` "": at all of its
+    addresses."""
+
+    purpose: str
+    protocol: str
+    ports: tuple[int, ...]
+    sources: tuple[str, ...] | None = None
+    destination: str = ""
+
+    def __str__(self) -> str:
+        at = f" at {self.destination}" if self.destination else ""
+        who = "anyone" if self.sources is None else ", ".join(self.sources)
+        return f"{self.protocol.upper()} {', '.join(map(str, self.ports))}{at} from {who} ({self.purpose})"
+
+
+@dataclass(frozen=True)
+class Needs:
+    """`forwarded`: the range from and to which packets are forwarded; "": none."""
+
+    openings: tuple[Opening, ...] = ()
+    forwarded: str = ""
+    is_complete: bool = True
+
+    def describe(self) -> list[str]:
+        """One line for each need."""
+        forwarding = [f"forwarding from and to {self.forwarded} (pods)"] if self.forwarded else []
+        return [*map(str, self.openings), *forwarding]
+
+
+@dataclass(frozen=True)
+class Machine:
+    """This machine. `engine_range`: that of Docker's own bridge; "" unless pods use it."""
+
+    node_name: str
+    is_server: bool
+    settings: MachineSettings
+    engine_range: str = ""
+
+    @property
+    def runs_pods(self) -> bool:
+        """Whether it has a howbelet and a proxy."""
+        return self.settings.worker or not self.is_server
+
+    @property
+    def connects_pods(self) -> bool:
+        """Whether its pods have addresses of the cluster's range."""
+        return self.runs_pods and (self.settings.runtime, self.settings.pod_network) == ("docker", "cluster")
+
+
+def needs_of(machine: Machine, facts: ClusterFacts) -> Needs:
+    """The least that lets this machine take part in its cluster."""
+    openings = tuple(each for each in _openings(machine, facts) if each.ports and each.sources != ())
+    forwarded = facts.network.pod_cidr if facts.network is not None and machine.connects_pods else ""
+    return Needs(openings, forwarded, facts.is_complete)
+
+
+def _openings(machine: Machine, facts: ClusterFacts) -> Iterator[Opening]:
+    settings, ports, network = machine.settings, machine.settings.ports, facts.network
+    own = {settings.vip, *_addresses(n for n in facts.nodes if n.metadata.name == machine.node_name)}
+    nodes, servers = _sorted(_addresses(facts.nodes) - own), _sorted(set(facts.servers) - own)
+    pods = tuple(filter(None, (network.pod_cidr if network is not None else "", machine.engine_range)))
+    # What a pod sends to another machine's address has the address of its own machine.
+    members = (*_sorted({*nodes, *servers}), *pods)
+    if machine.is_server:
+        # A machine that joins is no member yet. All three speak only TLS, and ask for credentials.
+        yield Opening("APIs and joining", "tcp", (ports.api, ports.join, ports.gateway))
+        yield Opening("Raft", "tcp", (ports.peer,), servers)
+    if not ip_address(settings.metrics_host).is_loopback:
+        yield Opening("metrics", "tcp", tuple(sorted(map(ports.metrics, _components(machine)))), members)
+    if not machine.runs_pods:
+        return
+    yield Opening("howbelet", "tcp", (ports.howbelet,), members)
+    if settings.ingress:
+        yield Opening("Ingresses", "tcp", _INGRESS_PORTS)
+    yield Opening("health checks of load balancers", "tcp", tuple(sorted(facts.health_check_ports)))
+    for protocol in ("tcp", "udp"):
+        declared = _ports_on_the_host(facts.pods, protocol, all_pods=settings.runtime == "process")
+        yield Opening("pods in the host's network", protocol, declared, members)
+        if network is not None and network.dns_address:
+            yield Opening("DNS", protocol, (_DNS_PORT,), pods, network.dns_address)
+    if machine.connects_pods:
+        yield Opening("VXLAN", "udp", (VXLAN_PORT,), nodes)
+        if network is not None and network.transport == "wireguard":
+            # Nobody knows the address of a node behind NAT, and WireGuard answers no stranger.
+            yield Opening("WireGuard", "udp", (WIREGUARD_PORT,))
+
+
+def _components(machine: Machine) -> list[str]:
+    return [
+        layout.MACHINE_CONTROLLER,
+        *(_OF_SERVERS if machine.is_server else ()),
+        *((layout.PROXY, layout.HOWBELET) if machine.runs_pods else ()),
+        *((layout.INGRESS,) if machine.runs_pods and machine.settings.ingress else ()),
+    ]
+
+
+def _addresses(nodes: Iterable[core_pb2.Node]) -> set[str]:
+    return {
+        each.address
+        for node in nodes
+        for each in node.status.addresses
+        if each.type in ("InternalIP", "ExternalIP")
+    }
+
+
+def _sorted(texts: Iterable[str]) -> tuple[str, ...]:
+    """Only addresses of single machines, as firewalls write them: each node reports its own."""
+    found = {ip_address(text) for text in texts if is_ip(text) and "%" not in text}
+    usable = [each for each in found if not (each.is_loopback or each.is_unspecified or each.is_multicast)]
+    return tuple(map(str, sorted(usable, key=lambda each: (each.version, int(each)))))
+
+
+def _ports_on_the_host(pods: Iterable[core_pb2.Pod], protocol: str, *, all_pods: bool) -> tuple[int, ...]:
+    ports = {
+        port.container_port
+        for pod in pods
+        if (all_pods or pod.spec.host_network) and not is_terminal(pod)
+        for container in (*pod.spec.init_containers, *pod.spec.containers)
+        for port in container.ports
+        if (port.protocol or "TCP").lower() == protocol
+    }
+    return tuple(sorted(ports))

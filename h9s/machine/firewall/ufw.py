@@ -1,0 +1,89 @@
+"""The rules of h9s in ufw: ordinary ones, after the administrator's, with the comment `h9s`.
+
+ufw has one rule for each kind of packet: adding a second one replaces the first, whatever that says. So a
+rule is not added where the administrator has one, and one whose comment was changed is the administrator's.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Hashable, Iterator
+from pathlib import Path
+
+from h9s.machine.firewall.firewall import Difference, Run, change_times
+from h9s.machine.firewall.needs import Needs
+
+_COMMENT = "h9s"
+#: The limit of iptables' multiport.
+_PORTS_IN_A_RULE = 15
+_ADDED = re.compile(
+    r"ufw (?P<route>route )?(?P<action>allow|deny|reject|limit) (?:log(?:-all)? )?(?P<packets>.*?)"
+    r"(?: comment '(?P<comment>.*)')?"
+)
+_ENABLED = re.compile(r"""^ENABLED=["']?yes""", re.MULTILINE | re.IGNORECASE)
+
+
+def rules_for(needs: Needs) -> Iterator[str]:
+    """The arguments of `ufw` for each rule, as `ufw show added` prints them. Pure."""
+    for each in needs.openings:
+        for first in range(0, len(each.ports), _PORTS_IN_A_RULE):
+            ports = ",".join(map(str, each.ports[first : first + _PORTS_IN_A_RULE]))
+            if each.sources is None:
+                yield f"allow {ports}/{each.protocol}"
+            for source in each.sources or ():
+                yield f"allow from {source} to {each.destination or 'any'} port {ports} proto {each.protocol}"
+    if needs.forwarded:
+        yield f"route allow from {needs.forwarded}"
+        yield f"route allow to {needs.forwarded}"
+
+
+def difference(added: str, needs: Needs) -> Difference:
+    """Compare the output of `ufw show added` with the needs. Pure."""
+    wanted = dict.fromkeys(rules_for(needs))
+    present, surplus, overruled = set(), [], []
+    for found in filter(None, map(_ADDED.fullmatch, added.splitlines())):
+        rule = f"{found['route'] or ''}allow {found['packets']}"
+        present.add(rule)
+        if found["action"] in ("deny", "reject") and rule in wanted:
+            overruled.append(found[0])
+        elif (found["action"], found["comment"]) == ("allow", _COMMENT) and rule not in wanted:
+            surplus.append(rule)
+    missing = tuple(rule for rule in wanted if rule not in present)
+    return Difference(missing, tuple(surplus) if needs.is_complete else (), tuple(overruled))
+
+
+class Ufw:
+    """A `Firewall`."""
+
+    name = "ufw"
+    listing = "ufw status"
+
+    def __init__(self, run: Run, *, etc: Path = Path("/etc/ufw")) -> None:
+        self._run = run
+        self._etc = etc
+
+    def stamp(self) -> Hashable | None:
+        """See `Firewall`."""
+        try:
+            settings = (self._etc / "ufw.conf").read_text(encoding="utf-8", errors="replace")
+        except FileNotFoundError:
+            return None
+        rules = (self._etc / "user.rules", self._etc / "user6.rules")
+        return change_times(rules) if _ENABLED.search(settings) else None
+
+    async def compare(self, needs: Needs) -> Difference:
+        """See `Firewall`."""
+        return difference(await self._run(["ufw", "show", "added"]), needs)
+
+    async def apply(self, needs: Needs) -> list[str]:
+        """See `Firewall`."""
+        found = await self.compare(needs)
+        deletions = [rule.replace("allow", "delete allow", 1) for rule in found.surplus]
+        for command in (*found.missing, *deletions):
+            # With the comment, ufw deletes only a rule that still has it.
+            await self._run(["ufw", *command.split(), "comment", _COMMENT])
+        return [*found.missing, *deletions]
+
+    async def withdraw(self) -> bool:
+        """See `Firewall`."""
+        return bool(await self.apply(Needs()))

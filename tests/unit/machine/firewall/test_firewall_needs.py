@@ -1,0 +1,106 @@
+from __future__ import annotations
+
+from dataclasses import replace
+
+from h9s._pb import core_pb2, network_pb2
+from h9s.machine.firewall.needs import ClusterFacts, Machine, needs_of
+from h9s.machine.layout import Ports
+from h9s.machine.settings import MachineSettings
+
+SETTINGS = MachineSettings(node_name="h1", vip="192.0.2.240")
+SERVER, WORKER = Machine("h1", True, SETTINGS), Machine("h1", False, SETTINGS)
+
+
+def node(name: str, internal: str, external: str = "") -> core_pb2.Node:
+    made = core_pb2.Node()
+    made.metadata.name = name
+    for kind, address in (("Hostname", name), ("InternalIP", internal), ("ExternalIP", external)):
+        made.status.addresses.add(type=kind, address=address)
+    return made
+
+
+def pod(port: int, *, host_network: bool, phase: str = "Running") -> core_pb2.Pod:
+    made = core_pb2.Pod(spec=core_pb2.PodSpec(host_network=host_network))
+    made.status.phase = phase
+    made.spec.containers.add().ports.add(container_port=port)
+    return made
+
+
+NETWORK = network_pb2.ClusterNetworkSpec(pod_cidr="10.244.0.0/16", dns_address="10.96.0.10")
+FACTS = ClusterFacts(
+    network=NETWORK,
+    nodes=[node("h1", "192.0.2.1"), node("h2", "192.0.2.2", "192.0.2.240"), node("w", "192.0.2.10")],
+    servers=["192.0.2.2", "192.0.2.3"],
+    is_complete=True,
+)
+
+
+def test_a_server_opens_only_its_apis_to_strangers() -> None:
+    assert needs_of(SERVER, FACTS).describe() == [
+        "TCP 7400, 7403, 7404 from anyone (APIs and joining)",
+        "TCP 7401 from 192.0.2.2, 192.0.2.3 (Raft)",
+        "TCP 7460 from 192.0.2.2, 192.0.2.3, 192.0.2.10, 10.244.0.0/16 (howbelet)",
+        "TCP 53 at 10.96.0.10 from 10.244.0.0/16 (DNS)",
+        "UDP 53 at 10.96.0.10 from 10.244.0.0/16 (DNS)",
+        "UDP 8472 from 192.0.2.2, 192.0.2.10 (VXLAN)",
+        "forwarding from and to 10.244.0.0/16 (pods)",
+    ]
+
+
+def test_a_worker_opens_to_strangers_only_what_is_meant_for_them() -> None:
+    def public(machine: Machine, facts: ClusterFacts) -> list[tuple[int, ...]]:
+        return [each.ports for each in needs_of(machine, facts).openings if each.sources is None]
+
+    assert public(WORKER, FACTS) == []
+    encrypted = network_pb2.ClusterNetworkSpec(transport="wireguard")
+    facts = replace(FACTS, network=encrypted, health_check_ports={31000})
+    with_ingress = replace(WORKER, settings=replace(SETTINGS, ingress=True))
+    assert public(with_ingress, facts) == [(80, 443), (31000,), (8473,)]
+
+
+def test_a_server_without_pods_forwards_nothing_and_ports_follow_the_settings() -> None:
+    settings = replace(SETTINGS, worker=False, ports=Ports(8400), metrics_host="0.0.0.0")
+    needs = needs_of(replace(SERVER, settings=settings), FACTS)
+    assert needs.forwarded == ""
+    assert [each.ports for each in needs.openings] == [
+        (8400, 8403, 8404),
+        (8401,),
+        (8402, 8405, 8440, 8450, 8452),
+    ]
+
+
+def test_members_reach_the_declared_ports_of_running_pods_in_the_hosts_network() -> None:
+    pods = [
+        pod(9100, host_network=True),
+        pod(22, host_network=False),
+        pod(25, host_network=True, phase="Failed"),
+    ]
+    (opening,) = set(needs_of(WORKER, replace(FACTS, pods=pods)).openings) - set(
+        needs_of(WORKER, FACTS).openings
+    )
+    assert (opening.ports, opening.sources) == (
+        (9100,),
+        ("192.0.2.2", "192.0.2.3", "192.0.2.10", "10.244.0.0/16"),
+    )
+
+
+def test_a_node_cannot_name_everyone_as_its_address() -> None:
+    nodes = [
+        node("a", "0.0.0.0", "0.0.0.0/0"),
+        node("b", "any", 'fe80::1%" accept'),
+        node("c", "2001:DB8::1"),
+    ]
+    (howbelet,) = needs_of(WORKER, ClusterFacts(nodes=nodes)).openings[:1]
+    assert howbelet.sources == ("2001:db8::1",)
+
+
+def test_before_the_cluster_answers_only_the_apis_are_needed() -> None:
+    needs = needs_of(SERVER, ClusterFacts())
+    assert ([each.ports for each in needs.openings], needs.is_complete) == ([(7400, 7403, 7404)], False)
+
+
+def test_pods_on_dockers_bridge_reach_the_dns_and_docker_forwards_for_them() -> None:
+    machine = Machine("h1", False, replace(SETTINGS, pod_network="engine"), engine_range="172.17.0.0/16")
+    needs = needs_of(machine, FACTS)
+    assert "UDP 53 at 10.96.0.10 from 10.244.0.0/16, 172.17.0.0/16 (DNS)" in needs.describe()
+    assert needs.forwarded == ""
