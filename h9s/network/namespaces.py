@@ -38,6 +38,13 @@ def enter(namespace: Path) -> None:
             raise OSError(number, os.strerror(number))
 
 
+def enter_new() -> None:
+    """Move this thread to a new, empty network namespace. Raises OSError."""
+    if ctypes.CDLL(None, use_errno=True).unshare(_CLONE_NEWNET) != 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
+
+
 def _enter_and_do(namespace: Path, work: Callable[[], T]) -> T:
     enter(namespace)
     return work()

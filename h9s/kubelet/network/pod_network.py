@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
 from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -16,6 +17,7 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 from typing import NoReturn, TypeVar
 
+from h9s.api.path_probe import probe_address
 from h9s.clock import Clock
 from h9s.errors import H9sError
 from h9s.kubelet.network import addresses
@@ -50,6 +52,8 @@ _REST = 5
 _RANGE_SECONDS = 10.0
 #: After this time, an address that no sandbox uses is free again.
 _RESERVATION_SECONDS = 300.0
+#: In place of a sandbox's id.
+_PROBE = "path probe"
 
 
 class PodNetworkError(RuntimeFailureError):
@@ -127,6 +131,8 @@ class PodNetwork:
         assert own is not None
         self._drop_old_reservations()
         used = {sandbox.address.ip for sandbox in self._connected.values()} | self._reserved.keys()
+        if (of_probe := probe_address(own.pods)) is not None:
+            used.add(of_probe)
         address = addresses.choose(own.pods, used, after=self._last)
         if address is None:
             raise PodNetworkError(f"all addresses of this node's range {own.pods} are in use")
@@ -202,6 +208,33 @@ class PodNetwork:
         self._host_ports.release(sandbox_id)
         if sandbox is not None and sandbox.ports:
             self._wake.set()
+
+    # -- the probe of the paths
+
+    async def ready_range(self) -> NodeRange:
+        """The node's range, as soon as pods can be connected."""
+        await self._ready.wait()
+        assert self._cluster_state.own is not None
+        return self._cluster_state.own
+
+    async def connect_probe(self, pods: IPv4Network, thread_id: int) -> None:
+        """Connect a thread's network namespace like a sandbox, at the probe's address of this range. Raises
+        PodNetworkError; also while a pod has that address, which an older howbelet may have given it."""
+        address = probe_address(pods)
+        if address is None:
+            raise PodNetworkError(f"the range {pods} has no address to spare")
+        if addresses.pod_device(address) in dict(await self.on_host(socket.if_nameindex)).values():
+            raise PodNetworkError(f"address {address} is in use by a pod")
+        self._reserved[address] = self._clock.monotonic() + _RESERVATION_SECONDS
+        await self.connect(_PROBE, thread_id, IPv4Interface((address, pods.prefixlen)))
+
+    def disconnect_probe(self) -> None:
+        """Its namespace has ended."""
+        self.disconnect(_PROBE)
+
+    async def on_host(self, work: Callable[[], T]) -> T:
+        """Run something that blocks for a moment in the host's network namespace."""
+        return await self._in(self._reconciling_thread, work)
 
     # -- keeping it so
 

@@ -1,0 +1,107 @@
+"""The causes of a broken path between pods, their cures, and the node's condition that tells them. Pure."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from h9s._pb import meta_pb2
+from h9s.api.path_probe import POD_NETWORK_READY
+
+_NAMES_SHOWN = 3
+_MANUAL = "(docs/firewalls.md)"
+
+
+class Cause(enum.Enum):
+    """The values are the condition's reasons. The first that applies is given."""
+
+    NO_DNS_SERVER = "DNSNotServed"
+    DNS_BLOCKED = "DNSBlocked"
+    NO_ROUTE = "NoRoute"
+    NOT_FORWARDED = "ForwardingBlocked"
+    DIRECT = "DirectRoutesBlocked"
+    VXLAN = "VXLANBlocked"
+    WIREGUARD = "WireGuardBlocked"
+    MTU = "LargePacketsLost"
+
+
+_TEXTS = {
+    Cause.NO_DNS_SERVER: (
+        "the DNS does not answer at {names}, not even to the machine itself: see why howbe-proxy does not "
+        "serve it (`h9s status`, `journalctl --unit h9s`)"
+    ),
+    Cause.DNS_BLOCKED: (
+        "the DNS at {names} answers the machine, but not its pods: let this machine's firewall accept "
+        f"port 53 from the pod range {_MANUAL}"
+    ),
+    Cause.NO_ROUTE: (
+        "this machine has no route to the pods of {names}: see what the howbelet logs, and whether both "
+        "machines have the right --address"
+    ),
+    Cause.NOT_FORWARDED: (
+        "pods reach the machine of {names}, but not its pods: let the firewalls here and there forward "
+        f"packets from and to the pod range {_MANUAL}"
+    ),
+    Cause.DIRECT: (
+        "nothing passes between pods here and {names} over direct routes, as on networks that drop foreign "
+        "source addresses (AWS, Azure, OpenStack): set `transport: vxlan` with `howbectl edit clusternetwork "
+        f"cluster`; if the network is not of that kind, let both firewalls forward the pod range {_MANUAL}"
+    ),
+    Cause.VXLAN: (
+        "nothing passes between pods here and {names} through VXLAN: allow UDP port 8472 between the "
+        f"machines, and let both firewalls forward the pod range {_MANUAL}"
+    ),
+    Cause.WIREGUARD: (
+        "nothing passes between pods here and {names} through WireGuard: allow UDP port 8473 between the "
+        f"machines, and let both firewalls forward the pod range {_MANUAL}"
+    ),
+    Cause.MTU: (
+        "between pods here and {names}, packets of {passes} bytes pass, but those of {full} are lost: lower "
+        "the MTU of the machines' network interfaces by {excess}, or raise that of the network between them"
+    ),
+}
+
+
+@dataclass(frozen=True)
+class PathFault:
+    """`full` and `passes`: sizes of packets, for Cause.MTU."""
+
+    cause: Cause
+    full: int = 0
+    passes: int = 0
+
+
+def cause_of_silence(device: str, *, machine_answers: bool) -> Cause:
+    """Why not even small packets reach another node's pods. `device`: that of the route to them.
+    `machine_answers`: their gateway does, so the way between the machines is open."""
+    if machine_answers or device.startswith("h9s-"):
+        return Cause.NOT_FORWARDED
+    return {"h9v-": Cause.VXLAN, "h9w-": Cause.WIREGUARD}.get(device[:4], Cause.DIRECT)
+
+
+def condition_of(faults: Mapping[str, PathFault]) -> meta_pb2.Condition:
+    """`faults`: by the name of the node, or the address of the DNS."""
+    if not faults:
+        message = "full-size packets pass between pods here and on other nodes, and the DNS answers if used"
+        return meta_pb2.Condition(type=POD_NETWORK_READY, status="True", reason="PathsWork", message=message)
+    causes = [cause for cause in Cause if any(each.cause is cause for each in faults.values())]
+    message = ". Also, ".join(
+        _text(cause, {name: each for name, each in faults.items() if each.cause is cause}) for cause in causes
+    )
+    return meta_pb2.Condition(type=POD_NETWORK_READY, status="False", reason=causes[0].value, message=message)
+
+
+def undecided(reason: str, message: str) -> meta_pb2.Condition:
+    """The condition of a node that has not tried its paths."""
+    return meta_pb2.Condition(type=POD_NETWORK_READY, status="Unknown", reason=reason, message=message)
+
+
+def _text(cause: Cause, faults: Mapping[str, PathFault]) -> str:
+    names = ", ".join(sorted(faults)[:_NAMES_SHOWN])
+    if len(faults) > _NAMES_SHOWN:
+        names += f" and {len(faults) - _NAMES_SHOWN} more"
+    worst = min(faults.values(), key=lambda each: each.passes)
+    return _TEXTS[cause].format(
+        names=names, full=worst.full, passes=worst.passes, excess=worst.full - worst.passes
+    )

@@ -1,0 +1,201 @@
+"""Tries the real paths of this node's pods: to the DNS, and with full-size packets to the other nodes' pods.
+
+Each node has a probe that is connected like a pod, asks the others, and answers them. A fault counts once it
+has lasted: programs restart, and a lost machine is Ready for some more seconds.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from functools import partial
+from ipaddress import IPv4Address, IPv4Network
+from typing import NoReturn
+
+import dns.message
+
+from h9s._pb import core_pb2, meta_pb2
+from h9s.api import conditions
+from h9s.api.components import READY
+from h9s.api.path_probe import POD_NETWORK_READY, probe_address
+from h9s.client.informer import Collection
+from h9s.clock import Clock
+from h9s.kubelet.containers import cluster_dns
+from h9s.kubelet.containers.etc_files import ClusterNames
+from h9s.kubelet.network import addresses
+from h9s.kubelet.network.host_network import NodeRange
+from h9s.kubelet.network.path_faults import Cause, PathFault, cause_of_silence, condition_of, undecided
+from h9s.kubelet.network.peer_routes import range_of
+from h9s.kubelet.network.pod_network import PodNetwork, PodNetworkError
+from h9s.kubelet.network.probe_endpoint import Outcome, ProbeEndpoint
+from h9s.network.route_table import MainRoute, main_routes
+
+logger = logging.getLogger(__name__)
+
+_NO_PROBE = "NoProbe"
+_SMALL_BYTES = 64
+_DNS_PORT = 53
+
+
+@dataclass(frozen=True)
+class ProbeTiming:
+    """In seconds."""
+
+    #: Between two rounds; and while something is undecided.
+    interval: float = 10.0
+    retry: float = 1.0
+    #: Longer than the 3 s after which another machine says that it has no probe.
+    answer: float = 4.0
+    #: How long a fault has to last.
+    patience: float = 30.0
+
+
+def probed_nodes(nodes: Iterable[core_pb2.Node], *, own_name: str) -> dict[str, IPv4Network]:
+    """The pod ranges of the other nodes that should answer: they are ready, and have a probe. Pure."""
+    return {
+        node.metadata.name: pods
+        for node in nodes
+        if node.metadata.name != own_name
+        and conditions.is_true(node.status.conditions, READY)
+        and _has_probe(node)
+        and (pods := range_of(node)) is not None
+        and probe_address(pods) is not None
+    }
+
+
+def _has_probe(node: core_pb2.Node | None) -> bool:
+    told = conditions.get(node.status.conditions, POD_NETWORK_READY) if node is not None else None
+    return told is not None and told.reason != _NO_PROBE
+
+
+class PathProbe:
+    """The probe of one node."""
+
+    def __init__(
+        self,
+        network: PodNetwork,
+        nodes: Collection[core_pb2.Node],
+        *,
+        node_name: str,
+        names: Callable[[], ClusterNames],
+        on_change: Callable[[], None],
+        clock: Clock,
+        timing: ProbeTiming = ProbeTiming(),
+    ) -> None:
+        """`names`: the DNS that pods use. `on_change` is called when `conditions` has changed."""
+        self._network = network
+        self._nodes = nodes
+        self._node_name = node_name
+        self._names = names
+        self._on_change = on_change
+        self._clock = clock
+        self._timing = timing
+        self._condition: meta_pb2.Condition | None = None
+        #: The faults of the last round, and since when each path fails.
+        self._faults: dict[str, PathFault] = {}
+        self._since: dict[str, float] = {}
+
+    def conditions(self) -> list[meta_pb2.Condition]:
+        """The node's condition; none while that of the last run still stands."""
+        return [self._condition] if self._condition is not None else []
+
+    async def run(self) -> NoReturn:
+        """Run until cancelled. Start it when the pods that already run are connected."""
+        while True:
+            own = await self._network.ready_range()
+            endpoint = ProbeEndpoint(addresses.gateway(own.pods).ip, own.ranges.pods)
+            try:
+                await self._network.connect_probe(own.pods, await endpoint.open())
+                while (now := await self._network.ready_range()).pods == own.pods:
+                    pause = await self._round(endpoint, now)
+                    await asyncio.sleep(pause)
+            except* (PodNetworkError, OSError) as errors:
+                self._tell(undecided(_NO_PROBE, f"the paths of pods are not tried: {errors.exceptions[0]}"))
+            finally:
+                endpoint.close()
+                self._network.disconnect_probe()
+            await asyncio.sleep(self._timing.interval)
+
+    async def _round(self, endpoint: ProbeEndpoint, own: NodeRange) -> float:
+        """Try every path once. Returns the seconds until the next round."""
+        node = self._nodes.get("", self._node_name)
+        if node is None:
+            return self._timing.retry
+        if not _has_probe(node) and (self._condition is None or self._condition.reason == _NO_PROBE):
+            self._tell(undecided("Probing", "the paths of pods are being tried"))
+        began = self._clock.monotonic()
+        self._faults = await self._try_all(endpoint, own)
+        self._since = {name: self._since.get(name, began) for name in self._faults}
+        lasting = {
+            n: self._faults[n] for n, since in self._since.items() if began - since >= self._timing.patience
+        }
+        # A path that has just begun to fail does not keep an old fault in the condition.
+        if lasting or not self._faults or (self._condition is not None and self._condition.status == "False"):
+            self._tell(condition_of(lasting))
+        return self._timing.interval if len(lasting) == len(self._faults) else self._timing.retry
+
+    async def _try_all(self, endpoint: ProbeEndpoint, own: NodeRange) -> dict[str, PathFault]:
+        routes = await self._network.on_host(main_routes)
+        routes = [route for route in routes if route.destination.subnet_of(own.ranges.pods)]
+        peers = probed_nodes(self._nodes.items(), own_name=self._node_name)
+        async with asyncio.TaskGroup() as group:
+            tries = {
+                name: group.create_task(self._try_node(endpoint, pods, routes, self._faults.get(name)))
+                for name, pods in peers.items()
+            }
+            if (names := self._names()).server:
+                tries[names.server] = group.create_task(self._try_dns(endpoint, names))
+        return {name: fault for name, task in tries.items() if (fault := task.result()) is not None}
+
+    async def _try_dns(self, endpoint: ProbeEndpoint, names: ClusterNames) -> PathFault | None:
+        # This first: without the server, a pod's question would leave the machine.
+        if not await self._network.on_host(partial(cluster_dns.answers, names.server, names.domain)):
+            return PathFault(Cause.NO_DNS_SERVER)
+        question = dns.message.make_query(f"dns-version.{names.domain}", "TXT").to_wire()
+        answer = await endpoint.ask((names.server, _DNS_PORT), question, seconds=self._timing.answer)
+        return None if answer else PathFault(Cause.DNS_BLOCKED)
+
+    async def _try_node(
+        self, endpoint: ProbeEndpoint, pods: IPv4Network, routes: list[MainRoute], last: PathFault | None
+    ) -> PathFault | None:
+        address, seconds = probe_address(pods), self._timing.answer
+        assert address is not None
+        route = next((each for each in routes if address in each.destination), None)
+        if route is None:
+            return PathFault(Cause.NO_ROUTE)
+        full = await endpoint.full_size(address)
+        if await endpoint.echo(address, full, seconds=seconds) is not Outcome.LOST:
+            return None
+        small, machine_answers = await asyncio.gather(
+            endpoint.echo(address, _SMALL_BYTES, seconds=seconds),
+            endpoint.ping(addresses.gateway(pods).ip, seconds=seconds),
+        )
+        if small is Outcome.NOBODY_THERE:
+            return None
+        if small is Outcome.LOST:
+            return PathFault(cause_of_silence(route.device, machine_answers=machine_answers))
+        if last is not None and last.full == full:
+            return last
+        passes = await self._largest(endpoint, address, full)
+        return PathFault(Cause.MTU, full, passes) if passes < full else None
+
+    async def _largest(self, endpoint: ProbeEndpoint, address: IPv4Address, full: int) -> int:
+        """The size of the largest packet that passes, up to `full`."""
+        passes, lost = _SMALL_BYTES, full + 1
+        while lost - passes > 1:
+            size = (passes + lost) // 2
+            if await endpoint.echo(address, size, seconds=self._timing.answer / 4) is Outcome.ANSWERED:
+                passes = size
+            else:
+                lost = size
+        return passes
+
+    def _tell(self, condition: meta_pb2.Condition) -> None:
+        if condition != self._condition:
+            logger.log(
+                logging.WARNING if condition.status == "False" else logging.INFO, "%s", condition.message
+            )
+            self._condition = condition
+            self._on_change()

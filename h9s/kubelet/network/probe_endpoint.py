@@ -1,0 +1,128 @@
+"""The probe's end of the pod network: a network namespace like a pod's, and the packets that it exchanges.
+
+A thread of the howbelet holds the namespace, so it needs no process and ends with the howbelet. Each question
+has a socket of its own: a firewall lets a flow that it knows pass, whatever its rules say.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import enum
+import logging
+import socket
+import struct
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from ipaddress import IPv4Address, IPv4Network
+
+from h9s.network import namespaces
+from h9s.time_limit import time_limit
+
+logger = logging.getLogger(__name__)
+
+_PORT = 7460
+_QUESTION, _ANSWER = b"h9s?", b"h9s!"
+#: Of IP and UDP.
+_HEADER_BYTES = 28
+_LARGEST = 65535
+#: Options of ip(7).
+_IP_RECVERR, _IP_MTU = 11, 14
+#: sock_extended_err of ip(7), of which only the ICMP type and code matter, and the address of its sender.
+_ERROR = struct.Struct("=5xBB9x4x4s")
+_HOST_UNREACHABLE = (3, 1)
+#: An ICMP echo request without data, with its checksum.
+_PING = bytes.fromhex("0800f7ff00000000")
+
+
+class Outcome(enum.Enum):
+    """What became of a packet."""
+
+    ANSWERED = enum.auto()
+    LOST = enum.auto()
+    #: It reached the other node, which has nothing at that address.
+    NOBODY_THERE = enum.auto()
+
+
+class ProbeEndpoint:
+    """Belongs to one event loop. Its coroutines raise OSError if the kernel gives no namespace or socket."""
+
+    def __init__(self, gateway: IPv4Address, pods: IPv4Network) -> None:
+        """`gateway`: that of this node's pods; `pods`: the cluster's range, from which it takes questions."""
+        self._gateway = gateway
+        self._pods = pods
+        self._thread = ThreadPoolExecutor(1, thread_name_prefix="path-probe")
+        self._answering: socket.socket | None = None
+
+    async def open(self) -> int:
+        """Create the namespace, and answer other probes there. Returns the id of its thread, which serves
+        where a process id does."""
+        loop = asyncio.get_running_loop()
+        await loop.run_in_executor(self._thread, namespaces.enter_new)
+        self._answering = await self._socket()
+        self._answering.bind(("0.0.0.0", _PORT))
+        loop.add_reader(self._answering, self._answer, self._answering)
+        return await loop.run_in_executor(self._thread, threading.get_native_id)
+
+    def close(self) -> None:
+        """The kernel then removes the namespace and its link."""
+        if self._answering is not None:
+            asyncio.get_running_loop().remove_reader(self._answering)
+            self._answering.close()
+        self._thread.shutdown(wait=False)
+
+    def _answer(self, answering: socket.socket) -> None:
+        try:
+            question, sender = answering.recvfrom(_LARGEST)
+            if question.startswith(_QUESTION) and IPv4Address(sender[0]) in self._pods:
+                answering.sendto(_ANSWER + question[len(_QUESTION) :], sender)
+        except OSError as error:
+            logger.debug("cannot answer another node's probe: %s", error)
+
+    async def full_size(self, address: IPv4Address) -> int:
+        """The size of the largest packets that a pod would send there now."""
+        with await self._socket() as asking:
+            asking.connect((str(address), _PORT))
+            return asking.getsockopt(socket.IPPROTO_IP, _IP_MTU)
+
+    async def echo(self, address: IPv4Address, size: int, *, seconds: float) -> Outcome:
+        """Send a packet of this size to another probe, which sends as much back."""
+        with await self._socket() as asking:
+            asking.setsockopt(socket.IPPROTO_IP, _IP_RECVERR, 1)
+            question = _QUESTION.ljust(size - _HEADER_BYTES, b"\0")
+            if (await _ask(asking, (str(address), _PORT), question, seconds)).startswith(_ANSWER):
+                return Outcome.ANSWERED
+            with contextlib.suppress(BlockingIOError):
+                for _, _, error in asking.recvmsg(0, 256, socket.MSG_ERRQUEUE)[1]:
+                    kind, code, sender = _ERROR.unpack_from(error)
+                    if (kind, code) == _HOST_UNREACHABLE and IPv4Address(sender) != self._gateway:
+                        return Outcome.NOBODY_THERE
+            return Outcome.LOST
+
+    async def ping(self, address: IPv4Address, *, seconds: float) -> bool:
+        """Whether the kernel at this address answers."""
+        with await self._socket(socket.SOCK_RAW, socket.IPPROTO_ICMP) as asking:
+            packet = await _ask(asking, (str(address), 0), _PING, seconds)
+        # After the IP header: the type, 0 for a reply.
+        return bool(packet) and packet[(packet[0] & 0xF) * 4] == 0
+
+    async def ask(self, address: tuple[str, int], question: bytes, *, seconds: float) -> bytes:
+        """The answer to a UDP packet; empty if none comes."""
+        with await self._socket() as asking:
+            return await _ask(asking, address, question, seconds)
+
+    async def _socket(self, kind: int = socket.SOCK_DGRAM, protocol: int = 0) -> socket.socket:
+        return await asyncio.get_running_loop().run_in_executor(
+            self._thread, socket.socket, socket.AF_INET, kind | socket.SOCK_NONBLOCK, protocol
+        )
+
+
+async def _ask(asking: socket.socket, address: tuple[str, int], question: bytes, seconds: float) -> bytes:
+    try:
+        asking.connect(address)
+        asking.send(question)
+        async with time_limit(seconds):
+            return await asyncio.get_running_loop().sock_recv(asking, _LARGEST)
+    except OSError:
+        # A timeout, or an ICMP error.
+        return b""
