@@ -9,8 +9,9 @@ import sys
 
 import click
 
+from cluster.lab.bare.installation import install
 from cluster.lab.bare.laboratory import BareLaboratory
-from cluster.lab.bare.lifecycle import start_bare_laboratory
+from cluster.lab.bare.lifecycle import start_bare_laboratory, start_guests
 from cluster.lab.hosts import Hosts
 from cluster.lab.laboratory import Laboratory
 from cluster.lab.layout import LabLayout
@@ -53,17 +54,32 @@ def main() -> None:
     is_flag=True,
     help="Make fresh machines: each has its own files and systemd, Docker, and nothing of h9s.",
 )
+@click.option("--nat", is_flag=True, help="With --bare: the router hides the hosts behind it.")
+@click.option(
+    "--guests", type=int, default=0, help="With --bare: the number of hosts with a kernel of their own."
+)
+@click.option("--install", "installed", is_flag=True, help="With --bare: install this checkout on all hosts.")
 @_number
-def up(hosts: int, far: int, bare: bool, number: int) -> None:
+def up(*, hosts: int, far: int, bare: bool, nat: bool, guests: int, installed: bool, number: int) -> None:
     """Start the laboratory, or what does not run of it, and wait until everything answers."""
-    if bare and far:
-        raise click.UsageError("--bare and --far exclude each other: bare hosts are all at the switch")
+    if installed and not bare:
+        raise click.UsageError("--install needs --bare: other hosts run this checkout anyway")
+    options, progress = LabOptions(near=hosts, far=far, bare=bare, nat=nat, guests=guests), Progress()
     require_root()
     remove_abandoned_laboratories()
     if bare:
-        click.echo(_bare_summary(start_bare_laboratory(hosts, progress=Progress(), number=number), number))
+        machines = start_bare_laboratory(options, progress=progress, number=number)
+        if installed:
+            with progress.step("h9s") as step:
+                install(machines, machines.topology.hosts)
+                step.result = "installed"
+        if guests:
+            with progress.step("guests") as step:
+                start_guests(machines)
+                step.result = f"{guests} run"
+        click.echo(_bare_summary(machines, number))
         return
-    lab = asyncio.run(start_laboratory(LabOptions(near=hosts, far=far), progress=Progress(), number=number))
+    lab = asyncio.run(start_laboratory(options, progress=progress, number=number))
     click.echo(_summary(lab, number))
 
 
@@ -97,7 +113,8 @@ def status(number: int) -> None:
 @_number
 def shell(host: str, number: int) -> int:
     """Open a shell on HOST, with its howbectl and docker."""
-    return _run(host, [os.environ.get("SHELL", "/bin/sh")], number)
+    # A bare host does not have this machine's programs.
+    return _run(host, ["bash" if _load(number).settings.bare else os.environ.get("SHELL", "/bin/sh")], number)
 
 
 @main.command("exec", context_settings={"ignore_unknown_options": True})

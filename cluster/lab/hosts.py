@@ -48,14 +48,16 @@ class Hosts(ABC):
         """Return the address of a running host's engine."""
         return engine_address(self.machine(name))
 
-    def start_network(self) -> None:
-        """Start the switch, the router and the link to this machine, unless they exist."""
+    def start_network(self) -> bool:
+        """Start the switch, the router and the link to this machine; return whether they were stopped."""
         if self.switch.start():
             links.set_up_switch(self.switch)
             self.router.stop()
-        if self.router.start():
-            links.connect_router(self.topology, self.switch, self.router)
-            links.connect_this_machine(self.topology, self.switch)
+        if not self.router.start():
+            return False
+        links.connect_router(self.topology, self.switch, self.router)
+        links.connect_this_machine(self.topology, self.switch)
+        return True
 
     def start_machine(self, name: str) -> bool:
         """Start a host with only its link; return whether it was stopped."""

@@ -118,7 +118,7 @@ class LabLayout:
 
     @property
     def base_dir(self) -> Path:
-        """What all bare hosts have instead of this machine's files."""
+        """What all bare hosts have on top of their system."""
         return self.state_dir / "base"
 
     def host_dir(self, host: str) -> Path:

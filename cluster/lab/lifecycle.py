@@ -67,6 +67,13 @@ class LabOptions:
     images: Mapping[str, Recipe] = field(default_factory=lambda: IMAGES)
     bare: bool = False
     image_cache: Path | None = None
+    nat: bool = False
+    guests: int = 0
+
+    def topology(self, number: int | None) -> Topology:
+        """Return the hosts. Raises UsageError if there can be no such laboratory."""
+        number = DEFAULT_NUMBER if number is None else number
+        return Topology(number, self.near, self.far, bare=self.bare, nat=self.nat, guests=self.guests)
 
 
 def open_lab_client(lab: Laboratory, *, name: str = "lab") -> Client:
@@ -84,7 +91,7 @@ async def start_laboratory(
     remove the laboratory. Raises H9sError.
     """
     # Refuse impossible options at once: making the images may take minutes.
-    Topology(DEFAULT_NUMBER if number is None else number, near=options.near, far=options.far)
+    options.topology(number)
     require_root()
     with lock_laboratories():
         with progress.step("images") as step:
@@ -210,10 +217,11 @@ def claim_laboratory(options: LabOptions, number: int | None) -> tuple[LabLayout
     Without a number, it gets a free one and belongs to this process. Raises UsageError if it has other hosts.
     """
     if number is not None and (settings := load_lab_settings(LabLayout(number))) is not None:
-        if (settings.near, settings.far, settings.bare) != (options.near, options.far, options.bare):
+        if settings.topology(number) != options.topology(number):
             kind = "bare hosts" if settings.bare else "hosts"
             raise UsageError(
-                f"the laboratory has {settings.near} {kind} and {settings.far} behind the router; "
+                f"the laboratory has {settings.near} {kind} and {settings.far} behind the router"
+                f"{' with NAT' * settings.nat}{f', and {settings.guests} guests' * bool(settings.guests)}; "
                 "scripts/lab down removes it before it changes"
             )
         return LabLayout(number), settings
@@ -223,7 +231,9 @@ def claim_laboratory(options: LabOptions, number: int | None) -> tuple[LabLayout
         number = next(n for n in range(1, MAX_LABORATORIES) if not LabLayout(n).state_dir.exists())
     layout = LabLayout(number)
     cluster_id = f"{system_random().getrandbits(64):016x}"
-    settings = LabSettings(cluster_id, options.near, options.far, owner, bare=options.bare)
+    settings = LabSettings(
+        cluster_id, options.near, options.far, owner, options.bare, options.nat, options.guests
+    )
     # Write the settings first: a laboratory's directory must never be without them.
     scratch = layout.root / f"new-{number}"
     shutil.rmtree(scratch, ignore_errors=True)

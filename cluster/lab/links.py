@@ -7,10 +7,9 @@ the link stays up, but frames are dropped.
 from __future__ import annotations
 
 import contextlib
-import subprocess
 from enum import Enum
 
-from cluster.lab.machines import Machine, MachineError
+from cluster.lab.machines import Machine, MachineError, run_here
 from cluster.lab.topology import ROUTER, Host, Topology
 
 
@@ -23,6 +22,15 @@ class Cut(Enum):
 
 
 _HOOKS = {Cut.FROM: ("ingress",), Cut.TO: ("egress",), Cut.BOTH: ("ingress", "egress")}
+#: As a router at home: only answers get in.
+_NAT = """
+table ip nat {
+  chain leave { type nat hook postrouting priority srcnat; iifname far oifname near masquerade; }
+  chain enter { type filter hook forward priority filter; iifname near ct state new,invalid drop; }
+  # A stray packet that the router took for itself would keep a host behind it from using that port.
+  chain own { type filter hook input priority filter; iifname near udp dport > 1023 drop; }
+}
+"""
 
 
 def _bridge(*, far: bool) -> str:
@@ -56,6 +64,8 @@ def connect_router(topology: Topology, switch: Machine, router: Machine) -> None
             [f"addr add {topology.interface(topology.router(far=far))} dev {name}", f"link set {name} up"],
         )
     router.run(["sysctl", "-qw", "net.ipv4.ip_forward=1"])
+    if topology.nat:
+        router.run(["nft", "-f", "-"], text=_NAT)
 
 
 def connect_host(host: Host, switch: Machine, machine: Machine) -> None:
@@ -68,6 +78,9 @@ def connect_host(host: Host, switch: Machine, machine: Machine) -> None:
             f"link set {host.name} master {_bridge(far=host.far)} up",
         ],
     )
+    if host.guest:
+        # Its own kernel has the address.
+        return
     _ip(
         machine,
         [
@@ -87,17 +100,17 @@ def connect_this_machine(topology: Topology, switch: Machine) -> None:
     """Connect this machine to the first subnet, with a route to the second one."""
     disconnect_this_machine(topology)
     own = topology.host_link
-    _run(["ip", "link", "add", own, "type", "veth", "peer", "name", "outside", "netns", str(switch.pid)])
+    run_here(["ip", "link", "add", own, "type", "veth", "peer", "name", "outside", "netns", str(switch.pid)])
     _ip(switch, [f"link set outside master {_bridge(far=False)} up"])
-    _run(["ip", "address", "add", topology.interface(topology.host_link_address), "dev", own])
-    _run(["ip", "link", "set", own, "up"])
-    _run(["ip", "route", "add", topology.far_subnet, "via", topology.router(far=False)])
+    run_here(["ip", "address", "add", topology.interface(topology.host_link_address), "dev", own])
+    run_here(["ip", "link", "set", own, "up"])
+    run_here(["ip", "route", "add", topology.far_subnet, "via", topology.router(far=False)])
 
 
 def disconnect_this_machine(topology: Topology) -> None:
     """Remove the link of this machine, if there is one."""
     with contextlib.suppress(MachineError):
-        _run(["ip", "link", "delete", topology.host_link])
+        run_here(["ip", "link", "delete", topology.host_link])
 
 
 def cut(host: Host, switch: Machine, direction: Cut) -> None:
@@ -124,9 +137,3 @@ def _remove_port(switch: Machine, port: str) -> None:
 def _ip(machine: Machine, lines: list[str]) -> None:
     # The process ids are those of this machine, not of the namespace.
     machine.run(["ip", "-batch", "-"], text="\n".join(lines) + "\n", network_only=True)
-
-
-def _run(command: list[str]) -> None:
-    done = subprocess.run(command, capture_output=True, text=True)
-    if done.returncode != 0:
-        raise MachineError(f"{' '.join(command)}: {done.stderr.strip()}")

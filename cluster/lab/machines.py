@@ -177,6 +177,17 @@ class Machine:
         return child
 
 
+def run_here(command: Sequence[str]) -> str:
+    """Run a command on the real machine and return its output. Raises MachineError if it fails."""
+    try:
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    except FileNotFoundError:
+        raise MachineError(f"{command[0]} is missing; scripts/lab installs what it can") from None
+    if done.returncode != 0:
+        raise MachineError(f"{' '.join(command)}: {(done.stderr or done.stdout)[-2000:].strip()}")
+    return done.stdout
+
+
 def kill_marked_processes(state_dir: Path) -> int:
     """Kill all processes of a laboratory, also those without a record; return how many there were."""
     wanted = f"{MARK}={state_dir}".encode()
@@ -224,6 +235,18 @@ def create_control_groups(name: str, *, mount: Path = _MOUNT) -> None:
             for file in ("cpuset.cpus", "cpuset.mems"):
                 if not controllers.exists() and (parent / file).exists():
                     (group / file).write_text((parent / file).read_text())
+
+
+def limit_control_group(name: str, *, memory_mib: int | None, processes: int | None) -> None:
+    """Set the limits of the control group with this path; None: no limit. Raises OSError."""
+    if (_MOUNT / "cgroup.controllers").exists():
+        (_MOUNT / name / "memory.max").write_text(f"{memory_mib}M" if memory_mib else "max")
+        (_MOUNT / name / "pids.max").write_text(str(processes or "max"))
+    else:
+        (_MOUNT / "memory" / name / "memory.limit_in_bytes").write_text(
+            f"{memory_mib}M" if memory_mib else "-1"
+        )
+        (_MOUNT / "pids" / name / "pids.max").write_text(str(processes or "max"))
 
 
 def remove_control_groups(name: str, *, mount: Path = _MOUNT) -> None:

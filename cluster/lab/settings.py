@@ -17,17 +17,21 @@ from h9s.local.processes import ProcessRecord
 @dataclass(frozen=True)
 class LabSettings:
     """One laboratory. `owner` is the process that created it, or None if a person did; `bare`: nothing is
-    installed on its hosts."""
+    installed on its hosts. `Topology` describes the rest."""
 
     cluster_id: str
     near: int
     far: int
     owner: ProcessRecord | None = None
     bare: bool = False
+    nat: bool = False
+    guests: int = 0
 
     def topology(self, number: int) -> Topology:
         """Return its hosts."""
-        return Topology(number, near=self.near, far=self.far, bare=self.bare)
+        return Topology(
+            number, near=self.near, far=self.far, bare=self.bare, nat=self.nat, guests=self.guests
+        )
 
     @property
     def is_owner_alive(self) -> bool:

@@ -17,18 +17,20 @@ MAX_HOSTS = 50
 CONTROL_PLANE_SIZE = 3
 SWITCH = "switch"
 ROUTER = "router"
+NEIGHBOUR = "neighbour"
 _PREFIX_LENGTH = 24
 
 
 @dataclass(frozen=True)
 class Host:
-    """One host. `replica_id` is the id of its apiserver, or ""."""
+    """One host. `replica_id` is the id of its apiserver, or "". A `guest` has a kernel of its own."""
 
     name: str
     address: str
     gateway: str
     replica_id: str
     far: bool
+    guest: bool = False
 
     @property
     def interface(self) -> str:
@@ -39,12 +41,15 @@ class Host:
 @dataclass(frozen=True)
 class Topology:
     """The hosts of a laboratory: `near` ones at the switch, `far` ones behind the router. `bare`: none has a
-    control plane by itself."""
+    control plane by itself. `nat`: the router hides the far ones behind its own address. `guests` are at the
+    switch too."""
 
     number: int
     near: int = 3
     far: int = 0
     bare: bool = False
+    nat: bool = False
+    guests: int = 0
 
     def __post_init__(self) -> None:
         if not 0 <= self.number < MAX_LABORATORIES:
@@ -56,13 +61,28 @@ class Topology:
             raise UsageError(
                 f"a laboratory has {fewest} to {MAX_HOSTS} hosts, and up to {MAX_HOSTS} behind the router"
             )
+        if not 0 <= self.guests <= MAX_HOSTS:
+            raise UsageError(f"a laboratory has up to {MAX_HOSTS} guests")
+        if (self.nat or self.guests) and not self.bare:
+            raise UsageError("only a laboratory of bare hosts has NAT or guests")
 
     @cached_property
     def hosts(self) -> dict[str, Host]:
-        """The hosts by name: h1, h2, ...; those behind the router come last."""
+        """The hosts by name: h1, h2, ...; those behind the router follow, then the guests g1, g2, ..."""
         near = [self._host(index, index, far=False) for index in range(1, self.near + 1)]
         far = [self._host(self.near + index, index, far=True) for index in range(1, self.far + 1)]
-        return {host.name: host for host in near + far}
+        guests = [self._near(f"g{index}", 100 + index, guest=True) for index in range(1, self.guests + 1)]
+        return {host.name: host for host in near + far + guests}
+
+    @property
+    def neighbour(self) -> Host:
+        """A machine at the switch that never gets h9s. It is not one of `hosts`."""
+        return self._near(NEIGHBOUR, 200)
+
+    @property
+    def neighbour_address(self) -> str:
+        """The address of the neighbour."""
+        return self.neighbour.address
 
     @property
     def control_plane(self) -> tuple[Host, ...]:
@@ -111,6 +131,10 @@ class Topology:
 
     def _subnet(self, *, far: bool) -> str:
         return f"198.{18 + self.number // 50}.{self.number % 50 * 2 + far}"
+
+    def _near(self, name: str, last: int, *, guest: bool = False) -> Host:
+        address = f"{self._subnet(far=False)}.{last}"
+        return Host(name, address, self.router(far=False), replica_id="", far=False, guest=guest)
 
     def _host(self, number: int, index: int, *, far: bool) -> Host:
         has_replica = number <= CONTROL_PLANE_SIZE and not far and not self.bare

@@ -11,7 +11,7 @@ from cluster.lab.machines import MachineError
 
 _CHECKOUT = "/tmp/h9s"
 #: Where `scripts/install` writes.
-_INSTALLED = ("/opt/h9s/", "/usr/local/bin/")
+_INSTALLED = ("opt/h9s", "usr/local/bin")
 
 
 def install(lab: BareLaboratory, names: Iterable[str], wheel: str = "") -> bytes:
@@ -24,9 +24,7 @@ def install(lab: BareLaboratory, names: Iterable[str], wheel: str = "") -> bytes
         wheel = str(HOSTS_WHEELS / own.name)
     _copy_checkout(lab, first)
     lab.run(first, f"{_CHECKOUT}/scripts/install", wheel, timeout=300)
-    installed = [path.removeprefix("/") for path in lab.new_files(first) if path.startswith(_INSTALLED)]
-    pack = ["tar", "--create", "--directory=/", "--files-from=-"]
-    archive = _run(lab.command(first, pack), "\n".join(installed).encode())
+    archive = _run(lab.command(first, ["tar", "--create", "--directory=/", *_INSTALLED]))
     copy_installation(lab, others, archive)
     return archive
 
@@ -34,7 +32,11 @@ def install(lab: BareLaboratory, names: Iterable[str], wheel: str = "") -> bytes
 def copy_installation(lab: BareLaboratory, names: Iterable[str], archive: bytes) -> None:
     """Copy what `install` returned, maybe in another laboratory, to these hosts. Raises MachineError."""
     for name in names:
-        _run(lab.command(name, ["tar", "--extract", "--directory=/"]), archive)
+        if lab.topology.host(name).guest and not lab.has_own_disk(name):
+            # Before its first start, this machine can do that for a guest, and much faster.
+            _run(["tar", "--extract", f"--directory={lab.layout.host_dir(name)}/upper"], archive)
+        else:
+            _run(lab.command(name, ["tar", "--extract", "--directory=/"]), archive)
 
 
 def _copy_checkout(lab: BareLaboratory, name: str) -> None:

@@ -10,14 +10,21 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.lab.bare.root import new_files
+from cluster.lab import links
+from cluster.lab.bare.guests import Guest
+from cluster.lab.bare.root import DISK_IMAGE, new_files
+from cluster.lab.bare.system import provide_system
 from cluster.lab.hosts import Hosts
-from cluster.lab.machines import Machine, MachineError, create_control_groups
+from cluster.lab.machines import Machine, MachineError, create_control_groups, limit_control_group
+from cluster.lab.topology import NEIGHBOUR
 from h9s.clock import SystemClock
-from h9s.local.processes import ProcessRecord
+from h9s.local.processes import ProcessRecord, tail
 
 _CLOCK = SystemClock()
 _BOOT_SECONDS = 60.0
+_GUEST_BOOT_SECONDS = 600.0
+#: The only name that the laboratory's name server knows beside those of the hosts, and its address.
+OUTSIDE_NAME, OUTSIDE_ADDRESS = "outside.test", "192.0.2.1"
 #: systemd gives a service 90 s to stop.
 _POWER_OFF_SECONDS = 120.0
 _ENVIRONMENT = {
@@ -46,32 +53,49 @@ class BareMachine(Machine):
 
     def _first_process(self) -> list[str]:
         script = Path(__file__).with_name("boot.sh")
-        folders = (self.disk, self.base, self.wheels)
+        folders = (self.disk, f"{self.base}:{provide_system()}", self.wheels)
         return ["sh", str(script), self.name, *map(str, folders), self.cgroup]
 
 
 class BareLaboratory(Hosts):
     """Hosts on which nothing is installed but Docker. systemd runs on each."""
 
+    @property
+    def neighbour(self) -> Machine:
+        """A machine on the hosts' link that has this machine's programs, and no h9s."""
+        return self._network_machine(NEIGHBOUR)
+
+    def start_network(self) -> bool:
+        """Start the network with its name server and the neighbour; return whether it was stopped."""
+        if was_stopped := super().start_network():
+            self._start_name_server()
+            self.neighbour.stop()
+        if self.neighbour.start():
+            links.connect_host(self.topology.neighbour, self.switch, self.neighbour)
+        return was_stopped
+
     def start_host(self, name: str) -> None:
         """Start a host and wait until Docker answers. Other services may still be starting."""
         self.start_machine(name)
-        deadline = _CLOCK.monotonic() + _BOOT_SECONDS
+        is_guest = self.topology.host(name).guest
+        deadline = _CLOCK.monotonic() + (_GUEST_BOOT_SECONDS if is_guest else _BOOT_SECONDS)
+        # Looking again and again would slow a guest down.
+        ready = ("systemctl", "start", "docker") if is_guest else ("docker", "version")
         while True:
             try:
-                self.run(name, "docker", "version")
+                self.run(name, *ready, timeout=_GUEST_BOOT_SECONDS)
                 return
             except MachineError as error:
-                if _CLOCK.monotonic() > deadline:
-                    raise MachineError(
-                        f"{name} does not start: {error.message}\n{self.journal(name)}"
-                    ) from error
-            time.sleep(0.05)
+                if _CLOCK.monotonic() > deadline or not self.is_running(name):
+                    has_journal = self.is_running(name) and not is_guest
+                    said = self.journal(name) if has_journal else tail(self.layout.log_file(name))
+                    raise MachineError(f"{name} does not start: {error.message}\n{said}") from error
+            time.sleep(1 if is_guest else 0.05)
 
     def start_hosts(self, names: Iterable[str]) -> None:
         """Start several hosts at the same time."""
         names = list(names)
-        with ThreadPoolExecutor(len(names)) as pool:
+        with ThreadPoolExecutor(len(names) or 1) as pool:
             list(pool.map(self.start_host, names))
 
     def await_boot(self, name: str) -> None:
@@ -79,6 +103,15 @@ class BareLaboratory(Hosts):
         self.run(name, "systemctl", "start", "--no-ask-password", "default.target")
         if failed := self._units(name, "failed"):
             raise MachineError(f"{', '.join(failed)} failed on {name}:\n{self.journal(name)}")
+
+    def limit(self, name: str, *, memory_mib: int | None = None, processes: int | None = None) -> None:
+        """Limit all services and containers of a running host together, until it stops; None: no limit. The
+        host sees the limits in its root control group, not in /proc. Commands of `run` are outside them."""
+        limit_control_group(f"{self.topology.cgroup}/{name}", memory_mib=memory_mib, processes=processes)
+
+    def has_own_disk(self, name: str) -> bool:
+        """Return whether a host's files are in a file system of their own."""
+        return (self.layout.host_dir(name) / DISK_IMAGE).exists()
 
     def lose_power(self, name: str) -> None:
         """Stop everything on a host at once. Its disk stays."""
@@ -114,7 +147,10 @@ class BareLaboratory(Hosts):
         return self.topology.host(name).address
 
     def new_files(self, name: str) -> list[str]:
-        """Return what a host, running or not, has created, changed or deleted since its first start."""
+        """Return what a host, running or not, has created, changed or deleted since its first start.
+        Raises MachineError if it has a disk of its own."""
+        if self.has_own_disk(name):
+            raise MachineError(f"{name} has a disk of its own, so its new files are not known")
         fresh = self.layout.fresh_files(name)
         known = set(fresh.read_text().splitlines()) if fresh.exists() else set()
         return [path for path in new_files(self.layout.host_dir(name) / "upper") if path not in known]
@@ -130,6 +166,13 @@ class BareLaboratory(Hosts):
         """Return the services of a running host."""
         return " ".join(unit.removesuffix(".service") for unit in self._units(name, "running"))
 
+    def _start_name_server(self) -> None:
+        records = {OUTSIDE_NAME: OUTSIDE_ADDRESS} | {name: self.address(name) for name in self.topology.hosts}
+        command = ["chroot", str(provide_system()), "dnsmasq", "--keep-in-foreground", "--pid-file="]
+        command += ["--log-facility=-", "--no-resolv", "--no-hosts", "--address=/#/"]
+        command += [f"--host-record={name},{address}" for name, address in records.items()]
+        self.router.start_process(command, log=self.router.log, environment={})
+
     def _units(self, name: str, state: str) -> list[str]:
         """Return the services of a running host that are in this state."""
         options = ("--plain", "--no-legend", "--type=service", f"--state={state}")
@@ -140,6 +183,8 @@ class BareLaboratory(Hosts):
         return ["/usr/bin/env", "-i", *(f"{key}={value}" for key, value in variables.items()), *words]
 
     def _host_machine(self, name: str) -> Machine:
+        if (host := self.topology.host(name)).guest:
+            return Guest(**vars(self._network_machine(name)), host=host, disk=self.layout.host_dir(name))
         return BareMachine(
             name=name,
             state_dir=self.layout.state_dir,

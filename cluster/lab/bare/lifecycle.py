@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import subprocess
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from pathlib import Path
 
+from cluster.images.published import own_name
+from cluster.lab.bare.guests import provide_guest_system
 from cluster.lab.bare.laboratory import BareLaboratory
-from cluster.lab.bare.root import create_base, create_disk
+from cluster.lab.bare.root import create_base, create_disk, pack_disk
+from cluster.lab.bare.system import provide_system
 from cluster.lab.bare.wheels import provide_wheels
 from cluster.lab.configuration import write_hosts_files
 from cluster.lab.engines import create_engine_data, create_image_cache
 from cluster.lab.layout import LabLayout
 from cluster.lab.lifecycle import (
-    DEFAULT_NUMBER,
     LabOptions,
     claim_laboratory,
     lock_laboratories,
@@ -20,20 +24,32 @@ from cluster.lab.lifecycle import (
     remove_laboratory,
     require_root,
 )
-from cluster.lab.topology import Topology
+from cluster.lab.machines import MachineError
+from h9s.local.images.engine import open_engine
 from h9s.local.progress import NoProgress, Progress
 
+#: The only image of guests, and of hosts with a small disk.
+SMALL_IMAGE = "busybox:latest"
 
-def start_bare_laboratory(hosts: int, *, progress: Progress, number: int | None = None) -> BareLaboratory:
+
+def start_bare_laboratory(
+    options: LabOptions,
+    *,
+    progress: Progress,
+    number: int | None = None,
+    disks: Mapping[str, int] | None = None,
+) -> BareLaboratory:
     """Create a laboratory of bare hosts, or start what does not run of it, and wait until Docker answers.
+    Guests wait for `start_guests`. `disks`: the hosts that get a disk of their own, and its size in MiB.
 
     Without a number, it gets a free one and belongs to this process: after the process ends, others may
     remove the laboratory. Raises H9sError.
     """
-    options = LabOptions(near=hosts, bare=True)
-    # Refuse impossible options at once: making the images may take minutes.
-    Topology(DEFAULT_NUMBER if number is None else number, near=hosts, bare=True)
+    # Refuse impossible options at once: making the system and the images may take minutes.
+    options.topology(number)
     require_root()
+    with progress.step("system") as step:
+        step.result = f"in {provide_guest_system() if options.guests else provide_system()}"
     with lock_laboratories():
         with progress.step("images") as step:
             template = create_image_cache(LabLayout(0), options.images)
@@ -44,20 +60,14 @@ def start_bare_laboratory(hosts: int, *, progress: Progress, number: int | None 
         with progress.step("wheels") as step:
             step.result = f"{provide_wheels(lab.layout)} on the hosts, and what it needs"
         with progress.step("disks") as step:
-            if not lab.layout.base_dir.exists():
-                write_hosts_files(lab.layout, lab.topology)
-                create_base(lab.layout.base_dir, etc=lab.layout.etc_dir)
-            for name in lab.topology.hosts:
-                create_disk(lab.layout.host_dir(name), name)
-                create_engine_data(template, lab.layout.engine_dir(name))
+            _create_disks(lab, template, disks or {})
             step.result = f"in {lab.layout.state_dir}"
     try:
         with progress.step("hosts") as step:
+            names = [name for name, host in lab.topology.hosts.items() if not host.guest]
             lab.start_network()
-            lab.start_hosts(lab.topology.hosts)
-            for name in lab.topology.hosts:
-                lab.finish_first_start(name)
-            step.result = f"{' '.join(lab.topology.hosts)} run"
+            _start(lab, names)
+            step.result = f"{' '.join(names)} run"
     except BaseException:
         if lab.settings.owner is not None:
             remove_laboratory(lab.layout)
@@ -65,12 +75,60 @@ def start_bare_laboratory(hosts: int, *, progress: Progress, number: int | None 
     return lab
 
 
+def start_guests(lab: BareLaboratory) -> None:
+    """Start the guests side by side, and wait until Docker answers. Install h9s before: in a guest that runs,
+    it takes minutes. Raises H9sError."""
+    _start(lab, [name for name, host in lab.topology.hosts.items() if host.guest])
+
+
 @contextmanager
-def temporary_bare_laboratory(hosts: int = 4) -> Iterator[BareLaboratory]:
+def temporary_bare_laboratory(
+    hosts: int = 4,
+    *,
+    far: int = 0,
+    nat: bool = False,
+    guests: int = 0,
+    disks: Mapping[str, int] | None = None,
+) -> Iterator[BareLaboratory]:
     """Yield new bare hosts for tests; remove them at the end. First removes abandoned laboratories."""
     remove_abandoned_laboratories()
-    lab = start_bare_laboratory(hosts, progress=NoProgress())
+    options = LabOptions(near=hosts, far=far, bare=True, nat=nat, guests=guests)
+    lab = start_bare_laboratory(options, progress=NoProgress(), disks=disks)
     try:
         yield lab
     finally:
         remove_laboratory(lab.layout)
+
+
+def _create_disks(lab: BareLaboratory, images: Path, sizes: Mapping[str, int]) -> None:
+    layout = lab.layout
+    if not layout.base_dir.exists():
+        write_hosts_files(layout, lab.topology)
+        create_base(layout.base_dir, lab.topology)
+    for name, host in lab.topology.hosts.items():
+        if not layout.host_dir(name).exists():
+            create_disk(layout.host_dir(name), host, lab.topology, base=layout.base_dir)
+            if name in sizes and not host.guest:
+                pack_disk(layout.host_dir(name), sizes[name])
+        if not host.guest and not lab.has_own_disk(name):
+            create_engine_data(images, layout.engine_dir(name))
+
+
+def _start(lab: BareLaboratory, names: Iterable[str]) -> None:
+    stopped = [name for name in names if not lab.is_running(name)]
+    lab.start_hosts(stopped)
+    for name in stopped:
+        if lab.has_own_disk(name):
+            _load_image(lab, name, SMALL_IMAGE)
+        else:
+            lab.finish_first_start(name)
+
+
+def _load_image(lab: BareLaboratory, name: str, image: str) -> None:
+    with open_engine() as engine:
+        archive = b"".join(engine.api.get_image(own_name(image)))
+    script = 'docker load && docker tag "$0" "$1" && docker rmi "$0"'
+    command = lab.command(name, ["sh", "-c", script, own_name(image), image])
+    done = subprocess.run(command, input=archive, capture_output=True)
+    if done.returncode != 0:
+        raise MachineError(f"{name} does not take {image}: {done.stderr.decode(errors='replace').strip()}")

@@ -1,72 +1,43 @@
-"""The root of bare hosts: this machine's programs without its data, and what a host has changed."""
+"""What bare hosts have on top of their system, and what a host has changed."""
 
 from __future__ import annotations
 
 import os
 import secrets
-import shutil
-import stat
 from collections.abc import Iterator
 from pathlib import Path
 
-_PROGRAMS = ("bin", "etc", "lib", "lib32", "lib64", "libx32", "sbin", "usr", "var")
-#: Directories that are empty on a fresh machine, and their permissions.
-_EMPTY = {
-    "boot": 0o755,
-    "dev": 0o755,
-    "etc/systemd/system": 0o755,
-    "home": 0o755,
-    "media": 0o755,
-    "mnt": 0o755,
-    "opt": 0o755,
-    "proc": 0o555,
-    "root": 0o700,
-    "run": 0o755,
-    "srv": 0o755,
-    "sys": 0o555,
-    "tmp": 0o1777,
-    "var/lib/containerd": 0o711,
-    "var/lib/docker": 0o710,
-    "var/log": 0o755,
-    "var/tmp": 0o1777,
-}
-#: What this machine may have and a fresh one has not.
-_HIDDEN = (
-    "etc/docker",
-    "etc/fstab",
-    "etc/h9s",
-    "etc/rc?.d",
-    "usr/local/bin/h9s*",
-    "usr/local/bin/howbe*",
-    "var/lib/h9s*",
-)
-_ENABLED = {
-    "multi-user.target.wants": ("containerd.service", "docker.service"),
-    "sockets.target.wants": ("docker.socket",),
-}
-#: These would change the kernel of this machine, or have nothing to do.
+from cluster.lab.machines import run_here
+from cluster.lab.topology import Host, Topology
+
+#: If a host's folder has this file, that is its disk.
+DISK_IMAGE = "disk.img"
+#: These would change the kernel of this machine, have nothing to do, or only keep a guest from starting.
 _MASKED = (
-    "dbus.service",
-    "dbus.socket",
+    "apparmor.service",
     "dev-hugepages.mount",
     "dev-mqueue.mount",
     "getty.target",
+    "ldconfig.service",
+    "proc-sys-fs-binfmt_misc.automount",
     "sys-fs-fuse-connections.mount",
     "sys-kernel-config.mount",
     "sys-kernel-debug.mount",
     "sys-kernel-tracing.mount",
     "systemd-binfmt.service",
+    "systemd-firstboot.service",
     "systemd-hwdb-update.service",
+    "systemd-journal-catalog-update.service",
     "systemd-journald-audit.socket",
     "systemd-logind.service",
     "systemd-modules-load.service",
+    "systemd-pstore.service",
     "systemd-sysctl.service",
     "systemd-udev-trigger.service",
     "systemd-udevd-control.socket",
     "systemd-udevd-kernel.socket",
     "systemd-udevd.service",
-    "systemd-update-utmp.service",
-    "systemd-update-utmp-runlevel.service",
+    "timers.target",
 )
 #: Hosts reach no package index.
 _PIP_CONFIGURATION = """\
@@ -89,37 +60,45 @@ _NOISE = (
 )
 
 
-def create_base(base: Path, *, etc: Path) -> None:
-    """Create the layer between this machine's root and the hosts' own files, with the files of `etc`."""
-    for entry in Path("/").iterdir():
-        if entry.name not in (*_PROGRAMS, *_EMPTY):
-            _hide(base, entry)
-    for pattern in _HIDDEN:
-        for path in Path("/").glob(pattern):
-            _hide(base, path)
-    for name, mode in _EMPTY.items():
-        folder = base / name
-        folder.mkdir(parents=True, exist_ok=True)
-        folder.chmod(mode)
-        os.setxattr(folder, "trusted.overlay.opaque", b"y")
-    (base / "var/log/journal").mkdir()
-    (base / "mnt/wheels").mkdir()
-    (base / "etc/pip.conf").write_text(_PIP_CONFIGURATION)
-    _write_units(base / "etc/systemd/system")
-    for file in etc.iterdir():
-        shutil.copyfile(file, base / "etc" / file.name)
+def create_base(base: Path, topology: Topology) -> None:
+    """Create the layer between the system and the hosts' own files."""
+    for folder in ("mnt/wheels", "var/lib/containerd", "var/lib/docker", "etc/systemd/resolved.conf.d"):
+        (base / folder).mkdir(parents=True, exist_ok=True)
+    etc = base / "etc"
+    (etc / "pip.conf").write_text(_PIP_CONFIGURATION)
+    (etc / "resolv.conf").symlink_to("../run/systemd/resolve/stub-resolv.conf")
+    resolver = f"[Resolve]\nDNS={topology.router(far=False)}\nFallbackDNS=\nLLMNR=no\nMulticastDNS=no\n"
+    (etc / "systemd/resolved.conf.d/lab.conf").write_text(resolver)
+    units = etc / "systemd/system"
+    units.mkdir()
+    (units / "default.target").symlink_to("/lib/systemd/system/multi-user.target")
+    for unit in _MASKED:
+        (units / unit).symlink_to("/dev/null")
 
 
-def create_disk(disk: Path, name: str) -> None:
-    """Create the disk of a host, unless it exists."""
-    if disk.exists():
-        return
-    scratch = disk.with_name(f"{name}.new")
+def create_disk(disk: Path, host: Host, topology: Topology, *, base: Path) -> None:
+    """Create the folder with the files of a host. A guest cannot see `base`, and gets a copy."""
+    scratch = disk.with_name(f"{host.name}.new")
     for folder in ("upper/etc", "work", "root", "containerd"):
         (scratch / folder).mkdir(parents=True, exist_ok=True)
-    (scratch / "upper/etc/hostname").write_text(f"{name}\n")
-    (scratch / "upper/etc/machine-id").write_text(f"{secrets.token_hex(16)}\n")
+    if host.guest:
+        run_here(["cp", "--archive", f"{base}/.", str(scratch / "upper")])
+    etc = scratch / "upper/etc"
+    (etc / "hostname").write_text(f"{host.name}\n")
+    (etc / "machine-id").write_text(f"{secrets.token_hex(16)}\n")
+    # Debian's installer gives a machine's own name this address.
+    lines = ["127.0.0.1 localhost", f"127.0.1.1 {host.name}"]
+    lines += [f"{other.address} {other.name}" for other in topology.hosts.values() if other != host]
+    (etc / "hosts").write_text("\n".join(lines) + "\n")
     scratch.rename(disk)
+
+
+def pack_disk(disk: Path, size_mib: int) -> None:
+    """Copy the folder of a host into a file system of this size, which is its disk from then on."""
+    (disk / "docker").mkdir(exist_ok=True)
+    scratch = disk.with_suffix(".new.img")
+    run_here(["mkfs.ext4", "-q", "-F", "-T", "default", "-d", str(disk), str(scratch), f"{size_mib}M"])
+    scratch.rename(disk / DISK_IMAGE)
 
 
 def new_files(upper: Path) -> list[str]:
@@ -136,25 +115,8 @@ def _new_in(folder: Path, upper: Path, *, is_new: bool) -> Iterator[str]:
         if entry.is_symlink() or not entry.is_dir():
             yield f"/{inside}"
             continue
-        # The kernel marks the topmost new directory; others are copies of this machine's.
+        # The kernel marks the topmost new directory; others are copies of the system's.
         new = is_new or "trusted.overlay.opaque" in os.listxattr(entry)
         if new and not any(entry.iterdir()):
             yield f"/{inside}"
         yield from _new_in(entry, upper, is_new=new)
-
-
-def _hide(base: Path, path: Path) -> None:
-    whiteout = base / path.relative_to("/")
-    whiteout.parent.mkdir(parents=True, exist_ok=True)
-    os.mknod(whiteout, stat.S_IFCHR, os.makedev(0, 0))
-
-
-def _write_units(folder: Path) -> None:
-    vendor = Path("/lib/systemd/system")
-    (folder / "default.target").symlink_to(vendor / "multi-user.target")
-    for unit in _MASKED:
-        (folder / unit).symlink_to("/dev/null")
-    for target, units in _ENABLED.items():
-        (folder / target).mkdir()
-        for unit in units:
-            (folder / target / unit).symlink_to(vendor / unit)

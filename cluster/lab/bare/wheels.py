@@ -7,23 +7,21 @@ import functools
 import hashlib
 import os
 import shutil
-import subprocess
 import sys
-from collections.abc import Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from zipfile import ZipFile
 
+from cluster.lab.bare.system import provide_system
 from cluster.lab.layout import LabLayout
-from cluster.lab.machines import MachineError
+from cluster.lab.machines import run_here
 from h9s.machine.installation import Pip
 
 #: This checkout.
 SOURCE = Path(__file__).resolve().parents[3]
 #: Where the hosts see the wheels.
 HOSTS_WHEELS = Path("/mnt/wheels")
-#: What a host has; this process may run another Python.
-_HOST_PYTHON = "/usr/bin/python3"
+_PIP = (sys.executable, "-m", "pip")
 
 
 def provide_wheels(layout: LabLayout, *, source: Path = SOURCE, folder: str = "") -> str:
@@ -42,22 +40,42 @@ def provide_wheels(layout: LabLayout, *, source: Path = SOURCE, folder: str = ""
 
 def _provide_dependencies(wheel: Path, folder: Path, *, cache: Path) -> None:
     metadata, constraints = _requirements(wheel)
-    ready = cache / hashlib.sha256(metadata + constraints).hexdigest()[:16]
+    # This process may run another Python than the hosts.
+    python = (provide_system() / "usr/bin/python3").readlink().name.removeprefix("python")
+    ready = cache / hashlib.sha256(metadata + constraints + python.encode()).hexdigest()[:16]
     if not ready.exists():
         with TemporaryDirectory() as scratch:
-            _run([_HOST_PYTHON, "-m", "venv", scratch])
             # setuptools: for those who install from source.
             packages = [str(wheel), "setuptools", "wheel"]
             Path(scratch, "constraints.txt").write_bytes(constraints)
-            options = [f"--constraint={scratch}/constraints.txt", f"--wheel-dir={scratch}/wheels"]
-            _run([f"{scratch}/bin/pip", "wheel", *options, *packages])
-            Path(scratch, "wheels", wheel.name).unlink()
+            wheels = Path(scratch, "wheels")
+            run_here(
+                [
+                    *_PIP,
+                    "wheel",
+                    f"--constraint={scratch}/constraints.txt",
+                    f"--wheel-dir={wheels}",
+                    *packages,
+                ]
+            )
+            (wheels / wheel.name).unlink()
+            _exchange_compiled(wheels, python)
             cache.mkdir(exist_ok=True)
-            shutil.copytree(f"{scratch}/wheels", f"{ready}.new", dirs_exist_ok=True)
+            shutil.copytree(wheels, f"{ready}.new", dirs_exist_ok=True)
             Path(f"{ready}.new").rename(ready)
     for file in ready.iterdir():
         with contextlib.suppress(FileExistsError):
             os.link(file, folder / file.name)
+
+
+def _exchange_compiled(wheels: Path, python: str) -> None:
+    """Replace the wheels that may only fit this process with those for another version of Python."""
+    wanted = []
+    for file in list(wheels.iterdir()):
+        if not file.name.endswith("-none-any.whl"):
+            wanted.append("==".join(file.name.split("-")[:2]))
+            file.unlink()
+    run_here([*_PIP, "download", "--no-deps", f"--python-version={python}", f"--dest={wheels}", *wanted])
 
 
 @functools.cache
@@ -75,9 +93,3 @@ def _requirements(wheel: Path) -> tuple[bytes, bytes]:
         (metadata,) = (name for name in names if name.endswith(".dist-info/METADATA"))
         constraints = "h9s/constraints.txt"
         return archive.read(metadata), archive.read(constraints) if constraints in names else b""
-
-
-def _run(command: Sequence[str]) -> None:
-    done = subprocess.run(command, capture_output=True, text=True)
-    if done.returncode != 0:
-        raise MachineError(f"{' '.join(command)}: {(done.stderr or done.stdout)[-2000:].strip()}")

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from cluster.lab.bare.installation import copy_installation, install
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.lifecycle import temporary_bare_laboratory
+from tests.lab.machines.support import install_everywhere
 
 
 @pytest.fixture(scope="module")
@@ -18,17 +18,8 @@ def machines() -> Iterator[BareLaboratory]:
         yield lab
 
 
-@pytest.fixture(scope="session")
-def installations() -> list[bytes]:
-    """What the first laboratory has installed; the others copy it."""
-    return []
-
-
 @pytest.fixture(scope="module")
-def installed(machines: BareLaboratory, installations: list[bytes]) -> BareLaboratory:
+def installed(machines: BareLaboratory) -> BareLaboratory:
     """The same hosts, with h9s on each."""
-    if installations:
-        copy_installation(machines, machines.topology.hosts, installations[0])
-    else:
-        installations.append(install(machines, machines.topology.hosts))
+    install_everywhere(machines)
     return machines

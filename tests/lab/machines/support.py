@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from itertools import pairwise
 
 from cluster.failover.evidence import Evidence, StoredObject
 from cluster.failover.verdict import judge
 from cluster.failover.writer import Writer
+from cluster.lab.bare.installation import copy_installation, install
 from cluster.lab.bare.laboratory import BareLaboratory
+from cluster.lab.bare.lifecycle import start_guests, temporary_bare_laboratory
 from h9s._pb import coordination_pb2, core_pb2
 from h9s.api import conditions
 from h9s.api.components import READY
@@ -19,6 +22,27 @@ from h9s.config import ClientConfig
 
 SERVERS = ("h1", "h2", "h3")
 WORKER = "h4"
+#: What the first laboratory has installed; the others copy it.
+_installations: list[bytes] = []
+
+
+def install_everywhere(lab: BareLaboratory) -> None:
+    """Install this checkout on all hosts."""
+    if _installations:
+        copy_installation(lab, lab.topology.hosts, _installations[0])
+    else:
+        _installations.append(install(lab, lab.topology.hosts))
+
+
+@contextmanager
+def installed_laboratory(
+    hosts: int, *, far: int = 0, nat: bool = False, guests: int = 0, disks: Mapping[str, int] | None = None
+) -> Iterator[BareLaboratory]:
+    """As `temporary_bare_laboratory`, with h9s on all hosts and with guests that run."""
+    with temporary_bare_laboratory(hosts, far=far, nat=nat, guests=guests, disks=disks) as lab:
+        install_everywhere(lab)
+        start_guests(lab)
+        yield lab
 
 
 def open_client(lab: BareLaboratory) -> Client:

@@ -13,9 +13,7 @@ import pytest
 from cluster.failover.evidence import Evidence, StoredObject
 from cluster.failover.verdict import Verdict, judge
 from cluster.failover.writer import Writer
-from cluster.lab.bare.installation import install
 from cluster.lab.bare.laboratory import BareLaboratory
-from cluster.lab.bare.lifecycle import temporary_bare_laboratory
 from cluster.lab.machines import MachineError
 from h9s import __version__
 from h9s._pb import coordination_pb2, core_pb2
@@ -27,6 +25,7 @@ from h9s.config import ClientConfig
 from h9s.local.waiting import wait_until
 from tests.conftest import ROOT
 from tests.lab.machines.rest_api import nodes_seen_on
+from tests.lab.machines.support import installed_laboratory
 
 HOST = "h1"
 FILE = "/root/compose.yaml"
@@ -38,10 +37,7 @@ LONGEST_PAUSE = 5.0
 @pytest.fixture(scope="module")
 def lab() -> Iterator[BareLaboratory]:
     """One host with the image."""
-    with temporary_bare_laboratory(hosts=1) as lab:
-        # systemd does this on machines, but not in containers, which it takes the hosts for.
-        lab.run(HOST, "mount", "--make-rshared", "/")
-        install(lab, [HOST])
+    with installed_laboratory(hosts=1) as lab:
         print(lab.run(HOST, "h9s", "image", "--base=scratch", timeout=120))
         lab.run(HOST, "tee", FILE, text=(ROOT / "cluster/compose.yaml").read_text())
         yield lab

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import urllib.request
-from pathlib import Path
 
 import pytest
 
+from cluster.lab.bare.firewalls import Firewall, disable_firewall, enable_firewall
 from cluster.lab.bare.laboratory import BareLaboratory
+from cluster.lab.bare.lifecycle import temporary_bare_laboratory
 from cluster.lab.machines import MachineError
 from h9s import __version__
 from tests.conftest import ROOT
 
+CURL = ("curl", "--silent", "--noproxy", "*", "--connect-timeout", "1")
 #: Each writes a line into a file when it starts and when it stops.
 UNIT = """
 [Unit]
@@ -34,6 +36,7 @@ def test_a_host_is_fresh(machines: BareLaboratory):
     with pytest.raises(MachineError, match="No such file"):
         machines.run("h1", "h9s", "--version")
     assert machines.run("h1", "systemctl", "is-system-running").strip() == "running"
+    assert machines.run("h1", "getent", "hosts", "outside.test").split() == ["192.0.2.1", "outside.test"]
     # However full this machine's disk is, h9s leaves the host its images.
     assert "H9S_IMAGE_GC_SCOPE=pulled" in machines.run("h1", "systemctl", "show-environment").split()
 
@@ -45,7 +48,7 @@ def test_new_files_are_what_a_host_created_changed_and_deleted(machines: BareLab
         expected = ["/etc/debian_version", "/etc/profile", "/etc/some/empty", "/opt/full/file"]
         assert machines.new_files("h1") == expected
         assert machines.new_files("h2") == []
-        assert Path("/etc/debian_version").exists()
+        assert machines.run("h2", "cat", "/etc/debian_version").startswith("13.")
     finally:
         machines.run("h1", "rm", "-r", "/etc/some", "/opt/full")
     assert machines.new_files("h1") == ["/etc/debian_version", "/etc/profile"]
@@ -98,6 +101,44 @@ def test_containers_outlive_a_restart_of_docker(machines: BareLaboratory):
     assert before.endswith("true\n")
     machines.run("h2", "systemctl", "restart", "docker")
     assert machines.run("h2", *inspect) == before
+
+
+def serve(lab: BareLaboratory, name: str, port: int) -> str:
+    """Start a web server on a host; return the address of a page with the host's name."""
+    lab.start_process(name, "busybox", "httpd", "-f", "-vv", "-p", str(port), "-h", "/etc")
+    url = f"http://{lab.address(name)}:{port}/hostname"
+    lab.run(name, "timeout", "20", "sh", "-c", f"until curl --silent --fail {url}; do sleep 0.05; done")
+    return url
+
+
+@pytest.mark.parametrize(("firewall", "port"), [(Firewall.UFW, 8010), (Firewall.FIREWALLD, 8020)])
+def test_a_firewall_lets_the_neighbour_reach_only_its_ports(
+    machines: BareLaboratory, firewall: Firewall, port: int
+):
+    opened, closed = serve(machines, "h3", port), serve(machines, "h3", port + 1)
+    enable_firewall(machines, "h3", firewall, ports=[f"{port}/tcp"])
+    assert machines.neighbour.run([*CURL, opened]) == "h3\n"
+    with pytest.raises(MachineError, match=r"exit code (7|28):"):
+        machines.neighbour.run([*CURL, closed])
+    disable_firewall(machines, "h3", firewall)
+    assert machines.neighbour.run([*CURL, closed]) == "h3\n"
+
+
+def test_a_host_behind_nat_with_a_small_disk_and_limits():
+    with temporary_bare_laboratory(1, far=1, nat=True, disks={"h2": 200}) as lab:
+        assert lab.run("h2", *CURL, serve(lab, "h1", 8000)) == "h1\n"
+        assert f"{lab.topology.router(far=False)}]:" in lab.log_file("h1").read_text()
+        with pytest.raises(MachineError, match="exit code 28:"):
+            lab.run("h1", *CURL, serve(lab, "h2", 8000))
+
+        container = ("docker", "run", "--rm", "--network=none", "busybox")
+        with pytest.raises(MachineError, match="No space left"):
+            lab.run("h2", *container, "fallocate", "-l", "200M", "/big")
+        hog = (*container, "dd", "if=/dev/zero", "of=/dev/null", "bs=400M", "count=1")
+        lab.run("h2", *hog)
+        lab.limit("h2", memory_mib=400)
+        with pytest.raises(MachineError, match="exit code 137:"):
+            lab.run("h2", *hog)
 
 
 def test_h9s_runs_after_the_installation(installed: BareLaboratory):

@@ -29,6 +29,16 @@ def test_bare_hosts_may_be_few_and_have_no_control_plane():
         Topology(0, near=0, bare=True)
 
 
+def test_guests_and_the_neighbour_have_addresses_of_their_own():
+    topology = Topology(0, near=MAX_HOSTS, far=1, bare=True, guests=MAX_HOSTS)
+    assert [name for name, host in topology.hosts.items() if host.guest][:2] == ["g1", "g2"]
+    addresses = [host.address for host in (*topology.hosts.values(), topology.neighbour)]
+    addresses += [topology.host_link_address, topology.free_address]
+    assert len(set(addresses)) == len(addresses)
+    with pytest.raises(UsageError, match="only a laboratory of bare hosts"):
+        Topology(0, guests=1)
+
+
 @given(st.integers(0, MAX_LABORATORIES - 1), st.integers(3, MAX_HOSTS), st.integers(0, MAX_HOSTS))
 def test_hosts_have_addresses_of_their_subnet(number: int, near: int, far: int):
     topology = Topology(number, near=near, far=far)

@@ -1,0 +1,98 @@
+"""The operating system of bare hosts and guests: a Debian that is built once, whatever this machine runs.
+
+`python -m cluster.lab.bare.system` builds it ahead of time.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import platform
+import shutil
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+from cluster.lab.machines import run_here
+from h9s.errors import H9sError
+
+CACHE = Path("/var/cache/h9s-lab")
+#: Debian 13. Later ones have a systemd that does not start where this machine has control groups v1.
+SUITE = "trixie"
+_PACKAGES = (
+    *("systemd", "systemd-sysv", "systemd-resolved", "dbus", "udev", "kmod", "apparmor"),
+    *("docker.io", "docker-cli", "docker-compose", "python3", "python3-venv", "ca-certificates"),
+    *("haproxy", "nftables", "iptables", "conntrack", "ufw", "firewalld", "wireguard-go", "wireguard-tools"),
+    *("nfs-common", "nfs-kernel-server", "iproute2", "iputils-ping", "procps", "mount", "curl", "less"),
+    # For the laboratory itself: its name server, and the first process and the door of guests.
+    *("dnsmasq-base", "busybox-static", "dropbear-bin"),
+)
+_OPTIONS = (
+    "--mode=root",
+    "--variant=apt",
+    "--dpkgopt=force-unsafe-io",
+    *(f"--dpkgopt=path-exclude=/usr/share/{folder}/*" for folder in ("doc", "man", "locale")),
+    f"--include={','.join(_PACKAGES)}",
+)
+#: An administrator turns these on.
+_DISABLED = (
+    "firewalld",
+    "haproxy",
+    "nfs-server",
+    "nfs-blkmap",
+    "nfs-client.target",
+    "rpcbind",
+    "rpcbind.socket",
+)
+
+
+def provide_system() -> Path:
+    """Return the root directory of the system, and build it if needed. Nobody may change it. Raises
+    MachineError."""
+    return cached("system", (SUITE, *_OPTIONS, *_DISABLED), _build)
+
+
+def cached(name: str, recipe: tuple[str, ...], build: Callable[[Path], None]) -> Path:
+    """Return the folder that `build` has filled for this recipe, now or earlier. Waits for another process
+    that builds it."""
+    digest = hashlib.sha256("\n".join(recipe).encode()).hexdigest()[:16]
+    ready, scratch = CACHE / f"{name}-{digest}", CACHE / f"{name}.new"
+    if ready.exists():
+        return ready
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with (CACHE / f"{name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not ready.exists():
+            if scratch.exists():
+                shutil.rmtree(scratch)
+            scratch.mkdir()
+            build(scratch)
+            scratch.rename(ready)
+    return ready
+
+
+def bootstrap(target: Path, *options: str) -> None:
+    """Run mmdebstrap. Raises MachineError."""
+    # Its mounts end with it, however it ends.
+    run_here(["unshare", "--mount", "mmdebstrap", *options, SUITE, str(target), *_own_mirror()])
+
+
+def _build(root: Path) -> None:
+    bootstrap(root, *_OPTIONS)
+    run_here(["chroot", str(root), "systemctl", "disable", *_DISABLED])
+
+
+def _own_mirror() -> list[str]:
+    """Return where this machine gets Debian; nothing, for mmdebstrap's default, if it runs something else."""
+    release = platform.freedesktop_os_release()
+    if release["ID"] != "debian":
+        return []
+    listing = ["apt-get", "indextargets", "--no-release-info", "--format=$(REPO_URI)"]
+    return run_here([*listing, f"Release: {release['VERSION_CODENAME']}", "Component: main"]).split()[:1]
+
+
+if __name__ == "__main__":
+    try:
+        print(provide_system())
+    except H9sError as error:
+        sys.exit(f"error: {error.message}")
