@@ -12,6 +12,9 @@ from h9s.api import components, conditions, quantity
 from h9s.api.quantity import ResourceList, parse_resource_list
 from h9s.errors import InvalidError
 
+#: The `status.reason` of a pod that was evicted from a lost node. Its `status.message` says what follows.
+NODE_LOST = "NodeLost"
+
 PENDING, RUNNING, SUCCEEDED, FAILED, UNKNOWN = PHASES = (
     "Pending",
     "Running",
@@ -72,7 +75,8 @@ def is_ready(pod: core_pb2.Pod) -> bool:
 def is_on_lost_node(pod: core_pb2.Pod) -> bool:
     """Whether its node is not ready or has shut down. It neither starts nor ends until the node is back."""
     ready = conditions.get(pod.status.conditions, "Ready")
-    return ready is not None and ready.reason in ("NodeNotReady", components.NODE_SHUTDOWN)
+    is_marked = ready is not None and ready.reason in ("NodeNotReady", components.NODE_SHUTDOWN)
+    return is_marked or (pod.status.reason == NODE_LOST and not is_terminal(pod))
 
 
 def is_available(pod: core_pb2.Pod, min_ready_seconds: int, now: float) -> bool:

@@ -15,12 +15,13 @@ from typing import ClassVar, NamedTuple, TypeAlias
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from h9s._pb import api_pb2, core_pb2, meta_pb2, placement_pb2
-from h9s.api import conditions, pods
+from h9s._pb import api_pb2, core_pb2, meta_pb2, placement_pb2, volumes_pb2
+from h9s.api import conditions, pods, storage
 from h9s.api.components import HOWBELET_STOPPED, NODE_SHUTDOWN, READY
 from h9s.api.objects import controller_of
 from h9s.client import operations
 from h9s.clock import Clock, now_timestamp
+from h9s.controllers import lost_pods
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote, first_batch
@@ -62,6 +63,8 @@ class NodeSnapshot:
     marked: frozenset[str] = frozenset()
     #: The current time, for conditions.
     time: Timestamp = field(default_factory=Timestamp)
+    #: While the node is not ready: the volumes of its pods that no other node can use.
+    volumes: tuple[volumes_pb2.PersistentVolume, ...] = ()
 
 
 class _Eviction(NamedTuple):
@@ -90,7 +93,7 @@ def decide(snapshot: NodeSnapshot) -> Decision:
     evictions = [
         (eviction, pod)
         for pod in snapshot.pods
-        if not pod.metadata.HasField("deletion_timestamp") and not pods.is_terminal(pod)
+        if not pods.is_terminal(pod)
         if (eviction := _eviction(snapshot, snapshot.node, pod)) is not None
     ]
     due = [(eviction, pod) for eviction, pod in evictions if eviction.due <= snapshot.now]
@@ -108,8 +111,13 @@ def no_execute_taints(node: core_pb2.Node) -> list[placement_pb2.Taint]:
 
 def _eviction(snapshot: NodeSnapshot, node: core_pb2.Node, pod: core_pb2.Pod) -> _Eviction | None:
     """The earliest eviction of the pod; None if it stays."""
-    found = [_taint_eviction(snapshot, taint, pod) for taint in no_execute_taints(node)]
-    if snapshot.not_ready_since is not None and snapshot.any_ready:
+    is_deleted = pod.metadata.HasField("deletion_timestamp")
+    found = [] if is_deleted else [_taint_eviction(snapshot, taint, pod) for taint in no_execute_taints(node)]
+    # A pod that was deleted before only needs the explanation why no other one takes its place.
+    is_done = is_deleted and (
+        pod.status.reason == pods.NODE_LOST or not lost_pods.obstacle(pod, snapshot.volumes)
+    )
+    if snapshot.not_ready_since is not None and snapshot.any_ready and not is_done:
         found.append(_not_ready_eviction(snapshot, node, snapshot.not_ready_since, pod))
     return min((end for end in found if end is not None), default=None)
 
@@ -153,11 +161,8 @@ def _not_ready_eviction(
         since = max(since, snapshot.bound_since.get(pod.metadata.uid, since))
     if seconds is None:
         return None
-    message = (
-        f"node {snapshot.name} has not been ready for {seconds:g} s: "
-        "the pod is evicted so that its owner can replace it on another node"
-    )
-    return _Eviction(since + seconds, "NodeNotReady", message)
+    message = f"node {snapshot.name} is not ready: {lost_pods.outlook(pod, snapshot.volumes)}"
+    return _Eviction(since + seconds, _NODE_NOT_READY, message)
 
 
 def _waits_for_its_node(pod: core_pb2.Pod) -> bool:
@@ -196,16 +201,28 @@ def _mark_not_ready(snapshot: NodeSnapshot, node: core_pb2.Node, members: Sequen
 def _evict(
     snapshot: NodeSnapshot, node: core_pb2.Node, due: Sequence[tuple[_Eviction, core_pb2.Pod]]
 ) -> Decision:
-    """Delete the pods. Their owners replace them at once; the objects disappear when the node is back or
-    deleted. The condition DisruptionTarget shows, to Jobs for example, that the pods did not fail by
+    """Delete the pods. Owners replace them at once if they can; the objects disappear when the node is
+    back or deleted. The condition DisruptionTarget shows, to Jobs for example, that the pods did not fail by
     themselves."""
     guard = operations.check(node, mod_revision=int(node.metadata.resource_version))
     event_notes = tuple(EventNote(pod, "Warning", eviction.reason, eviction.message) for eviction, pod in due)
     targets = (
-        _with_condition(pod, "DisruptionTarget", "True", _BY_TAINT, eviction.message, snapshot.time)
+        _with_condition(
+            _explained(pod, eviction), "DisruptionTarget", "True", _BY_TAINT, eviction.message, snapshot.time
+        )
         for eviction, pod in due
     )
-    return Decision((guard, *targets, *(operations.delete(pod) for _, pod in due)), event_notes)
+    deletions = (operations.delete(pod) for _, pod in due if not pod.metadata.HasField("deletion_timestamp"))
+    return Decision((guard, *targets, *deletions), event_notes)
+
+
+def _explained(pod: core_pb2.Pod, eviction: _Eviction) -> core_pb2.Pod:
+    """A pod on a lost node stays in all lists, so its status says why."""
+    if eviction.reason != _NODE_NOT_READY:
+        return pod
+    changed = copy.deepcopy(pod)
+    changed.status.reason, changed.status.message = pods.NODE_LOST, eviction.message
+    return changed
 
 
 def _with_condition(
@@ -292,11 +309,21 @@ class NodeLifecycleController(Controller[str]):
                 },
                 marked=frozenset(self._marked.get(key, ())),
                 time=now_timestamp(self._clock),
+                volumes=self._volumes_on(key, members) if key in self._not_ready_since else (),
             )
         )
         if announcement is None:
             return decision
         return Decision(decision.operations, (announcement, *decision.event_notes), decision.requeue_after)
+
+    def _volumes_on(
+        self, node: str, members: Iterable[core_pb2.Pod]
+    ) -> tuple[volumes_pb2.PersistentVolume, ...]:
+        cluster = self._cluster
+        keys = {(pod.metadata.namespace, name) for pod in members for name in storage.claim_names(pod)}
+        claims = filter(None, (cluster.claims.get(*key) for key in sorted(keys)))
+        volumes = filter(None, (cluster.volumes.get("", claim.spec.volume_name) for claim in claims))
+        return tuple(one for one in volumes if lost_pods.is_only_on(one, node, cluster.nodes.items()))
 
     def _observe(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> None:
         node = new if new is not None else old
@@ -347,13 +374,14 @@ class NodeLifecycleController(Controller[str]):
 
 
 def _keys_of_pod(old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[str]:
-    """The node of a pod that was just bound or marked for deletion: further pods there may be due."""
+    """The node of a pod that was just bound, evicted or deleted: further pods there may be due."""
     if new is None or not new.spec.node_name:
         return ()
     if old is None or not old.spec.node_name:
         return (new.spec.node_name,)
     going = new.metadata.HasField("deletion_timestamp") and not old.metadata.HasField("deletion_timestamp")
-    return (new.spec.node_name,) if going else ()
+    is_told = new.status.reason == pods.NODE_LOST != old.status.reason
+    return (new.spec.node_name,) if going or is_told else ()
 
 
 def _taint_keys(node: core_pb2.Node) -> list[TaintKey]:

@@ -1,0 +1,61 @@
+"""Says what becomes of a pod whose node is lost, and what can be done if it cannot run elsewhere. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from h9s._pb import core_pb2, volumes_pb2
+from h9s.api import storage
+from h9s.api.objects import controller_of
+from h9s.placement.node_affinity import matches_any
+from h9s.placement.volume_matching import node_affinity_terms
+
+
+def is_only_on(volume: volumes_pb2.PersistentVolume, node: str, nodes: Iterable[core_pb2.Node]) -> bool:
+    """Whether no other node than this one can use the volume."""
+    terms = node_affinity_terms(volume)
+    return terms is not None and [node] == [
+        one.metadata.name for one in nodes if matches_any(terms, one.metadata.name, one.metadata.labels)
+    ]
+
+
+def obstacle(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> str:
+    """Why no replacement of the pod can run, and the ways out; "" if one can, or the pod has no owner.
+    `node_volumes`: those that only its node can use."""
+    owner, node, namespace = controller_of(pod), pod.spec.node_name, pod.metadata.namespace
+    if owner is None:
+        return ""
+    # A new pod gets new ephemeral volumes.
+    names = {volume.persistent_volume_claim.claim_name for volume in pod.spec.volumes}
+    held = [
+        volume
+        for volume in node_volumes
+        if volume.spec.claim_ref.namespace == namespace and volume.spec.claim_ref.name in names
+    ]
+    if held:
+        claims = [volume.spec.claim_ref.name for volume in held]
+        restore = (
+            f"restore a snapshot that another node has (`howbectl volume restore -n {namespace} SNAPSHOT "
+            "--node NODE`), or "
+        )
+        return (
+            f"its volume ({', '.join(claims)}) is on that machine, so the pod cannot run on another node. "
+            f"Start {node} again. If it is lost for good, "
+            f"{restore if all(map(storage.is_local_path, held)) else ''}give up the data "
+            f"(`howbectl delete node {node}`, then `howbectl delete pvc -n {namespace} {' '.join(claims)}`)"
+        )
+    if owner.kind == "StatefulSet":
+        return (
+            "the pod may still run there, and a StatefulSet never runs a pod twice, so it is not replaced. "
+            f"Start {node} again, or make sure that it is off and run `howbectl delete node {node}`"
+        )
+    return ""
+
+
+def outlook(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> str:
+    """What follows from the pod's eviction."""
+    if controller_of(pod) is None:
+        return "the pod is evicted, and has no owner that would replace it"
+    return (
+        obstacle(pod, node_volumes) or "the pod is evicted so that its owner can replace it on another node"
+    )

@@ -1,0 +1,71 @@
+"""A pod on a lost node says truly whether another one will take its place."""
+
+import pytest
+
+from h9s._pb import core_pb2, volumes_pb2
+from h9s.api import pods, storage
+from h9s.api.objects import from_any
+from h9s.controllers import lost_pods
+from h9s.controllers.node_lifecycle import decide
+from tests.unit.controllers.test_node_lifecycle import deleted, make_node, make_pod, make_snapshot
+
+
+def owned(kind, *, claim="", terminating=False):
+    pod = make_pod("db-0", terminating=terminating)
+    if kind:
+        pod.metadata.owner_references.add(kind=kind, name="db", uid="db", controller=True)
+    if claim:
+        pod.spec.volumes.add(name="data").persistent_volume_claim.claim_name = claim
+    return pod
+
+
+def volume_on(*nodes, namespace="default", provisioner=storage.LOCAL_PATH):
+    volume = volumes_pb2.PersistentVolume()
+    volume.metadata.annotations[storage.PROVISIONED_BY] = provisioner
+    volume.spec.local.path = "/data"
+    volume.spec.claim_ref.namespace, volume.spec.claim_ref.name = namespace, "data"
+    for node in nodes:
+        term = volume.spec.node_affinity.required.node_selector_terms.add()
+        term.match_fields.add(key="metadata.name", operator="In", values=[node])
+    return volume
+
+
+@pytest.mark.parametrize(
+    ("pod", "volume", "said", "unsaid"),
+    [
+        (owned("ReplicaSet"), volume_on("n1"), "its owner can replace it", "volume"),
+        (owned("ReplicaSet", claim="data"), volume_on("n1", namespace="shop"), "can replace it", "volume"),
+        (owned(""), volume_on("n1"), "no owner", "can replace"),
+        (owned("StatefulSet"), volume_on("n1"), "is off and run `howbectl delete node n1`", "can replace"),
+        (owned("StatefulSet", claim="data"), volume_on("n1"), "volume (data) is on that machine", "replace"),
+        (owned("ReplicaSet", claim="data"), volume_on("n1"), "howbectl volume restore", "replace"),
+        (
+            owned("Job", claim="data"),
+            volume_on("n1", provisioner=""),
+            "delete pvc -n default data",
+            "restore",
+        ),
+    ],
+)
+def test_status_and_event_say_what_follows(pod, volume, said, unsaid):
+    decision = decide(make_snapshot(pods=(pod,), volumes=(volume,)))
+    changed = from_any(decision.operations[1].object)
+    assert isinstance(changed, core_pb2.Pod)
+    assert pods.is_on_lost_node(changed)
+    assert [note.message for note in decision.event_notes] == [changed.status.message]
+    assert said in changed.status.message
+    assert unsaid not in changed.status.message
+
+
+def test_a_pod_that_was_deleted_before_is_told_once():
+    decision = decide(make_snapshot(pods=(owned("StatefulSet", terminating=True),)))
+    told = from_any(decision.operations[1].object)
+    assert isinstance(told, core_pb2.Pod)
+    assert told.status.reason == "NodeLost"
+    assert not deleted(decision)
+    assert not decide(make_snapshot(pods=(told,))).operations
+
+
+@pytest.mark.parametrize(("nodes", "is_held"), [(["n1"], True), (["n1", "n2"], False), ([], False)])
+def test_a_volume_holds_a_pod_only_if_no_other_node_can_use_it(nodes, is_held):
+    assert lost_pods.is_only_on(volume_on(*nodes), "n1", [make_node("n1"), make_node("n2")]) is is_held
