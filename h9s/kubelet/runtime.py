@@ -121,6 +121,8 @@ class Mount:
     fill_from_image: bool = False
     #: Given for a path that the howbelet must not look at, since its server may not answer.
     is_directory: bool | None = None
+    #: The howbelet has made it for pods, so it may be relabelled. Never true for a hostPath or NFS.
+    is_ours: bool = False
 
 
 @dataclass(frozen=True)
@@ -349,7 +351,7 @@ class Runtime(Protocol):
         ...
 
     def unsupported(self, sandbox: SandboxConfig, container: ContainerConfig) -> Sequence[str]:
-        """The settings that the driver does not support, as texts for people."""
+        """What a container that was just created does not get from the driver, as texts for people."""
         ...
 
     async def create_sandbox(self, config: SandboxConfig) -> str:

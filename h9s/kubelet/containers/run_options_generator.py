@@ -273,7 +273,7 @@ class RunOptionsGenerator:
         try:
             texts = etc_files.files(pod, pod_ip=pod_ip, names=names, connected=self._connects)
             return tuple(
-                Mount(str(self._write(pod.metadata.uid, path, text)), path)
+                Mount(str(self._write(pod.metadata.uid, path, text)), path, is_ours=True)
                 for path, text in texts.items()
                 if path not in taken
             )

@@ -51,6 +51,8 @@ class InspectedContainer:
     fault: str = ""
     #: Where the engine writes its log; "" before its start.
     log_path: str = ""
+    #: Whether its request or the engine's `default-ulimits` limit its open files.
+    has_open_files_limit: bool = False
 
     @property
     def is_running(self) -> bool:
@@ -190,6 +192,7 @@ class ContainerCache:
             number=number,
             fault=fault,
             log_path=str(inspected.get("LogPath") or ""),
+            has_open_files_limit=engine_answers.has_open_files_limit(inspected),
         )
         return inspection
 

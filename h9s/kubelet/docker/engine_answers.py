@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import datetime
 import json
+import re
 from collections.abc import Mapping
 from ipaddress import IPv4Address, IPv4Interface
 from typing import Any
 
-from h9s.kubelet.docker import labels, legacy_sandboxes
+from h9s.kubelet.docker import cdi, labels, legacy_sandboxes
 from h9s.kubelet.network.nftables_rules import EVERY_ADDRESS, HostPort
 from h9s.kubelet.pods.observed import (
     CANNOT_RUN,
@@ -26,6 +27,11 @@ from h9s.kubelet.runtime import (
 )
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm"}
+SNAP_FAULT = (
+    "Docker from a snap cannot see the files that h9s mounts into containers, so no pod starts: run "
+    "`snap remove docker`, and install the package docker.io or docker-ce"
+)
+_PODMAN_FAULT = "the engine is Podman, which h9s is not tested with: install Docker if pods fail"
 
 
 def address_of(inspected: Mapping[str, Any]) -> IPv4Interface | None:
@@ -80,6 +86,11 @@ def observed_sandbox(inspected: Mapping[str, Any]) -> ObservedSandbox:
     )
 
 
+def has_open_files_limit(inspected: Mapping[str, Any]) -> bool:
+    """An inspection also shows the engine's `default-ulimits`."""
+    return any(limit["Name"] == "nofile" for limit in inspected["HostConfig"].get("Ulimits") or ())
+
+
 def observed_container(inspected: Mapping[str, Any]) -> ObservedContainer:
     """An inspected container."""
     known, state = inspected["Config"]["Labels"], inspected["State"]
@@ -115,7 +126,8 @@ def _end(state: Mapping[str, Any], created_at: float) -> dict[str, Any]:
     code, message = state["ExitCode"], state["Error"]
     if state["Status"] == "created":
         reason = CANNOT_RUN
-    elif state["OOMKilled"]:
+    elif state["OOMKilled"] and code:
+        # The engine sets the flag for any process of the container, also if its program goes on.
         reason = OOM_KILLED
     else:
         reason = ERROR if code else COMPLETED
@@ -138,14 +150,32 @@ def runtime_info(info: Mapping[str, Any]) -> RuntimeInfo:
         os_image=info["OperatingSystem"],
         operating_system=info["OSType"],
         architecture=_ARCHITECTURES.get(architecture, architecture),
-        warning=live_restore_fault(info),
+        warning=SNAP_FAULT
+        if is_snap(info)
+        else _PODMAN_FAULT
+        if _is_podman(info)
+        else live_restore_fault(info),
     )
+
+
+def is_snap(info: Mapping[str, Any]) -> bool:
+    """Whether the engine is confined in a snap."""
+    return str(info.get("DockerRootDir")).startswith("/var/snap/")
+
+
+def _is_podman(info: Mapping[str, Any]) -> bool:
+    return "BuildahVersion" in info
+
+
+def uses_selinux(info: Mapping[str, Any]) -> bool:
+    """Whether the engine confines containers with SELinux."""
+    return "name=selinux" in (info.get("SecurityOptions") or ())
 
 
 def live_restore_fault(info: Mapping[str, Any]) -> str:
     """What to change so that containers keep running while the engine restarts; "" if they do."""
     # Podman has no engine that could restart.
-    if info.get("LiveRestoreEnabled") or "BuildahVersion" in info:
+    if info.get("LiveRestoreEnabled") or _is_podman(info):
         return ""
     advice = (
         'a restart of the Docker Engine ends all pods of this machine: put "live-restore": true into '
@@ -192,4 +222,6 @@ def with_advice(message: str) -> str:
     """The engine's reason why a container cannot start, with the remedy if it is known."""
     if "could not select device driver" in message:
         return f"{message}: install the NVIDIA Container Toolkit on this node, and restart Docker"
+    if "CDI device" in message or re.search(r"error mounting .*(libnvidia|libcuda)", message):
+        return f"{message}: if NVIDIA's driver has changed, run `{cdi.GENERATE}` on this node"
     return message

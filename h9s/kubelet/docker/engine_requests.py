@@ -9,6 +9,7 @@ from typing import Any
 
 from h9s.kubelet.containers.security_context import Security
 from h9s.kubelet.docker import labels
+from h9s.kubelet.oom_scores import container_score
 from h9s.kubelet.runtime import (
     ContainerConfig,
     ContainerDevices,
@@ -17,8 +18,9 @@ from h9s.kubelet.runtime import (
     SandboxConfig,
 )
 
-#: The limits of one container's log, as in Kubernetes.
-_LOG_CONFIG = {"Type": "json-file", "Config": {"max-size": "10m", "max-file": "3"}}
+#: The limits of one container's log, as in Kubernetes. The engine adds its own `log-opts` to these, and
+#: neither the howbelet nor log collectors follow a log into compressed files.
+_LOG_CONFIG = {"Type": "json-file", "Config": {"max-size": "10m", "max-file": "3", "compress": "false"}}
 
 
 _NO_LOG = {"Type": "none", "Config": {}}
@@ -87,16 +89,21 @@ def _with_address(body: dict[str, Any], config: SandboxConfig, address: IPv4Inte
 
 
 def container_body(
-    config: ContainerConfig, *, owner: labels.Owner, node_memory_bytes: int = 0
+    config: ContainerConfig, *, owner: labels.Owner, node_memory_bytes: int = 0, may_protect: bool = False
 ) -> dict[str, Any]:
-    """The body that creates a container."""
+    """The body that creates a container. `may_protect`: see `container_score`."""
     sandbox = f"container:{config.sandbox_id}"
     host_config: dict[str, Any] = {
         "NetworkMode": sandbox,
         "IpcMode": "host" if config.host_ipc else sandbox,
         "LogConfig": _LOG_CONFIG,
         "CpuShares": max(config.cpu_request_millis * 1024 // 1000, _MINIMUM_CPU_SHARES),
-        "OomScoreAdj": oom_score(config, node_memory_bytes=node_memory_bytes),
+        "OomScoreAdj": container_score(
+            config.qos_class,
+            request_bytes=config.memory_request_bytes,
+            node_bytes=node_memory_bytes,
+            may_protect=may_protect,
+        ),
         **host_settings(config.security),
     }
     _add_devices(host_config, config.devices)
@@ -198,11 +205,6 @@ def log_query(options: LogOptions) -> dict[str, str]:
     return query
 
 
-#: The kernel kills the process with the highest score first; 1000 is the maximum.
-_BEST_EFFORT_SCORE = 1000
-_LOWEST_BURSTABLE_SCORE, _HIGHEST_BURSTABLE_SCORE = 3, 999
-
-
 def host_settings(security: Security) -> dict[str, Any]:
     """The part of HostConfig that follows from the security context."""
     settings: dict[str, Any] = {}
@@ -230,18 +232,6 @@ def user_of(security: Security, *, image_user: str) -> str:
         return security.named_user
     user = (image_user.partition(":")[0] or "0") if security.user is None else str(security.user)
     return user if security.group is None else f"{user}:{security.group}"
-
-
-def oom_score(config: ContainerConfig, *, node_memory_bytes: int) -> int:
-    """Which container the kernel kills first when the node runs out of memory: BestEffort before
-    Burstable, and among those the one with the smallest request. Guaranteed containers keep the kernel's
-    neutral 0: a lower score needs a privilege that an engine may lack."""
-    if config.qos_class == "Guaranteed":
-        return 0
-    if config.qos_class == "BestEffort" or not node_memory_bytes:
-        return _BEST_EFFORT_SCORE
-    score = 1000 - 1000 * config.memory_request_bytes // node_memory_bytes
-    return max(_LOWEST_BURSTABLE_SCORE, min(score, _HIGHEST_BURSTABLE_SCORE))
 
 
 def _security_options(security: Security) -> list[str]:

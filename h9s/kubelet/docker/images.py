@@ -48,8 +48,6 @@ _UNREACHABLE = re.compile(
     r"|: EOF$",
     re.IGNORECASE,
 )
-#: The registry knows no such image, or not for this user.
-_REFUSED = re.compile(r"not found|denied|unauthorized|manifest unknown|does not exist", re.IGNORECASE)
 
 
 class RegistryUnreachableError(RuntimeFailureError):
@@ -164,18 +162,23 @@ class Images:
         return done
 
     async def _pull_as_any(self, image: str, logins: tuple[Login, ...], patience: float) -> None:
-        """Try the pod's pull secrets one after the other, then the node's own credentials."""
-        for login in logins:
+        """Try the pod's pull secrets one after the other, then the node's own credentials. Every answer of
+        the registry leads to the next attempt: with containerd's image store, a refusal has its own words."""
+        refusals: list[str] = []
+        for login in (*logins, None):
             try:
-                await self._pull_now(image, _header(dict(login.settings)), patience)
+                if login is None:
+                    # This may run a credential helper, which may be slow.
+                    headers = await asyncio.to_thread(credentials, parse_reference(image)[0])
+                else:
+                    headers = _header(dict(login.settings))
+                return await self._pull_now(image, headers, patience)
+            except (RuntimeUnavailableError, RegistryUnreachableError):
+                raise
             except RuntimeFailureError as error:
-                if not _REFUSED.search(error.message):
-                    raise
-            else:
-                return
-        # This may run a credential helper, which may be slow.
-        headers = await asyncio.to_thread(credentials, parse_reference(image)[0])
-        await self._pull_now(image, headers, patience)
+                who = "without them" if login is None else "with the pod's imagePullSecrets"
+                refusals.append(f"{who}: {error.message}" if logins else error.message)
+        raise RuntimeFailureError("; ".join(dict.fromkeys(refusals)))
 
     async def _pull_now(self, image: str, headers: dict[str, str], patience: float) -> None:
         registry, repository, tag = parse_reference(image)

@@ -75,10 +75,13 @@ async def _from_engine(
 
 def _files(inspected: Mapping[str, Any]) -> list[Path]:
     """The container's log files, the newest first. None if the howbelet cannot read them: it is not root,
-    or the engine is on another machine or uses another log driver."""
+    the engine is on another machine, or they have another format. Podman writes another one under the name
+    `json-file`, and containers of an earlier howbelet may have compressed files."""
     config = inspected["HostConfig"]["LogConfig"]
-    path = inspected.get("LogPath")
-    if config["Type"] != _JSON_FILE or not path or not os.access(path, os.R_OK):
+    path = inspected.get("LogPath") or ""
+    if config["Type"] != _JSON_FILE or not path.endswith("-json.log") or not os.access(path, os.R_OK):
+        return []
+    if config["Config"].get("compress", "false").lower() not in ("0", "f", "false"):
         return []
     older = range(1, int(config["Config"].get("max-file", "1")))
     return [Path(path), *(Path(f"{path}.{number}") for number in older)]

@@ -15,6 +15,7 @@ from h9s.kubelet.docker import cgroup_stats, engine_answers, engine_requests, la
 from h9s.kubelet.docker.cgroups import CgroupReader
 from h9s.kubelet.docker.client import DockerClient, says_not_running
 from h9s.kubelet.docker.container_cache import ContainerCache
+from h9s.kubelet.docker.container_creation import ContainerCreator
 from h9s.kubelet.docker.exec_attach import DockerAttach, DockerExec
 from h9s.kubelet.docker.image_loader import DockerImageLoader
 from h9s.kubelet.docker.image_store import DockerImageStore
@@ -84,12 +85,13 @@ class DockerRuntime:
             engine, owner=owner, remove=self.remove_container, oom_events=self._oom_events, network=network
         )
         self._sandboxes = Sandboxes(engine, self._cache, owner=owner, network=network)
+        self._creator = ContainerCreator(engine, self._cache, self._control_groups)
         self._node_memory_bytes = 0
 
     async def prepare(self) -> RuntimeInfo:
         """Connect to the engine, and create the sandbox image if it is missing."""
         await self._engine.connect()
-        info = await self._engine.call("info", "GET", "/info")
+        info = self._creator.info = await self._engine.call("info", "GET", "/info")
         self._node_memory_bytes = int(info["MemTotal"])
         await self._sandboxes.open(architecture=str(info["Architecture"]))
         return engine_answers.runtime_info(info)
@@ -107,7 +109,7 @@ class DockerRuntime:
 
     def unsupported(self, sandbox: SandboxConfig, container: ContainerConfig) -> tuple[str, ...]:
         del sandbox
-        return engine_requests.unsupported(container)
+        return (*engine_requests.unsupported(container), *self._creator.caveats(container))
 
     # -- sandboxes and containers
 
@@ -124,14 +126,11 @@ class DockerRuntime:
         name = labels.container_name(config.pod, config.name, config.attempt)
         try:
             await self._filler.fill(config)
-            created = await self._engine.call(
-                "create_container", "POST", "/containers/create", query={"name": name}, body=body
-            )
+            return await self._creator.create(name, body, config)
         except (RuntimeUnavailableError, GoneError):
             raise
         except RuntimeFailureError as error:
             raise CreateContainerError(error.message) from error
-        return str(created["Id"])
 
     async def start_container(self, container_id: str) -> None:
         await self._cache.start(container_id, lambda: self._start(container_id))

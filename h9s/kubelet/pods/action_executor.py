@@ -267,9 +267,9 @@ class ActionExecutor:
         if image.is_loaded:
             # On a machine that builds images, the name may mean a newer one already.
             config = replace(config, image=image.id)
+        container_id = await self._runtime.create_container(config)
         for caveat in self._runtime.unsupported(self._sandbox_config(pod, action.sandbox.attempt), config):
             self._recorder.record(pod, "Warning", "NotEnforced", f"container {container.name}: {caveat}")
-        container_id = await self._runtime.create_container(config)
         self._recorder.record(pod, "Normal", "Created", f"Created container {container.name}")
         return container_id
 

@@ -48,7 +48,7 @@ class TerminationMessages:
                 "cannot create the termination message file of container %s: %s", container.name, error
             )
             return ()
-        return (Mount(str(file), container.termination_message_path or DEFAULT_PATH),)
+        return (Mount(str(file), container.termination_message_path or DEFAULT_PATH, is_ours=True),)
 
     async def of(self, pod: core_pb2.Pod, observed: ObservedPod) -> Mapping[str, str]:
         """The messages of all ended containers, by container id. Raises RuntimeUnavailableError."""

@@ -25,11 +25,12 @@ _CLAIMED_MODE = 0o777
 @dataclass(frozen=True)
 class ClaimedPath:
     """`may_change_owner`: whether the pod's fsGroup applies. `export`: what has to be mounted, in place of a
-    path."""
+    path. `is_provisioned`: the howbelet has made the directory."""
 
     path: str
     may_change_owner: bool
     export: Export | None = None
+    is_provisioned: bool = False
 
 
 def claim_name(pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> str:
@@ -79,7 +80,7 @@ def _path_of(volume: volumes_pb2.PersistentVolume) -> ClaimedPath:
         raise VolumeError(f"persistentvolume {name!r}: {error}") from error
     if not os.path.isdir(spec.local.path):
         raise VolumeError(f"persistentvolume {name!r}: there is no directory {spec.local.path} on this node")
-    return ClaimedPath(spec.local.path, may_change_owner=True)
+    return ClaimedPath(spec.local.path, may_change_owner=True, is_provisioned=storage.is_local_path(volume))
 
 
 def _is_of(claim: volumes_pb2.PersistentVolumeClaim, pod: core_pb2.Pod) -> bool:

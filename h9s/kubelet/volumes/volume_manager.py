@@ -47,13 +47,14 @@ _PROPAGATION = {"HostToContainer": "rslave", "Bidirectional": "rshared"}
 class VolumePath:
     """Where a volume is on this host. `read_only`: for all containers. `is_ours`: only the howbelet writes
     it. `is_of_pod`: it was created for the pod, and is removed with it. `export`: what
-    `mount_nfs` mounts there."""
+    `mount_nfs` mounts there. `is_provisioned`: the howbelet has made it for a claim."""
 
     path: Path
     read_only: bool = False
     is_ours: bool = False
     is_of_pod: bool = False
     export: Export | None = None
+    is_provisioned: bool = False
 
 
 class VolumeManager:
@@ -256,7 +257,8 @@ class VolumeManager:
             raise VolumeError(f"volume {volume.name!r}: {error.message}") from error
         if found.export is not None:
             return self._nfs_path(pod, volume, found.export)
-        return VolumePath(Path(found.path), read_only=volume.persistent_volume_claim.read_only)
+        read_only = volume.persistent_volume_claim.read_only
+        return VolumePath(Path(found.path), read_only=read_only, is_provisioned=found.is_provisioned)
 
     def _nfs_path(self, pod: core_pb2.Pod, volume: volumes_pb2.Volume, export: Export) -> VolumePath:
         if not self.may_mount:
@@ -303,6 +305,7 @@ class VolumeManager:
                     wanted.read_only or place.read_only,
                     _PROPAGATION.get(wanted.mount_propagation, "private"),
                     is_directory=is_directory,
+                    is_ours=place.is_of_pod or place.is_provisioned,
                 )
             )
         for wanted, mount in zip(container.volume_mounts, found, strict=True):

@@ -43,6 +43,7 @@ class EngineInMemory:
 
     def __init__(self):
         self.there: dict[str, Container] = {}
+        self.info: dict[str, Any] = dict(INFO)
         self.operations: list[str] = []
         self._numbers = itertools.count()
         #: By operation: raised instead of doing it, once.
@@ -59,7 +60,7 @@ class EngineInMemory:
             raise self.failures.pop(operation)
         match [method, *path.strip("/").split("/")]:
             case ["GET", "info"]:
-                return INFO
+                return self.info
             case ["GET", "images", *_]:
                 labels_ = {pause_image.DIGEST_LABEL: pause_image.digest("x86_64")}
                 return {"Id": "i", "Config": {"Labels": labels_, "Cmd": ["x"]}}

@@ -301,6 +301,7 @@ def inspection(state, **labels_):
         ({"ExitCode": 0}, State.EXITED, "Completed"),
         ({"ExitCode": 3}, State.EXITED, "Error"),
         ({"ExitCode": 137, "OOMKilled": True}, State.EXITED, "OOMKilled"),
+        ({"ExitCode": 0, "OOMKilled": True}, State.EXITED, "Completed"),
         ({"Status": "dead", "ExitCode": 1}, State.EXITED, "Error"),
     ],
 )

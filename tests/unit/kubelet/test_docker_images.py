@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from h9s.clock import SystemClock
+from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.docker.images import Images
 from h9s.kubelet.runtime import GoneError, ImagePullError, RuntimeFailureError, RuntimeUnavailableError
 from tests.unit.kubelet.world import ManualClock
@@ -148,3 +149,40 @@ async def test_error_detail_has_priority_over_the_older_error_field(line):
 async def test_an_engine_that_does_not_answer_is_no_fault_of_the_image():
     with pytest.raises(RuntimeUnavailableError):
         await images_of(Registry(fault=RuntimeUnavailableError("away"))).ensure("shop", "Always")
+
+
+LOGINS = [Login("r.example", (("username", name),)) for name in ("stale", "valid")]
+
+
+@pytest.mark.parametrize(
+    "refusal",
+    [
+        EXPIRED,
+        "error from registry: Your authorization token has expired",
+        "unexpected status from HEAD request to https://r.example/v2/shop/manifests/latest: 403 Forbidden",
+    ],
+)
+async def test_a_stale_pull_secret_leads_to_the_next_one_however_the_refusal_is_worded(refusal):
+    def refuse_first():
+        registry.fault = RuntimeFailureError(refusal) if registry.pulls == 1 else None
+
+    registry: Registry = Registry(on_pull=refuse_first)
+    assert (await images_of(registry).ensure("r.example/shop", "Always", LOGINS)).pulled
+    assert registry.pulls == 2
+
+
+async def test_a_failed_pull_tells_what_the_registry_said_to_the_secrets():
+    def refuse():
+        registry.fault = RuntimeFailureError("token has expired" if registry.pulls < 3 else DENIED)
+
+    registry: Registry = Registry(on_pull=refuse)
+    with pytest.raises(
+        ImagePullError, match="imagePullSecrets: token has expired; without them: pull access"
+    ):
+        await images_of(registry).ensure("r.example/shop", "Always", LOGINS)
+
+
+async def test_a_registry_that_does_not_answer_is_not_asked_with_each_secret():
+    registry = Registry(fault=RuntimeFailureError(UNREACHABLE))
+    assert (await images_of(registry).ensure("r.example/shop", "Always", LOGINS)).warning
+    assert registry.pulls == 1

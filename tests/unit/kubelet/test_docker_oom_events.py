@@ -6,7 +6,7 @@ from contextlib import aclosing
 import pytest
 
 from h9s.kubelet.docker import oom_events
-from h9s.kubelet.runtime import ContainerConfig
+from h9s.kubelet.runtime import ContainerConfig, SandboxConfig
 from tests.unit.kubelet.docker_world import POD, Node
 
 
@@ -20,7 +20,8 @@ async def node(monkeypatch):
 
 
 async def killed(node, *, limit=16 << 20):
-    config = ContainerConfig(POD, "main", 0, "sandbox", "app", "i", ("x",), memory_limit_bytes=limit)
+    sandbox = await node.runtime.create_sandbox(SandboxConfig(POD, 0, "web"))
+    config = ContainerConfig(POD, "main", 0, sandbox, "app", "i", ("x",), memory_limit_bytes=limit)
     container = node.engine.there[await node.runtime.create_container(config)]
     container.status, container.exit_code = "exited", 137
     return container
