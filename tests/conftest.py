@@ -103,7 +103,7 @@ def _haproxy_fault() -> str:
     """Why requests cannot be taken from outside here; "" if they can."""
     if shutil.which("haproxy", path=f"{os.environ.get('PATH', '')}:/usr/sbin"):
         return ""
-    return os.environ.get("H9S_NETWORK_MISSING") or "it is not installed; scripts/test installs it"
+    return os.environ.get("H9S_NETWORK_MISSING") or "it is not installed; scripts/test --all installs it"
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

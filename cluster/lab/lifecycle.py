@@ -10,10 +10,11 @@ import contextlib
 import fcntl
 import os
 import shutil
+import threading
 from collections.abc import AsyncIterator, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
+from multiprocessing.pool import ThreadPool
 from pathlib import Path
 
 from cluster.images.published import PUBLISHED_IMAGES
@@ -151,8 +152,9 @@ async def _start(lab: Laboratory, progress: Progress) -> None:
             step.result = "three answer"
 
 
-def remove_laboratory(layout: LabLayout) -> bool:
-    """Stop and remove a laboratory, whatever its state; return whether there was one."""
+def remove_laboratory(layout: LabLayout, *, wait: bool = True) -> bool:
+    """Stop and remove a laboratory, whatever its state; return whether there was one. Without `wait`, its
+    files go while this process goes on, and before it ends."""
     require_root()
     if not layout.state_dir.exists():
         return False
@@ -161,7 +163,10 @@ def remove_laboratory(layout: LabLayout) -> bool:
         Laboratory(layout, settings).stop_everything()
     # Also kill processes that were started but not recorded yet.
     kill_marked_processes(layout.state_dir)
-    _remove_tree(layout.state_dir)
+    if wait:
+        _remove_tree(layout.state_dir)
+    else:
+        threading.Thread(target=_remove_tree, args=(layout.state_dir,)).start()
     return True
 
 
@@ -170,9 +175,10 @@ def _remove_tree(root: Path) -> None:
     levels: dict[int, list[str]] = {}
     for folder, _, _ in os.walk(root):
         levels.setdefault(folder.count("/"), []).append(folder)
-    with ThreadPoolExecutor(16) as pool:
+    # An executor would take no more work once the main thread has ended.
+    with ThreadPool(16) as pool:
         for level in sorted(levels, reverse=True):
-            list(pool.map(_remove_folder, levels[level]))
+            pool.map(_remove_folder, levels[level])
 
 
 def _remove_folder(folder: str) -> None:

@@ -50,8 +50,59 @@ def test_help_needs_no_network(command: str, tmp_path: Path):
 def test_tox_runs_every_step_of_the_test_script():
     tox = configparser.ConfigParser()
     tox.read(ROOT / "tox.ini")
-    steps = re.search(
-        r"^  steps=\((.*)\)\n.*steps\+=\((.*)\)", (ROOT / "scripts/test").read_text(), re.MULTILINE
-    )
+    steps = re.search(r"^all_steps=\((.*)\)$", (ROOT / "scripts/test").read_text(), re.MULTILINE)
     assert steps is not None
-    assert tox["tox"]["env_list"].split(", ") == " ".join(steps.groups()).split()
+    assert tox["tox"]["env_list"].split(", ") == steps[1].split()
+
+
+#: In place of Python and the checkers: notes who was called, and how.
+_SPY = """#!/bin/sh
+echo "$(id -u) $HOME ${DOCKER_HOST:-engine} ${0##*/} $*" >>"${0%/*}/calls"
+"""
+
+
+def run_test_script(folder: Path, *arguments: str) -> tuple[list[str], list[str]]:
+    """Run a copy of scripts/test whose tools do nothing; return its steps, and the calls of the tools."""
+    scripts, tools = folder / "scripts", folder / ".venv/bin"
+    shutil.copytree(ROOT / "scripts", scripts)
+    tools.mkdir(parents=True)
+    for tool in (*(tools / name for name in ("python", "ruff", "mypy", "lint-imports")), scripts / "proto"):
+        tool.write_text(_SPY)
+        tool.chmod(0o755)
+    for what in ("browser", "docker", "network"):
+        with (scripts / f"_{what}.sh").open("a") as file:
+            file.write(f"provide_{what}() {{ echo provide_{what} >>{tools}/calls; }}\n")
+    environment = {"PATH": "/usr/bin:/bin", "HOME": "/home/user", "H9S_PYTHON": str(tools / "python")}
+    done = subprocess.run(
+        [scripts / "test", *arguments], env=environment, capture_output=True, text=True, check=True
+    )
+    steps = re.findall(r"^(\w+) +ok ", done.stdout.partition("=== summary")[2], re.MULTILINE)
+    return sorted(steps), (tools / "calls").read_text().splitlines()
+
+
+def test_without_arguments_tests_have_no_root_no_engine_and_another_home(tmp_path: Path):
+    steps, calls = run_test_script(tmp_path)
+    assert steps == ["cluster", "contracts", "lint", "sim", "types", "unit"]
+    assert not [call for call in calls if "provide_" in call or " -m cluster." in call]
+    tests = [call.split() for call in calls if " -m pytest " in call]
+    assert len(tests) == 3
+    for user, home, engine, *_ in tests:
+        assert user != "0"
+        assert home != "/home/user"
+        assert engine.startswith(f"unix://{home}/")
+        assert not Path(home).exists()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        ("--all", "lint types contracts unit sim robustness integration e2e web kubernetes lab"),
+        ("--quick", "lint types contracts unit sim robustness integration"),
+        ("--slow", "slow soak"),
+        ("--all lab", "lab"),
+    ],
+)
+def test_arguments_choose_the_steps(arguments: str, expected: str, tmp_path: Path):
+    steps, calls = run_test_script(tmp_path, *arguments.split())
+    assert steps == sorted(expected.split())
+    assert ("provide_docker" in calls) is (arguments != "--quick")

@@ -97,7 +97,7 @@ def temporary_bare_laboratory(
     try:
         yield lab
     finally:
-        remove_laboratory(lab.layout)
+        remove_laboratory(lab.layout, wait=False)
 
 
 def _create_disks(lab: BareLaboratory, images: Path, sizes: Mapping[str, int]) -> None:
