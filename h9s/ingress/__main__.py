@@ -16,6 +16,7 @@ from typing import Any
 import click
 
 from h9s import __version__, pki
+from h9s._pb import core_pb2, meta_pb2
 from h9s.client import Client
 from h9s.client.certificate_renewal import CertificateRenewal
 from h9s.client.configuration import load_checked
@@ -33,6 +34,7 @@ from h9s.ingress.controller import COMPONENT, Controller
 from h9s.ingress.haproxy import Haproxy, has_configuration
 from h9s.ingress.haproxy_config import ListenOptions
 from h9s.ingress.password_server import DIRECTORY_VARIABLE, PasswordServer
+from h9s.ingress.ports import check_ports
 from h9s.ingress.rules import DEFAULT_CLASS
 from h9s.ingress.status import StatusSyncer
 from h9s.metrics import serve_metrics
@@ -86,7 +88,9 @@ class Arguments:
     multiple=True,
     help="Where this machine is reached, for Ingresses' status; repeatable. Default: its node's addresses.",
 )
-@click.option("--bind", multiple=True, help="An address to listen at; repeatable. Default: all.")
+@click.option(
+    "--bind", multiple=True, help="An address to listen at; repeatable. Default: all, IPv4 and IPv6."
+)
 @click.option("--http-port", type=click.IntRange(0, 65535), default=80, show_default=True, help="0: none.")
 @click.option("--https-port", type=click.IntRange(0, 65535), default=443, show_default=True, help="0: none.")
 @click.option(
@@ -141,7 +145,9 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str, conne
     access_log = AccessLog(arguments.data_dir) if arguments.access_log else None
     if access_log is not None:
         descriptors[PIPE_VARIABLE] = access_log.descriptor
-    haproxy = Haproxy(arguments.data_dir, program=program, descriptors=descriptors)
+    haproxy = Haproxy(
+        arguments.data_dir, program=program, descriptors=descriptors, check_ports=partial(check_ports, listen)
+    )
     async with Client(config, clock=SystemClock(), rng=system_random(), name=COMPONENT) as client:
         tracker = ChangeTracker(client)
         recorder = EventRecorder(client, COMPONENT, host=arguments.node_name)
@@ -159,6 +165,9 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str, conne
             gets_certificates=connect is not None,
         )
         haproxy.on_restart = controller.handle_restart
+        haproxy.on_fault = reporter.set_fault
+        node = core_pb2.Node(metadata=meta_pb2.ObjectMeta(name=arguments.node_name))
+        haproxy.on_warning = partial(recorder.record, node, "Warning", "IngressPortTaken")
         status = StatusSyncer(
             client, tracker, controller, node_name=arguments.node_name, addresses=arguments.address
         )

@@ -59,14 +59,22 @@ def annotation_lines(
 
 
 def _source_ranges(options: BackendOptions) -> list[str]:
-    lines = []
+    """A range holds only for clients of its family, as in nginx. HAProxy alone would find IPv4 clients in
+    ::/0, and 2002:a00:1:: in 10.0.0.0/8."""
+    lines = ["acl over_ipv4 src ::ffff:0:0/96"] if options.denied or options.allowed else []
     for name, ranges, verb in (("denied", options.denied, "if"), ("allowed", options.allowed, "unless")):
-        lines += [
-            f"acl {name} src {' '.join(ranges[start : start + _RANGES_PER_LINE])}"
-            for start in range(0, len(ranges), _RANGES_PER_LINE)
-        ]
-        if ranges:
-            lines.append(f"{answer(403, 'This address has no access.')} {verb} {name}")
+        terms = []
+        for acl, family, own in (
+            (f"{name}4", "over_ipv4", [one for one in ranges if ":" not in one]),
+            (f"{name}6", "!over_ipv4", [one for one in ranges if ":" in one]),
+        ):
+            lines += [
+                f"acl {acl} src {' '.join(own[start : start + _RANGES_PER_LINE])}"
+                for start in range(0, len(own), _RANGES_PER_LINE)
+            ]
+            terms += [f"{family} {acl}"] if own else []
+        if terms:
+            lines.append(f"{answer(403, 'This address has no access.')} {verb} {' || '.join(terms)}")
     return lines
 
 

@@ -43,8 +43,13 @@ _RETRY_SECONDS = 5.0
 class LoadBalancer(Protocol):
     """The part of `Haproxy` that the controller uses."""
 
+    @property
+    def is_serving(self) -> bool:
+        """Whether it may send requests to any endpoint."""
+        ...
+
     async def configure(self, files: Mapping[str, bytes]) -> None:
-        """Switch to a new configuration. Raises HaproxyError; then the last one stays in use."""
+        """Switch to a new configuration. Logs and raises HaproxyError; then the last one stays in use."""
         ...
 
     async def send_commands(self, commands: Sequence[str]) -> None:
@@ -108,6 +113,8 @@ class Controller:
         self._structure: Mapping[str, bytes] | None = None
         self._must_configure = True
         self._next_reload = 0.0
+        #: The balancer reports a fault until it takes a configuration, even if that is the one it has.
+        self._has_failed = False
         #: The endpoints in the configuration on disk, and the earliest time to write them again.
         self._saved: Mapping[str, ServerSlots] = {}
         self._next_save = 0.0
@@ -160,10 +167,10 @@ class Controller:
             self._reset()
         try:
             wait = await self._configure(self.rules)
-        except HaproxyError as error:
-            logger.error("%s", error.message)
+        except HaproxyError:
+            # The balancer reports that itself.
             wait = _RETRY_SECONDS
-        if self._structure is not None and (is_complete or wait is None):
+        if (self._structure is not None and (is_complete or wait is None)) or not self._balancer.is_serving:
             # No removed endpoint gets requests any more; new ones may still have to wait.
             self._on_applied(revision)
         return await self._save(self.rules) if wait is None else wait
@@ -225,13 +232,15 @@ class Controller:
         contents = self._contents(rules)
         empty = {name: slots.emptied() for name, slots in self._slots.items()}
         structure = render(contents, empty, self._listen)
-        if structure != self._structure:
+        if structure != self._structure or self._has_failed:
             wait = self._next_reload - self._clock.monotonic()
             if wait > 0:
                 return wait
             self._next_reload = self._clock.monotonic() + _RELOAD_SECONDS
             running = dict(self._slots)
+            self._has_failed = True
             await self._balancer.configure(render(contents, running, self._listen))
+            self._has_failed = False
             self._structure, self._running, self._saved = structure, running, dict(running)
             logger.info("%d routes to %d services", len(rules.routes), len(self._backends))
         self._must_configure = False

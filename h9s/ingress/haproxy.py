@@ -11,6 +11,7 @@ import contextlib
 import hashlib
 import logging
 import os
+import re
 import signal
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
@@ -20,7 +21,8 @@ from typing import NamedTuple, NoReturn
 from h9s.errors import H9sError
 from h9s.ingress import metrics
 from h9s.ingress.config_folder import ConfigFolder
-from h9s.ingress.haproxy_config import MAIN
+from h9s.ingress.haproxy_config import IPV6_VARIABLE, MAIN
+from h9s.ingress.ports import PortCheck
 from h9s.time_limit import time_limit
 
 logger = logging.getLogger(__name__)
@@ -36,6 +38,9 @@ _MAX_OLD_WORKERS, _OLD_WORKER_SECONDS = 20, 30 * 60.0
 _BATCH = 50
 #: A socket's path may have 108 bytes; HAProxy temporarily appends some.
 _MAX_SOCKET_PATH = 80
+#: A reason becomes the message of a node's condition.
+_MAX_REASON = 1000
+_SEE_LOG = "the log of howbe-ingress has its reason"
 _CERTIFICATE = "certificate.pem"
 #: In the data directory.
 _FOLDER = "haproxy"
@@ -52,6 +57,8 @@ defaults
 frontend check
     bind 127.0.0.1:1 ssl crt {_CERTIFICATE}
 """
+#: In the answer to `show proc`: how many reloads have failed since the last one that has not.
+_FAILED_RELOADS = re.compile(r"\[failed: *(\d+)\]")
 _FAILURES = ("No such", "Unknown", "Invalid", "Can't", "not found", "Require", "Permission denied")
 
 
@@ -60,10 +67,11 @@ class HaproxyError(H9sError):
 
 
 class Workers(NamedTuple):
-    """Process ids: of the worker that accepts connections, and of the old ones that finish theirs."""
+    """Process ids: of the newest worker, and of the old ones that finish their connections."""
 
     current: int
     old: tuple[int, ...]
+    failed_reloads: int = 0
 
 
 class Haproxy:
@@ -76,11 +84,19 @@ class Haproxy:
         program: str,
         drain_seconds: float = 5.0,
         descriptors: Mapping[str, int] | None = None,
+        check_ports: Callable[[], PortCheck] = PortCheck,
     ) -> None:
         """`drain_seconds`: how long connections may take to finish when HAProxy is stopped. `descriptors`:
-        file descriptors for HAProxy to inherit, by the environment variable that tells it their number."""
+        file descriptors for HAProxy to inherit, by the environment variable that tells it their number.
+        `check_ports` is called before each start, and may block."""
         #: Called when HAProxy was restarted after a crash.
         self.on_restart: Callable[[], None] = lambda: None
+        #: Called with why HAProxy does not serve the newest configuration, and with "" once it does.
+        self.on_fault: Callable[[str], None] = lambda fault: None
+        #: Called with what an HAProxy that has started does not serve.
+        self.on_warning: Callable[[str], None] = lambda warning: None
+        self._check_ports = check_ports
+        self._fault = ""
         self._data_dir = data_dir
         self._folder = ConfigFolder(data_dir.absolute() / _FOLDER)
         self._pid_file = data_dir / _PID_FILE
@@ -95,15 +111,29 @@ class Haproxy:
         self._started = asyncio.Event()
 
     async def start_with_last(self) -> None:
-        """Start with the last configuration, if there is one."""
+        """Start with the last configuration, if there is one; else only try the ports."""
         if self._folder.has_current():
-            try:
-                await self._start()
-            except HaproxyError as error:
-                logger.warning("cannot start with the last configuration: %s", error.message)
+            await self._try_start()
+        else:
+            self._set_fault((await asyncio.to_thread(self._check_ports)).fault)
+
+    @property
+    def is_serving(self) -> bool:
+        """Whether an HAProxy runs, also one that a killed howbe-ingress has left."""
+        return bool(running_haproxies(self._data_dir)) or (
+            self._process is not None and self._process.returncode is None
+        )
 
     async def configure(self, files: Mapping[str, bytes]) -> None:
         """Switch to a new configuration. Raises HaproxyError; then the last one stays in use."""
+        try:
+            await self._configure(files)
+        except HaproxyError as error:
+            self._set_fault(error.message)
+            raise
+        self._set_fault("")
+
+    async def _configure(self, files: Mapping[str, bytes]) -> None:
         folder = self._write(files)
         try:
             reason = await self._check(folder)
@@ -118,8 +148,8 @@ class Haproxy:
             if self._process is None or self._process.returncode is not None:
                 await self._start()
             else:
-                before, old = await self._workers()
-                self._end_surplus_workers(old)
+                before = await self._workers()
+                self._end_surplus_workers(before.old)
                 self._process.send_signal(signal.SIGUSR2)
                 await self._wait_for_worker(before)
         metrics.RELOADS.labels("done").inc()
@@ -171,16 +201,23 @@ class Haproxy:
                 await self._started.wait()
                 assert self._process is not None
                 code = await self._process.wait()
-                logger.error("HAProxy has exited with code %d: restarting it", code)
-                metrics.RESTARTS.inc()
+                if not self._fault:
+                    logger.error("HAProxy has exited with code %d: restarting it", code)
+                    metrics.RESTARTS.inc()
                 await asyncio.sleep(_RESTART_SECONDS)
                 async with self._lock:
-                    if self._process.returncode is not None:
-                        await self._restart()
+                    if self._process.returncode is not None and await self._try_start():
+                        self.on_restart()
         finally:
             await self._stop()
 
     async def _start(self) -> None:
+        ports = await asyncio.to_thread(self._check_ports)
+        if ports.fault:
+            raise HaproxyError(ports.fault)
+        variables = {name: str(number) for name, number in self._descriptors.items()}
+        if ports.has_ipv6:
+            variables[IPV6_VARIABLE] = "1"
         # Left by a howbe-ingress that was killed. They share the ports until the new process accepts
         # connections.
         previous = running_haproxies(self._data_dir)
@@ -190,15 +227,18 @@ class Haproxy:
                 self._program,
                 *("-W", "-C", str(self._folder.current), "-f", MAIN),
                 *("-S", f"{self._socket},mode,600"),
-                env={**os.environ, **{name: str(number) for name, number in self._descriptors.items()}},
+                env={**os.environ, **variables},
                 pass_fds=tuple(self._descriptors.values()),
                 stdin=asyncio.subprocess.DEVNULL,
             )
         except OSError as error:
             raise HaproxyError(f"HAProxy cannot be started: {error}") from error
         self._write_pids(*previous, self._process.pid)
-        await self._wait_for_worker(0)
+        await self._wait_for_worker(Workers(0, ()))
         self._started.set()
+        if ports.warning:
+            logger.warning("%s", ports.warning)
+            self.on_warning(ports.warning)
         for process in previous:
             logger.info("stopping the HAProxy of the last run, process %d", process)
             with contextlib.suppress(ProcessLookupError):
@@ -221,13 +261,20 @@ class Haproxy:
         except OSError as error:
             logger.warning("cannot store the process ids %s of HAProxy: %s", processes, error)
 
-    async def _restart(self) -> None:
+    async def _try_start(self) -> bool:
         try:
             await self._start()
         except HaproxyError as error:
-            logger.error("%s", error.message)
-        else:
-            self.on_restart()
+            self._set_fault(error.message)
+            return False
+        self._set_fault("")
+        return True
+
+    def _set_fault(self, fault: str) -> None:
+        if fault != self._fault:
+            self._fault = fault
+            logger.log(logging.ERROR if fault else logging.INFO, "%s", fault or "HAProxy serves again")
+            self.on_fault(fault)
 
     async def _stop(self) -> None:
         process = self._process
@@ -277,22 +324,34 @@ class Haproxy:
         output, _ = await checking.communicate()
         if checking.returncode == 0:
             return ""
-        return output.decode(errors="replace").strip() or f"it exits with code {checking.returncode}"
+        # Without the process id, the reason is the same at every attempt.
+        reason = re.sub(r" +\(\d+\) :", "", output.decode(errors="replace")).strip()
+        return reason[:_MAX_REASON] or f"it exits with code {checking.returncode}"
 
-    async def _wait_for_worker(self, before: int) -> None:
-        """Wait for a worker other than `before`."""
+    async def _wait_for_worker(self, before: Workers) -> None:
+        """Wait until a new worker serves. Since version 3.1, HAProxy lists it before it has read its
+        configuration and bound its ports, but only then does it answer commands."""
         assert self._process is not None
         try:
             async with time_limit(_RELOAD_SECONDS):
                 while True:
                     if self._process.returncode is not None:
-                        raise HaproxyError(f"HAProxy has exited with code {self._process.returncode}")
+                        raise HaproxyError(
+                            f"HAProxy has exited with code {self._process.returncode}: {_SEE_LOG}"
+                        )
+                    now = before
                     with contextlib.suppress(OSError, HaproxyError):
-                        if (await self._workers()).current not in (0, before):
+                        now = await self._workers()
+                        if now.current not in (0, before.current) and await self._answers(now.current):
                             return
+                    if now.failed_reloads > before.failed_reloads:
+                        raise HaproxyError(f"HAProxy cannot load the new configuration: {_SEE_LOG}")
                     await asyncio.sleep(_POLL_SECONDS)
         except TimeoutError as error:
             raise HaproxyError(f"HAProxy has no new worker after {_RELOAD_SECONDS:.0f} s") from error
+
+    async def _answers(self, worker: int) -> bool:
+        return f"Pid: {worker}" in (await self._ask(_to_worker(worker, ["show info"]))).splitlines()
 
     async def _workers(self) -> Workers:
         try:
@@ -354,7 +413,8 @@ def parse_workers(text: str) -> Workers:
                 old.append(int(words[0]))
             else:
                 current = int(words[0])
-    return Workers(current, tuple(old))
+    failed = _FAILED_RELOADS.search(text)
+    return Workers(current, tuple(old), int(failed[1]) if failed else 0)
 
 
 def _to_worker(worker: int, commands: Sequence[str]) -> str:

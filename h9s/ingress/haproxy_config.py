@@ -31,6 +31,9 @@ from h9s.ingress.rules import Key, Match, Rules, Target
 MAIN = "haproxy.cfg"
 HOSTS, EXACT, PREFIX, CERTIFICATE_LIST = "hosts.map", "exact.map", "prefix.map", "certificates.list"
 CHALLENGES = "challenges.map"
+#: HAProxy listens on IPv6 if it has this environment variable, so a stored configuration also works after
+#: IPv6 was turned off.
+IPV6_VARIABLE = "H9S_IPV6"
 #: The backend that answers with 503.
 _UNAVAILABLE = "unavailable"
 _SECURE_HOSTS, _SCRIPTS, _SCRIPT_DATA = "secure.list", "scripts.lua", "data.lua"
@@ -152,12 +155,11 @@ def _frontend(listen: ListenOptions, *, has_challenges: bool) -> list[str]:
     )
     lines = ["frontend ingress"]
     for host in listen.hosts:
-        address = f"[{host}]" if ":" in host else host
-        if listen.http_port:
-            lines.append(f"    bind {address}:{listen.http_port}")
-        if listen.https_port:
-            secure = f"ssl crt-list {CERTIFICATE_LIST} alpn h2,http/1.1"
-            lines.append(f"    bind {address}:{listen.https_port} {secure}")
+        lines += _indented(_binds(listen, f"[{host}]" if ":" in host else host))
+        if not host:
+            # Sockets of their own: on a shared one, IPv4 clients would be logged and forwarded as ::ffff:….
+            binds = [f"{line} v6only" for line in _binds(listen, "[::]")]
+            lines += _indented([f".if defined({IPV6_VARIABLE})", *binds, ".endif"])
     return [
         *lines,
         "    option forwardfor",
@@ -170,6 +172,13 @@ def _frontend(listen: ListenOptions, *, has_challenges: bool) -> list[str]:
         # Do not repeat requests that may have had an effect.
         "    http-request disable-l7-retry if !{ method GET HEAD OPTIONS }",
     ]
+
+
+def _binds(listen: ListenOptions, address: str) -> list[str]:
+    lines = [f"bind {address}:{listen.http_port}"] if listen.http_port else []
+    if listen.https_port:
+        lines.append(f"bind {address}:{listen.https_port} ssl crt-list {CERTIFICATE_LIST} alpn h2,http/1.1")
+    return lines
 
 
 def _routing(*, has_scripts: bool) -> list[str]:

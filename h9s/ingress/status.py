@@ -1,8 +1,8 @@
 """Writes the addresses at which Ingresses are reached into their status.
 
 Several machines may serve the same Ingresses, and each writes its own addresses. Those of nodes that are not
-ready are removed. All machines use the same rule and the same data; otherwise two of them would overwrite
-each other for ever.
+ready, or whose HAProxy fails, are removed. All machines use the same rule and the same data; otherwise two of
+them would overwrite each other for ever.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from typing import NoReturn
 
 from h9s._pb import core_pb2, networking_pb2
 from h9s.api import conditions
+from h9s.api.components import INGRESS_CONTROLLER_READY, READY
 from h9s.client import Client
 from h9s.errors import ConflictError, H9sError, NotFoundError
 from h9s.ingress.change_tracker import ChangeTracker
@@ -82,9 +83,9 @@ def with_addresses(
 
 
 def is_ready(node: core_pb2.Node) -> bool:
-    """Whether the node's condition Ready is true."""
-    found = conditions.get(node.status.conditions, "Ready")
-    return found is not None and found.status == "True"
+    """Whether the node's condition Ready is true, and its howbe-ingress reports no fault."""
+    own = conditions.get(node.status.conditions, INGRESS_CONTROLLER_READY)
+    return conditions.is_true(node.status.conditions, READY) and (own is None or own.status != "False")
 
 
 class StatusSyncer:

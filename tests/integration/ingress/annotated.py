@@ -20,6 +20,7 @@ from h9s.ingress.haproxy import Haproxy
 from h9s.ingress.haproxy_config import Contents, ListenOptions, backend_name, render
 from h9s.ingress.htpasswd import PasswordSource
 from h9s.ingress.password_server import DIRECTORY_VARIABLE, PasswordServer
+from h9s.ingress.ports import check_ports
 from h9s.ingress.rules import rules_of
 from tests.integration.ingress.test_haproxy import FALLBACK, PROGRAM
 from tests.integration.ports import free_ports
@@ -55,13 +56,21 @@ async def _echo(request):
 class World:
     """`ask` gives a response whose body was read."""
 
-    def __init__(self, folder, ingresses, pod_port, session):
+    def __init__(self, folder, ingresses, pod_port, session, hosts):
         self.folder = folder
         self.session = session
         self.http, self.https = free_ports(2)
+        user = "haproxy" if os.geteuid() == 0 else ""
+        self.listen = ListenOptions(self.http, self.https, hosts=hosts, user=user)
         self.passwords, self.log = PasswordServer(folder / "passwords"), AccessLog(folder)
         descriptors = {DIRECTORY_VARIABLE: self.passwords.descriptor, PIPE_VARIABLE: self.log.descriptor}
-        self.haproxy = Haproxy(folder, program=PROGRAM, drain_seconds=0.1, descriptors=descriptors)
+        self.haproxy = Haproxy(
+            folder,
+            program=PROGRAM,
+            drain_seconds=0.1,
+            descriptors=descriptors,
+            check_ports=lambda: check_ports(self.listen),
+        )
         pods = endpoint_slice(*map(endpoint, PODS))
         for number, one in enumerate(pods.endpoints):
             one.target_ref.name = f"web-{number}"
@@ -81,12 +90,12 @@ class World:
         self.slots = {backend_name(target): slots for target in rules.targets}
 
     async def configure(self, **changes):
-        user = "haproxy" if os.geteuid() == 0 else ""
-        listen = ListenOptions(self.http, self.https, hosts=("127.0.0.1",), user=user)
-        await self.haproxy.configure(render(replace(self.contents, **changes), self.slots, listen))
+        await self.haproxy.configure(render(replace(self.contents, **changes), self.slots, self.listen))
 
-    async def ask(self, name, target="/", *, method="GET", headers=None, tls=False, **options):
-        start = f"https://127.0.0.1:{self.https}" if tls else f"http://127.0.0.1:{self.http}"
+    async def ask(
+        self, name, target="/", *, method="GET", headers=None, tls=False, at="127.0.0.1", **options
+    ):
+        start = f"https://{at}:{self.https}" if tls else f"http://{at}:{self.http}"
         async with self.session.request(
             method,
             URL(start + target, encoded=True),
@@ -117,7 +126,7 @@ class World:
 
 
 @contextlib.asynccontextmanager
-async def annotated(folder, ingresses):
+async def annotated(folder, ingresses, *, hosts=("127.0.0.1",)):
     application = web.Application(client_max_size=2**24)
     application.router.add_route("*", "/{path:(?s:.*)}", _echo)
     runner = web.AppRunner(application, handler_cancellation=True, access_log=None)
@@ -127,7 +136,7 @@ async def annotated(folder, ingresses):
         await web.TCPSite(runner, host, port).start()
     connector = aiohttp.TCPConnector(force_close=True)
     async with aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar()) as session:
-        world = World(folder, ingresses, port, session)
+        world = World(folder, ingresses, port, session, hosts)
         tasks = [asyncio.create_task(one.run()) for one in (world.haproxy, world.passwords, world.log)]
         try:
             await world.configure()

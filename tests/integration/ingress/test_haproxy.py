@@ -50,8 +50,8 @@ def at(*upstreams):
 
 
 @contextlib.asynccontextmanager
-async def running(folder):
-    haproxy = Haproxy(folder, program=PROGRAM, drain_seconds=2.0)
+async def running(folder, **options):
+    haproxy = Haproxy(folder, program=PROGRAM, drain_seconds=2.0, **options)
     task = asyncio.create_task(haproxy.run())
     try:
         yield haproxy
@@ -222,8 +222,9 @@ def test_the_list_of_processes_is_parsed():
 35              worker          2               0d00h00m43s     2.6.12
 # programs
 """
-    assert parse_workers(text) == (71, (33, 35))
-    assert parse_workers("") == (0, ())
+    assert parse_workers(text) == (71, (33, 35), 0)
+    assert parse_workers(text.replace("failed: 0", "failed: 2")).failed_reloads == 2
+    assert parse_workers("") == (0, (), 0)
 
 
 async def test_stopping_during_a_takeover_leaves_no_process(tmp_path, listening):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 import sys
 from contextlib import asynccontextmanager
 from functools import partial
@@ -12,6 +13,7 @@ from cryptography import x509
 
 from h9s import pki
 from h9s._pb import config_pb2, core_pb2, networking_pb2, services_pb2
+from h9s.api import conditions
 from h9s.api.ingresses import NGINX_PREFIX
 from h9s.api.manifests import codec
 from h9s.config import ClientConfig
@@ -123,8 +125,8 @@ class Running:
 
 
 @asynccontextmanager
-async def running(folder):
-    async with serving() as cluster, cluster.client() as client:
+async def running(folder, **timings):
+    async with serving(**timings) as cluster, cluster.client() as client:
         world = Running(cluster, client, folder)
         await world.create(NODE)
         await world.start()
@@ -274,3 +276,24 @@ async def test_without_the_control_plane_it_starts_with_the_last_configuration(t
         )
         await world.start()
         await world.until("a.example", "web")
+
+
+async def test_a_taken_port_is_the_nodes_condition_until_it_is_free(tmp_path, web):
+    async with running(tmp_path, node_grace_period_ms=600_000) as world:
+        await world.create(service("web"), endpoint_slice("web", web), ingress("site", "a.example", "web"))
+        await world.until("a.example", "web")
+        await world.stop()
+        node = await world.client.get(core_pb2.Node, "n1")
+        node.status.conditions.add(type="Ready", status="True")
+        await world.client.update_status(node)
+
+        async def message(status):
+            node = await world.client.get(core_pb2.Node, "n1")
+            found = conditions.get(node.status.conditions, "IngressControllerReady")
+            return found is not None and found.status == status and found.message
+
+        with socket.create_server(("127.0.0.1", world.http)):
+            await world.start()
+            assert f"port {world.http} is taken by another program" in await until(lambda: message("False"))
+        await until(lambda: message("True"))
+        assert await get(world.http, "a.example") == (200, "web")

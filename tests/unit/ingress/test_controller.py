@@ -88,3 +88,31 @@ async def test_the_configuration_on_disk_has_the_latest_endpoints():
         await asyncio.sleep(1)
         assert balancer.configurations == 1
         assert sorted(balancer.on_disk[WEB].values()) == shown(9)
+
+
+@virtual
+async def test_an_haproxy_that_cannot_start_does_not_delay_the_end_of_pods():
+    api = FakeApi()
+    client = new_client(api)
+    for one in (service(), site()):
+        await client.create(one)
+    revision = int((await client.create(slice_of(5))).metadata.resource_version)
+    async with ingress_machine(api, "n1") as balancer:
+        balancer.refusal, balancer.is_serving = "port 80 is taken", False
+        await until(lambda: balancer.applied_revision >= revision)
+        assert not balancer.configurations
+
+
+@virtual
+async def test_a_refused_change_that_is_taken_back_ends_the_fault():
+    api = FakeApi()
+    client = new_client(api)
+    await client.create(service())
+    async with ingress_machine(api, "n1") as balancer:
+        await until(lambda: balancer.configurations == 1)
+        balancer.refusal = "rejected"
+        await client.create(site())
+        await asyncio.sleep(2)
+        balancer.refusal = ""
+        await client.delete(networking_pb2.Ingress, "site")
+        await until(lambda: balancer.configurations == 2)

@@ -50,6 +50,14 @@ def test_only_addresses_of_ready_nodes_stay():
     assert shown(updated) == ["10.0.0.1", "10.0.0.3"]
 
 
+def test_a_node_whose_haproxy_fails_is_left_out():
+    nodes = [node("n1", ("InternalIP", "10.0.0.1")), node("n2", ("InternalIP", "10.0.0.2"))]
+    nodes[1].status.conditions.add(type="IngressControllerReady", status="False")
+    before = site("10.0.0.1", "10.0.0.2")
+    updated = with_addresses(before, ["10.0.0.2"], allowed=allowed_addresses(nodes), is_ours=True)
+    assert shown(updated) == ["10.0.0.1"]
+
+
 def test_without_a_ready_node_the_other_addresses_stay():
     allowed = allowed_addresses([node("n1", ("InternalIP", "10.0.0.1"), ready=False)])
     assert shown(with_addresses(site(), ["10.0.0.1"], allowed=allowed, is_ours=True)) == ["10.0.0.1"]

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from h9s.client.events import EventRecorder
 from h9s.ingress.change_tracker import ChangeTracker
 from h9s.ingress.controller import COMPONENT, Controller
+from h9s.ingress.haproxy import HaproxyError
 from h9s.ingress.haproxy_config import MAIN, ListenOptions
 from h9s.ingress.status import StatusSyncer
 from h9s.testing.fake_api import FakeApi
@@ -19,12 +20,17 @@ class FakeBalancer:
     """A HAProxy that knows, of each backend's servers, where requests go."""
 
     def __init__(self) -> None:
+        self.is_serving = True
+        self.refusal = ""
+        self.applied_revision = 0
         self.configurations = 0
         self.backends: dict[str, dict[str, str]] = {}
         #: What a HAProxy that starts now would know.
         self.on_disk: dict[str, dict[str, str]] = {}
 
     async def configure(self, files: Mapping[str, bytes]) -> None:
+        if self.refusal:
+            raise HaproxyError(self.refusal)
         self.configurations += 1
         self.backends = backends_in(files)
         await self.save(files)
@@ -78,7 +84,7 @@ async def ingress_machine(
         node_name=node,
         default_certificate=b"",
         recorder=EventRecorder(client, COMPONENT, host=node),
-        on_applied=lambda _: None,
+        on_applied=lambda revision: setattr(balancer, "applied_revision", revision),
     )
     status = StatusSyncer(client, tracker, controller, node_name=node, addresses=addresses)
     async with asyncio.TaskGroup() as group:

@@ -1,0 +1,64 @@
+"""Tries the ports before HAProxy starts: it only says in its own log which one it cannot have, and gives up
+both address families if one is missing."""
+
+from __future__ import annotations
+
+import errno
+import socket
+from typing import NamedTuple
+
+from h9s.ingress.haproxy_config import ListenOptions
+
+
+class PortCheck(NamedTuple):
+    """`fault`: why HAProxy cannot listen, and the cure; "" if it can. `has_ipv6`: whether "all addresses"
+    can include IPv6. `warning`: why not, unless the machine has no IPv6."""
+
+    fault: str = ""
+    has_ipv6: bool = False
+    warning: str = ""
+
+
+def check_ports(listen: ListenOptions) -> PortCheck:
+    """Blocks if a host is a name."""
+    ports = [port for port in (listen.http_port, listen.https_port) if port]
+    for host in listen.hosts:
+        for port in ports:
+            failure = _bind_error(host or "0.0.0.0", port)
+            if failure == errno.EADDRINUSE:
+                return PortCheck(f"{_taken(port)}, so no Ingress is served here: {_cure(port)}")
+            if failure == errno.EADDRNOTAVAIL:
+                return PortCheck(f"this machine lacks the address {host}, so no Ingress is served here")
+    if "" not in listen.hosts:
+        return PortCheck()
+    for port in ports:
+        failure = _bind_error("::", port, only_ipv6=True)
+        if failure == errno.EADDRINUSE:
+            warning = f"on IPv6, {_taken(port)}, so Ingresses are served only on IPv4: {_cure(port)}"
+            return PortCheck(warning=f"{warning}, and restart howbe-ingress")
+        # HAProxy may have the right to low ports where this process has not.
+        if failure not in (0, errno.EACCES):
+            return PortCheck()
+    return PortCheck(has_ipv6=True)
+
+
+def _taken(port: int) -> str:
+    return f"port {port} is taken by another program"
+
+
+def _cure(port: int) -> str:
+    return f"stop it or give it another port (`ss -ltnp sport = :{port}` names it)"
+
+
+def _bind_error(host: str, port: int, *, only_ipv6: bool = False) -> int | None:
+    """The errno of binding as HAProxy does, which shares its ports with its successor; 0: none."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as trial:
+            trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+            if only_ipv6:
+                trial.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            trial.bind((host, port))
+    except OSError as error:
+        return error.errno
+    return 0
