@@ -47,6 +47,7 @@ class MachineConfiguration(_message.Message):
 
     NODE_NAME_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
+    EXTERNAL_ADDRESS_FIELD_NUMBER: _builtins.int
     JOIN_FIELD_NUMBER: _builtins.int
     TOKEN_FILE_FIELD_NUMBER: _builtins.int
     AGENT_TOKEN_FILE_FIELD_NUMBER: _builtins.int
@@ -75,10 +76,17 @@ class MachineConfiguration(_message.Message):
     IMAGE_GC_LOW_THRESHOLD_FIELD_NUMBER: _builtins.int
     MINIMUM_IMAGE_TTL_DURATION_FIELD_NUMBER: _builtins.int
     IMAGE_GC_SCOPE_FIELD_NUMBER: _builtins.int
+    SYSTEM_RESERVED_FIELD_NUMBER: _builtins.int
+    EVICTION_HARD_FIELD_NUMBER: _builtins.int
+    EVICTION_PRESSURE_TRANSITION_PERIOD_FIELD_NUMBER: _builtins.int
+    ENFORCE_NODE_ALLOCATABLE_FIELD_NUMBER: _builtins.int
+    MANAGE_FIREWALL_FIELD_NUMBER: _builtins.int
     node_name: _builtins.str
     """Default: the machine's name."""
     address: _builtins.str
     """The IP address at which other machines reach this one. Default: found."""
+    external_address: _builtins.str
+    """The IP address at which machines and clients beyond a NAT reach this one. Default: none."""
     token_file: _builtins.str
     """The file of the token that this machine joins with, or that a new cluster gets."""
     agent_token_file: _builtins.str
@@ -125,6 +133,16 @@ class MachineConfiguration(_message.Message):
     """Which images may be removed: all, or those that this node has pulled. Default: all; pulled if `address` is
     a loopback address.
     """
+    system_reserved: _builtins.str
+    """What is kept from pods, as "cpu=500m,memory=1Gi"; also ephemeral-storage and pid. Default: by the machine's size."""
+    eviction_hard: _builtins.str
+    """When pods are evicted, as "memory.available<200Mi,nodefs.available<5%". Default: by the machine's size."""
+    eviction_pressure_transition_period: _builtins.str
+    """How long a node reports pressure after it has ended. Default: 1m."""
+    enforce_node_allocatable: _builtins.str
+    """pods: the kernel keeps all pods together out of the reserve; or none. Default: pods."""
+    manage_firewall: _builtins.bool
+    """Whether h9s opens what the cluster needs in ufw or firewalld. Default: yes."""
     @_builtins.property
     def join(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Servers of the cluster to join, as "host" or "host:port". Without any, a server founds a cluster."""
@@ -150,6 +168,7 @@ class MachineConfiguration(_message.Message):
         *,
         node_name: _builtins.str | None = ...,
         address: _builtins.str | None = ...,
+        external_address: _builtins.str | None = ...,
         join: _abc.Iterable[_builtins.str] | None = ...,
         token_file: _builtins.str | None = ...,
         agent_token_file: _builtins.str | None = ...,
@@ -178,10 +197,15 @@ class MachineConfiguration(_message.Message):
         image_gc_low_threshold: _builtins.int | None = ...,
         minimum_image_ttl_duration: _builtins.str | None = ...,
         image_gc_scope: _builtins.str | None = ...,
+        system_reserved: _builtins.str | None = ...,
+        eviction_hard: _builtins.str | None = ...,
+        eviction_pressure_transition_period: _builtins.str | None = ...,
+        enforce_node_allocatable: _builtins.str | None = ...,
+        manage_firewall: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "log_dir", b"log_dir", "log_level", b"log_level", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "system_reserved", b"system_reserved", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "devices", b"devices", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "devices", b"devices", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "system_reserved", b"system_reserved", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__access_log: _TypeAlias = _typing.Literal["access_log"]  # noqa: Y015
     _WhichOneofArgType__access_log: _TypeAlias = _typing.Literal["_access_log", b"_access_log"]  # noqa: Y015
@@ -197,6 +221,14 @@ class MachineConfiguration(_message.Message):
     _WhichOneofArgType__agent_token_file: _TypeAlias = _typing.Literal["_agent_token_file", b"_agent_token_file"]  # noqa: Y015
     _WhichOneofReturnType__base_port: _TypeAlias = _typing.Literal["base_port"]  # noqa: Y015
     _WhichOneofArgType__base_port: _TypeAlias = _typing.Literal["_base_port", b"_base_port"]  # noqa: Y015
+    _WhichOneofReturnType__enforce_node_allocatable: _TypeAlias = _typing.Literal["enforce_node_allocatable"]  # noqa: Y015
+    _WhichOneofArgType__enforce_node_allocatable: _TypeAlias = _typing.Literal["_enforce_node_allocatable", b"_enforce_node_allocatable"]  # noqa: Y015
+    _WhichOneofReturnType__eviction_hard: _TypeAlias = _typing.Literal["eviction_hard"]  # noqa: Y015
+    _WhichOneofArgType__eviction_hard: _TypeAlias = _typing.Literal["_eviction_hard", b"_eviction_hard"]  # noqa: Y015
+    _WhichOneofReturnType__eviction_pressure_transition_period: _TypeAlias = _typing.Literal["eviction_pressure_transition_period"]  # noqa: Y015
+    _WhichOneofArgType__eviction_pressure_transition_period: _TypeAlias = _typing.Literal["_eviction_pressure_transition_period", b"_eviction_pressure_transition_period"]  # noqa: Y015
+    _WhichOneofReturnType__external_address: _TypeAlias = _typing.Literal["external_address"]  # noqa: Y015
+    _WhichOneofArgType__external_address: _TypeAlias = _typing.Literal["_external_address", b"_external_address"]  # noqa: Y015
     _WhichOneofReturnType__gpus: _TypeAlias = _typing.Literal["gpus"]  # noqa: Y015
     _WhichOneofArgType__gpus: _TypeAlias = _typing.Literal["_gpus", b"_gpus"]  # noqa: Y015
     _WhichOneofReturnType__image_gc_high_threshold: _TypeAlias = _typing.Literal["image_gc_high_threshold"]  # noqa: Y015
@@ -213,6 +245,8 @@ class MachineConfiguration(_message.Message):
     _WhichOneofArgType__log_dir: _TypeAlias = _typing.Literal["_log_dir", b"_log_dir"]  # noqa: Y015
     _WhichOneofReturnType__log_level: _TypeAlias = _typing.Literal["log_level"]  # noqa: Y015
     _WhichOneofArgType__log_level: _TypeAlias = _typing.Literal["_log_level", b"_log_level"]  # noqa: Y015
+    _WhichOneofReturnType__manage_firewall: _TypeAlias = _typing.Literal["manage_firewall"]  # noqa: Y015
+    _WhichOneofArgType__manage_firewall: _TypeAlias = _typing.Literal["_manage_firewall", b"_manage_firewall"]  # noqa: Y015
     _WhichOneofReturnType__metrics_host: _TypeAlias = _typing.Literal["metrics_host"]  # noqa: Y015
     _WhichOneofArgType__metrics_host: _TypeAlias = _typing.Literal["_metrics_host", b"_metrics_host"]  # noqa: Y015
     _WhichOneofReturnType__minimum_image_ttl_duration: _TypeAlias = _typing.Literal["minimum_image_ttl_duration"]  # noqa: Y015
@@ -225,6 +259,8 @@ class MachineConfiguration(_message.Message):
     _WhichOneofArgType__runtime: _TypeAlias = _typing.Literal["_runtime", b"_runtime"]  # noqa: Y015
     _WhichOneofReturnType__state_metrics: _TypeAlias = _typing.Literal["state_metrics"]  # noqa: Y015
     _WhichOneofArgType__state_metrics: _TypeAlias = _typing.Literal["_state_metrics", b"_state_metrics"]  # noqa: Y015
+    _WhichOneofReturnType__system_reserved: _TypeAlias = _typing.Literal["system_reserved"]  # noqa: Y015
+    _WhichOneofArgType__system_reserved: _TypeAlias = _typing.Literal["_system_reserved", b"_system_reserved"]  # noqa: Y015
     _WhichOneofReturnType__token_file: _TypeAlias = _typing.Literal["token_file"]  # noqa: Y015
     _WhichOneofArgType__token_file: _TypeAlias = _typing.Literal["_token_file", b"_token_file"]  # noqa: Y015
     _WhichOneofReturnType__vip: _TypeAlias = _typing.Literal["vip"]  # noqa: Y015
@@ -246,6 +282,14 @@ class MachineConfiguration(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__base_port) -> _WhichOneofReturnType__base_port | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__enforce_node_allocatable) -> _WhichOneofReturnType__enforce_node_allocatable | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__eviction_hard) -> _WhichOneofReturnType__eviction_hard | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__eviction_pressure_transition_period) -> _WhichOneofReturnType__eviction_pressure_transition_period | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__external_address) -> _WhichOneofReturnType__external_address | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__gpus) -> _WhichOneofReturnType__gpus | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__image_gc_high_threshold) -> _WhichOneofReturnType__image_gc_high_threshold | None: ...
@@ -262,6 +306,8 @@ class MachineConfiguration(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__log_level) -> _WhichOneofReturnType__log_level | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__manage_firewall) -> _WhichOneofReturnType__manage_firewall | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__metrics_host) -> _WhichOneofReturnType__metrics_host | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__minimum_image_ttl_duration) -> _WhichOneofReturnType__minimum_image_ttl_duration | None: ...
@@ -273,6 +319,8 @@ class MachineConfiguration(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__runtime) -> _WhichOneofReturnType__runtime | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__state_metrics) -> _WhichOneofReturnType__state_metrics | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__system_reserved) -> _WhichOneofReturnType__system_reserved | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__token_file) -> _WhichOneofReturnType__token_file | None: ...
     @_typing.overload

@@ -8,6 +8,7 @@ import hmac
 import logging
 import os
 import random
+import socket
 import ssl
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -43,6 +44,8 @@ logger = logging.getLogger(__name__)
 _OTHER_PROTOCOL = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "missing selected ALPN property")
 _CLOSED = "Socket closed"
 _CLOSED_IN_A_ROW = 10
+#: For the kernel of another machine to accept a connection, with one packet lost.
+_CONNECT_SECONDS = 2.0
 
 
 async def join(
@@ -137,10 +140,19 @@ class JoinClient:
         trusted = answer.trusted_ca_pem or answer.ca_pem
         if infos(pinned.ca)[0] not in infos(trusted):
             raise UnauthenticatedError(f"{self._names} belongs to another cluster than the token")
-        config = ClientConfig(
-            servers=tuple(answer.api_addresses), ca=trusted, certificate=answer.certificate_pem, key=key
-        )
+        servers = await self._from_here(answer.api_addresses)
+        config = ClientConfig(servers=servers, ca=trusted, certificate=answer.certificate_pem, key=key)
         return JoinedNode(config=config, cluster_id=answer.cluster_id)
+
+    async def _from_here(self, members: Sequence[str]) -> tuple[str, ...]:
+        """The apiservers' addresses for this machine. Behind a NAT, their own lead nowhere, and the hosts at
+        which it joins do."""
+        hosts = [address.rpartition(":")[0] for address in self._addresses]
+        is_named = any(member.rpartition(":")[0] in hosts for member in members)
+        if is_named or any(await asyncio.gather(*(asyncio.to_thread(_accepts, one) for one in members))):
+            return tuple(members)
+        ports = sorted({member.rpartition(":")[2] for member in members})
+        return tuple(f"{host}:{port}" for host in dict.fromkeys(hosts) for port in ports)
 
     async def join(
         self, token: JoinToken, *, node_name: str, certificate_signing_request: bytes
@@ -241,6 +253,16 @@ async def fetch_certificate(server: str, *, timeout: float) -> bytes:
     certificate: bytes = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
     writer.transport.abort()
     return ssl.DER_cert_to_PEM_cert(certificate).encode()
+
+
+def _accepts(address: str) -> bool:
+    """Whether a TCP connection can be made. Blocks."""
+    host, _, port = address.rpartition(":")
+    try:
+        socket.create_connection((host.strip("[]"), int(port)), _CONNECT_SECONDS).close()
+    except OSError:
+        return False
+    return True
 
 
 def _reason(error: OSError) -> str:

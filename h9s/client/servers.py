@@ -58,12 +58,15 @@ class Servers:
         """Use these apiservers from now on; without any, nothing changes.
 
         A configured address that answers stays in use: it may be another name of a member, or a load
-        balancer.
+        balancer. If none of them is a member's own, all stay: from beyond a NAT, only they lead there.
         """
         if not members:
             return
         in_use = [server for server in (self._leader, self._reader) if server in self._responsive]
-        self._known = list(dict.fromkeys([*members, *(server for server in in_use if server in self._seeds)]))
+        kept = [server for server in in_use if server in self._seeds]
+        if kept and set(members).isdisjoint(self._seeds):
+            kept += self._seeds
+        self._known = list(dict.fromkeys([*members, *kept]))
         if self._leader not in self._known:
             self._leader = ""
         if self._reader not in self._known:

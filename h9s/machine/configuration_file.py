@@ -18,8 +18,11 @@ def with_options(text: str, options: machine_pb2.MachineConfiguration, *, source
     Raises UsageError if the text is not a mapping in block style.
     """
     for name, value in json_mapping.write(options).items():
-        entry = yaml.safe_dump({name: value}, sort_keys=False, allow_unicode=True, width=1000)
         begin, end = _place_of(name, text, source)
+        # Options set only a part of this one.
+        others = yaml.safe_load(text).get(name) if name == "network" and begin < end else None
+        merged = {**others, **value} if others else value
+        entry = yaml.safe_dump({name: merged}, sort_keys=False, allow_unicode=True, width=1000)
         before, after = text[:begin], text[end:]
         if before and not before.endswith("\n"):
             before += "\n"

@@ -45,7 +45,13 @@ class GatewayFiles:
             Credential(certificate=read_pem(apiserver.pki.ca), key=read_pem(apiserver.pki.ca_key)),
             name=node_name[: LONGEST_NAME - len(end)] + end,
             servers=tuple(dict.fromkeys(servers)),
-            hosts=gateway_hosts(network or apiserver.network, node_name, address, self.settings.vip),
+            hosts=gateway_hosts(
+                network or apiserver.network,
+                node_name,
+                address,
+                self.settings.vip,
+                self.settings.external_address,
+            ),
             clock=clock,
         )
 

@@ -4,12 +4,20 @@ from __future__ import annotations
 
 from shlex import quote
 
+from h9s.api.cluster_network import WIREGUARD
 from h9s.apiserver.rpc.join_token_file import load_tokens
+from h9s.apiserver.settings import Settings
 from h9s.errors import UsageError
 from h9s.machine.identity import WORKER, MachineIdentity
 from h9s.machine.joining.addresses import find_address
-from h9s.machine.layout import DEFAULT_BASE_PORT, Layout
+from h9s.machine.layout import DEFAULT_BASE_PORT, Layout, Ports
 from h9s.machine.settings import MachineSettings
+from h9s.network import wireguard
+
+_ENCRYPTED = (
+    "this machine's address is public, so WireGuard encrypts the traffic of pods between machines "
+    f"(UDP port {wireguard.PORT})"
+)
 
 
 def introduction(
@@ -20,9 +28,16 @@ def introduction(
     if identity.role == WORKER:
         return what
     web_page = "`howbectl web` prints a link that signs you in to the web page"
+    if not settings.network.transport and _first_transport(layout) == WIREGUARD:
+        what = f"{_ENCRYPTED}\n{what}"
     if not shows_tokens:
         return f"{what}. `h9s join-command` prints how other machines join\n{web_page}"
     return f"{what}. On other machines, as root:\n{join_commands(settings, layout)}\n{web_page}"
+
+
+def _first_transport(layout: Layout) -> str:
+    path = layout.apiserver_config
+    return Settings.load(path).network.spec.transport if path.exists() else ""
 
 
 def join_commands(settings: MachineSettings, layout: Layout) -> str:
@@ -31,12 +46,21 @@ def join_commands(settings: MachineSettings, layout: Layout) -> str:
         raise UsageError("only servers know the tokens: run this command on one of them")
     tokens = load_tokens(layout.join_tokens)
     host = find_address(settings)
-    ports = settings.ports
-    where = host if ports.base == DEFAULT_BASE_PORT else f"{host}:{ports.join} --base-port {ports.base}"
     virtual = f" --vip {settings.vip}" if settings.vip else ""
-    # In this form the token is neither in the list of processes nor in a file.
-    return "\n".join(
-        f"  echo {quote(token)} | h9s {command} --install --join {where} --token-file -{options}"
+    lines = [
+        _command(command, token, host, settings.ports) + options
         for command, token, options in (("server", tokens.server, virtual), ("agent", tokens.worker, ""))
         if token
-    )
+    ]
+    if settings.external_address and tokens.worker:
+        lines.append(
+            "  # A worker outside this network. Add --join with the external address of each other server:"
+        )
+        lines.append(_command("agent", tokens.worker, settings.external_address, settings.ports))
+    return "\n".join(lines)
+
+
+def _command(command: str, token: str, host: str, ports: Ports) -> str:
+    where = host if ports.base == DEFAULT_BASE_PORT else f"{host}:{ports.join} --base-port {ports.base}"
+    # In this form the token is neither in the list of processes nor in a file.
+    return f"  echo {quote(token)} | h9s {command} --install --join {where} --token-file -"

@@ -33,6 +33,11 @@ class Layout:
         return self.etc / "config.yaml"
 
     @property
+    def environment(self) -> Path:
+        """The variables of the service. May be missing."""
+        return self.etc / "environment"
+
+    @property
     def token(self) -> Path:
         """The token of a machine whose cluster did not answer yet when it was installed."""
         return self.etc / "token"

@@ -10,6 +10,7 @@ import click
 
 from h9s._pb import machine_pb2
 from h9s.ingress.acme.settings import acme_options
+from h9s.kubelet.eviction.policy import ENFORCEMENTS
 from h9s.kubelet.images.garbage_policy import SCOPES
 from h9s.machine.settings import POD_NETWORKS, RUNTIMES
 
@@ -32,6 +33,7 @@ _SHARED = (
     ),
     click.option("--node-name", help="Default: the machine's name."),
     click.option("--address", help="The IP address at which other machines reach this one. Default: found."),
+    click.option("--external-address", help="The IP address that leads to this machine from beyond a NAT."),
     click.option("--node-label", "node_labels", multiple=True, metavar="KEY=VALUE", help="Repeatable."),
     click.option(
         "--node-taint", "node_taints", multiple=True, metavar="KEY=VALUE:EFFECT", help="Repeatable."
@@ -58,6 +60,25 @@ _SHARED = (
         type=click.Choice(SCOPES),
         help="pulled: only images that this node has pulled may go.  [default: all]",
     ),
+    click.option(
+        "--system-reserved",
+        metavar="NAME=AMOUNT,...",
+        help="What is kept from pods, such as cpu=500m,memory=1Gi.  [default: by size]",
+    ),
+    click.option(
+        "--eviction-hard",
+        metavar="SIGNAL<AMOUNT,...",
+        help="When pods are evicted, such as 'nodefs.available<5%'.  [default: by size]",
+    ),
+    click.option(
+        "--eviction-pressure-transition-period",
+        help="How long a node reports pressure after its end.  [default: 1m]",
+    ),
+    click.option(
+        "--enforce-node-allocatable",
+        type=click.Choice(ENFORCEMENTS),
+        help="pods: the kernel keeps pods out of the reserve.  [default: pods]",
+    ),
     click.option("--runtime", type=click.Choice(RUNTIMES), help="How pods run.  [default: docker]"),
     click.option(
         "--pod-network",
@@ -72,6 +93,11 @@ _SHARED = (
         "--access-log/--no-access-log",
         default=None,
         help="Whether howbe-ingress logs requests.  [default: yes]",
+    ),
+    click.option(
+        "--manage-firewall/--no-manage-firewall",
+        default=None,
+        help="Whether h9s opens what the cluster needs in ufw or firewalld.  [default: yes]",
     ),
     click.option("--interface", help="The network interface for virtual addresses.  [default: found]"),
     click.option(
@@ -110,6 +136,10 @@ def configuration_of(options: dict[str, Any]) -> machine_pb2.MachineConfiguratio
         elif (name in _FILES and value not in ("", "-")) or (name == "log_dir" and value not in ("", "none")):
             # In the configuration file, paths are relative to that.
             setattr(configuration, name, str(Path(value).expanduser().absolute()))
+        elif name == "transport":
+            configuration.network.transport = value
+        elif name == "trusted_networks":
+            configuration.network.trusted_networks.extend(value)
         elif isinstance(value, tuple):
             getattr(configuration, name).extend(value)
         else:

@@ -6,8 +6,6 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from h9s._pb import core_pb2
-from h9s.api import conditions
-from h9s.api.components import READY
 from h9s.client.client import Client
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
@@ -15,9 +13,13 @@ from h9s.errors import H9sError
 from h9s.kubeconfig import LOCAL_API_HOST
 from h9s.local.probes import missing_gateway
 from h9s.local.waiting import wait_until
+from h9s.machine.checks.cluster_network import ignored_settings, read_network
+from h9s.machine.checks.fault import Fault
+from h9s.machine.checks.node_conditions import missing_from_node, node_faults
+from h9s.machine.checks.processes import load_supervisor
 from h9s.machine.checks.servers import open_client
 from h9s.machine.identity import SERVER, MachineIdentity
-from h9s.machine.layout import HOWBELET, Layout
+from h9s.machine.layout import HOWBELET, INGRESS, Layout
 from h9s.machine.pace import slowness
 from h9s.machine.settings import MachineSettings
 
@@ -28,19 +30,26 @@ _INTERVAL_SECONDS = 0.1
 _ANSWER_SECONDS = 30.0
 
 
-async def await_ready(identity: MachineIdentity, settings: MachineSettings, layout: Layout) -> None:
-    """Wait until the cluster has a leader and, if pods run here, this node is ready.
+async def await_ready(identity: MachineIdentity, settings: MachineSettings, layout: Layout) -> list[Fault]:
+    """Wait until the cluster has a leader and, if pods run here, all conditions of this node say that it
+    serves. Return what is left to warn of.
 
     Raises TimeoutExpiredError with what is missing.
     """
     is_server = identity.role == SERVER
     path = layout.admin_config if is_server else layout.client_config(HOWBELET)
     config = ClientConfig.load(path)
+    name, has_node = identity.node_name, settings.worker or not is_server
     async with open_client(config, clock=SystemClock(), name="h9s") as client:
         await await_on_this_machine(
-            partial(_missing, client, identity.node_name, has_node=settings.worker or not is_server),
-            what=f"{identity.node_name} to be ready",
+            partial(_missing, client, name, layout, has_node=has_node),
+            what=f"{name} to be ready",
         )
+        network = await read_network(client)
+        warnings = [] if network is None else list(ignored_settings(settings.network, network))
+        if has_node:
+            warnings += node_faults(await client.get(core_pb2.Node, name), has_ingress=_runs_ingress(layout))
+    return warnings
 
 
 async def await_gateway(settings: MachineSettings, layout: Layout) -> None:
@@ -58,7 +67,7 @@ async def await_on_this_machine(check: Callable[[], Awaitable[str]], *, what: st
     await wait_until(check, what=what, timeout=_TIMEOUT_SECONDS * factor, interval=_INTERVAL_SECONDS * factor)
 
 
-async def _missing(client: Client, node_name: str, *, has_node: bool) -> str:
+async def _missing(client: Client, node_name: str, layout: Layout, *, has_node: bool) -> str:
     """What is missing, or ""."""
     try:
         if not has_node:
@@ -67,4 +76,10 @@ async def _missing(client: Client, node_name: str, *, has_node: bool) -> str:
         node = await client.get(core_pb2.Node, node_name)
     except H9sError as error:
         return error.message
-    return "" if conditions.is_true(node.status.conditions, READY) else f"node {node_name} to be ready"
+    return missing_from_node(node, has_ingress=_runs_ingress(layout))
+
+
+def _runs_ingress(layout: Layout) -> bool:
+    """Not what the settings say: they may have changed since the service was started."""
+    state = load_supervisor(layout.supervisor_state)
+    return state is not None and any(one.name == INGRESS for one in state.components)

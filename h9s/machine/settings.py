@@ -17,6 +17,7 @@ from h9s.apiserver.settings import new_network
 from h9s.errors import UsageError
 from h9s.ingress.acme.settings import AcmeSettings
 from h9s.kubelet.devices.patterns import parse_devices
+from h9s.kubelet.eviction.policy import eviction_policy
 from h9s.kubelet.images import garbage_policy
 from h9s.kubelet.node.labels_and_taints import parse_node_labels, parse_node_taints
 from h9s.machine.layout import DEFAULT_BASE_PORT, Ports
@@ -32,6 +33,12 @@ IMAGE_GC_FIELDS = (
     "image_gc_low_threshold",
     "minimum_image_ttl_duration",
     "image_gc_scope",
+)
+EVICTION_FIELDS = (
+    "system_reserved",
+    "eviction_hard",
+    "eviction_pressure_transition_period",
+    "enforce_node_allocatable",
 )
 
 
@@ -50,6 +57,7 @@ class MachineSettings:
 
     node_name: str
     address: str = ""
+    external_address: str = ""
     join: tuple[str, ...] = ()
     token_file: str = ""
     agent_token_file: str = ""
@@ -60,11 +68,14 @@ class MachineSettings:
     gpus: bool = True
     #: Those of `IMAGE_GC_FIELDS` that are set.
     image_gc: Mapping[str, int | str] = field(default_factory=dict)
+    #: Those of `EVICTION_FIELDS` that are set.
+    eviction: Mapping[str, str] = field(default_factory=dict)
     runtime: str = "docker"
     pod_network: str = "cluster"
     ingress: bool = False
     access_log: bool = True
     acme: AcmeSettings = field(default_factory=AcmeSettings)
+    manage_firewall: bool = True
     vip: str = ""
     interface: str = ""
     ports: Ports = field(default_factory=Ports)
@@ -94,8 +105,12 @@ def load_settings(path: Path, options: machine_pb2.MachineConfiguration) -> Mach
             # Raises UsageError for ranges that no cluster can have.
             new_network(configuration.network, source=path)
     _refuse(list(_faults(options)), "")
+    new_network(options.network, source=Path("the command line"))
     for descriptor, _ in options.ListFields():
-        configuration.ClearField(descriptor.name)  # type: ignore[arg-type]
+        if descriptor.name != "network":
+            configuration.ClearField(descriptor.name)  # type: ignore[arg-type]
+    if options.network.trusted_networks:
+        configuration.network.ClearField("trusted_networks")
     configuration.MergeFrom(options)
     settings = _settings(configuration, folder=path.parent)
     # The file may keep the address while the ingress is off.
@@ -113,6 +128,7 @@ def _settings(found: machine_pb2.MachineConfiguration, *, folder: Path) -> Machi
     return MachineSettings(
         node_name=default.node_name,
         address=found.address,
+        external_address=found.external_address,
         join=tuple(_with_port(address, ports.join) for address in found.join),
         token_file=_path(folder, found.token_file),
         agent_token_file=_path(folder, found.agent_token_file),
@@ -122,11 +138,15 @@ def _settings(found: machine_pb2.MachineConfiguration, *, folder: Path) -> Machi
         devices=tuple(found.devices),
         gpus=found.gpus if found.HasField("gpus") else default.gpus,
         image_gc=_image_gc(found),
+        eviction=_eviction(found),
         runtime=found.runtime or default.runtime,
         pod_network=found.pod_network or default.pod_network,
         ingress=found.ingress,
         access_log=found.access_log if found.HasField("access_log") else default.access_log,
         acme=AcmeSettings(found.acme_email, found.acme_server, _path(folder, found.acme_ca_file)),
+        manage_firewall=found.manage_firewall
+        if found.HasField("manage_firewall")
+        else default.manage_firewall,
         vip=found.vip,
         interface=found.interface,
         ports=ports,
@@ -157,6 +177,13 @@ def _image_gc(found: machine_pb2.MachineConfiguration) -> dict[str, int | str]:
     return given
 
 
+def _eviction(found: machine_pb2.MachineConfiguration) -> dict[str, str]:
+    """Raises UsageError."""
+    given = {each.name: value for each, value in found.ListFields() if each.name in EVICTION_FIELDS}
+    eviction_policy(**given)
+    return given
+
+
 def _refuse(faults: list[str], prefix: str) -> None:
     if faults:
         raise UsageError(prefix + "; ".join(faults))
@@ -175,7 +202,7 @@ def _faults(found: machine_pb2.MachineConfiguration) -> Iterator[str]:
         value = getattr(found, name)
         if value and value not in choices:
             yield f"{_json(name)}: there is no {value!r}; there are {', '.join(choices)}"
-    for name in ("address", "vip", "metrics_host"):
+    for name in ("address", "external_address", "vip", "metrics_host"):
         value = getattr(found, name)
         if value and not is_ip(value):
             yield f"{_json(name)}: {value!r} is not an IP address"

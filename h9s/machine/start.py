@@ -13,12 +13,14 @@ from h9s._pb import machine_pb2
 from h9s.clock import SystemClock
 from h9s.errors import UsageError
 from h9s.local.kubeconfigs.user_context import UserContext
-from h9s.machine import systemd
+from h9s.machine import environment, systemd
 from h9s.machine.adoption.adoption import Adoption, add_options, find_adoption
 from h9s.machine.adoption.replacement import await_replacement
 from h9s.machine.checks.engine import ask_engine, engine_address, without_live_restore
-from h9s.machine.checks.preflight import uses_engine
+from h9s.machine.checks.fault import refuse
+from h9s.machine.checks.preflight import ingress_faults, uses_engine
 from h9s.machine.docker_settings import DAEMON_JSON, enable_live_restore, may_enable
+from h9s.machine.firewall.commands import open_firewalls
 from h9s.machine.identity import SERVER, WORKER, MachineIdentity, Role
 from h9s.machine.join_commands import introduction
 from h9s.machine.joining.tokens import JoinTokens
@@ -56,6 +58,8 @@ def start(
         adoption = find_adoption(adopt, role=role)
         add_options(options, adoption.options(), file=layout.configuration)
     settings = load_settings(layout.configuration, options)
+    if role == SERVER and settings.vip and settings.external_address:
+        raise UsageError("a node has one address for the outside: choose --vip or --external-address")
     if settings.token_file == "-":
         # Standard input cannot be read again.
         options.ClearField("token_file")
@@ -85,6 +89,10 @@ def _install(request: StartRequest) -> None:
     settings, layout = request.settings, request.layout
     identity = request.load_identity()
     is_new = identity is None
+    variables = environment.inherited()
+    environment.load(layout.environment, changes=variables)
+    if identity is not None and request.options.ingress:
+        refuse(ingress_faults(layout), role=request.role)
     if identity is None:
         tokens = request.prepare()
         if systemd.is_installed():
@@ -100,7 +108,10 @@ def _install(request: StartRequest) -> None:
             request.options.token_file = layout.token.name
             if request.role == SERVER:
                 UserContext(layout.etc).postpone(request.kubeconfig)
-    is_changed = request.save_options()
+    changed = [layout.configuration] if request.save_options() else []
+    if environment.save(layout.environment, variables):
+        changed.append(layout.environment)
+        click.echo(f"{layout.environment}: the service gets {', '.join(sorted(variables))} as they are here")
     if identity is not None and (note := request.add_context(is_new=is_new)):
         click.echo(note)
     if uses_engine(settings, request.role):
@@ -111,12 +122,15 @@ def _install(request: StartRequest) -> None:
     else:
         if request.adoption is not None:
             asyncio.run(await_replacement(identity, layout))
-        asyncio.run(await_ready(identity, settings, layout))
+        for warning in asyncio.run(await_ready(identity, settings, layout)):
+            click.echo(f"warning: {warning}", err=True)
+        for line in asyncio.run(open_firewalls(identity, settings, layout)):
+            click.echo(line)
         if is_new and identity.role == SERVER:
             asyncio.run(await_gateway(settings, layout))
         click.echo(f"{identity.node_name} is ready")
-    if is_changed and not is_new:
-        click.echo(f"{layout.configuration} has changed: `systemctl restart h9s` applies it")
+    for path in changed if not is_new else ():
+        click.echo(f"{path} has changed: `systemctl restart h9s` applies it")
 
 
 def _set_live_restore(layout: Layout) -> None:

@@ -12,6 +12,7 @@ import subprocess
 from pathlib import Path
 
 from h9s.errors import UsageError
+from h9s.machine.layout import Layout
 
 UNIT_DIRECTORY = Path("/etc/systemd/system")
 SERVICE = "h9s.service"
@@ -27,6 +28,7 @@ StartLimitIntervalSec=0
 
 [Service]
 Type=exec
+EnvironmentFile=-{environment}
 ExecStart={program} {command}
 ExecReload=/bin/kill -HUP $MAINPID
 Restart=always
@@ -61,7 +63,7 @@ WantedBy=multi-user.target
 def units(*, program: Path, command: str) -> dict[str, str]:
     """Return the units by name. `command`: what the supervisor is started with, as in `h9s server`."""
     return {
-        SERVICE: _SERVICE.format(program=program, command=command),
+        SERVICE: _SERVICE.format(program=program, command=command, environment=Layout().environment),
         SHUTDOWN_SERVICE: _SHUTDOWN_SERVICE.format(program=program),
     }
 

@@ -28,6 +28,7 @@ from h9s.local.progress import Progress
 from h9s.machine import docker_settings, systemd
 from h9s.machine.checks.engine import engine_address
 from h9s.machine.checks.processes import load_supervisor
+from h9s.machine.firewall.commands import installed_firewalls, withdraw
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.installation import Installation
 from h9s.machine.layout import HOWBELET, PROXY, Layout
@@ -74,6 +75,9 @@ class Uninstallation:
                 howbelet = ["h9s.kubelet.__main__", "--node-name", identity.node_name]
                 _run([*howbelet, "--remove-pods", "--cleanup"])
                 step.result = asyncio.run(self._remove_pause_image())
+        if firewalls := installed_firewalls():
+            with self._progress.step("firewall") as step:
+                step.result = asyncio.run(withdraw(firewalls))
         docker_settings.undo(note=self._layout.docker_note)
         if is_server:
             with self._progress.step("kubeconfig") as step:

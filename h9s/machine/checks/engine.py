@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from h9s.clock import Clock
 from h9s.errors import H9sError
@@ -20,6 +21,20 @@ from h9s.time_limit import time_limit
 #: An engine that is absent refuses at once, so only a slow one needs this time.
 _TIMEOUT_SECONDS = 60.0
 
+PODMAN, SNAP = "podman", "snap"
+_UNSUPPORTED = {
+    PODMAN: Fault(
+        "Podman answers instead of Docker, and the logs of its pods would be empty",
+        "install Docker (Debian: apt install docker.io, Fedora: dnf install moby-engine) in place of "
+        "podman-docker, and unset $DOCKER_HOST if it leads to Podman",
+    ),
+    SNAP: Fault(
+        "Docker comes from a snap, which may not mount the files of h9s, so no pod starts",
+        "save what you need of its images and volumes, then run `snap remove docker` and "
+        "`apt install docker.io`",
+    ),
+}
+
 
 @dataclass(frozen=True)
 class EngineFacts:
@@ -30,6 +45,8 @@ class EngineFacts:
     #: With an error: whether the time ran out, and whether this machine has Docker's program.
     is_slow: bool = False
     is_installed: bool = False
+    #: PODMAN or SNAP, which h9s cannot use; "" for others.
+    unsupported: str = ""
     version: str = ""
     live_restore: bool = True
     is_in_swarm: bool = False
@@ -66,6 +83,7 @@ async def ask_engine(address: str, *, clock: Clock, timeout: float = _TIMEOUT_SE
         await client.close()
     return EngineFacts(
         address,
+        unsupported=_unsupported(info),
         version=str(info.get("ServerVersion", "")),
         live_restore=not live_restore_fault(info),
         is_in_swarm=is_in_swarm(info),
@@ -77,10 +95,21 @@ async def ask_engine(address: str, *, clock: Clock, timeout: float = _TIMEOUT_SE
     )
 
 
+def _unsupported(info: Mapping[str, Any]) -> str:
+    if "BuildahVersion" in info:
+        return PODMAN
+    # Whatever its data directory is, an engine in a snap sees the snap's base as its system.
+    has_snap_base = str(info.get("OperatingSystem")).startswith("Ubuntu Core")
+    return SNAP if has_snap_base or str(info.get("DockerRootDir")).startswith("/var/snap/") else ""
+
+
 def engine_faults(engine: EngineFacts, *, connects_pods: bool) -> Iterator[Fault]:
     """What hinders pods on this engine. `connects_pods`: pods of all machines are to reach each other."""
     if engine.error:
         yield Fault(engine.error, _remedy_for_silence(engine))
+        return
+    if engine.unsupported:
+        yield _UNSUPPORTED[engine.unsupported]
         return
     if not engine.memory_limit:
         yield Fault(
@@ -112,6 +141,8 @@ def without_live_restore(engine: EngineFacts) -> Fault:
 def _remedy_for_silence(engine: EngineFacts) -> str:
     if engine.is_slow:
         return "it is overloaded or hangs: look at `top` and `journalctl -u docker`, and try again"
+    if not engine.address.startswith("unix://"):
+        return "let $DOCKER_HOST name a socket (unix://) or a port without TLS (tcp://), or unset it"
     if engine.is_installed:
         return "start it (systemctl enable --now docker), or name its address in $DOCKER_HOST"
     return (

@@ -8,6 +8,8 @@ from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from h9s import __version__
+from h9s._pb import core_pb2
+from h9s.client.retry import RetryPolicy
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import H9sError
@@ -21,12 +23,21 @@ from h9s.machine.checks.certificates import (
     replica_certificate,
 )
 from h9s.machine.checks.clocks import is_synchronized
+from h9s.machine.checks.cluster_network import (
+    ignored_settings,
+    openness_faults,
+    read_network,
+    wireguard_faults,
+)
 from h9s.machine.checks.connections import OPEN, PortAnswer, port_faults, tls_error, try_overlay, try_port
 from h9s.machine.checks.disks import disk_faults, measure_disk
 from h9s.machine.checks.engine import ask_engine, engine_address, engine_faults
 from h9s.machine.checks.fault import Fault
+from h9s.machine.checks.firewall import examine_firewalls
 from h9s.machine.checks.kernel import kernel_faults, look_at_kernel
 from h9s.machine.checks.machine_files import MachineFiles
+from h9s.machine.checks.node_conditions import node_faults
+from h9s.machine.checks.preflight import ingress_faults
 from h9s.machine.checks.replica_data import read_replica_data, replica_data_faults
 from h9s.machine.checks.servers import (
     ANSWER_SECONDS,
@@ -73,6 +84,8 @@ async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
         _docker(files, clock),
         _cluster(files, clock, timeout),
         _gateways(files, timeout),
+        asyncio.to_thread(_ingress, files),
+        _firewalls(files),
     )
     errors = tuple(Fault(error, "correct this file") for error in files.errors)
     return [Check("files", "all can be read", errors), *(check for found in checks for check in found)]
@@ -144,6 +157,16 @@ async def _docker(files: MachineFiles, clock: Clock) -> list[Check]:
     return [Check("docker", finding, tuple(faults))]
 
 
+async def _firewalls(files: MachineFiles) -> list[Check]:
+    return [Check(name, finding, faults) for name, finding, faults in await examine_firewalls(files)]
+
+
+def _ingress(files: MachineFiles) -> list[Check]:
+    if not (files.is_worker and files.settings.ingress):
+        return []
+    return [Check("ingress", "no other program has ports 80 and 443", tuple(ingress_faults(files.layout)))]
+
+
 async def _cluster(files: MachineFiles, clock: Clock, timeout: float) -> list[Check]:
     if files.client is None:
         return [
@@ -173,6 +196,42 @@ async def _cluster(files: MachineFiles, clock: Clock, timeout: float) -> list[Ch
     if files.apiserver is not None and view.leader is not None:
         replication = control_plane.replication_faults(view, files.apiserver.replica_id)
         found.append(Check("replication", "this server has what the leader has", tuple(replication)))
+    if view.is_healthy:
+        found += await _node_and_network(files, files.client, clock, timeout)
+    return found
+
+
+async def _node_and_network(
+    files: MachineFiles, config: ClientConfig, clock: Clock, timeout: float
+) -> list[Check]:
+    settings = files.settings
+    name = files.identity.node_name if files.identity is not None else settings.node_name
+    async with open_client(
+        config, clock=clock, retry=RetryPolicy(deadline=8 * timeout), name="doctor"
+    ) as client:
+        try:
+            node, _ = await client.look_up(core_pb2.Node, name)
+            network = await read_network(client)
+        except H9sError as error:
+            fault = Fault(
+                f"it cannot be read: {error.message}", "`howbectl cluster status` shows the servers"
+            )
+            return [Check("node", "", (fault,))]
+    found = []
+    if files.is_worker:
+        missing = Fault(f"the cluster has no node {name}", "see what the howbelet logs: `journalctl -u h9s`")
+        faults = [missing] if node is None else node_faults(node, has_ingress=settings.ingress)
+        found.append(Check("node", f"{name} has no bad condition", tuple(faults)))
+    if network is not None:
+        faults = [
+            *wireguard_faults(network.transport, settings, is_worker=files.is_worker),
+            *ignored_settings(settings.network, network),
+            *openness_faults(network),
+        ]
+        trusted = ", ".join(network.trusted_networks) or "none"
+        found.append(
+            Check("network", f"transport {network.transport}; trusted networks: {trusted}", tuple(faults))
+        )
     return found
 
 

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 
+from h9s.api.cluster_network import WIREGUARD
 from h9s.apiserver.settings import Settings, new_network
 from h9s.clock import Clock, SystemClock
 from h9s.errors import UsageError
@@ -24,9 +25,11 @@ from h9s.machine.checks.engine import EngineFacts, ask_engine, engine_address, e
 from h9s.machine.checks.fault import Fault
 from h9s.machine.checks.kernel import KernelFacts, kernel_faults, look_at_kernel
 from h9s.machine.checks.listeners import TCP, UDP, Listener, find_listeners
+from h9s.machine.checks.processes import is_of_ingress
 from h9s.machine.identity import SERVER, WORKER, Role
 from h9s.machine.layout import Layout
 from h9s.machine.settings import MachineSettings
+from h9s.network import wireguard
 from h9s.virtual_ip.address_check import interface_of, virtual_ip_error
 
 _MIB = 1 << 20
@@ -52,6 +55,13 @@ class NeededPort:
     setting: str = "choose other ports with --base-port"
     #: Whether it is needed only at an address that no other program uses by itself.
     has_own_address: bool = False
+
+
+_INGRESS_PORTS = tuple(NeededPort(TCP, port, "Ingresses", "choose --no-ingress") for port in (80, 443))
+_NO_HAPROXY = Fault(
+    "there is no haproxy, which serves Ingresses",
+    "install HAProxy 2.6 or later (apt install haproxy, dnf install haproxy), or choose --no-ingress",
+)
 
 
 @dataclass(frozen=True)
@@ -141,10 +151,7 @@ def preflight_faults(
     if facts.engine is not None:
         yield from engine_faults(facts.engine, connects_pods=settings.pod_network == "cluster")
     if facts.has_haproxy is False:
-        yield Fault(
-            "there is no haproxy, which serves Ingresses",
-            "install HAProxy 2.6 or later (apt install haproxy, dnf install haproxy), or leave out --ingress",
-        )
+        yield _NO_HAPROXY
     reserve = Settings.disk_reserve_bytes
     if role == "server" and facts.free_bytes < 2 * reserve:
         # Below one reserve, the apiserver takes no more data.
@@ -180,16 +187,25 @@ def needed_ports(settings: MachineSettings, role: Role) -> list[NeededPort]:
         ]
         if settings.runtime == "docker" and settings.pod_network == "cluster":
             found.append(NeededPort(UDP, OVERLAY_PORT, "pods of other machines (VXLAN)", "it has to be free"))
+            if settings.network.transport == WIREGUARD:
+                found.append(NeededPort(UDP, wireguard.PORT, "WireGuard", "choose another --transport"))
         setting = "let it listen at single addresses (dnsmasq: bind-interfaces)"
         found += [
             NeededPort(protocol, _DNS_PORT, "the cluster's DNS server", setting, has_own_address=True)
             for protocol in (TCP, UDP)
         ]
         if settings.ingress:
-            setting = "leave out --ingress"
-            found += [NeededPort(TCP, port, "Ingresses", setting) for port in (80, 443)]
+            found += _INGRESS_PORTS
             found += _metrics(settings, parts.INGRESS)
     return found
+
+
+def ingress_faults(layout: Layout, *, proc: Path = Path("/proc")) -> list[Fault]:
+    """What hinders howbe-ingress on a machine where it may run already. Blocks."""
+    listeners = find_listeners({needed.port for needed in _INGRESS_PORTS}, proc=proc)
+    others = [one for one in listeners if not is_of_ingress(one.pid, layout, proc=proc)]
+    faults = [fault for needed in _INGRESS_PORTS for fault in _port_faults(needed, others)]
+    return faults if find_haproxy() else [*faults, _NO_HAPROXY]
 
 
 def _metrics(settings: MachineSettings, *components: str) -> list[NeededPort]:

@@ -17,6 +17,7 @@ from h9s.machine.layout import (
     MACHINE_CONTROLLER,
     PROXY,
     SCHEDULER,
+    Layout,
 )
 from h9s.machine.supervisor.state import SupervisorState
 
@@ -98,6 +99,12 @@ def find_supervised(*, proc: Path = Path("/proc")) -> dict[str, int]:
 def runs_supervisor(*, proc: Path = Path("/proc")) -> bool:
     """Whether `h9s server` or `h9s agent` runs. Its state file follows some seconds after its start."""
     return any(_is_supervisor(arguments) for _, arguments in _command_lines(proc))
+
+
+def is_of_ingress(pid: int, layout: Layout, *, proc: Path = Path("/proc")) -> bool:
+    """Whether the process is this machine's howbe-ingress, or an HAProxy with its configuration."""
+    arguments = dict(_command_lines(proc)).get(pid, [])
+    return _is_supervisor(arguments) or any(str(layout.data(INGRESS)) in word for word in arguments)
 
 
 def _is_supervisor(arguments: Sequence[str]) -> bool:

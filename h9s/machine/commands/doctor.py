@@ -10,6 +10,7 @@ import click
 
 from h9s.clock import SystemClock
 from h9s.errors import UsageError
+from h9s.machine import environment
 from h9s.machine.checks.examination import Check, examine
 from h9s.machine.checks.machine_files import read_machine_files
 from h9s.machine.layout import Layout
@@ -26,7 +27,9 @@ def command() -> None:
     """
     if os.geteuid() != 0:
         raise UsageError("only root may read the keys and data of this machine: run `sudo h9s doctor`")
-    checks = asyncio.run(examine(read_machine_files(Layout()), clock=SystemClock()))
+    layout = Layout()
+    environment.load(layout.environment)
+    checks = asyncio.run(examine(read_machine_files(layout), clock=SystemClock()))
     click.echo("\n".join(line for check in checks for line in lines_of(check)))
     if has_fault(checks):
         raise SystemExit(1)

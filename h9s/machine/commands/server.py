@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from h9s.api.cluster_network import TRANSPORTS
 from h9s.machine.identity import SERVER
 from h9s.machine.options import configuration_of, shared_options
 from h9s.machine.settings import STATE_METRICS
@@ -22,6 +23,19 @@ from h9s.machine.start import start
 )
 @click.option("--worker/--no-worker", default=None, help="Whether pods run here too.  [default: yes]")
 @click.option("--vip", metavar="ADDRESS", help="An IP address that one healthy server holds.")
+@click.option(
+    "--transport",
+    type=click.Choice(TRANSPORTS),
+    help="How a new cluster carries pods' traffic between machines.  "
+    "[default: direct; wireguard at a public address]",
+)
+@click.option(
+    "--trusted-network",
+    "trusted_networks",
+    multiple=True,
+    metavar="CIDR",
+    help="A network that may reach a new cluster's pods and cluster IPs by a route. Repeatable.",
+)
 @click.option(
     "--state-metrics",
     type=click.Choice(STATE_METRICS),

@@ -8,6 +8,7 @@ import click
 
 from h9s.clock import SystemClock
 from h9s.local.progress import Progress
+from h9s.machine import environment
 from h9s.machine.adoption.record import adopted_paths
 from h9s.machine.identity import WORKER, MachineIdentity
 from h9s.machine.installation import Installation
@@ -24,6 +25,7 @@ def command(yes: bool, force: bool) -> None:
     identity = MachineIdentity.load(layout.identity)
     if not yes:
         click.confirm("Remove h9s, and all pods, volumes and backups on this machine?", abort=True)
+    environment.load(layout.environment)
     installation = Installation()
     kept = adopted_paths(layout)
     is_installed_for_all = bool(installation.versions)

@@ -22,6 +22,7 @@ from h9s.machine.controller.admin_config import AdminConfigUpdater
 from h9s.machine.controller.gateway_updater import GatewayUpdater
 from h9s.machine.gateway_files import GatewayFiles
 from h9s.machine.identity import SERVER, MachineIdentity
+from h9s.machine.joining.addresses import gateways_from_here
 from h9s.machine.layout import HOWBELET, MACHINE_CONTROLLER, Layout
 from h9s.machine.settings import MachineSettings, load_settings
 from h9s.machine.upgrade.order_watch import OrderWatch
@@ -69,7 +70,8 @@ async def _serve(
         # Not in howbe-proxy, as in local clusters: a server without pods has none.
         gateway = (address, settings.ports.gateway)
         local_api = LocalApi(settings.ports.local_api, own=[gateway] if is_server else [], rng=rng)
-        gateways = GatewayWatch(client, on_change=local_api.set_gateways)
+        reached = partial(gateways_from_here, servers=client.config.servers, join=settings.join)
+        gateways = GatewayWatch(client, on_change=lambda listed: local_api.set_gateways(reached(listed)))
         group.create_task(local_api.run(), name="local-api")
         group.create_task(gateways.run(), name="gateways")
         virtual_addresses = VirtualAddresses(

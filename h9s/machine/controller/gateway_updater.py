@@ -11,6 +11,7 @@ from h9s.api import cluster_network
 from h9s.client.client import Client
 from h9s.config import ClientConfig
 from h9s.errors import H9sError, UsageError
+from h9s.machine.checks.cluster_network import ignored_settings
 from h9s.machine.gateway_files import GatewayFiles
 
 logger = logging.getLogger(__name__)
@@ -63,3 +64,5 @@ class GatewayUpdater:
                 self._files.write_certificate, self._address, network, clock=self._client.clock
             )
             self._network = network
+            for fault in ignored_settings(self._files.settings.network, network.spec):
+                logger.warning("%s", fault)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
 
@@ -87,3 +87,15 @@ def _host_addresses() -> list[HostAddress]:
             for index, address in links.addresses()
             if index in devices
         ]
+
+
+def gateways_from_here(
+    listed: Collection[tuple[str, int]], *, servers: Collection[str], join: Collection[str]
+) -> set[tuple[str, int]]:
+    """The gateways as this machine reaches them: beyond their NAT, at the hosts where it has joined. Pure.
+
+    `servers`: the addresses in its client configuration.
+    """
+    hosts = {server.rpartition(":")[0] for server in servers}
+    is_beyond = hosts <= {one.rpartition(":")[0] for one in join} and hosts.isdisjoint(dict(listed))
+    return {*listed, *((host, port) for host in hosts for _, port in listed if is_beyond)}

@@ -102,5 +102,7 @@ async def _is_own(address: str, settings: MachineSettings) -> bool:
         # A machine always knows its own name.
         return False
     hosts = {str(target[0]) for *_, target in found} - {settings.vip}
+    if settings.external_address in hosts:
+        return True
     # In a thread, because it may ask the kernel with an event loop of its own.
     return any([await asyncio.to_thread(is_local, host) for host in hosts])

@@ -12,7 +12,8 @@ from dataclasses import replace
 from functools import partial
 
 from h9s import pki
-from h9s._pb import apiserver_pb2, cluster_pb2
+from h9s._pb import apiserver_pb2, cluster_pb2, network_pb2
+from h9s.api.cluster_network import DIRECT
 from h9s.apiserver.data.data_dir import new_incarnation
 from h9s.apiserver.rpc.join_token_file import format_tokens
 from h9s.apiserver.secret_encryption import format_keys, new_key
@@ -23,6 +24,13 @@ from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import AlreadyExistsError, RefusedError
 from h9s.machine.checks.clocks import refuse_wrong_clock
+from h9s.machine.checks.cluster_network import (
+    first_transport,
+    ignored_settings,
+    read_network,
+    wireguard_faults,
+)
+from h9s.machine.checks.fault import Fault, refuse
 from h9s.machine.identity import MachineIdentity, require_valid_name
 from h9s.machine.joining.addresses import find_address
 from h9s.machine.joining.first_server import founds_cluster, other_servers
@@ -60,11 +68,13 @@ async def found(
 ) -> MachineIdentity:
     """Found a cluster. It gets these tokens, and random ones for those that are empty.
 
-    Raises UsageError if a token or this machine's name is unsuitable, or its address cannot be found.
+    Raises UsageError if a token or this machine's name is unsuitable, or its address cannot be found;
+    RefusedError if it cannot use the cluster's transport.
     """
     require_valid_name(settings.node_name)
     # In a thread, because it asks the kernel with an event loop of its own.
     address = await asyncio.to_thread(find_address, settings)
+    settings = _with_transport(settings, address)
     tokens = with_random_ones(tokens, rng=rng)
     require_valid_pair(tokens)
     cluster = Cluster(
@@ -78,6 +88,21 @@ async def found(
     return _save_identity(layout)
 
 
+def _with_transport(settings: MachineSettings, address: str) -> MachineSettings:
+    transport = first_transport(settings, address)
+    faults = list(wireguard_faults(transport, settings, is_worker=settings.worker))
+    if not settings.network.transport:
+        what = "its address is public, so pods' traffic between machines is to be encrypted"
+        faults = [Fault(what, f"{one.remedy}; or do without: --transport vxlan") for one in faults]
+    refuse(faults, role="server")
+    if transport == DIRECT:
+        return settings
+    network = network_pb2.ClusterNetworkSpec()
+    network.CopyFrom(settings.network)
+    network.transport = transport
+    return replace(settings, network=network)
+
+
 async def join_as_server(
     settings: MachineSettings, layout: Layout, token: str, *, clock: Clock, rng: random.Random
 ) -> MachineIdentity:
@@ -86,7 +111,7 @@ async def join_as_server(
 
     Raises UsageError without a token or with an unsuitable name, UnauthenticatedError for a wrong token,
     AlreadyExistsError if another machine has this name or address, RefusedError if the clocks differ
-    too much.
+    too much, or the cluster's network does not fit this machine or its settings.
     """
     require_valid_name(settings.node_name)
     require_token(token)
@@ -98,8 +123,13 @@ async def join_as_server(
     cluster = _cluster(answer)
     address = await asyncio.to_thread(find_address, settings)
     own = own_replica(settings, address)
-    if not any(replica.id == own.id for replica in cluster.replicas):
-        await _add_replica(cluster, own, clock=clock, rng=rng)
+    async with _administrator(cluster, own.id, clock=clock, rng=rng) as admin:
+        if (network := await read_network(admin)) is not None:
+            ignored = ignored_settings(settings.network, network, is_warning=False)
+            unusable = wireguard_faults(network.transport, settings, is_worker=settings.worker)
+            refuse([*ignored, *unusable], role="server")
+        if not any(replica.id == own.id for replica in cluster.replicas):
+            await _add_replica(admin, own)
     files = ServerFiles(cluster=cluster, settings=settings, layout=layout, address=address, clock=clock)
     files.write(incarnation=new_incarnation(rng))
     logger.info("joined cluster %s", cluster.id)
@@ -127,28 +157,25 @@ def _cluster(answer: cluster_pb2.JoinServerResponse) -> Cluster:
     )
 
 
-async def _add_replica(
-    cluster: Cluster, own: apiserver_pb2.ReplicaConfiguration, *, clock: Clock, rng: random.Random
-) -> None:
-    credential = pki.issue(cluster.ca, common_name=own.id, organization=pki.ROLE_ADMIN, days=1, clock=clock)
+def _administrator(cluster: Cluster, name: str, *, clock: Clock, rng: random.Random) -> Client:
+    credential = pki.issue(cluster.ca, common_name=name, organization=pki.ROLE_ADMIN, days=1, clock=clock)
     config = ClientConfig(
         servers=tuple(replica.api_address for replica in cluster.replicas),
         ca=cluster.ca.certificate,
         certificate=credential.certificate,
         key=credential.key,
     )
-    async with Client(config, clock=clock, rng=rng, retry=UNLIMITED, name="join") as client:
-        add = partial(
-            client.members.add,
-            own.id,
-            api_address=own.api_address,
-            peer_address=own.peer_address,
-            promote=True,
-        )
-        try:
-            # Refused while too few replicas are connected, for example because another one has just joined.
-            await retry_on(RefusedError, add, clock=clock)
-        except AlreadyExistsError as error:
-            raise AlreadyExistsError(
-                f"{error.message}: if that was this machine, run `howbectl cluster remove` for it"
-            ) from error
+    return Client(config, clock=clock, rng=rng, retry=UNLIMITED, name="join")
+
+
+async def _add_replica(client: Client, own: apiserver_pb2.ReplicaConfiguration) -> None:
+    add = partial(
+        client.members.add, own.id, api_address=own.api_address, peer_address=own.peer_address, promote=True
+    )
+    try:
+        # Refused while too few replicas are connected, for example because another one has just joined.
+        await retry_on(RefusedError, add, clock=client.clock)
+    except AlreadyExistsError as error:
+        raise AlreadyExistsError(
+            f"{error.message}: if that was this machine, run `howbectl cluster remove` for it"
+        ) from error

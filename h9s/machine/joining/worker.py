@@ -5,10 +5,14 @@ from __future__ import annotations
 import random
 from functools import partial
 
+from h9s.api.cluster_network import WIREGUARD
+from h9s.client.client import Client
 from h9s.client.joining import JoinClient
 from h9s.clock import Clock
 from h9s.errors import AlreadyExistsError
 from h9s.machine.checks.clocks import refuse_wrong_clock
+from h9s.machine.checks.cluster_network import read_network, wireguard_faults
+from h9s.machine.checks.fault import refuse
 from h9s.machine.identity import WORKER, MachineIdentity, require_valid_name
 from h9s.machine.joining.patience import NAME_IS_FREE_SECONDS, UNLIMITED, retry_on
 from h9s.machine.joining.tokens import require_token
@@ -23,7 +27,8 @@ async def join_as_worker(
 
     `token`: the cluster's for workers or servers, or one of `howbectl worker join`. Raises UsageError without
     a token or with an unsuitable name, UnauthenticatedError for a wrong token, AlreadyExistsError if another
-    node has this name, RefusedError if the clocks differ too much.
+    node has this name, RefusedError if the clocks differ too much, or this machine cannot use the
+    cluster's transport.
     """
     require_valid_name(settings.node_name)
     require_token(token)
@@ -31,6 +36,11 @@ async def join_as_worker(
     client = JoinClient(settings.join, clock=clock, rng=rng, retry=UNLIMITED, check_clock=check_clock)
     join = partial(client.join_node, token, node_name=settings.node_name)
     joined = await retry_on(AlreadyExistsError, join, clock=clock, seconds=NAME_IS_FREE_SECONDS)
+    if faults := list(wireguard_faults(WIREGUARD, settings, is_worker=True)):
+        async with Client(joined.config, clock=clock, rng=rng, retry=UNLIMITED, name="join") as node:
+            network = await read_network(node)
+        if network is not None and network.transport == WIREGUARD:
+            refuse(faults, role=WORKER)
     joined.config.save(layout.client_config(HOWBELET))
     identity = MachineIdentity(role=WORKER, node_name=settings.node_name, cluster_id=joined.cluster_id)
     identity.save(layout.identity)

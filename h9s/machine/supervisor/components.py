@@ -87,12 +87,13 @@ def _howbelet(identity: MachineIdentity, settings: MachineSettings, address: str
     if identity.role == "worker" and settings.join and settings.token_file not in ("", "-"):
         # For a worker that was off until its certificate expired.
         rejoin = ("--join", settings.join[0], "--token-file", settings.token_file)
+    # Published ports answer at the virtual address too.
+    external = settings.external_address or (settings.vip if identity.role == SERVER else "")
     return (
         *rejoin,
         *("--node-name", identity.node_name),
         *("--address", address),
-        # Published ports answer there too.
-        *(("--external-address", settings.vip) if settings.vip and identity.role == SERVER else ()),
+        *(("--external-address", external) if external else ()),
         *("--port", str(settings.ports.howbelet)),
         *("--runtime", settings.runtime),
         *("--pod-network", settings.pod_network),
@@ -102,7 +103,10 @@ def _howbelet(identity: MachineIdentity, settings: MachineSettings, address: str
         *(("--log-dir", settings.log_dir) if settings.log_dir else ()),
         *(f"--device={device}" for device in settings.devices),
         *(() if settings.gpus else ("--no-gpus",)),
-        *(f"--{name.replace('_', '-')}={value}" for name, value in settings.image_gc.items()),
+        *(
+            f"--{name.replace('_', '-')}={value}"
+            for name, value in {**settings.image_gc, **settings.eviction}.items()
+        ),
         *_metrics(HOWBELET, settings),
     )
 

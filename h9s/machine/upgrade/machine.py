@@ -16,7 +16,7 @@ from h9s.errors import H9sError, RefusedError, TimeoutExpiredError, UnavailableE
 from h9s.local.probes import fetch
 from h9s.local.progress import Progress, Step
 from h9s.local.waiting import wait_until
-from h9s.machine import systemd
+from h9s.machine import environment, systemd
 from h9s.machine.checks.processes import load_supervisor
 from h9s.machine.checks.servers import client_configs, find_leader, load_client_config, open_client
 from h9s.machine.identity import SERVER, MachineIdentity
@@ -50,6 +50,8 @@ def load_upgrade() -> MachineUpgrade:
     if identity is None:
         raise UsageError("this machine is no server or worker: `scripts/install` installs another version")
     settings = load_settings(layout.configuration, machine_pb2.MachineConfiguration())
+    # pip may need the service's proxy, unless this shell names another.
+    environment.load(layout.environment, changes=environment.inherited())
     installation = Installation()
     return MachineUpgrade(
         identity, settings, layout, installation=installation, progress=Progress(), clock=SystemClock()

@@ -6,15 +6,19 @@ from dataclasses import replace
 
 import pytest
 
+from h9s._pb.network_pb2 import ClusterNetworkSpec
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.errors import AlreadyExistsError, RefusedError, UnauthenticatedError
+from h9s.local.waiting import wait_until
+from h9s.machine.checks.cluster_network import read_network
 from h9s.machine.identity import MachineIdentity
 from h9s.machine.joining import server
 from h9s.machine.joining.server_files import ServerFiles
 from h9s.machine.joining.tokens import JoinTokens
 from h9s.machine.joining.worker import join_as_worker
 from h9s.machine.layout import HOWBELET
+from h9s.network import wireguard
 from h9s.pki import ROLE_NODE, Identity
 from tests.integration.machine.machines import OUTSIDE, TOKENS, client_of, incarnations, set_up
 
@@ -107,3 +111,44 @@ async def test_an_interrupted_join_continues(machines, monkeypatch):
     await machines.start(layout)
     async with client_of(layout.admin_config) as client:
         await incarnations(client, "m1", "m2")
+
+
+async def test_a_machine_that_does_not_fit_the_clusters_network_is_refused(machines, monkeypatch):
+    settings, layout = machines.machine(1)
+    monkeypatch.setattr(wireguard, "unavailable_reason", str)
+    await set_up((replace(settings, network=ClusterNetworkSpec(transport="wireguard")), layout))
+    await machines.start(layout)
+    async with client_of(layout.admin_config) as client:
+
+        async def missing():
+            return "" if await read_network(client) else "the network"
+
+        await wait_until(missing, what="the cluster", timeout=60)
+        settings, layout = machines.machine(2, join=(1,))
+        with pytest.raises(RefusedError, match="transport is wireguard, not vxlan"):
+            await set_up((replace(settings, network=ClusterNetworkSpec(transport="vxlan")), layout))
+        monkeypatch.setattr(wireguard, "unavailable_reason", lambda: "install wireguard-go")
+        with pytest.raises(RefusedError, match="install wireguard-go"):
+            await set_up((settings, layout))
+        with pytest.raises(RefusedError, match="install wireguard-go"):
+            await join_as_worker(settings, layout, TOKENS.worker, **OUTSIDE)
+        assert not layout.state.exists()
+        assert [replica.id for replica in (await client.cluster_status()).replicas] == ["m1"]
+
+
+async def test_a_worker_beyond_a_nat_keeps_the_host_at_which_it_joined(machines, monkeypatch):
+    # The cluster's own traffic takes no proxy.
+    for name in ("http_proxy", "https_proxy", "grpc_proxy"):
+        monkeypatch.setenv(name, "http://127.0.0.1:1")
+    for name in ("no_proxy", "NO_PROXY"):
+        monkeypatch.delenv(name, raising=False)
+    founder, founders_layout = machines.machine(1)
+    await set_up((founder, founders_layout))
+    await machines.start(founders_layout)
+    for number, is_inside, host in ((2, True, "127.0.0.1"), (3, False, "127.0.0.2")):
+        settings, layout = machines.machine(number)
+        if not is_inside:
+            monkeypatch.setattr("h9s.client.joining._accepts", lambda _: False)
+        outer = replace(settings, join=(f"127.0.0.2:{founder.ports.join}",))
+        await join_as_worker(outer, layout, TOKENS.worker, **OUTSIDE)
+        assert ClientConfig.load(layout.client_config(HOWBELET)).servers == (f"{host}:{founder.ports.api}",)

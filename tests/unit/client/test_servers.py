@@ -131,3 +131,13 @@ def test_members_that_another_client_has_stored_are_tried_when_no_known_one_answ
 def test_an_empty_list_of_members_changes_nothing(servers):
     servers.set_members([])
     assert servers.known == ("a", "b", "c")
+
+
+def test_beyond_a_nat_all_configured_addresses_stay(servers):
+    servers.record_answer("b")
+    servers.set_members(["inner-a", "inner-b", "inner-c"])
+    servers.record_redirect("b", "inner-c")
+    tried = ["b"]
+    while (server := servers.for_writing(tried)) is not None:
+        tried.append(server)
+    assert {"a", "c"} <= set(tried)

@@ -3,7 +3,7 @@
 import pytest
 
 from h9s.errors import UsageError
-from h9s.machine.joining.addresses import HostAddress, choose_address, find_address
+from h9s.machine.joining.addresses import HostAddress, choose_address, find_address, gateways_from_here
 from h9s.machine.settings import MachineSettings
 
 LOOPBACK = HostAddress("127.0.0.1", "lo")
@@ -41,3 +41,17 @@ def test_a_choice_is_left_to_the_user():
 
 def test_a_configured_address_counts():
     assert find_address(MachineSettings(node_name="m1", address="10.1.2.3")) == "10.1.2.3"
+
+
+@pytest.mark.parametrize(
+    ("servers", "join", "more"),
+    [
+        (["203.0.113.1:7400"], ["203.0.113.1:7403"], {("203.0.113.1", 7404)}),
+        (["10.0.0.1:7400"], ["10.0.0.1:7403"], set()),
+        # A server that was replaced since.
+        (["10.0.0.9:7400"], ["h1:7403"], set()),
+    ],
+)
+def test_gateways_are_also_reached_through_their_nat(servers, join, more):
+    listed = {("10.0.0.1", 7404), ("10.0.0.2", 7404)}
+    assert gateways_from_here(listed, servers=servers, join=join) == listed | more

@@ -74,6 +74,9 @@ def test_a_damaged_file_is_not_touched(reloads, files):
         ({"live_restore": True}, False),
         ({"is_in_swarm": True}, False),
         ({"error": "nothing answers"}, False),
+        # These read other files.
+        ({"unsupported": "snap"}, False),
+        ({"address": "tcp://other:2375"}, False),
     ],
 )
 def test_only_an_engine_that_would_still_start_gets_the_setting(changes, may):

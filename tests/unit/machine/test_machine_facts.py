@@ -7,9 +7,11 @@ import threading
 import pytest
 
 from h9s.clock import SystemClock
-from h9s.machine.checks.engine import ask_engine
+from h9s.machine.checks import preflight
+from h9s.machine.checks.engine import ask_engine, engine_faults
 from h9s.machine.checks.kernel import look_at_kernel
-from h9s.machine.checks.listeners import find_listeners
+from h9s.machine.checks.listeners import Listener, find_listeners
+from h9s.machine.layout import Layout
 from tests.stream_server import StreamServer
 from tests.unit.machine.machine_facts import FakeEngine
 
@@ -57,3 +59,34 @@ def test_the_kernel_is_tried_without_a_trace():
     found = look_at_kernel(network=True)
     assert found.release == os.uname().release
     assert (socket.if_nameindex(), threading.active_count()) == before
+
+
+@pytest.mark.parametrize(
+    ("info", "what", "remedy"),
+    [
+        ({"BuildahVersion": "1.39.3"}, "Podman", "install Docker"),
+        ({"DockerRootDir": "/var/snap/docker/common/var-lib-docker"}, "snap", "snap remove docker"),
+        ({"DockerRootDir": "/mnt/docker", "OperatingSystem": "Ubuntu Core 22"}, "snap", "snap remove docker"),
+    ],
+)
+async def test_an_engine_that_cannot_run_pods_is_refused(tmp_path, info, what, remedy):
+    async with StreamServer(FakeEngine(info).serve) as server:
+        server.listen_at(tmp_path / "s")
+        found = await ask_engine(f"unix://{tmp_path}/s", clock=SystemClock())
+    (fault,) = engine_faults(found, connects_pods=True)
+    assert (what in fault.what, remedy in fault.remedy, fault.is_warning) == (True, True, False)
+
+
+def test_another_program_at_the_port_of_ingresses_is_named(monkeypatch, tmp_path):
+    commands = {
+        7: "haproxy\0-W\0-C\0/var/lib/h9s/ingress/current",
+        8: "haproxy\0-f\0/etc/haproxy/haproxy.cfg",
+    }
+    for pid, command in commands.items():
+        (tmp_path / str(pid)).mkdir()
+        (tmp_path / str(pid) / "cmdline").write_text(command)
+    listeners = [Listener("TCP", "0.0.0.0", 443, "haproxy", 7), Listener("TCP", "::", 80, "haproxy", 8)]
+    monkeypatch.setattr(preflight, "find_listeners", lambda ports, proc: listeners)
+    monkeypatch.setattr(preflight, "find_haproxy", lambda: "/usr/sbin/haproxy")
+    (fault,) = preflight.ingress_faults(Layout(), proc=tmp_path)
+    assert fault.what == "TCP port 80, for Ingresses, is taken by haproxy (process 8)"

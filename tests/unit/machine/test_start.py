@@ -46,11 +46,12 @@ def test_the_service_goes_on_where_no_server_answered(layout, monkeypatch, capsy
 
 def test_other_options_of_a_running_machine_need_a_restart(layout, monkeypatch, capsys):
     async def ready(*_):
-        pass
+        return []
 
     MachineIdentity(role=WORKER, node_name="m1", cluster_id="h9s-1").save(layout.identity)
     monkeypatch.setattr(systemd, "install", lambda *, program, command: None)
     monkeypatch.setattr(start, "await_ready", ready)
+    monkeypatch.setattr(start, "open_firewalls", ready)
     start.start(WORKER, options(), install=True)
     assert "`systemctl restart h9s` applies it" in capsys.readouterr().out
     start.start(WORKER, options(), install=True)

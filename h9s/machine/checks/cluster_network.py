@@ -1,0 +1,61 @@
+"""Judges the cluster's transport and trusted networks against this machine and its settings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from ipaddress import ip_address
+
+from h9s._pb import network_pb2
+from h9s.api.cluster_network import DIRECT, EVERY_NETWORK, NAME, WIREGUARD, trusted_networks
+from h9s.client.client import Client
+from h9s.machine.checks.fault import Fault
+from h9s.machine.settings import MachineSettings
+from h9s.network import wireguard
+
+_EDIT = f"`howbectl edit clusternetwork {NAME}`"
+
+
+async def read_network(client: Client) -> network_pb2.ClusterNetworkSpec | None:
+    """The cluster's; None in its first moments. Raises H9sError."""
+    found, _ = await client.look_up(network_pb2.ClusterNetwork, NAME)
+    return None if found is None else found.spec
+
+
+def first_transport(settings: MachineSettings, address: str) -> str:
+    """That of a cluster that a machine with this address founds. Pure."""
+    is_public = any(ip_address(one).is_global for one in (address, settings.external_address) if one)
+    return settings.network.transport or (WIREGUARD if is_public else DIRECT)
+
+
+def wireguard_faults(transport: str, settings: MachineSettings, *, is_worker: bool) -> Iterator[Fault]:
+    """Why this machine cannot connect its pods by this transport. `is_worker`: pods run here."""
+    connects_pods = is_worker and settings.runtime == "docker" and settings.pod_network == "cluster"
+    if transport == WIREGUARD and connects_pods and (reason := wireguard.unavailable_reason()):
+        yield Fault("the cluster's transport is wireguard", reason)
+
+
+def ignored_settings(
+    wanted: network_pb2.ClusterNetworkSpec, found: network_pb2.ClusterNetworkSpec, *, is_warning: bool = True
+) -> Iterator[Fault]:
+    """What this machine's settings ask of a new cluster, and the one that exists does not have. Pure."""
+    remedy = f"only a new cluster gets this setting: leave it out, or change the cluster with {_EDIT}"
+    transport = found.transport or DIRECT
+    if wanted.transport not in ("", transport):
+        yield Fault(f"the cluster's transport is {transport}, not {wanted.transport}", remedy, is_warning)
+    trusted = sorted(map(str, trusted_networks(found)))
+    if wanted.trusted_networks and set(wanted.trusted_networks) != set(trusted):
+        asked = ", ".join(wanted.trusted_networks)
+        yield Fault(
+            f"the cluster trusts {', '.join(trusted) or 'no network'}, not {asked}", remedy, is_warning
+        )
+
+
+def openness_faults(found: network_pb2.ClusterNetworkSpec) -> Iterator[Fault]:
+    """Warn of a cluster that trusts everybody, as those that older versions founded do. Pure."""
+    if EVERY_NETWORK in map(str, trusted_networks(found)):
+        first = "" if found.transport else "upgrade all servers, then "
+        yield Fault(
+            "anyone who adds a route to a node reaches all pods and cluster IPs",
+            f"{first}run {_EDIT}, and list in trustedNetworks only the networks that may, or none",
+            is_warning=True,
+        )

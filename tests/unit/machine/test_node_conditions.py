@@ -1,0 +1,50 @@
+"""What `doctor` and `--install` make of the conditions of this machine's node."""
+
+import pytest
+
+from h9s._pb import core_pb2
+from h9s.machine.checks.node_conditions import missing_from_node, node_faults
+
+WELL = {"Ready": "True", "ServiceProxyReady": "True", "NetworkUnavailable": "False", "DiskPressure": "False"}
+
+
+def node(*, reason="", **changes):
+    found = core_pb2.Node()
+    for kind, status in (WELL | changes).items():
+        why = reason if kind in changes else ""
+        found.status.conditions.add(type=kind, status=status, reason=why, message=f"why {kind}")
+    return found
+
+
+@pytest.mark.parametrize(
+    ("kind", "status", "is_warning"),
+    [
+        ("Ready", "Unknown", False),
+        ("ServiceProxyReady", "Unknown", False),
+        ("IngressControllerReady", "False", False),
+        ("NetworkUnavailable", "True", False),
+        ("PodNetworkReady", "False", False),
+        ("SomethingNewReady", "False", False),
+        ("MemoryPressure", "True", True),
+        ("DiskPressure", "True", True),
+        ("PIDPressure", "True", True),
+        ("KernelDeadlock", "True", True),
+    ],
+)
+def test_each_bad_condition_is_told_with_its_message(kind, status, is_warning):
+    bad = node(**{"IngressControllerReady": "True", kind: status})
+    (fault,) = node_faults(bad, has_ingress=True)
+    assert (fault.what, fault.is_warning) == (f"{kind} is {status}: why {kind}", is_warning)
+    assert missing_from_node(bad, has_ingress=True) == ("" if is_warning else f"its node, where {fault.what}")
+
+
+def test_an_ingress_counts_only_where_it_is_to_run():
+    assert missing_from_node(node(), has_ingress=True) == "its node to report IngressControllerReady"
+    assert missing_from_node(node(IngressControllerReady="Unknown"), has_ingress=False) == ""
+
+
+def test_a_probe_is_awaited_and_no_fault():
+    probing = node(PodNetworkReady="Unknown", reason="Probing")
+    assert list(node_faults(probing, has_ingress=False)) == []
+    assert missing_from_node(probing, has_ingress=False) == "its node to report PodNetworkReady"
+    assert missing_from_node(node(PodNetworkReady="Unknown", reason="NoProbe"), has_ingress=False) == ""
