@@ -1,26 +1,45 @@
-"""Where the howbelet of a node is reached."""
+"""Where a node and its howbelet are reached."""
 
 from __future__ import annotations
+
+from ipaddress import IPv4Network
 
 from h9s._pb import core_pb2
 from h9s.api import conditions
 from h9s.errors import UnavailableError
 
+#: Annotations that a howbelet keeps on its Node: its public key while the transport is WireGuard, and the
+#: addresses other than its own from which its machine sends to other nodes, separated by commas.
+WIREGUARD_KEY = "h9s.io/wireguard-key"
+SOURCE_ADDRESSES = "h9s.io/source-addresses"
+
+
+def addresses_of(node: core_pb2.Node) -> list[str]:
+    """The addresses ("host:port") of the node's howbelet, to be tried in this order. With WireGuard, the
+    first one leads through the tunnel, which also reaches a node behind NAT; a server that runs no pods has
+    no tunnel. Raises UnavailableError if the node has not reported any."""
+    port = node.status.daemon_endpoints.kubelet_endpoint.port
+    own = next((each.address for each in node.status.addresses if each.type == "InternalIP"), "")
+    if not own or not port:
+        raise UnavailableError(f"node {node.metadata.name!r} has not reported where its howbelet serves")
+    if ":" in own:
+        return [f"[{own}]:{port}"]
+    if WIREGUARD_KEY in node.metadata.annotations and node.spec.pod_cidr:
+        return [f"{IPv4Network(node.spec.pod_cidr).network_address + 1}:{port}", f"{own}:{port}"]
+    return [f"{own}:{port}"]
+
 
 def address_of(node: core_pb2.Node) -> str:
-    """The address of the node's howbelet. Raises UnavailableError if the node has not reported it."""
-    port = node.status.daemon_endpoints.kubelet_endpoint.port
-    for address in node.status.addresses:
-        if address.type == "InternalIP" and port:
-            host = f"[{address.address}]" if ":" in address.address else address.address
-            return f"{host}:{port}"
-    raise UnavailableError(f"node {node.metadata.name!r} has not reported where its howbelet serves")
+    """The same as a target for gRPC, which tries several addresses in their order."""
+    found = addresses_of(node)
+    return found[0] if len(found) == 1 else f"ipv4:{','.join(found)}"
 
 
 def unreachable(node: core_pb2.Node, address: str, details: str) -> UnavailableError:
     """The error for a howbelet that does not answer."""
     ready = conditions.is_true(node.status.conditions, "Ready")
     hint = "" if ready else "; the node is not ready"
+    address = address.removeprefix("ipv4:").replace(",", " or ")
     return UnavailableError(
         f"the howbelet of node {node.metadata.name!r} at {address} cannot be reached{hint}: {details}"
     )

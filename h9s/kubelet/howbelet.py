@@ -33,7 +33,8 @@ from h9s.kubelet.devices.manager import DeviceManager
 from h9s.kubelet.images.garbage_collection import ImageGarbageCollector, ImageStore
 from h9s.kubelet.images.loaded_images import LoadedImages
 from h9s.kubelet.images.store import ArchiveStore
-from h9s.kubelet.network.network_syncer import NETWORK_FILE, NetworkFile, NetworkSyncer
+from h9s.kubelet.network.network_file import NETWORK_FILE, NetworkFile
+from h9s.kubelet.network.network_syncer import NetworkSyncer
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.node.cluster_network import ClusterNetworkWatch
 from h9s.kubelet.node.node_status import NodeStatusManager

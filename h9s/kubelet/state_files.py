@@ -15,8 +15,10 @@ T = TypeVar("T")
 
 
 def save_state(path: Path, content: object) -> None:
-    """Replace the file; after a power loss it has the old or the new content. Blocks. Raises OSError."""
+    """Replace the file, which only its owner may read; after a power loss it has the old or the new content.
+    Blocks. Raises OSError."""
     temporary = path.with_suffix(".new")
+    temporary.touch(mode=0o600)
     with temporary.open("w", encoding="utf-8") as file:
         json.dump(content, file)
         file.flush()

@@ -1,8 +1,8 @@
 """Allows a cluster's packets to be forwarded where the Docker Engine forbids it, with `iptables`, as the
 engine does.
 
-The engine drops all forwarded packets but its own, and has a chain, DOCKER-USER, for exceptions. Our rules
-have a comment; rules without it are never changed.
+The engine drops all forwarded packets but its own. Our rules follow its jump to DOCKER-USER, so the
+administrator's rules there come first. They have a comment; rules without it are never changed.
 """
 
 from __future__ import annotations
@@ -24,22 +24,24 @@ class ForwardingError(H9sError):
     """`iptables` fails; the message is its own."""
 
 
-def missing(listing: str, *, networks: tuple[IPv4Network, ...], comment: str) -> list[list[str]]:
-    """The `iptables` arguments that are still needed to forward packets from and to the networks.
-    `listing`: the output of `iptables -S`. Pure."""
+def corrections(listing: str, *, networks: tuple[IPv4Network, ...], comment: str) -> list[list[str]]:
+    """The `iptables` arguments that are still needed to forward packets from and to the networks, and to
+    remove our rules elsewhere. `listing`: the output of `iptables -S`. Pure."""
     lines = _lines(listing)
-    if ["-N", "DOCKER-USER"] in lines:
-        chain = "DOCKER-USER"
-    elif ["-P", "FORWARD", "DROP"] in lines:
-        chain = "FORWARD"
-    else:
+    chain = [line[2:] for line in lines if line[:2] == ["-A", "FORWARD"]]
+    jumps = [number for number, rule in enumerate(chain, 1) if rule == ["-j", "DOCKER-USER"]]
+    if ["-N", "DOCKER-USER"] not in lines and ["-P", "FORWARD", "DROP"] not in lines:
         return []
+    first = jumps[0] if jumps else 0
     rules = [
-        [chain, flag, str(network), "-m", "comment", "--comment", comment, "-j", "ACCEPT"]
+        [flag, str(network), "-m", "comment", "--comment", comment, "-j", "ACCEPT"]
         for network in networks
         for flag in ("-s", "-d")
     ]
-    return [["-I", *rule] for rule in rules if ["-A", *rule] not in lines]
+    added = [["-I", "FORWARD", str(first + 1), *rule] for rule in rules if rule not in chain[first:]]
+    # iptables deletes the first of equal rules. Older versions of h9s put theirs into DOCKER-USER.
+    early = [["-D", "FORWARD", *rule] for rule in chain[:first] if rule in rules]
+    return added + early + [rule for rule in present(listing, comment=comment) if rule[1] != "FORWARD"]
 
 
 def present(listing: str, *, comment: str) -> list[list[str]]:
@@ -54,7 +56,7 @@ def allow(*networks: IPv4Network, comment: str) -> None:
     """Allow forwarding from and to the networks, in this thread's network namespace. Blocks. Raises
     ForwardingError."""
     if (program := _program()) is not None:
-        for arguments in missing(_run(program, "-S"), networks=networks, comment=comment):
+        for arguments in corrections(_run(program, "-S"), networks=networks, comment=comment):
             _run(program, *arguments)
 
 

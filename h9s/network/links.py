@@ -216,6 +216,20 @@ class Links:
         with _step(f"remove the route to {route.destination}", errno.ESRCH):
             self._route.route("del", **_route_arguments(route), proto=protocol)
 
+    def divert(self, index: int, *, mark: int, table: int, protocol: int) -> None:
+        """Route all packets that have this bit in their mark to the device, by a routing table of its own."""
+        with _step("set the route for marked packets"):
+            self._route.route(
+                "replace", dst="0.0.0.0/0", oif=index, table=table, scope="link", proto=protocol
+            )
+        with _step("add the rule for marked packets", errno.EEXIST):
+            self._route.rule("add", table=table, priority=table, fwmark=mark, fwmask=mark)
+
+    def end_diversion(self, *, mark: int, table: int) -> None:
+        """Remove the rule of `divert`. The route goes with its device."""
+        with _step("remove the rule for marked packets", errno.ENOENT, errno.EOPNOTSUPP):
+            self._route.rule("del", table=table, priority=table, fwmark=mark, fwmask=mark)
+
     # -- neighbours
 
     def neighbours(self, index: int) -> set[tuple[IPv4Address, str]]:

@@ -14,13 +14,14 @@ from dataclasses import dataclass, field
 
 _HEADER = struct.Struct("=LHHLL")
 _NETFILTER_FAMILY = 12
-#: Groups of rtnetlink: devices, neighbours, IPv4 addresses, IPv4 routes; of nfnetlink: nftables.
-_ROUTE_GROUPS = 0x1 | 0x4 | 0x10 | 0x40
+#: Groups of rtnetlink: devices, neighbours, IPv4 addresses, routes and rules; of nfnetlink: nftables.
+_ROUTE_GROUPS = 0x1 | 0x4 | 0x10 | 0x40 | 0x80
 _NFTABLES_GROUP = 1 << (7 - 1)
 _NEW_LINK, _DELETE_LINK = 16, 17
 _NEW_ADDRESS, _DELETE_ADDRESS = 20, 21
 _DELETE_ROUTE = 25
 _DELETE_NEIGHBOUR = 29
+_DELETE_RULE = 33
 _IFF_UP = 0x1
 _WHOLE_ADDRESS, _PERMANENT = 32, 0x80
 #: Of nftables: a table, a chain, a rule is deleted.
@@ -58,7 +59,7 @@ def matters(message_type: int, payload: bytes, watch_filter: WatchFilter) -> boo
         # The first attribute is the table's name, zero-terminated.
         (length,) = struct.unpack_from("=H", payload, 4)
         return payload[8 : 4 + length - 1].decode(errors="replace") in watch_filter.tables
-    return False
+    return message_type == _DELETE_RULE
 
 
 class NetlinkWatch:

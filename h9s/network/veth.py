@@ -67,6 +67,12 @@ def set_hairpin(index: int) -> None:
     exchange([Request(SET_LINK, 0, LINK.pack(socket.AF_BRIDGE, 0, index, 0, 0) + port)])
 
 
+def set_mtu(name: str, mtu: int) -> None:
+    """Change the MTU of a device in this thread's network namespace. Raises OSError."""
+    link = LINK.pack(socket.AF_UNSPEC, 0, 0, 0, 0) + attribute(_NAME, _text(name))
+    exchange([Request(SET_LINK, 0, link + attribute(_MTU, _number(mtu)))])
+
+
 def running_index(name: str) -> int | None:
     """The index of a device whose two ends are up; None until then. Raises OSError, with ENODEV if there
     is no such device."""

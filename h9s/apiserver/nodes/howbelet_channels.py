@@ -12,7 +12,7 @@ from dataclasses import replace
 import grpc.aio
 
 from h9s._pb import core_pb2
-from h9s.api.node_addresses import address_of
+from h9s.api.node_addresses import addresses_of
 from h9s.apiserver.nodes.node_health import ProbeResult
 from h9s.client.grpc_transport import DrainingChannels, open_channel
 from h9s.config import ClientConfig
@@ -73,11 +73,15 @@ class HowbeletProbe:
     async def probe(self, node: core_pb2.Node) -> ProbeResult:
         """Connect to the howbelet of a node."""
         try:
-            address = address_of(node)
-            host, port = split_address(address)
-        except (UnavailableError, UsageError):
+            addresses = addresses_of(node)
+        except UnavailableError:
             return ProbeResult.NO_ANSWER
+        results = await asyncio.gather(*map(self._probe_at, addresses))
+        return next((each for each in results if each is not ProbeResult.NO_ANSWER), ProbeResult.NO_ANSWER)
+
+    async def _probe_at(self, address: str) -> ProbeResult:
         try:
+            host, port = split_address(address)
             async with time_limit(_TIMEOUT_SECONDS):
                 _, writer = await asyncio.open_connection(host, port)
             writer.close()
@@ -85,7 +89,7 @@ class HowbeletProbe:
                 await self._channels.try_connecting(address)
         except ConnectionRefusedError:
             return ProbeResult.REFUSED
-        except (OSError, ValueError, OverflowError):
+        except (OSError, UsageError, ValueError, OverflowError):
             # A timeout, no route, or an address that is not valid.
             return ProbeResult.NO_ANSWER
         return ProbeResult.HEALTHY

@@ -67,6 +67,11 @@ def overlay_name(cluster: str) -> str:
     return f"h9v-{_short(cluster)}"
 
 
+def tunnel_name(cluster: str, node: str) -> str:
+    """The WireGuard device of a node."""
+    return f"h9w-{_short(f'{cluster}/{node}')}"
+
+
 def table_name(cluster: str, node: str) -> str:
     """The nftables table of one howbelet."""
     return f"h9s-pods-{_short(cluster)}-{_short(node)}"

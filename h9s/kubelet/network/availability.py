@@ -7,6 +7,8 @@ import socket
 import struct
 from pathlib import Path
 
+from h9s.api.cluster_network import NODE_FEATURES, VXLAN, WIREGUARD
+from h9s.network import wireguard
 from h9s.network.nftables import Nftables, NftablesError
 
 _NET_ADMIN, _SYS_ADMIN = 12, 21
@@ -26,6 +28,11 @@ def unavailable_reason(engine_address: str) -> str:
     if scheme != "unix":
         return f"the engine at {engine_address} may be on another machine"
     return _distance(path)
+
+
+def transport_features() -> list[str]:
+    """What the node declares of the transports that it can use."""
+    return [NODE_FEATURES[VXLAN], *([] if wireguard.unavailable_reason() else [NODE_FEATURES[WIREGUARD]])]
 
 
 def _distance(path: str) -> str:

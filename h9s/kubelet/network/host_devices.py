@@ -16,15 +16,18 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 
 from h9s.kubelet.network import addresses
+from h9s.kubelet.network.nftables_rules import TUNNEL_MARK
 from h9s.kubelet.network.peer_routes import OVERLAY_PORT, ROUTE_PROTOCOL, Device, Overlay, PeerRoutes, Route
-from h9s.network import pod_device
+from h9s.network import pod_device, veth, wireguard
 from h9s.network.links import KernelRoute, Link, LinkError, Links
 from h9s.network.namespaces import namespace_of, run_inside
 from h9s.network.netlink_watch import WatchFilter
 
 #: The pod's end of its veth pair.
 POD_DEVICE = "eth0"
-_OWN_DEVICES = ("h9s-", "h9v-", "h9p")
+_OWN_DEVICES = ("h9s-", "h9v-", "h9w-", "h9p")
+#: The routing table for packets with TUNNEL_MARK, and the priority of its rule.
+_TUNNEL_TABLE = 8473
 #: How long the kernel may take to notice that both ends are up; it takes a millisecond.
 _LOOKS, _LOOK_SECONDS = 2000, 0.001
 
@@ -32,8 +35,10 @@ _LOOKS, _LOOK_SECONDS = 2000, 0.001
 class HostDevices:
     """The devices in the network namespace of the thread that creates this."""
 
-    def __init__(self, *, cluster: str) -> None:
+    def __init__(self, *, cluster: str, tunnel: str) -> None:
+        """`tunnel`: the name of the WireGuard device."""
         self._cluster = cluster
+        self._tunnel = tunnel
         self._kernel = Links()
 
     def close(self) -> None:
@@ -56,11 +61,11 @@ class HostDevices:
         return {str(address.ip) for _, address in self._kernel.addresses()}
 
     def watch(self, watch_filter: WatchFilter, connected_sandboxes: set[int]) -> None:
-        """Watch for changes to these veth devices, the bridge and the overlay."""
+        """Watch for changes to these veth devices, the bridge, the overlay and the tunnel."""
         bridge = self._kernel.link(addresses.bridge_name(self._cluster))
         overlay = self._kernel.link(addresses.overlay_name(self._cluster))
         watch_filter.links = connected_sandboxes | {
-            link.index for link in (bridge, overlay) if link is not None
+            link.index for link in (bridge, overlay, self._kernel.link(self._tunnel)) if link is not None
         }
         watch_filter.static_neighbours = {overlay.index} if overlay is not None else set()
 
@@ -103,11 +108,15 @@ class HostDevices:
         if bridge is not None:
             self._kernel.remove_address(bridge.index, gateway)
 
-    def connected_sandboxes(self, bridge: int) -> tuple[set[IPv4Address], set[int]]:
-        """The addresses of the pods whose veth devices are in the bridge and up, and the devices' indexes."""
-        links = [link for link in self._kernel.links(master=bridge) if link.is_up]
-        found = (addresses.address_of_device(link.name) for link in links)
-        return {address for address in found if address is not None}, {link.index for link in links}
+    def connected_sandboxes(self, bridge: int) -> dict[IPv4Address, Link]:
+        """The veth devices that are in the bridge and up, by the address of their pod."""
+        links = (link for link in self._kernel.links(master=bridge) if link.is_up)
+        return {address: link for link in links if (address := addresses.address_of_device(link.name))}
+
+    def resize_sandbox(self, process_id: int, link: Link, mtu: int) -> None:
+        """Change the MTU of both ends of a sandbox's veth pair. Its connections adapt. Raises OSError."""
+        run_inside(namespace_of(process_id), lambda: veth.set_mtu(POD_DEVICE, mtu))
+        veth.set_mtu(link.name, mtu)
 
     def connect_sandbox(self, process_id: int, address: IPv4Interface, *, bridge: int, mtu: int) -> int:
         """Connect a sandbox, whose first process this is, to the bridge by a veth pair; an existing pair
@@ -214,18 +223,38 @@ class HostDevices:
                 hardware_address=overlay.hardware_address,
                 mtu=overlay.mtu,
             )
-            _set(f"net/ipv6/conf/{overlay.name}/disable_ipv6", "1")
-            # Packets may arrive on another path than the answers take.
-            _set(f"net/ipv4/conf/{overlay.name}/rp_filter", "2")
             link = self._must_have(overlay.name)
-        if link.mtu != overlay.mtu:
-            self._kernel.set_link(link.index, mtu=overlay.mtu)
+        self._bring_up(link, overlay.address, overlay.mtu)
+        return link
+
+    def ensure_tunnel(self, address: IPv4Address, *, mtu: int) -> wireguard.WireGuardDevice:
+        """Create the WireGuard device if needed, and route marked packets to it. Raises LinkError."""
+        link = self._kernel.link(self._tunnel)
+        if link is None:
+            wireguard.create(self._kernel, self._tunnel)
+            link = self._must_have(self._tunnel)
+        self._bring_up(link, address, mtu)
+        self._kernel.divert(link.index, mark=TUNNEL_MARK, table=_TUNNEL_TABLE, protocol=ROUTE_PROTOCOL)
+        return wireguard.device(link)
+
+    def remove_tunnel(self) -> None:
+        """Remove the WireGuard device, if there is one."""
+        if self._kernel.link(self._tunnel) is not None:
+            self._kernel.end_diversion(mark=TUNNEL_MARK, table=_TUNNEL_TABLE)
+            self._kernel.remove_link(self._tunnel)
+
+    def _bring_up(self, link: Link, address: IPv4Address, mtu: int) -> None:
+        """Of the overlay or the tunnel. `address`: the source of what the host itself sends through it."""
+        _set(f"net/ipv6/conf/{link.name}/disable_ipv6", "1")
+        # Packets may arrive on another path than the answers take.
+        _set(f"net/ipv4/conf/{link.name}/rp_filter", "2")
+        if link.mtu != mtu:
+            self._kernel.set_link(link.index, mtu=mtu)
         if not link.is_up:
             self._kernel.set_up(link.index)
-        own = IPv4Interface((overlay.address, 32))
+        own = IPv4Interface((address, 32))
         if (link.index, own) not in self._kernel.addresses():
             self._kernel.add_address(link.index, own)
-        return link
 
     def _set_entries(self, link: Link, overlay: Overlay) -> None:
         machines, gateways = self._kernel.machines(link.index), self._kernel.neighbours(link.index)
@@ -246,8 +275,9 @@ class HostDevices:
         bridge = self._kernel.link(addresses.bridge_name(self._cluster))
         overlay = self._kernel.link(addresses.overlay_name(self._cluster))
         gateways = {addresses.gateway(one) for one in own}
+        self.remove_tunnel()
         if bridge is not None:
-            for address in self.connected_sandboxes(bridge.index)[0]:
+            for address in self.connected_sandboxes(bridge.index):
                 if any(address in one for one in own):
                     self._kernel.remove_link(addresses.pod_device(address))
             for gateway in gateways:

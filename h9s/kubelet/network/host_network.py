@@ -7,18 +7,22 @@ Compares the actual state with the desired one and corrects the differences, who
 
 from __future__ import annotations
 
+import errno
 import logging
 import os
 import threading
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
-from ipaddress import IPv4Address, IPv4Interface, IPv4Network
+from ipaddress import IPv4Interface, IPv4Network
 
-from h9s.kubelet.network import addresses, host_ports, nftables_rules, peer_routes
+from h9s.api.cluster_network import WIREGUARD
+from h9s.clock import Clock
+from h9s.kubelet.network import addresses, host_ports, nftables_rules, peer_routes, tunnel_peers
 from h9s.kubelet.network.host_devices import HostDevices
 from h9s.kubelet.network.nftables_rules import HostPort
-from h9s.kubelet.network.peer_routes import ROUTE_PROTOCOL, ClusterRanges, Device, Peer
-from h9s.network import forwarding, namespaces
+from h9s.kubelet.network.peer_routes import ROUTE_PROTOCOL, Device, NodeRange, Peer
+from h9s.network import forwarding, namespaces, wireguard
+from h9s.network.links import Link, LinkError
 from h9s.network.netlink_watch import WatchFilter
 from h9s.network.nftables import Nftables, NftablesError
 from h9s.network.table_replacement import removal, replace_table
@@ -26,15 +30,6 @@ from h9s.network.table_replacement import removal, replace_table
 logger = logging.getLogger(__name__)
 
 _TABLES_OF_THE_ENGINE = {"filter"}
-
-
-@dataclass(frozen=True)
-class NodeRange:
-    """What a node needs to connect its pods: its own pod range and address, and the cluster's ranges."""
-
-    pods: IPv4Network
-    ranges: ClusterRanges
-    address: IPv4Address | None
 
 
 @dataclass(frozen=True)
@@ -77,14 +72,20 @@ class _Applied:
     unreachable: tuple[str, ...] = ()
     #: Why the forwarding rules could not be checked.
     refusal: str = ""
+    #: The pod ranges that the bridge's table guards, and its chain as the kernel lists it.
+    guarded: tuple[set[IPv4Network], str] | None = None
+    heard: dict[str, tunnel_peers.Heard] = field(default_factory=dict)
 
 
 class HostNetwork:
     """The pod network of one howbelet on this host. One thread calls `connect`, another one everything else;
     both are in the host's network namespace. Failures raise LinkError, NftablesError or OSError."""
 
-    def __init__(self, *, cluster: str, node: str) -> None:
+    def __init__(self, *, cluster: str, node: str, clock: Clock) -> None:
         self._cluster = cluster
+        self._node = node
+        self._clock = clock
+        self._tunnel = addresses.tunnel_name(cluster, node)
         self._table = addresses.table_name(cluster, node)
         self._devices_by_thread: dict[int, HostDevices] = {}
         self._nftables: Nftables | None = None
@@ -109,16 +110,22 @@ class HostNetwork:
         )
 
     def reconcile(self, wanted: DesiredNetwork) -> None:
-        """Correct everything but the nftables rules."""
+        """Correct everything. The nftables rules are only compared with the last ones that were applied."""
         machine, own = self._devices(), wanted.own
+        # First, so that nothing is open before it is guarded.
+        self.apply_rules(wanted, check=False)
         devices = machine.devices()
-        self._applied.mtu = peer_routes.pod_mtu(own.address, devices)
+        self._applied.mtu = peer_routes.pod_mtu(own.address, devices, own.transport)
         gateways = wanted.gateways()
         bridge = machine.ensure_bridge(gateways, mtu=self._applied.mtu)
         self._remove_others(gateways, wanted.peers, machine, devices)
-        connected, indexes = machine.connected_sandboxes(bridge)
+        self._guard_bridge({gateway.network for gateway in gateways})
+        connected = machine.connected_sandboxes(bridge)
+        indexes = {link.index for link in connected.values()}
         for sandbox in wanted.connected_sandboxes:
-            if sandbox.address.ip not in connected and sandbox.is_alive():
+            if (link := connected.get(sandbox.address.ip)) is not None:
+                self._resize(sandbox, link, machine)
+            elif sandbox.is_alive():
                 logger.warning("the veth pair of %s is missing: creating it again", sandbox.address.ip)
                 indexes.add(
                     machine.connect_sandbox(
@@ -129,6 +136,20 @@ class HostNetwork:
             self._apply_routes(wanted.peers, machine, own, devices)
         machine.watch(self.watch_filter, indexes)
         self._allow_forwarding(own.ranges.pods)
+
+    def awaits_handshake(self) -> bool:
+        """Whether a peer of the tunnel is silent, so that the next check should come soon."""
+        now = self._clock.monotonic()
+        return any(heard.silent_from <= now for heard in self._applied.heard.values())
+
+    def _resize(self, sandbox: ConnectedSandbox, link: Link, machine: HostDevices) -> None:
+        if link.mtu == self._applied.mtu or not sandbox.is_alive():
+            return
+        try:
+            machine.resize_sandbox(sandbox.process_id, link, self._applied.mtu)
+        except OSError as error:
+            if sandbox.is_alive():
+                logger.warning("cannot change the MTU of pod %s: %s", sandbox.address.ip, error)
 
     def _remove_others(
         self,
@@ -151,7 +172,7 @@ class HostNetwork:
         self._applied.gateways = gateways
 
     def _apply_routes(
-        self, peers: Iterable[Peer], machine: HostDevices, own: NodeRange, devices: list[Device]
+        self, peers: Collection[Peer], machine: HostDevices, own: NodeRange, devices: list[Device]
     ) -> None:
         computed = peer_routes.compute_routes(
             peers,
@@ -160,13 +181,56 @@ class HostNetwork:
             own_address=own.address,
             own_pods=own.pods,
             devices=devices,
+            transport=own.transport,
+            tunnel=self._tunnel,
         )
+        near = peer_routes.peers_on_this_host(peers, devices)
+        if own.transport == WIREGUARD and len(near) < len(peers):
+            if near:
+                raise LinkError(
+                    f"node {near[0].name} has an address of this machine, {near[0].address}: WireGuard needs "
+                    "one howbelet on each machine, each with another address",
+                    errno.EADDRINUSE,
+                )
+            self._apply_tunnel([peer for peer in peers if peer.key], machine, own)
+        else:
+            machine.remove_tunnel()
+            self._applied.heard = {}
         machine.apply(computed, pods=own.ranges.pods)
         if computed.unreachable and computed.unreachable != self._applied.unreachable:
-            logger.warning(
-                "no route to the pods of %s from this node's address", ", ".join(computed.unreachable)
-            )
+            why = "without a WireGuard key of theirs" if own.private_key else "from this node's address"
+            logger.warning("no route to the pods of %s %s", ", ".join(computed.unreachable), why)
         self._applied.unreachable = computed.unreachable
+
+    def _apply_tunnel(self, peers: Collection[Peer], machine: HostDevices, own: NodeRange) -> None:
+        device = machine.ensure_tunnel(addresses.gateway(own.pods).ip, mtu=self._applied.mtu)
+        found, now = device.read(), self._clock.monotonic()
+        is_renewed = (found.private_key, found.port) != (own.private_key, wireguard.PORT)
+        # A new key ends all sessions. Peers that are added anew begin a handshake at once.
+        kept = {} if is_renewed else found.peers
+        heard = tunnel_peers.update_heard(self._applied.heard, [peer.key for peer in peers], kept, now)
+        wanted = tunnel_peers.compute_peers(peers, found.peers, heard, now)
+        for key in found.peers.keys() - (kept.keys() & wanted.keys()):
+            device.set_peer(key, None)
+        if is_renewed:
+            device.listen(own.private_key)
+        for key, peer in wanted.items():
+            if key not in kept or (kept[key].ranges, kept[key].endpoint) != (peer.ranges, peer.endpoint):
+                device.set_peer(key, peer)
+        self._applied.heard = heard
+
+    def _guard_bridge(self, ranges: set[IPv4Network]) -> None:
+        """A failure is only logged: some kernels have nftables, but not for bridges."""
+        chain = f"chain bridge {self._table} from_pods"
+        if self._applied.guarded == (ranges, self._listing(chain)):
+            return
+        try:
+            self._rules().run(
+                nftables_rules.bridge_ruleset(cluster=self._cluster, node=self._node, ranges=ranges)
+            )
+        except NftablesError as error:
+            logger.warning("pods with NET_RAW can get past NetworkPolicies here: %s", error.message[:300])
+        self._applied.guarded = (ranges, self._listing(chain))
 
     def _allow_forwarding(self, pods: IPv4Network) -> None:
         """A failure is only logged: a host may have iptables without the kernel's support for it, and then
@@ -183,31 +247,37 @@ class HostNetwork:
     def apply_rules(self, wanted: DesiredNetwork, *, check: bool) -> None:
         """Apply the nftables rules. `check`: compare them with the kernel's even if nothing has changed
         here."""
-        if self._nftables is None:
-            self._nftables = Nftables()
         ports = [port for sandbox in wanted.connected_sandboxes for port in sandbox.ports]
-        bridge = addresses.bridge_name(self._cluster)
-        text = nftables_rules.ruleset(self._table, bridge=bridge, ranges=wanted.own.ranges, host_ports=ports)
-        if text == self._applied.ruleset and (not check or self._listing() == self._applied.listing):
+        table = f"table ip {self._table}"
+        text = nftables_rules.ruleset(
+            cluster=self._cluster, node=self._node, own=wanted.own, peers=wanted.peers, host_ports=ports
+        )
+        if text == self._applied.ruleset and (not check or self._listing(table) == self._applied.listing):
             return
-        replace_table(self._nftables, self._table, text)
-        self._applied.ruleset, self._applied.listing = text, self._listing()
+        replace_table(self._rules(), self._table, text)
+        self._applied.ruleset, self._applied.listing = text, self._listing(table)
         if (changed := self._applied.ports ^ set(ports)) and any(port.protocol == "udp" for port in changed):
             host_ports.forget_stale(changed, ports, local=self._devices().local_addresses())
         self._applied.ports = set(ports)
 
-    def _listing(self) -> str:
-        """The table as the kernel has it; "" if there is none."""
-        assert self._nftables is not None
+    def _rules(self) -> Nftables:
+        if self._nftables is None:
+            self._nftables = Nftables()
+        return self._nftables
+
+    def _listing(self, what: str) -> str:
+        """A table or chain as the kernel has it; "" if there is none."""
         try:
-            return self._nftables.run(f"list table ip {self._table}")
+            return self._rules().run(f"list {what}")
         except NftablesError:
             return ""
 
     def clear(self, own: Collection[IPv4Network], *, pods: IPv4Network) -> bool:
         """Remove everything of this howbelet, which had these ranges. Returns whether nothing of the
         cluster is left on the host."""
-        Nftables().run(removal(self._table))
+        self._rules().run(removal(self._table))
+        if self._listing(f"table bridge {self._table}"):
+            self._rules().run(f"delete table bridge {self._table}")
         is_last = self._devices().clear(own, pods=pods)
         if is_last:
             try:
@@ -228,7 +298,7 @@ class HostNetwork:
         """The instance of this thread."""
         thread = threading.get_ident()
         if thread not in self._devices_by_thread:
-            self._devices_by_thread[thread] = HostDevices(cluster=self._cluster)
+            self._devices_by_thread[thread] = HostDevices(cluster=self._cluster, tunnel=self._tunnel)
         return self._devices_by_thread[thread]
 
 

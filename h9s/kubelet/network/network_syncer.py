@@ -1,82 +1,63 @@
 """Configures the node's pod network from the API: this node's own pod range, and the routes to other nodes.
 
-The ranges are stored in a file: a howbelet that starts while the apiservers are unavailable connects pods as
-before, and `--cleanup` knows what to remove. Until the apiservers answer, existing routes to other nodes stay
-unchanged.
+The ranges and the other nodes are stored in files: a howbelet that starts while the apiservers are
+unavailable connects pods as before, and `--cleanup` knows what to remove. What the other nodes need to know
+of this one goes into the annotations of its Node.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
+import contextlib
 import logging
-from dataclasses import dataclass
+import socket
+from collections.abc import Callable, Iterable
+from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import NoReturn
 
 from h9s._pb import core_pb2, network_pb2
 from h9s.api import cluster_network
+from h9s.api.cluster_network import DIRECT, WIREGUARD
+from h9s.api.node_addresses import SOURCE_ADDRESSES, WIREGUARD_KEY
 from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.clock import SystemClock
+from h9s.errors import ConflictError, H9sError, NotFoundError
 from h9s.kubelet.network import addresses
-from h9s.kubelet.network.host_network import NodeRange
-from h9s.kubelet.network.peer_routes import ClusterRanges, peers_of, range_of
+from h9s.kubelet.network.network_file import NETWORK_FILE, NetworkFile
+from h9s.kubelet.network.peer_routes import (
+    OVERLAY_PORT,
+    ClusterRanges,
+    NodeRange,
+    Peer,
+    ipv4,
+    peers_of,
+    range_of,
+)
 from h9s.kubelet.network.pod_network import PodNetwork
+from h9s.kubelet.network.tunnel_keys import TunnelKeys
 from h9s.kubelet.node.cluster_network import ClusterNetworkWatch
+from h9s.time_limit import time_limit
 
 logger = logging.getLogger(__name__)
 
-#: In the howbelet's directory.
-NETWORK_FILE = "network.json"
 #: Many nodes change together: apply changes within this time at once.
 _BATCH_SECONDS = 0.02
+#: Keys age, and the machine's addresses may change, without an event.
+_LOOK_SECONDS = 60.0
+_RETRY_SECONDS = 2.0
 
 
-@dataclass(frozen=True)
-class StoredRanges:
-    """The last known ranges. `own`: all pod ranges that this node has had since the last cleanup; the current
-    one is last."""
-
-    own: tuple[IPv4Network, ...]
-    ranges: ClusterRanges
-
-
-class NetworkFile:
-    """Stores the ranges."""
-
-    def __init__(self, path: Path) -> None:
-        self._path = path
-
-    def load(self) -> StoredRanges | None:
-        """None if there is no file, or if it was damaged by a crash of the machine."""
+def source_towards(address: IPv4Address) -> IPv4Address | None:
+    """The address from which this machine would send there; None if it has no route. Sends nothing."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
-            stored = json.loads(self._path.read_text(encoding="ascii"))
-            ranges = ClusterRanges(
-                IPv4Network(stored["pods"]), IPv4Network(stored["services"]), int(stored["overlay"])
-            )
-            return StoredRanges(tuple(IPv4Network(text) for text in stored["own"]), ranges)
-        except (FileNotFoundError, ValueError, KeyError, TypeError):
+            probe.connect((str(address), OVERLAY_PORT))
+        except OSError:
             return None
-
-    def save(self, pods: IPv4Network, ranges: ClusterRanges) -> None:
-        """Store the node's current pod range, and the cluster's ranges. Raises OSError."""
-        before = self.load()
-        former = [one for one in before.own if one != pods] if before is not None else []
-        content = {
-            "own": [str(one) for one in (*former, pods)],
-            "pods": str(ranges.pods),
-            "services": str(ranges.services),
-            "overlay": ranges.overlay_number,
-        }
-        fresh = self._path.with_suffix(".new")
-        fresh.write_text(json.dumps(content), encoding="ascii")
-        fresh.replace(self._path)
-
-    def delete(self) -> None:
-        """The node's network was cleaned up."""
-        self._path.unlink(missing_ok=True)
+        return IPv4Address(probe.getsockname()[0])
 
 
 class NetworkSyncer:
@@ -92,45 +73,60 @@ class NetworkSyncer:
         address: str,
         file: NetworkFile,
         away_seconds: float,
+        source_towards: Callable[[IPv4Address], IPv4Address | None] = source_towards,
     ) -> None:
         """`away_seconds`: how long to wait for the apiservers before using the file."""
+        self._client = client
         self._network = network
         self._cluster = cluster
         self._node_name = node_name
-        self._address = _ipv4(address)
+        self._address = ipv4(address)
         self._file = file
+        self._keys = TunnelKeys(file.keys, clock=client.clock)
         self._away_seconds = away_seconds
-        self._nodes = Informer(client, core_pb2.Node)
+        self._source_towards = source_towards
+        self.nodes = Informer(client, core_pb2.Node)
         self._changed = asyncio.Event()
         self._applied: tuple[IPv4Network, ClusterRanges] | None = None
+        self._peers: list[Peer] | None = None
+        #: The annotations that the Node should have; "": it should not have this one.
+        self._annotations: dict[str, str] = {}
+        self._must_publish = asyncio.Event()
 
     async def run(self) -> NoReturn:
         """Run until cancelled."""
         if (known := self._file.load()) is not None:
             self._network.set_former_ranges(known.own)
         async with asyncio.TaskGroup() as group:
-            self._nodes.add_handler(lambda _old, _new: self._changed.set())
+            self.nodes.add_handler(lambda _old, _new: self._changed.set())
             self._cluster.add_handler(lambda _spec: self._changed.set())
-            group.create_task(self._nodes.run())
+            group.create_task(self.nodes.run())
             group.create_task(self._network.work(), name="pods' network")
-            group.create_task(self._use_file_if_unavailable())
+            group.create_task(self._use_files_if_unavailable())
             group.create_task(self._await_sync())
             group.create_task(self._apply_changes())
+            group.create_task(self._publish())
         raise AssertionError("these tasks do not end")
 
     async def _apply_changes(self) -> NoReturn:
         while True:
-            await self._changed.wait()
+            with contextlib.suppress(TimeoutError):
+                async with time_limit(_LOOK_SECONDS):
+                    await self._changed.wait()
             await asyncio.sleep(_BATCH_SECONDS)
             self._changed.clear()
-            self._update_range()
-            if self._nodes.synced.is_set():
-                self._network.set_peers(peers_of(self._nodes.items(), own_name=self._node_name))
+            if self.nodes.synced.is_set():
+                await self._update()
 
-    def _update_range(self) -> None:
-        node, spec = self._nodes.get("", self._node_name), self._cluster.spec
+    async def _update(self) -> None:
+        node, spec = self.nodes.get("", self._node_name), self._cluster.spec
         pods = range_of(node) if node is not None else None
-        if pods is None or spec is None:
+        peers = peers_of(self.nodes.items(), own_name=self._node_name)
+        if peers != self._peers:
+            self._peers = peers
+            self._network.set_peers(peers)
+            await asyncio.to_thread(self._file.save_peers, peers)
+        if node is None or pods is None or spec is None:
             return
         found = (pods, ranges_of(spec))
         if found != self._applied:
@@ -140,34 +136,71 @@ class NetworkSyncer:
                 # A full disk must not prevent pods from being connected.
                 logger.warning("cannot save this node's pod range: %s", error)
             self._applied = found
-            self._network.set_range(NodeRange(*found, self._address))
+        key = ""
+        if spec.transport == WIREGUARD:
+            key = await asyncio.to_thread(self._keys.follow, node.metadata.annotations.get(WIREGUARD_KEY, ""))
+        self._set_range(*found, port=node.status.daemon_endpoints.kubelet_endpoint.port)
+        sources = self._sources(peers) if spec.transport in ("", DIRECT) else ""
+        self._annotations = {WIREGUARD_KEY: key, SOURCE_ADDRESSES: sources}
+        self._must_publish.set()
+
+    def _sources(self, peers: Iterable[Peer]) -> str:
+        """On a machine with several addresses, the kernel may choose others than the node's own."""
+        found = {self._source_towards(peer.address) for peer in peers} - {self._address}
+        return ",".join(sorted(str(one) for one in found if one is not None and not one.is_loopback))
+
+    def _set_range(self, pods: IPv4Network, ranges: ClusterRanges, *, port: int = 0) -> None:
+        spec = self._cluster.spec or network_pb2.ClusterNetworkSpec(transport=DIRECT)
+        trusted = cluster_network.trusted_networks(spec)
+        own = NodeRange(pods, ranges, self._address, spec.transport or DIRECT, trusted)
+        if own.transport == WIREGUARD:
+            own = replace(own, private_key=self._keys.private_key(), port=port)
+        self._network.set_range(own)
+
+    async def _publish(self) -> NoReturn:
+        while True:
+            await self._must_publish.wait()
+            self._must_publish.clear()
+            if (found := self.nodes.get("", self._node_name)) is None:
+                continue
+            node = core_pb2.Node()
+            node.CopyFrom(found)
+            for name, value in self._annotations.items():
+                if value:
+                    node.metadata.annotations[name] = value
+                else:
+                    node.metadata.annotations.pop(name, None)
+            try:
+                if node != found:
+                    await self._client.update(node)
+            except (ConflictError, NotFoundError):
+                # The informer brings that change, and with it the next attempt.
+                continue
+            except H9sError as error:
+                logger.warning("cannot tell the other nodes how to reach this one: %s", error.message)
+                await asyncio.sleep(_RETRY_SECONDS)
+                self._must_publish.set()
 
     async def _await_sync(self) -> None:
-        await self._nodes.synced.wait()
+        await self.nodes.synced.wait()
         self._changed.set()
 
-    async def _use_file_if_unavailable(self) -> None:
+    async def _use_files_if_unavailable(self) -> None:
         await asyncio.sleep(self._away_seconds)
-        if self._applied is None and not self._nodes.synced.is_set():
-            known = self._file.load()
-            if known is not None:
-                logger.warning(
-                    "the apiservers are unavailable: using the pod range %s of the last run", known.own[-1]
-                )
-                self._network.set_range(NodeRange(known.own[-1], known.ranges, self._address))
+        if self.nodes.synced.is_set() or (known := self._file.load()) is None:
+            return
+        logger.warning(
+            "the apiservers are unavailable: using the pod range %s of the last run", known.own[-1]
+        )
+        if (peers := self._file.load_peers()) is not None:
+            self._network.set_peers(peers)
+        self._set_range(known.own[-1], known.ranges)
 
 
 def ranges_of(spec: network_pb2.ClusterNetworkSpec) -> ClusterRanges:
     """The cluster's ranges, as a node's network needs them."""
     ranges = cluster_network.ranges_of(network_pb2.ClusterNetwork(spec=spec))
     return ClusterRanges(ranges.pods, ranges.services, addresses.overlay_number(ranges.pods))
-
-
-def _ipv4(text: str) -> IPv4Address | None:
-    try:
-        return IPv4Address(text)
-    except ValueError:
-        return None
 
 
 async def clean_up(data_dir: Path, *, cluster: str, node: str, namespace: Path | None = None) -> None:

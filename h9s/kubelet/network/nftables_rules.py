@@ -1,19 +1,26 @@
-"""The nftables table of one howbelet, as text. Pure.
+"""The nftables tables of one howbelet, as text. Pure.
 
-It masquerades traffic from pods to outside the cluster, forwards host ports to pods, and keeps pods from
-the host's loopback addresses. A change replaces the whole table in one transaction. Each howbelet of a
-host has its own table; rules that are in several tables do no harm.
+The first masquerades traffic from pods to outside the cluster, forwards host ports to pods, and keeps others
+from pods and cluster IPs. A change replaces the whole table in one transaction. The second guards the bridge.
+Each howbelet of a host has its own tables; rules that are in several tables do no harm.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, IPv4Network, collapse_addresses
 
-from h9s.kubelet.network.peer_routes import ClusterRanges
+from h9s.api.cluster_network import DIRECT, WIREGUARD
+from h9s.kubelet.network import addresses
+from h9s.kubelet.network.peer_routes import OVERLAY_PORT, ClusterRanges, NodeRange, Peer
+from h9s.kubelet.network.tunnel_peers import tunnelled_addresses
 
 EVERY_ADDRESS = IPv4Address(0)
+#: The bit in the mark of packets that take the tunnel to another node's own address.
+TUNNEL_MARK = 0x2000
+#: Pods that were started without the pod network are connected there.
+_BRIDGE_OF_THE_ENGINE = "docker0"
 
 
 @dataclass(frozen=True, order=True)
@@ -32,8 +39,12 @@ class HostPort:
         return f"{host}{self.host_port}/{self.protocol}"
 
 
-def ruleset(table: str, *, bridge: str, ranges: ClusterRanges, host_ports: Iterable[HostPort]) -> str:
-    """The nft commands that create the table."""
+def ruleset(
+    *, cluster: str, node: str, own: NodeRange, peers: Collection[Peer] | None, host_ports: Iterable[HostPort]
+) -> str:
+    """The nft commands that create the first table. `peers` None: the other nodes are not known."""
+    ranges, bridge, tunnel = own.ranges, addresses.bridge_name(cluster), addresses.tunnel_name(cluster, node)
+    overlay = addresses.overlay_name(cluster)
     # If two pods have the same port, only one gets it: nftables would refuse duplicate entries.
     owners = {
         (one.host_address, one.protocol, one.host_port): one for one in sorted(host_ports, reverse=True)
@@ -48,7 +59,7 @@ def ruleset(table: str, *, bridge: str, ranges: ClusterRanges, host_ports: Itera
     themselves = sorted({f"{port.pod} . {port.pod}" for port in ports})
     target = "ipv4_addr . inet_service"
     return f"""\
-table ip {table} {{
+table ip {addresses.table_name(cluster, node)} {{
 \tmap ports_of_addresses {{
 \t\ttype ipv4_addr . inet_proto . inet_service : {target}
 {_elements(one_map)}\t}}
@@ -58,13 +69,10 @@ table ip {table} {{
 \tset themselves {{
 \t\ttype ipv4_addr . ipv4_addr
 {_elements(themselves)}\t}}
-\tchain loopback {{
-\t\ttype filter hook prerouting priority raw; policy accept;
-\t\tiifname "{bridge}" ip daddr 127.0.0.0/8 drop
-\t}}
+{_guard(own, peers, bridge=bridge, inside=(overlay, tunnel))}\
 \tchain redirects {{
 \t\ttype filter hook output priority filter; policy accept;
-\t\toifname "{bridge}" icmp type redirect drop
+\t\ticmp type redirect oifname {{ "{bridge}", "{tunnel}" }} drop
 \t}}
 \tchain host_ports {{
 \t\tdnat ip to ip daddr . meta l4proto . th dport map @ports_of_addresses
@@ -73,20 +81,137 @@ table ip {table} {{
 \tchain masquerade_pods {{
 \t\tip saddr . ip daddr @themselves masquerade
 \t\tip saddr 127.0.0.0/8 oifname "{bridge}" masquerade
-\t\tip saddr {ranges.pods} ip daddr != {ranges.pods} oifname != "{bridge}" masquerade
+\t\tip saddr {ranges.pods} ip daddr != {ranges.pods} oifname != "{bridge}" oifname != "{tunnel}" masquerade
 \t}}
-{_hooks(ranges, "", 0)}{_hooks(ranges, "_again", 1)}}}
+{_hooks(ranges, "", 0)}{_hooks(ranges, "_again", 1)}\
+{_encapsulation(own, tunnel if own.transport == WIREGUARD else overlay) if own.transport != DIRECT else ""}\
+{_encryption(own, peers or (), bridge=bridge, tunnel=tunnel) if own.transport == WIREGUARD else ""}}}
+"""
+
+
+def _guard(own: NodeRange, peers: Collection[Peer] | None, *, bridge: str, inside: Iterable[str]) -> str:
+    """Drops what others send to pods and cluster IPs. It comes before any address is translated, so it sees
+    neither what is published nor the answers to pods: both are sent to other addresses."""
+    pods, is_direct = own.ranges.pods, own.transport == DIRECT
+    nodes = {address for peer in peers or () for address in (peer.address, *peer.sources)}
+    senders = nodes | {peer.external_address for peer in peers or () if peer.external_address}
+    trusted = [*own.trusted, *([pods, *map(IPv4Network, nodes)] if is_direct else [])]
+    devices = ", ".join(f'"{name}"' for name in (bridge, "lo", *inside, _BRIDGE_OF_THE_ENGINE))
+    # The number in the VXLAN header, so that overlays of other programs are left alone.
+    is_overlay = f"udp dport {OVERLAY_PORT} @th,96,24 {own.ranges.overlay_number}"
+    return f"""\
+\tset nodes {{
+\t\ttype ipv4_addr
+{_elements(sorted(senders) if own.transport != WIREGUARD else ())}\t}}
+\tset trusted {{
+\t\ttype ipv4_addr; flags interval
+{_elements(collapse_addresses(trusted))}\t}}
+\tchain insiders_only {{
+\t\tiifname {{ {devices} }} accept
+\t\tip saddr @trusted accept
+\t\t# If a range overlaps with the machine's own network, that must not lock everybody out.
+\t\tip saddr != {pods} fib daddr . iif type local accept
+\t\tdrop
+\t}}
+\tchain loopback {{
+\t\ttype filter hook prerouting priority raw; policy accept;
+\t\tiifname "{bridge}" ip daddr 127.0.0.0/8 drop
+\t\t{"" if peers is None else f"{is_overlay} ip saddr != @nodes drop"}
+\t\tiifname "{bridge}" accept
+\t\tip daddr {pods} goto insiders_only
+\t\tip daddr {own.ranges.services} goto insiders_only
+\t\t{"" if is_direct else f"ip saddr {pods} goto insiders_only"}
+\t}}
+"""
+
+
+def _encapsulation(own: NodeRange, device: str) -> str:
+    """Gives what enters the overlay or tunnel a source of this node's range, so that the answer returns the
+    same way. It follows the proxy's chains, which would be skipped after it."""
+    return f"""\
+\tchain encapsulated {{
+\t\ttype nat hook postrouting priority 102; policy accept;
+\t\toifname "{device}" ip saddr != {own.ranges.pods} masquerade
+\t\toifname "{device}" ip saddr != {own.pods} ct status dnat masquerade
+\t}}
+"""
+
+
+def _encryption(own: NodeRange, peers: Collection[Peer], *, bridge: str, tunnel: str) -> str:
+    """Pods and Services reach the other nodes' own addresses through the tunnel too; the machine's other
+    traffic, WireGuard's included, does not. What would leave unencrypted while the tunnel is missing is
+    dropped. The howbelet answers at the gateway's address, where it is reached even behind NAT."""
+    to_node = "ip daddr @tunnelled ct direction original"
+    mark = f"meta mark set meta mark | {TUNNEL_MARK}"
+    gateway = addresses.gateway(own.pods).ip
+    howbelet = f"ip daddr {gateway} tcp dport {own.port} dnat to {own.address}"
+    return f"""\
+\tset tunnelled {{
+\t\ttype ipv4_addr
+{_elements(sorted(tunnelled_addresses(peers) - {own.address}))}\t}}
+\tchain host_ports {{
+\t\t{howbelet if own.port and own.address else ""}
+\t}}
+\tchain encrypt_forwarded {{
+\t\ttype filter hook prerouting priority -90; policy accept;
+\t\t{to_node} ip saddr {own.ranges.pods} {mark}
+\t\t{to_node} ct status dnat {mark}
+\t}}
+\tchain encrypt_own {{
+\t\ttype route hook output priority -90; policy accept;
+\t\t{to_node} ct status dnat {mark}
+\t}}
+\tchain never_plain {{
+\t\ttype filter hook postrouting priority filter; policy accept;
+\t\toifname {{ "{bridge}", "{tunnel}", "lo" }} accept
+\t\tip daddr {own.ranges.pods} drop
+\t\tip daddr @tunnelled meta mark & {TUNNEL_MARK} != 0 drop
+\t}}
+"""
+
+
+def bridge_ruleset(*, cluster: str, node: str, ranges: Iterable[IPv4Network]) -> str:
+    """The nft commands that create or renew the second table, for the node's pod ranges.
+
+    A pod may send only with its own addresses, and only to the gateway. With raw sockets it could otherwise
+    pose as another pod, or send frames to it that pass no NetworkPolicy unless `br_netfilter` is loaded.
+    Devices are named by their pod's address, so the table does not change when pods come and go.
+    """
+    table = f"table bridge {addresses.table_name(cluster, node)}"
+    pods = [address for network in sorted(ranges) for address in network.hosts()]
+    ports = [f'"{addresses.pod_device(pod)}"' for pod in pods]
+    senders = (
+        f"{port} . {addresses.hardware_address(pod)} . {pod}" for port, pod in zip(ports, pods, strict=True)
+    )
+    gateway = addresses.bridge_hardware_address(cluster)
+    return f"""\
+add {table}
+flush {table}
+{table} {{
+\tset ports {{
+\t\ttype ifname
+{_elements(ports)}\t}}
+\tset senders {{
+\t\ttype ifname . ether_addr . ipv4_addr
+{_elements(senders)}\t}}
+\tchain from_pods {{
+\t\ttype filter hook prerouting priority -300; policy accept;
+\t\tether daddr {gateway} iifname . ether saddr . ip saddr @senders accept
+\t\tiifname . ether saddr . arp saddr ip @senders accept
+\t\tiifname @ports drop
+\t}}
+}}
 """
 
 
 def _hooks(ranges: ClusterRanges, suffix: str, later: int) -> str:
     """The chains that the kernel sends packets through. There are two of each: while new rules replace
     old ones, a packet may meet parts of both and match neither, but then the second chain has the new
-    rules."""
+    rules. Only this machine's own programs reach host ports at a loopback address."""
     return f"""\
 \tchain prerouting{suffix} {{
 \t\ttype nat hook prerouting priority {-100 + later}; policy accept;
-\t\tfib daddr type local ip daddr != {ranges.services} jump host_ports
+\t\tfib daddr type local ip daddr != {ranges.services} ip daddr != 127.0.0.0/8 jump host_ports
 \t}}
 \tchain output{suffix} {{
 \t\ttype nat hook output priority {-100 + later}; policy accept;
@@ -103,5 +228,6 @@ def _target(port: HostPort) -> str:
     return f"{port.pod} . {port.pod_port}"
 
 
-def _elements(entries: Sequence[str]) -> str:
-    return f"\t\telements = {{ {', '.join(entries)} }}\n" if entries else ""
+def _elements(entries: Iterable[object]) -> str:
+    listed = ", ".join(map(str, entries))
+    return f"\t\telements = {{ {listed} }}\n" if listed else ""

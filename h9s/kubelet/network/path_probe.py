@@ -25,9 +25,8 @@ from h9s.clock import Clock
 from h9s.kubelet.containers import cluster_dns
 from h9s.kubelet.containers.etc_files import ClusterNames
 from h9s.kubelet.network import addresses
-from h9s.kubelet.network.host_network import NodeRange
 from h9s.kubelet.network.path_faults import Cause, PathFault, cause_of_silence, condition_of, undecided
-from h9s.kubelet.network.peer_routes import range_of
+from h9s.kubelet.network.peer_routes import NodeRange, range_of
 from h9s.kubelet.network.pod_network import PodNetwork, PodNetworkError
 from h9s.kubelet.network.probe_endpoint import Outcome, ProbeEndpoint
 from h9s.network.route_table import MainRoute, main_routes

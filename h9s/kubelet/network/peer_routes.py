@@ -1,16 +1,21 @@
 """Computes the routes from this host to the pods of other nodes. Pure.
 
-A node on the same link is reached by a route through its address. All others are reached through a VXLAN
-overlay, whose entries follow from the nodes' addresses. Several howbelets on one host compute the same.
+With the transport `direct`, a node on the same link is reached by a route through its address. All others,
+and all nodes with `vxlan`, are reached through an overlay, whose entries follow from the nodes' addresses.
+Several howbelets on one host compute the same. With `wireguard`, all routes lead into the tunnel.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 
 from h9s._pb import core_pb2
+from h9s.api import conditions, node_addresses
+from h9s.api.cluster_network import DIRECT, VXLAN, WIREGUARD
+from h9s.api.stacks import SERVER_LABEL
 from h9s.kubelet.network import addresses
 
 #: The protocol number that marks h9s's routes.
@@ -18,7 +23,10 @@ ROUTE_PROTOCOL = 104
 OVERLAY_PORT = 8472
 #: The size of the headers that the overlay adds to each packet.
 OVERLAY_BYTES = 50
+#: WireGuard's own default: its headers, and room for those of PPPoE or IPv6 on the way.
+TUNNEL_BYTES = 80
 _DEFAULT_MTU = 1500
+_KEY = re.compile(r"[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
 
 
 @dataclass(frozen=True)
@@ -31,12 +39,31 @@ class ClusterRanges:
 
 
 @dataclass(frozen=True)
+class NodeRange:
+    """What a node needs to connect its pods: its own pod range and address, and the cluster's settings. With
+    WireGuard also its private key, and the port of its howbelet."""
+
+    pods: IPv4Network
+    ranges: ClusterRanges
+    address: IPv4Address | None
+    transport: str = DIRECT
+    trusted: tuple[IPv4Network, ...] = ()
+    private_key: str = field(default="", repr=False)
+    port: int = 0
+
+
+@dataclass(frozen=True)
 class Peer:
-    """Another node: its address, and its pod range."""
+    """Another node: its address, and its pod range. `sources`: further addresses from which it sends.
+    `key`: its public key for WireGuard. `can_relay`: it is a ready server with such a key."""
 
     name: str
     address: IPv4Address
     pods: IPv4Network
+    external_address: IPv4Address | None = None
+    sources: tuple[IPv4Address, ...] = ()
+    key: str = ""
+    can_relay: bool = False
 
 
 @dataclass(frozen=True)
@@ -51,10 +78,10 @@ class Device:
 @dataclass(frozen=True)
 class Route:
     """A route to a pod range. `on_link`: the gateway `via` is reachable through the device, although no
-    address says so."""
+    address says so. A tunnel has no gateway."""
 
     pods: IPv4Network
-    via: IPv4Address
+    via: IPv4Address | None
     device: str
     on_link: bool = False
 
@@ -90,10 +117,27 @@ def peers_of(nodes: Iterable[core_pb2.Node], *, own_name: str) -> list[Peer]:
     one gets it."""
     found: dict[IPv4Network, Peer] = {}
     for node in sorted(nodes, key=lambda one: one.metadata.name):
-        pods, address = range_of(node), _internal_address(node)
+        pods, address = range_of(node), _address(node, "InternalIP")
         if node.metadata.name != own_name and pods is not None and address is not None:
-            found.setdefault(pods, Peer(node.metadata.name, address, pods))
+            found.setdefault(pods, _peer(node, address, pods))
     return list(found.values())
+
+
+def _peer(node: core_pb2.Node, address: IPv4Address, pods: IPv4Network) -> Peer:
+    annotations = node.metadata.annotations
+    key = annotations.get(node_addresses.WIREGUARD_KEY, "")
+    key = key if _KEY.fullmatch(key) else ""
+    sources = map(ipv4, annotations.get(node_addresses.SOURCE_ADDRESSES, "").split(","))
+    is_server = SERVER_LABEL in node.metadata.labels
+    return Peer(
+        node.metadata.name,
+        address,
+        pods,
+        external_address=_address(node, "ExternalIP"),
+        sources=tuple(filter(None, sources)),
+        key=key,
+        can_relay=bool(key) and is_server and conditions.is_true(node.status.conditions, "Ready"),
+    )
 
 
 def range_of(node: core_pb2.Node) -> IPv4Network | None:
@@ -120,9 +164,11 @@ def compute_routes(
     own_address: IPv4Address | None,
     own_pods: IPv4Network,
     devices: Collection[Device],
+    transport: str = DIRECT,
+    tunnel: str = "",
 ) -> PeerRoutes:
     """The routes to the pods of other hosts. `devices`: the host's devices without h9s's own. Nodes with
-    one of the host's addresses are on this host."""
+    one of the host's addresses are on this host. `tunnel`: the name of the WireGuard device."""
     peers = list(peers)
     near = peers_on_this_host(peers, devices)
     routes: set[Route] = set()
@@ -133,10 +179,12 @@ def compute_routes(
     for peer in peers:
         if peer in near or peer.pods == own_pods:
             continue
-        device = _device_towards(peer.address, devices)
+        device = _device_towards(peer.address, devices) if transport == DIRECT else None
         if device is not None:
             routes.add(Route(peer.pods, peer.address, device.name))
-        elif uplink is None or uplink.address.ip.is_loopback:
+        elif transport == WIREGUARD and peer.key:
+            routes.add(Route(peer.pods, None, tunnel))
+        elif transport == WIREGUARD or uplink is None or uplink.address.ip.is_loopback:
             unreachable.append(peer.name)
         else:
             hardware_address = addresses.hardware_address(peer.address)
@@ -160,12 +208,14 @@ def compute_routes(
     return PeerRoutes(frozenset(routes), overlay, tuple(unreachable), local_peers)
 
 
-def pod_mtu(own_address: IPv4Address | None, devices: Iterable[Device]) -> int:
-    """The MTU of pods: that of the host's own uplink."""
-    for device in devices:
-        if device.address.ip == own_address:
-            return _longest_packet(device)
-    return _DEFAULT_MTU
+def pod_mtu(own_address: IPv4Address | None, devices: Iterable[Device], transport: str = DIRECT) -> int:
+    """The MTU of pods: that of the host's own uplink, less what the transport adds to every packet."""
+    uplinks = (_longest_packet(device) for device in devices if device.address.ip == own_address)
+    mtu = next(uplinks, _DEFAULT_MTU)
+    if transport == WIREGUARD:
+        # The tunnel may leave the site, and jumbo frames do not.
+        return min(mtu, _DEFAULT_MTU) - TUNNEL_BYTES
+    return mtu - OVERLAY_BYTES if transport == VXLAN else mtu
 
 
 def _longest_packet(device: Device) -> int:
@@ -179,11 +229,14 @@ def _device_towards(address: IPv4Address, devices: Iterable[Device]) -> Device |
     return min(linked, key=lambda device: (-device.address.network.prefixlen, device.name), default=None)
 
 
-def _internal_address(node: core_pb2.Node) -> IPv4Address | None:
-    for entry in node.status.addresses:
-        if entry.type == "InternalIP":
-            try:
-                return IPv4Address(entry.address)
-            except ValueError:
-                continue
-    return None
+def _address(node: core_pb2.Node, kind: str) -> IPv4Address | None:
+    found = (ipv4(entry.address) for entry in node.status.addresses if entry.type == kind)
+    return next(filter(None, found), None)
+
+
+def ipv4(text: str) -> IPv4Address | None:
+    """None if the text is no IPv4 address."""
+    try:
+        return IPv4Address(text)
+    except ValueError:
+        return None

@@ -25,12 +25,11 @@ from h9s.kubelet.network.host_network import (
     ConnectedSandbox,
     DesiredNetwork,
     HostNetwork,
-    NodeRange,
     namespace_number,
 )
 from h9s.kubelet.network.host_ports import HostPorts
 from h9s.kubelet.network.nftables_rules import HostPort
-from h9s.kubelet.network.peer_routes import Peer
+from h9s.kubelet.network.peer_routes import NodeRange, Peer
 from h9s.kubelet.runtime import RuntimeFailureError
 from h9s.network import namespaces
 from h9s.network.links import LinkError
@@ -76,7 +75,7 @@ class PodNetwork:
         self._clock = clock
         self._connecting_thread = _thread("pods-veth", namespace)
         self._reconciling_thread = _thread("pods-network", namespace)
-        self._host = HostNetwork(cluster=cluster, node=node)
+        self._host = HostNetwork(cluster=cluster, node=node, clock=clock)
         self._cluster_state = _ClusterState()
         self._connected: dict[str, ConnectedSandbox] = {}
         self._reserved: dict[IPv4Address, float] = {}
@@ -273,7 +272,7 @@ class PodNetwork:
             return _RETRY_SECONDS
         self._set_fault("")
         self._ready.set()
-        return _LOOK_SECONDS
+        return _RETRY_SECONDS if self._host.awaits_handshake() else _LOOK_SECONDS
 
     def _set_fault(self, fault: str) -> None:
         if fault != self.fault:

@@ -26,6 +26,7 @@ from h9s.errors import (
     InvalidError,
     NotFoundError,
 )
+from h9s.kubelet.network.availability import transport_features
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.node.heartbeats import Heartbeats
 from h9s.kubelet.runtime import RuntimeInfo
@@ -207,6 +208,7 @@ class NodeStatusManager:
         # The other conditions belong to the apiservers.
         wanted.conditions.extend(node.status.conditions)
         if self._network is not None:
+            wanted.declared_features.extend(transport_features())
             await self._network.wait_until_ready(_NETWORK_SECONDS)
             condition = network_condition(self._network.fault)
             conditions.set_condition(wanted.conditions, condition, timestamp(self._clock.wall()))

@@ -15,9 +15,11 @@ from __future__ import annotations
 import hashlib
 from collections import Counter, defaultdict
 from collections.abc import Iterable
+from ipaddress import IPv4Network
 from typing import TypeAlias
 
 from h9s._pb import core_pb2, networking_pb2
+from h9s.api.path_probe import probe_address
 from h9s.client.informer import Key
 from h9s.proxy.policy.pods import PodInfo, pod_info
 from h9s.proxy.policy.rules import (
@@ -47,6 +49,8 @@ class PolicyState:
         self._namespaces: dict[str, dict[str, str]] = {}
         self._policies: defaultdict[str, dict[Key, Policy]] = defaultdict(dict)
         self._ranges: frozenset[str] = frozenset()
+        #: The addresses from which howbelets try the paths of pods; no pod starts there.
+        self._probes: set[str] = set()
         # What the table's entries are used for.
         self._policies_of: dict[tuple[Direction, str], PolicySet] = {}
         self._policy_set_uses: Counter[tuple[Direction, PolicySet]] = Counter()
@@ -116,6 +120,9 @@ class PolicyState:
             self.table.element("own-pod-ranges", gone, None)
         for new in ranges - self._ranges:
             self.table.element("own-pod-ranges", new, "")
+        probes = {str(probe) for one in ranges if (probe := probe_address(IPv4Network(one)))}
+        self._dirty_addresses |= probes ^ self._probes
+        self._probes = probes
         self._ranges = ranges
 
     def take_changes(self, table: str) -> str:
@@ -145,7 +152,7 @@ class PolicyState:
     def _update_address(self, address: str) -> None:
         """Apply the policies of the pod with this address."""
         pods = [self._local[key] for key in self._by_address[address] if key in self._local]
-        self.table.element("known-pods", address, "" if pods else None)
+        self.table.element("known-pods", address, "" if pods or address in self._probes else None)
         is_selected = False
         for direction in DIRECTIONS:
             policies = self._selecting(direction, pods)

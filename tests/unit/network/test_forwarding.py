@@ -14,46 +14,52 @@ ENGINE = """\
 """
 
 
-def after(listing: str, rules: list[list[str]]) -> str:
-    """As `iptables -S` would list it then."""
-    return listing + "".join(f"-A {' '.join(rule[1:])}\n" for rule in rules)
+OURS = [f"{flag} 10.244.0.0/16 -m comment --comment h9s-1 -j ACCEPT" for flag in ("-s", "-d")]
 
 
-def missing(listing: str) -> list[list[str]]:
-    return forwarding.missing(listing, networks=(PODS,), comment="h9s-1")
+def rules(chain: str) -> str:
+    return "".join(f"-A {chain} {rule}\n" for rule in OURS)
 
 
-def test_with_docker_both_directions_are_allowed_in_docker_user() -> None:
-    rules = missing(ENGINE)
-    assert [rule[:4] for rule in rules] == [
-        ["-I", "DOCKER-USER", "-s", "10.244.0.0/16"],
-        ["-I", "DOCKER-USER", "-d", "10.244.0.0/16"],
-    ]
+def corrections(listing: str) -> list[str]:
+    return [" ".join(rule) for rule in forwarding.corrections(listing, networks=(PODS,), comment="h9s-1")]
+
+
+def test_with_docker_both_directions_are_allowed_right_after_the_administrators_chain() -> None:
+    assert corrections(ENGINE + "-A FORWARD -j REJECT\n") == [f"-I FORWARD 2 {rule}" for rule in OURS]
 
 
 def test_what_is_there_is_not_added_again() -> None:
-    rules = missing(ENGINE)
-    assert missing(after(ENGINE, rules)) == []
-    assert missing(after(ENGINE, rules[:1])) == rules[1:]
+    assert corrections(ENGINE + rules("FORWARD")) == []
+    assert corrections(f"{ENGINE}-A FORWARD {OURS[0]}\n") == [f"-I FORWARD 2 {OURS[1]}"]
 
 
-def test_where_forwarding_is_forbidden_otherwise_the_rules_are_in_the_chain_itself() -> None:
-    assert {rule[1] for rule in missing("-P FORWARD DROP\n")} == {"FORWARD"}
+def test_rules_that_would_override_the_administrators_go_once_the_new_ones_are_there() -> None:
+    assert corrections(ENGINE + rules("DOCKER-USER")) == [
+        *(f"-I FORWARD 2 {rule}" for rule in OURS),
+        *(f"-D DOCKER-USER {rule}" for rule in OURS),
+    ]
+    assert corrections(rules("FORWARD") + ENGINE) == [
+        *(f"-I FORWARD 4 {rule}" for rule in OURS),
+        *(f"-D FORWARD {rule}" for rule in OURS),
+    ]
+
+
+def test_where_forwarding_is_forbidden_otherwise_the_rules_come_first() -> None:
+    assert corrections("-P FORWARD DROP\n") == [f"-I FORWARD 1 {rule}" for rule in OURS]
 
 
 def test_where_forwarding_is_allowed_nothing_is_needed() -> None:
-    assert missing("-P FORWARD ACCEPT\n") == []
+    assert corrections("-P FORWARD ACCEPT\n") == []
 
 
 def test_only_rules_with_the_comment_are_removed() -> None:
-    rules = missing(ENGINE)
     others = '-A DOCKER-USER -s 10.9.0.0/16 -m comment --comment "h9s-2" -j ACCEPT\n'
-    gone = forwarding.present(after(ENGINE, rules) + others, comment="h9s-1")
-    assert gone == [["-D", *rule[1:]] for rule in rules]
+    gone = forwarding.present(ENGINE + rules("FORWARD") + others, comment="h9s-1")
+    assert [" ".join(rule) for rule in gone] == [f"-D FORWARD {rule}" for rule in OURS]
 
 
 def test_a_line_that_cannot_be_parsed_is_ignored() -> None:
     odd = ENGINE + "-A INPUT -m string --string it's -j DROP\n"
-    assert missing(odd) == missing(ENGINE)
-    rules = missing(ENGINE)
-    assert len(forwarding.present(after(odd, rules), comment="h9s-1")) == 2
+    assert corrections(odd) == corrections(ENGINE)
+    assert len(forwarding.present(odd + rules("FORWARD"), comment="h9s-1")) == 2

@@ -141,6 +141,10 @@ class Host:
     def end(self) -> None:
         for sandbox in self.sandboxes:
             sandbox.end()
+        # wireguard-go ends only with its device.
+        for link in self.json("link", "show", "type", "tun"):
+            if "ifname" in link:
+                self.run("ip", "link", "del", link["ifname"])
         run("ip", "netns", "del", self.name)
 
 

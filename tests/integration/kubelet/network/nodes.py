@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
+from typing import Any
 
 from h9s.clock import SystemClock
-from h9s.kubelet.network.host_network import NodeRange
 from h9s.kubelet.network.nftables_rules import HostPort
-from h9s.kubelet.network.peer_routes import ClusterRanges, Peer
+from h9s.kubelet.network.peer_routes import ClusterRanges, NodeRange, Peer
 from h9s.kubelet.network.pod_network import PodNetwork
+from h9s.kubelet.network.tunnel_keys import new_key, public_key
 from tests.integration.kubelet.network.hosts import Host, Sandbox
 
 RANGES = ClusterRanges(IPv4Network("10.244.0.0/16"), IPv4Network("10.96.0.0/16"), 4711)
@@ -20,9 +22,13 @@ CLUSTER = "test"
 class Node:
     """One howbelet's network. `number`: of its range."""
 
-    def __init__(self, host: Host, number: int, *, address: str = "192.0.2.1") -> None:
+    def __init__(
+        self, host: Host, number: int, *, address: str = "192.0.2.1", transport: str = "direct"
+    ) -> None:
         self.host = host
         self.name = f"n{number}"
+        self.transport = transport
+        self.private_key = new_key()
         self.address = IPv4Address(address)
         self.pods = IPv4Network(f"10.244.{number}.0/24")
         self.network = PodNetwork(cluster=CLUSTER, node=self.name, clock=SystemClock(), namespace=host.path)
@@ -30,11 +36,17 @@ class Node:
 
     @property
     def peer(self) -> Peer:
-        return Peer(self.name, self.address, self.pods)
+        key = public_key(self.private_key) if self.transport == "wireguard" else ""
+        return Peer(self.name, self.address, self.pods, key=key)
+
+    def configure(self, *peers: Peer, **settings: Any) -> None:
+        """`settings`: further fields of its NodeRange."""
+        own = NodeRange(self.pods, RANGES, self.address, self.transport, private_key=self.private_key)
+        self.network.set_range(replace(own, **settings))
+        self.network.set_peers(peers)
 
     def begin(self, *peers: Peer) -> Node:
-        self.network.set_range(NodeRange(self.pods, RANGES, self.address))
-        self.network.set_peers(peers)
+        self.configure(*peers)
         self._work = asyncio.create_task(self.network.work())
         return self
 

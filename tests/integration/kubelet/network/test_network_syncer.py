@@ -11,11 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from h9s._pb import core_pb2, meta_pb2
+from h9s._pb import core_pb2, meta_pb2, network_pb2
+from h9s.api.node_addresses import SOURCE_ADDRESSES, WIREGUARD_KEY
 from h9s.client import Client
-from h9s.kubelet.network.host_network import NodeRange
-from h9s.kubelet.network.network_syncer import NetworkFile, NetworkSyncer
-from h9s.kubelet.network.peer_routes import Peer
+from h9s.kubelet.network.network_file import NetworkFile
+from h9s.kubelet.network.network_syncer import NetworkSyncer
+from h9s.kubelet.network.peer_routes import NodeRange, Peer
+from h9s.kubelet.network.tunnel_keys import public_key
 from h9s.kubelet.node.cluster_network import ClusterNetworkWatch
 from tests.integration.apiserver.serving import serving
 from tests.integration.kubelet.drivers import until
@@ -68,6 +70,7 @@ async def following(
         address="192.0.2.1",
         file=NetworkFile(folder / "network.json"),
         away_seconds=away_seconds,
+        source_towards=lambda peer: IPv4Address("203.0.113.1" if peer.packed[0] == 203 else "192.0.2.1"),
     )
     tasks = [asyncio.create_task(one.run()) for one in (cluster, follower)]
     try:
@@ -117,6 +120,8 @@ async def test_while_the_apiservers_are_away_the_last_range_counts_and_nobodys_r
         await register(client, "n1", "192.0.2.1")
         await until(lambda: told(network, []))
     before = network.range
+    # Older versions did not store the other nodes.
+    (tmp_path / "network-peers.json").unlink()
     async with serving() as apiserver:
         gone = apiserver.client()
     async with gone as nobody, following(nobody, tmp_path, away_seconds=0.1) as network:
@@ -139,3 +144,54 @@ async def test_a_node_that_was_never_told_a_range_waits_for_it(client: Client, t
 
         await until(knows_others)
         assert network.range is None
+
+
+async def annotation(client: Client, name: str) -> str:
+    return (await client.get(core_pb2.Node, "n1")).metadata.annotations.get(name, "")
+
+
+async def set_transport(client: Client, transport: str) -> None:
+    cluster = await client.get(network_pb2.ClusterNetwork, "cluster")
+    cluster.spec.transport = transport
+    await client.update(cluster)
+
+
+async def test_a_node_publishes_its_key_renews_a_removed_one_and_needs_no_apiserver_to_start_with_it(
+    client: Client, tmp_path: Path
+) -> None:
+    async def uses_published(other_than: str = "") -> bool:
+        key = await annotation(client, WIREGUARD_KEY)
+        own = network.range.private_key if network.range else ""
+        return bool(own) and other_than != key == public_key(own)
+
+    async with following(client, tmp_path) as network:
+        await register(client, "n1", "192.0.2.1")
+        await register(client, "n2", "192.0.2.2")
+        await set_transport(client, "wireguard")
+        await until(uses_published)
+        own = await client.get(core_pb2.Node, "n1")
+        first = own.metadata.annotations.pop(WIREGUARD_KEY)
+        await client.update(own)
+        await until(lambda: uses_published(other_than=first))
+    async with serving() as apiserver:
+        gone = apiserver.client()
+    async with gone as nobody, following(nobody, tmp_path, away_seconds=0.0) as alone:
+        await until(lambda: told(alone, ["n2"]))
+        assert (alone.range, alone.peers) == (network.range, network.peers)
+
+    async def is_withdrawn() -> bool:
+        return not await annotation(client, WIREGUARD_KEY)
+
+    async with following(client, tmp_path):
+        await set_transport(client, "direct")
+        await until(is_withdrawn)
+
+
+async def test_a_node_says_from_which_other_addresses_it_sends(client: Client, tmp_path: Path) -> None:
+    async def is_published() -> bool:
+        return await annotation(client, SOURCE_ADDRESSES) == "203.0.113.1"
+
+    async with following(client, tmp_path):
+        for name, address in (("n1", "192.0.2.1"), ("n2", "192.0.2.2"), ("n3", "203.0.113.3")):
+            await register(client, name, address)
+        await until(is_published)

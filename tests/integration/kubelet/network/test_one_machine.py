@@ -10,9 +10,9 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 import pytest
 
 from h9s.kubelet.network import addresses
-from h9s.kubelet.network.host_network import ConnectedSandbox, HostNetwork, NodeRange
+from h9s.kubelet.network.host_network import ConnectedSandbox, HostNetwork
 from h9s.kubelet.network.nftables_rules import HostPort
-from h9s.kubelet.network.peer_routes import Peer
+from h9s.kubelet.network.peer_routes import NodeRange, Peer
 from h9s.kubelet.network.pod_network import PodNetworkError
 from h9s.network.links import LinkError
 from h9s.network.namespaces import run_inside

@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from h9s.kubelet.network.network_syncer import NetworkFile, StoredRanges
+from h9s.kubelet.network.network_file import NetworkFile, StoredRanges
 from h9s.kubelet.network.peer_routes import ClusterRanges
 
 RANGES = ClusterRanges(IPv4Network("10.244.0.0/16"), IPv4Network("10.96.0.0/16"), 7)

@@ -1,7 +1,7 @@
 from ipaddress import IPv4Address, IPv4Network
 
 from h9s.kubelet.network.nftables_rules import EVERY_ADDRESS, HostPort, ruleset
-from h9s.kubelet.network.peer_routes import ClusterRanges
+from h9s.kubelet.network.peer_routes import ClusterRanges, NodeRange
 
 RANGES = ClusterRanges(IPv4Network("10.244.0.0/16"), IPv4Network("10.96.0.0/16"), 1)
 
@@ -11,7 +11,8 @@ def host_port(pod: str, *, protocol: str = "sctp", at: str = "0.0.0.0") -> HostP
 
 
 def lines(*ports: HostPort) -> list[str]:
-    text = ruleset("t", bridge="h9s-1", ranges=RANGES, host_ports=ports)
+    own = NodeRange(IPv4Network("10.244.0.0/24"), RANGES, None)
+    text = ruleset(cluster="c", node="n", own=own, peers=(), host_ports=ports)
     return [line.strip() for line in text.splitlines() if "10.244.0." in line]
 
 

@@ -89,6 +89,7 @@ def test_every_other_node_has_exactly_one_consistent_route(machines: dict[int, I
     by_range = {one.pods: one for one in peers}
     for route in found.routes:
         if route.on_link:
+            assert route.via is not None
             assert behind[hardware[route.via]] == by_range[route.pods].address
         else:
             device = next(one for one in LINKS if one.name == route.device)

@@ -1,0 +1,92 @@
+"""A node's WireGuard key: made on the node, stored only there, and renewed by itself.
+
+A new key is stored first, then published in the Node, and used only when the Node shows it. So a node that
+cannot reach a majority of the servers keeps the key that the others know.
+"""
+
+from __future__ import annotations
+
+import logging
+from base64 import b64decode, b64encode
+from dataclasses import asdict, dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+
+from h9s.clock import Clock
+from h9s.kubelet.state_files import load_state, save_state
+
+logger = logging.getLogger(__name__)
+
+LIFETIME_SECONDS = 30 * 24 * 3600.0
+
+
+@dataclass(frozen=True)
+class _Keys:
+    """Private keys. `since`: the wall-clock time from which `current` is used."""
+
+    current: str = field(default="", repr=False)
+    coming: str = field(default="", repr=False)
+    since: float = 0.0
+    version: int = 1
+
+
+class TunnelKeys:
+    """The keys in one file. All methods may block."""
+
+    def __init__(self, path: Path, *, clock: Clock) -> None:
+        self._path = path
+        self._clock = clock
+        self._keys = load_state(path, _parse) or _Keys()
+
+    def private_key(self) -> str:
+        """The key to use now."""
+        return self._keys.current or self._coming()
+
+    def follow(self, published: str) -> str:
+        """The Node has this public key ("": none). Returns the one that it should have: a new one if the key
+        is old, or if somebody has removed or changed it."""
+        keys, now = self._keys, self._clock.wall()
+        if keys.coming and published == public_key(keys.coming):
+            logger.info("this node's WireGuard key is %s now", published)
+            self._store(_Keys(current=keys.coming, since=now))
+            return published
+        is_valid = keys.current and published == public_key(keys.current)
+        if is_valid and not keys.coming and now - keys.since < LIFETIME_SECONDS:
+            return published
+        return public_key(self._coming())
+
+    def _coming(self) -> str:
+        if not self._keys.coming:
+            self._store(replace(self._keys, coming=new_key()))
+        return self._keys.coming
+
+    def _store(self, keys: _Keys) -> None:
+        self._keys = keys
+        try:
+            save_state(self._path, asdict(keys))
+        except OSError as error:
+            # A full disk must not end the tunnels. The next start makes a new key.
+            logger.warning("cannot save this node's WireGuard key: %s", error)
+
+
+def new_key() -> str:
+    """A private key, clamped as in RFC 7748: WireGuard does that too, and would show another key."""
+    key = bytearray(X25519PrivateKey.generate().private_bytes_raw())
+    key[0] &= 248
+    key[31] = key[31] & 127 | 64
+    return b64encode(key).decode()
+
+
+def public_key(private_key: str) -> str:
+    """Both are in base64. Raises ValueError."""
+    key = X25519PrivateKey.from_private_bytes(b64decode(private_key))
+    return b64encode(key.public_key().public_bytes_raw()).decode()
+
+
+def _parse(stored: Any) -> _Keys:
+    keys = _Keys(stored["current"], stored["coming"], float(stored["since"]))
+    for key in filter(None, (keys.current, keys.coming)):
+        public_key(key)
+    return keys

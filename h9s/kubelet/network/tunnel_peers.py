@@ -1,0 +1,78 @@
+"""Computes the peers of a node's WireGuard device. Pure.
+
+WireGuard answers to wherever a peer's packets come from, so it is enough that one of two nodes reaches the
+other. If neither does, as behind two NATs, both send through the same server until they hear each other.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
+from ipaddress import IPv4Address, IPv4Network
+
+from h9s.kubelet.network.peer_routes import Peer
+from h9s.network.wireguard import PORT, WireGuardPeer
+
+#: Keepalives renew a session every two minutes, and it ends after three.
+_SESSION_SECONDS = 200.0
+#: How long each address of a silent peer is tried. WireGuard repeats a handshake after 5 s.
+_ATTEMPT_SECONDS = 6.0
+
+
+@dataclass(frozen=True)
+class Heard:
+    """The last handshake with a peer, and from when on it counts as silent, by the monotonic clock."""
+
+    handshake: int
+    silent_from: float
+
+
+def update_heard(
+    before: Mapping[str, Heard], keys: Collection[str], present: Mapping[str, WireGuardPeer], now: float
+) -> dict[str, Heard]:
+    """What is known of the peers with these keys, now that the device has `present`. A handshake's own time
+    is not used, since the wall clock may jump."""
+    found = {}
+    for key in keys:
+        handshake = present[key].handshake if key in present else 0
+        if key in before and before[key].handshake == handshake:
+            found[key] = before[key]
+        else:
+            found[key] = Heard(handshake, now + (_SESSION_SECONDS if handshake else 0.0))
+    return found
+
+
+def tunnelled_addresses(peers: Collection[Peer]) -> set[IPv4Address]:
+    """The nodes' own addresses that the tunnel leads to. Nodes behind two NATs may have the same one."""
+    counts = Counter(peer.address for peer in peers if peer.key)
+    return {address for address, count in counts.items() if count == 1}
+
+
+def compute_peers(
+    peers: Collection[Peer], present: Mapping[str, WireGuardPeer], heard: Mapping[str, Heard], now: float
+) -> dict[str, WireGuardPeer]:
+    """What the device should have for these nodes, which have keys and are sorted by name."""
+    wanted = {peer.key: WireGuardPeer(endpoint=_endpoint(peer, present, heard, now)) for peer in peers}
+    addresses = tunnelled_addresses(peers)
+    for peer in peers:
+        ranges = {peer.pods, *([IPv4Network(peer.address)] if peer.address in addresses else [])}
+        via = peer
+        if now - heard[peer.key].silent_from >= 2 * _ATTEMPT_SECONDS:
+            via = next((other for other in peers if other.can_relay and other != peer), peer)
+        wanted[via.key] = replace(wanted[via.key], ranges=wanted[via.key].ranges | ranges)
+    return wanted
+
+
+def _endpoint(
+    peer: Peer, present: Mapping[str, WireGuardPeer], heard: Mapping[str, Heard], now: float
+) -> tuple[str, int]:
+    attempt = int((now - heard[peer.key].silent_from) // _ATTEMPT_SECONDS)
+    # A node with a new key is where it was with the old one.
+    known = present.get(peer.key) or next(
+        (one for key, one in present.items() if key not in heard and peer.pods in one.ranges), None
+    )
+    if attempt < 1 and known is not None and known.endpoint is not None:
+        return known.endpoint
+    candidates = [peer.address, *filter(None, [peer.external_address])]
+    return str(candidates[max(attempt, 0) % len(candidates)]), PORT
