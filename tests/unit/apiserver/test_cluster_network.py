@@ -122,9 +122,9 @@ async def test_an_update_that_does_not_know_the_transport_changes_neither_it_nor
 async def test_the_transport_changes_only_if_all_nodes_can_follow(features, transport, refusal):
     cluster = Cluster()
     await cluster.commit(create(default_network()), caller=SYSTEM)
-    node = core_pb2.Node(metadata={"name": "n1"})
+    node = core_pb2.Node(metadata=meta("n1", ""))
     # This one does not connect pods, so it has no say.
-    await cluster.commit(create(node), create(core_pb2.Node(metadata={"name": "n2"})))
+    await cluster.commit(create(node), create(core_pb2.Node(metadata=meta("n2", ""))))
     node = cluster.get(node)
     node.status.conditions.add(type="NetworkUnavailable", status="False")
     node.status.declared_features.extend(NODE_FEATURES[each] for each in features)

@@ -60,7 +60,7 @@ def test_an_address_that_two_nodes_have_leads_to_neither():
 
 
 def test_a_howbelet_is_tried_through_the_tunnel_first_and_a_malformed_key_is_none():
-    node = core_pb2.Node(metadata={"name": "n2"}, spec={"pod_cidr": "10.244.2.0/24"})
+    node = core_pb2.Node(spec=core_pb2.NodeSpec(pod_cidr="10.244.2.0/24"))
     node.status.addresses.add(type="InternalIP", address="192.168.1.2")
     node.status.daemon_endpoints.kubelet_endpoint.port = 7460
     assert address_of(node) == "192.168.1.2:7460"
