@@ -27,6 +27,7 @@ async def examine_firewalls(files: MachineFiles) -> list[tuple[str, str, tuple[F
             if not files.settings.manage_firewall:
                 finding = f"is on, and left to you; it has to allow {'; '.join(needs.describe())}"
             else:
+                needs = await firewall.narrow(needs)
                 faults = tuple(firewall_faults(firewall.name, await firewall.compare(needs)))
                 finding += "" if needs.is_complete else ", as far as the servers have answered"
         except H9sError as error:

@@ -79,7 +79,7 @@ class FirewallUpdater:
             fault = ""
             try:
                 async with exclusive(self._layout):
-                    for change in await firewall.apply(needs):
+                    for change in await firewall.apply(await firewall.narrow(needs)):
                         logger.info("%s: %s", firewall.name, change)
             except FirewallError as error:
                 fault = error.message

@@ -88,17 +88,18 @@ async def open_firewalls(identity: MachineIdentity, settings: MachineSettings, l
     needs = await ask_needs(this_machine(identity, settings), layout, seconds=_ANSWER_SECONDS)
     lines = []
     for firewall in firewalls:
-        headline = f"{firewall.name} is on, and h9s leaves it alone. It has to allow:"
+        headline, allowed = f"{firewall.name} is on, and h9s leaves it alone. It has to allow:", needs
         if settings.manage_firewall:
             try:
                 async with exclusive(layout):
-                    await firewall.apply(needs)
+                    allowed = await firewall.narrow(needs)
+                    await firewall.apply(allowed)
                 headline = (
                     f"{firewall.name}: h9s has allowed this, and follows the members (`{firewall.listing}`):"
                 )
             except FirewallError as error:
                 headline = f"warning: {error.message}\n{firewall.name} has to allow:"
-        lines += [headline, *(f"  {line}" for line in needs.describe())]
+        lines += [headline, *(f"  {line}" for line in allowed.describe())]
     return lines
 
 

@@ -47,6 +47,9 @@ class Firewall(Protocol):
     def stamp(self) -> Hashable | None:
         """None while it is off; otherwise a value that changes with its saved rules. Starts no program."""
 
+    async def narrow(self, needs: Needs) -> Needs:
+        """The needs as far as the administrator's rules leave them to h9s: see `Needs.narrowed`."""
+
     async def compare(self, needs: Needs) -> Difference:
         """Changes nothing."""
 

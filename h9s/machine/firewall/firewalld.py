@@ -6,13 +6,14 @@ policy adds to every zone. With a positive priority it comes after the zone's ow
 
 from __future__ import annotations
 
+import re
 import shlex
 import tempfile
 from collections.abc import Hashable, Iterator
 from pathlib import Path
 
 from h9s.machine.firewall.firewall import Difference, Run, change_times
-from h9s.machine.firewall.needs import Needs
+from h9s.machine.firewall.needs import Needs, Opening, PortRange, port_range
 
 _INPUT, _FORWARD = "h9s-input", "h9s-forward"
 _EGRESS_ZONES = {_INPUT: "HOST", _FORWARD: "ANY"}
@@ -38,6 +39,12 @@ _LISTS = {
     "rich rules": "rich-rule",
 }
 _SWITCHES = ("masquerade", "forward", "icmp-block-inversion")
+#: Settings that open a port, or the web's services: those of a zone, and rich rules for some senders.
+_OPENS = re.compile(
+    r'(?:port=|service=|rich-rule=.* source .* (?:port port|service name)=")'
+    r'(?P<ports>[\d-]+|https?)(?:(?:/|" protocol=")(?P<protocol>\w+))?(?:".* accept.*)?'
+)
+_WEB_PORTS = {"http": "80", "https": "443"}
 
 
 def rules_for(needs: Needs) -> dict[str, list[str]]:
@@ -78,6 +85,15 @@ def settings_in(listing: str) -> dict[str, list[str]]:
     return found
 
 
+def limited_ports(zones: str) -> Iterator[PortRange]:
+    """The ports that the zones of this listing open to chosen senders. Pure."""
+    for settings in settings_in(zones).values():
+        has_sources = any(each.startswith("source=") for each in settings)
+        for found in filter(None, map(_OPENS.fullmatch, settings)):
+            if has_sources or found[0].startswith("rich-rule="):
+                yield found["protocol"] or "tcp", port_range(_WEB_PORTS.get(found["ports"], found["ports"]))
+
+
 def _changes(wanted: list[str], present: list[str]) -> tuple[list[str], list[str]]:
     return [each for each in wanted if each not in present], [each for each in present if each not in wanted]
 
@@ -109,6 +125,18 @@ class Firewalld:
             processes = (each for each in self._proc.iterdir() if each.name.isdecimal())
             self._process = next(filter(_is_firewalld, processes), None)
         return None if self._process is None else (self._process, change_times(self._files))
+
+    async def narrow(self, needs: Needs) -> Needs:
+        """See `Firewall`."""
+        limited = list(limited_ports(await self._run([*_PERMANENT, "--list-all-zones"])))
+        if not limited:
+            return needs
+        saved = settings_in(await self._run([*_PERMANENT, "--list-all-policies"])).get(_INPUT, [])
+
+        def is_open(opening: Opening) -> bool:
+            return all(f"rich-rule={rule}" in saved for rule in rules_for(Needs((opening,)))[_INPUT])
+
+        return needs.narrowed(limited, is_open=is_open)
 
     async def compare(self, needs: Needs) -> Difference:
         """See `Firewall`."""

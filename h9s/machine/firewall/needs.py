@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterable, Iterator
+from dataclasses import dataclass, replace
 from ipaddress import ip_address
+from typing import NamedTuple
 
 from h9s._pb import core_pb2, network_pb2
 from h9s.addresses import is_ip
@@ -16,6 +17,9 @@ VXLAN_PORT, WIREGUARD_PORT = 8472, 8473
 _DNS_PORT = 53
 _INGRESS_PORTS = (80, 443)
 _OF_SERVERS = (layout.APISERVER, layout.GATEWAY, layout.SCHEDULER, layout.CONTROLLER_MANAGER)
+
+#: A protocol ("": any) and ports.
+PortRange = tuple[str, range]
 
 
 @dataclass(frozen=True)
@@ -44,17 +48,35 @@ class Opening:
 
     def __str__(self) -> str:
         at = f" at {self.destination}" if self.destination else ""
-        who = "anyone" if self.sources is None else ", ".join(self.sources)
+        who = "anyone" if self.sources is None else ", ".join(self.sources) or "members"
         return f"{self.protocol.upper()} {', '.join(map(str, self.ports))}{at} from {who} ({self.purpose})"
 
 
 @dataclass(frozen=True)
 class Needs:
-    """`forwarded`: the range from and to which packets are forwarded; "": none."""
+    """`forwarded`: the range from and to which packets are forwarded; "": none. `members`: the
+    addresses of all machines and pods."""
 
     openings: tuple[Opening, ...] = ()
     forwarded: str = ""
     is_complete: bool = True
+    members: tuple[str, ...] = ()
+
+    def narrowed(self, limited: Collection[PortRange], *, is_open: Callable[[Opening], bool]) -> Needs:
+        """Open to members only what the administrator's own rules give to chosen senders. But what h9s has
+        opened to anyone stays so: a rule for one more sender must not shut out all others."""
+
+        def is_limited(opening: Opening) -> bool:
+            ranges = [ports for protocol, ports in limited if protocol in ("", opening.protocol)]
+            return any(port in ports for ports in ranges for port in opening.ports)
+
+        openings = [
+            replace(each, sources=self.members, purpose=f"{each.purpose}; your own rules decide on others")
+            if each.sources is None and is_limited(each) and not is_open(each)
+            else each
+            for each in self.openings
+        ]
+        return replace(self, openings=tuple(openings))
 
     def describe(self) -> list[str]:
         """One line for each need."""
@@ -82,20 +104,35 @@ class Machine:
         return self.runs_pods and (self.settings.runtime, self.settings.pod_network) == ("docker", "cluster")
 
 
+def port_range(text: str) -> range:
+    """The ports of "80", "80:90" or "80-90"."""
+    numbers = text.replace("-", ":").split(":")
+    return range(int(numbers[0]), int(numbers[-1]) + 1)
+
+
 def needs_of(machine: Machine, facts: ClusterFacts) -> Needs:
     """The least that lets this machine take part in its cluster."""
-    openings = tuple(each for each in _openings(machine, facts) if each.ports and each.sources != ())
-    forwarded = facts.network.pod_cidr if facts.network is not None and machine.connects_pods else ""
-    return Needs(openings, forwarded, facts.is_complete)
-
-
-def _openings(machine: Machine, facts: ClusterFacts) -> Iterator[Opening]:
-    settings, ports, network = machine.settings, machine.settings.ports, facts.network
-    own = {settings.vip, *_addresses(n for n in facts.nodes if n.metadata.name == machine.node_name)}
+    network = facts.network
+    own = {machine.settings.vip, *_addresses(n for n in facts.nodes if n.metadata.name == machine.node_name)}
     nodes, servers = _sorted(_addresses(facts.nodes) - own), _sorted(set(facts.servers) - own)
     pods = tuple(filter(None, (network.pod_cidr if network is not None else "", machine.engine_range)))
     # What a pod sends to another machine's address has the address of its own machine.
-    members = (*_sorted({*nodes, *servers}), *pods)
+    senders = _Senders(nodes, servers, pods, members=(*_sorted({*nodes, *servers}), *pods))
+    openings = tuple(each for each in _openings(machine, facts, senders) if each.ports and each.sources != ())
+    forwarded = network.pod_cidr if network is not None and machine.connects_pods else ""
+    return Needs(openings, forwarded, facts.is_complete, senders.members)
+
+
+class _Senders(NamedTuple):
+    nodes: tuple[str, ...]
+    servers: tuple[str, ...]
+    pods: tuple[str, ...]
+    members: tuple[str, ...]
+
+
+def _openings(machine: Machine, facts: ClusterFacts, senders: _Senders) -> Iterator[Opening]:
+    settings, ports, network = machine.settings, machine.settings.ports, facts.network
+    nodes, servers, pods, members = senders
     if machine.is_server:
         # A machine that joins is no member yet. All three speak only TLS, and ask for credentials.
         yield Opening("APIs and joining", "tcp", (ports.api, ports.join, ports.gateway))

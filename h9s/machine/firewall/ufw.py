@@ -11,7 +11,7 @@ from collections.abc import Hashable, Iterator
 from pathlib import Path
 
 from h9s.machine.firewall.firewall import Difference, Run, change_times
-from h9s.machine.firewall.needs import Needs
+from h9s.machine.firewall.needs import Needs, Opening, PortRange, port_range
 
 _COMMENT = "h9s"
 #: The limit of iptables' multiport.
@@ -20,6 +20,9 @@ _ADDED = re.compile(
     r"ufw (?P<route>route )?(?P<action>allow|deny|reject|limit) (?:log(?:-all)? )?(?P<packets>.*?)"
     r"(?: comment '(?P<comment>.*)')?"
 )
+#: Packets of incoming rules: those of anyone, and those of a sender or a device.
+_OF_ANYONE = re.compile(r"(?P<ports>[\d,:]+)(?:/(?P<protocol>\w+))?")
+_OF_SOME = re.compile(r"(?:from|in on) .*to \S+ port (?P<ports>[\d,:]+)(?: proto (?P<protocol>\w+))?")
 _ENABLED = re.compile(r"""^ENABLED=["']?yes""", re.MULTILINE | re.IGNORECASE)
 
 
@@ -52,6 +55,23 @@ def difference(added: str, needs: Needs) -> Difference:
     return Difference(missing, tuple(surplus) if needs.is_complete else (), tuple(overruled))
 
 
+def narrowed(added: str, needs: Needs) -> Needs:
+    """See `Needs.narrowed`. `added`: the output of `ufw show added`. Pure."""
+    limited: list[PortRange] = []
+    for found in filter(None, map(_ADDED.fullmatch, added.splitlines())):
+        packets = (_OF_SOME if found["action"] in ("allow", "limit") else _OF_ANYONE).fullmatch(
+            found["packets"]
+        )
+        if packets is not None and not found["route"] and found["comment"] != _COMMENT:
+            limited += [(packets["protocol"] or "", port_range(each)) for each in packets["ports"].split(",")]
+
+    def is_open(opening: Opening) -> bool:
+        rules = rules_for(Needs((opening,)))
+        return all(f"ufw {rule} comment '{_COMMENT}'" in added.splitlines() for rule in rules)
+
+    return needs.narrowed(limited, is_open=is_open)
+
+
 class Ufw:
     """A `Firewall`."""
 
@@ -70,6 +90,10 @@ class Ufw:
             return None
         rules = (self._etc / "user.rules", self._etc / "user6.rules")
         return change_times(rules) if _ENABLED.search(settings) else None
+
+    async def narrow(self, needs: Needs) -> Needs:
+        """See `Firewall`."""
+        return narrowed(await self._run(["ufw", "show", "added"]), needs)
 
     async def compare(self, needs: Needs) -> Difference:
         """See `Firewall`."""

@@ -99,6 +99,48 @@ async def test_nothing_is_closed_while_the_members_are_not_known() -> None:
     )
 
 
+@pytest.mark.parametrize(
+    ("rules", "is_public"),
+    [
+        ("ufw allow from 198.51.100.0/24 to any port 443 proto tcp", False),
+        ("ufw allow in on eth1 to any port 22,70:90 proto tcp comment 'office'", False),
+        ("ufw deny 80", False),
+        ("ufw allow from 198.51.100.0/24 to any port 443 proto udp", True),
+        ("ufw reject from 198.51.100.7 to any port 443", True),
+        ("ufw allow from 198.51.100.7 port 80", True),
+        ("ufw allow from 198.51.100.7 to any port 443\nufw allow 80,443/tcp comment 'h9s'", True),
+    ],
+)
+def test_a_port_that_ufw_gives_to_chosen_senders_is_not_opened_to_all(rules: str, is_public: bool) -> None:
+    needs = ufw.narrowed(rules, replace(NEEDS, members=("192.0.2.2",)))
+    assert needs.openings[0].sources == (None if is_public else ("192.0.2.2",))
+
+
+@pytest.mark.parametrize(
+    ("zone", "policies", "is_public"),
+    [
+        ("  sources: 198.51.100.0/24\n  ports: 70-90/tcp", "", False),
+        ("  sources: 198.51.100.0/24\n  services: ssh https", "", False),
+        (
+            '  rich rules:\n\trule family="ipv4" source ipset="a" port port="80" protocol="tcp" accept',
+            "",
+            False,
+        ),
+        ('  rich rules:\n\trule family="ipv4" source ipset="a" service name="http" accept', "", False),
+        ('  rich rules:\n\trule family="ipv4" source ipset="a" port port="80" protocol="tcp" drop', "", True),
+        ("  ports: 80/tcp", "", True),
+        ("  sources: 198.51.100.0/24\n  ports: 80/tcp", POLICIES, True),
+    ],
+)
+async def test_nor_one_that_firewalld_does(zone: str, policies: str, is_public: bool) -> None:
+    listings = {
+        "--permanent --list-all-zones": [f"work\n{zone}"],
+        "--permanent --list-all-policies": [policies],
+    }
+    needs = await Firewalld(Commands(listings)).narrow(replace(NEEDS, members=("192.0.2.2",)))
+    assert needs.openings[0].sources == (None if is_public else ("192.0.2.2",))
+
+
 def test_a_rule_of_ufw_has_15_ports_at_most() -> None:
     rules = list(ufw.rules_for(Needs((Opening("many", "udp", tuple(range(1, 17))),))))
     assert rules == ["allow 1,2,3,4,5,6,7,8,9,10,11,12,13,14,15/udp", "allow 16/udp"]

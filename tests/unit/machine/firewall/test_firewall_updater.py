@@ -36,6 +36,9 @@ class World:
     def stamp(self) -> Hashable | None:
         return self.state
 
+    async def narrow(self, needs: Needs) -> Needs:
+        return needs
+
     async def apply(self, needs: Needs) -> list[str]:
         self.applied.append(needs)
         if self.fault:
