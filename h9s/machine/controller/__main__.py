@@ -19,7 +19,9 @@ from h9s.daemon import raise_file_limit, run_daemon
 from h9s.errors import H9sError
 from h9s.machine.backups.schedule import ScheduledBackups
 from h9s.machine.controller.admin_config import AdminConfigUpdater
+from h9s.machine.controller.firewall_updater import FirewallUpdater
 from h9s.machine.controller.gateway_updater import GatewayUpdater
+from h9s.machine.firewall.commands import installed_firewalls, this_machine
 from h9s.machine.gateway_files import GatewayFiles
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.joining.addresses import gateways_from_here
@@ -87,6 +89,10 @@ async def _serve(
         group.create_task(virtual_addresses.run(), name="virtual-addresses")
         orders = OrderWatch(client, machine=identity.node_name, layout=layout, rng=rng)
         group.create_task(orders.run(), name="orders to upgrade")
+        if settings.manage_firewall:
+            machine = partial(this_machine, identity, settings)
+            firewall = FirewallUpdater(client, layout, machine=machine, installed=installed_firewalls)
+            group.create_task(firewall.run(), name="firewall")
         if is_server:
             admin_config = AdminConfigUpdater(client, layout.admin_config, virtual_address=_api_at(settings))
             group.create_task(admin_config.run(), name="admin-config")
