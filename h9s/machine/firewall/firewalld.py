@@ -1,4 +1,4 @@
-"""The rules of h9s in firewalld: two policies of its own. No zone is changed.
+"""The rules of h9s in firewalld: two policies of its own.
 
 A zone for members would take them out of the administrator's zone, with all that it allows and forbids. A
 policy adds to every zone. With a positive priority it comes after the zone's own rules, so those hold.
@@ -25,6 +25,9 @@ _POLICY = """\
   <egress-zone name="{egress}"/>
 </policy>
 """
+#: The bridge of pods. It is in the default zone anyway, but firewalld 2 applies no policy between two
+#: interfaces that are there without being named.
+_BRIDGE = "interface=h9s-+"
 _RUNTIME, _PERMANENT = ("firewall-cmd",), ("firewall-cmd", "--permanent")
 #: The lists of a zone or a policy, and their names in options such as --add-port.
 _LISTS = {
@@ -94,6 +97,10 @@ def limited_ports(zones: str) -> Iterator[PortRange]:
                 yield found["protocol"] or "tcp", port_range(_WEB_PORTS.get(found["ports"], found["ports"]))
 
 
+def _zones_of_bridge(zones: str) -> list[str]:
+    return [name for name, settings in settings_in(zones).items() if _BRIDGE in settings]
+
+
 def _changes(wanted: list[str], present: list[str]) -> tuple[list[str], list[str]]:
     return [each for each in wanted if each not in present], [each for each in present if each not in wanted]
 
@@ -116,6 +123,7 @@ class Firewalld:
     def __init__(self, run: Run, *, etc: Path = Path("/etc/firewalld"), proc: Path = Path("/proc")) -> None:
         self._run = run
         self._files = [etc / "policies" / f"{policy}.xml" for policy in _EGRESS_ZONES]
+        self._zones = etc / "zones"
         self._proc = proc
         self._process: Path | None = None
 
@@ -124,7 +132,9 @@ class Firewalld:
         if self._process is None or not _is_firewalld(self._process):
             processes = (each for each in self._proc.iterdir() if each.name.isdecimal())
             self._process = next(filter(_is_firewalld, processes), None)
-        return None if self._process is None else (self._process, change_times(self._files))
+        if self._process is None:
+            return None
+        return self._process, change_times([*self._files, *sorted(self._zones.glob("*.xml"))])
 
     async def narrow(self, needs: Needs) -> Needs:
         """See `Firewall`."""
@@ -141,8 +151,9 @@ class Firewalld:
     async def compare(self, needs: Needs) -> Difference:
         """See `Firewall`."""
         changes = list(_rule_changes(await self._run([*_RUNTIME, "--list-all-policies"]), needs))
+        bridge = [_BRIDGE] if await self._lacks_bridge(_RUNTIME, needs) else []
         return Difference(
-            missing=tuple(rule for _, missing, _ in changes for rule in missing),
+            missing=(*(rule for _, missing, _ in changes for rule in missing), *bridge),
             surplus=tuple(rule for _, _, surplus in changes for rule in surplus),
         )
 
@@ -154,6 +165,10 @@ class Firewalld:
             await self._create(policy)
             done.append(f"new policy {policy}")
         done += await self._set_rules(_PERMANENT, saved, needs)
+        for command in (_PERMANENT, _RUNTIME):
+            if await self._lacks_bridge(command, needs):
+                await self._run([*command, f"--add-{_BRIDGE}"])
+                done.append(f"add {_BRIDGE} to the default zone")
         running = await self._run([*_RUNTIME, "--list-all-policies"])
         if _EGRESS_ZONES.keys() <= settings_in(running).keys():
             done += await self._set_rules(_RUNTIME, running, needs)
@@ -167,10 +182,13 @@ class Firewalld:
         """See `Firewall`."""
         is_on = self.stamp() is not None
         saved = [file.stem for file in self._files if file.exists()]
+        command = _PERMANENT if is_on else ("firewall-offline-cmd",)
+        if saved:
+            await self._remove_bridge(command)
+        if saved and is_on:
+            await self._remove_bridge(_RUNTIME)
         for policy in saved:
-            await self._run(
-                [*(_PERMANENT if is_on else ["firewall-offline-cmd"]), f"--delete-policy={policy}"]
-            )
+            await self._run([*command, f"--delete-policy={policy}"])
         for file in self._files:
             # firewalld keeps a copy of whatever it changes.
             file.with_suffix(".xml.old").unlink(missing_ok=True)
@@ -178,6 +196,14 @@ class Firewalld:
             await self._reload()
             return True
         return bool(saved)
+
+    async def _lacks_bridge(self, command: tuple[str, ...], needs: Needs) -> bool:
+        """The administrator may move it to another zone."""
+        return bool(needs.forwarded) and not _zones_of_bridge(await self._run([*command, "--list-all-zones"]))
+
+    async def _remove_bridge(self, command: tuple[str, ...]) -> None:
+        for zone in _zones_of_bridge(await self._run([*command, "--list-all-zones"])):
+            await self._run([*command, f"--zone={zone}", f"--remove-{_BRIDGE}"])
 
     async def _create(self, policy: str) -> None:
         with tempfile.NamedTemporaryFile("w", suffix=".xml", encoding="utf-8") as file:

@@ -44,7 +44,7 @@ h9s-input (active)
 ZONE = """\
 public (default, active)
   target: default
-  interfaces: eth0
+  interfaces: eth0 h9s-+
   services: {services}
   ports: {ports}
   forward: yes
@@ -165,7 +165,8 @@ def test_doctor_names_missing_rules_and_those_that_overrule() -> None:
 
 
 async def test_firewalld_follows_members_now_and_for_good_without_a_reload() -> None:
-    run = Commands({"--list-all-policies": [POLICIES], "--permanent --list-all-policies": [POLICIES]})
+    listings = {"--list-all-policies": [POLICIES], "--list-all-zones": [ZONE]}
+    run = Commands({**listings, **{f"--permanent {option}": texts for option, texts in listings.items()}})
     await Firewalld(run).apply(NEEDS)
     rule = 'rule family="ipv4" source address="192.0.2.{}" port port="7401" protocol="tcp" accept'.format
     changes = [
@@ -176,12 +177,13 @@ async def test_firewalld_follows_members_now_and_for_good_without_a_reload() -> 
 
 
 async def test_the_reload_for_new_policies_keeps_what_was_not_permanent() -> None:
-    zones = [ZONE.format(services="ssh", ports="2222/tcp"), ZONE.format(services="http ssh", ports="")]
+    zones = [*2 * [ZONE.format(services="ssh", ports="2222/tcp")], ZONE.format(services="http ssh", ports="")]
     run = Commands(
         {"--list-all-policies": [""], "--permanent --list-all-policies": [""], "--list-all-zones": zones}
     )
     await Firewalld(run).apply(NEEDS)
     assert [each.split()[-1] for each in run.changes[:2]] == ["--name=h9s-forward", "--name=h9s-input"]
+    assert "--permanent --add-interface=h9s-+" in run.changes
     assert run.changes[-3:] == [
         "--reload",
         "--zone=public --remove-service=http",
@@ -193,6 +195,7 @@ def test_the_settings_of_a_zone_become_options() -> None:
     assert settings_in(ZONE.format(services="ssh", ports="")) == {
         "public": [
             "interface=eth0",
+            "interface=h9s-+",
             "service=ssh",
             "forward",
             "forward-port=port=81:proto=tcp:toport=80:toaddr=",
