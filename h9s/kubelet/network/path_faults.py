@@ -40,7 +40,7 @@ _TEXTS = {
         "machines have the right --address"
     ),
     Cause.NOT_FORWARDED: (
-        "pods reach the machine of {names}, but not its pods: let the firewalls here and there forward "
+        "a firewall stops packets from pods here to those of {names}: let the firewalls here and there forward "
         f"packets from and to the pod range {_MANUAL}"
     ),
     Cause.DIRECT: (

@@ -165,7 +165,7 @@ class PathProbe:
         if route is None:
             return PathFault(Cause.NO_ROUTE)
         full = await endpoint.full_size(address)
-        if await endpoint.echo(address, full, seconds=seconds) is not Outcome.LOST:
+        if await endpoint.echo(address, full, seconds=seconds) in (Outcome.ANSWERED, Outcome.NOBODY_THERE):
             return None
         small, machine_answers = await asyncio.gather(
             endpoint.echo(address, _SMALL_BYTES, seconds=seconds),
@@ -173,6 +173,8 @@ class PathProbe:
         )
         if small is Outcome.NOBODY_THERE:
             return None
+        if small is Outcome.REJECTED:
+            return PathFault(Cause.NOT_FORWARDED)
         if small is Outcome.LOST:
             return PathFault(cause_of_silence(route.device, machine_answers=machine_answers))
         if last is not None and last.full == full:

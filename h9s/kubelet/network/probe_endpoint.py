@@ -30,7 +30,8 @@ _LARGEST = 65535
 _IP_RECVERR, _IP_MTU = 11, 14
 #: sock_extended_err of ip(7), of which only the ICMP type and code matter, and the address of its sender.
 _ERROR = struct.Struct("=5xBB9x4x4s")
-_HOST_UNREACHABLE = (3, 1)
+#: The ICMP type of undeliverable packets, and its codes: for a missing host; and those of firewalls.
+_UNREACHABLE, _NO_HOST, _REJECTIONS = 3, 1, (3, 9, 10, 13)
 #: An ICMP echo request without data, with its checksum.
 _PING = bytes.fromhex("0800f7ff00000000")
 
@@ -40,7 +41,9 @@ class Outcome(enum.Enum):
 
     ANSWERED = enum.auto()
     LOST = enum.auto()
-    #: It reached the other node, which has nothing at that address.
+    #: A firewall on the way has said so.
+    REJECTED = enum.auto()
+    #: It reached the other node, which has no probe at that address.
     NOBODY_THERE = enum.auto()
 
 
@@ -95,16 +98,18 @@ class ProbeEndpoint:
             with contextlib.suppress(BlockingIOError):
                 for _, _, error in asking.recvmsg(0, 256, socket.MSG_ERRQUEUE)[1]:
                     kind, code, sender = _ERROR.unpack_from(error)
-                    if (kind, code) == _HOST_UNREACHABLE and IPv4Address(sender) != self._gateway:
+                    if kind != _UNREACHABLE:
+                        continue
+                    if sender == address.packed or (code == _NO_HOST and sender != self._gateway.packed):
                         return Outcome.NOBODY_THERE
+                    if code in _REJECTIONS:
+                        return Outcome.REJECTED
             return Outcome.LOST
 
     async def ping(self, address: IPv4Address, *, seconds: float) -> bool:
         """Whether the kernel at this address answers."""
         with await self._socket(socket.SOCK_RAW, socket.IPPROTO_ICMP) as asking:
-            packet = await _ask(asking, (str(address), 0), _PING, seconds)
-        # After the IP header: the type, 0 for a reply.
-        return bool(packet) and packet[(packet[0] & 0xF) * 4] == 0
+            return bool(await _ask(asking, (str(address), 0), _PING, seconds))
 
     async def ask(self, address: tuple[str, int], question: bytes, *, seconds: float) -> bytes:
         """The answer to a UDP packet; empty if none comes."""

@@ -109,8 +109,8 @@ async def linked(three: list[Host], new_node: NewNode) -> tuple[Node, Node]:
     return first, second
 
 
-def drop(host: Host, hook: str, packets: str) -> None:
-    chain = f"chain c {{ type filter hook {hook} priority -400; {packets} drop; }}"
+def drop(host: Host, hook: str, packets: str, *, verdict: str = "drop") -> None:
+    chain = f"chain c {{ type filter hook {hook} priority -400; {packets} {verdict}; }}"
     host.run("nft", "-f", "-", text=f"table ip fault {{\n{chain}\n}}\n")
 
 
@@ -129,6 +129,11 @@ async def test_each_fault_of_direct_routes_has_its_cause_and_ends_with_it(
     condition = await probes.says(first, "ForwardingBlocked")
     assert (condition.status, "n2" in condition.message) == ("False", True)
     mend(second.host)
+    await probes.says(first, "PathsWork")
+
+    drop(first.host, "forward", "ct state new", verdict="reject with icmp type admin-prohibited")
+    await probes.says(first, "ForwardingBlocked")
+    mend(first.host)
     await probes.says(first, "PathsWork")
 
     drop(second.host, "prerouting", 'iifname "eth0-peer" ip saddr != 192.0.2.0/24')
