@@ -40,8 +40,8 @@ _TEXTS = {
         "machines have the right --address"
     ),
     Cause.NOT_FORWARDED: (
-        "a firewall stops packets from pods here to those of {names}: let the firewalls here and there forward "
-        f"packets from and to the pod range {_MANUAL}"
+        "a firewall stops packets from pods here to those of {names}: let the firewalls here and there "
+        f"forward packets from and to the pod range {_MANUAL}"
     ),
     Cause.DIRECT: (
         "nothing passes between pods here and {names} over direct routes, as on networks that drop foreign "

@@ -25,9 +25,9 @@ _POLICY = """\
   <egress-zone name="{egress}"/>
 </policy>
 """
-#: The bridge of pods. It is in the default zone anyway, but firewalld 2 applies no policy between two
-#: interfaces that are there without being named.
-_BRIDGE = "interface=h9s-+"
+#: The pods' bridge, overlay and tunnel. They are in the default zone anyway, but firewalld 2 applies no
+#: policy between two interfaces that are there without being named.
+_DEVICES = ("interface=h9s-+", "interface=h9v-+", "interface=h9w-+")
 _RUNTIME, _PERMANENT = ("firewall-cmd",), ("firewall-cmd", "--permanent")
 #: The lists of a zone or a policy, and their names in options such as --add-port.
 _LISTS = {
@@ -97,8 +97,10 @@ def limited_ports(zones: str) -> Iterator[PortRange]:
                 yield found["protocol"] or "tcp", port_range(_WEB_PORTS.get(found["ports"], found["ports"]))
 
 
-def _zones_of_bridge(zones: str) -> list[str]:
-    return [name for name, settings in settings_in(zones).items() if _BRIDGE in settings]
+def _zones_of_devices(zones: str) -> dict[str, str]:
+    return {
+        each: zone for zone, settings in settings_in(zones).items() for each in settings if each in _DEVICES
+    }
 
 
 def _changes(wanted: list[str], present: list[str]) -> tuple[list[str], list[str]]:
@@ -151,9 +153,9 @@ class Firewalld:
     async def compare(self, needs: Needs) -> Difference:
         """See `Firewall`."""
         changes = list(_rule_changes(await self._run([*_RUNTIME, "--list-all-policies"]), needs))
-        bridge = [_BRIDGE] if await self._lacks_bridge(_RUNTIME, needs) else []
+        devices = await self._unnamed_devices(_RUNTIME, needs)
         return Difference(
-            missing=(*(rule for _, missing, _ in changes for rule in missing), *bridge),
+            missing=(*(rule for _, missing, _ in changes for rule in missing), *devices),
             surplus=tuple(rule for _, _, surplus in changes for rule in surplus),
         )
 
@@ -166,9 +168,9 @@ class Firewalld:
             done.append(f"new policy {policy}")
         done += await self._set_rules(_PERMANENT, saved, needs)
         for command in (_PERMANENT, _RUNTIME):
-            if await self._lacks_bridge(command, needs):
-                await self._run([*command, f"--add-{_BRIDGE}"])
-                done.append(f"add {_BRIDGE} to the default zone")
+            if devices := await self._unnamed_devices(command, needs):
+                await self._run([*command, *(f"--add-{each}" for each in devices)])
+                done.append(f"add {', '.join(devices)} to the default zone")
         running = await self._run([*_RUNTIME, "--list-all-policies"])
         if _EGRESS_ZONES.keys() <= settings_in(running).keys():
             done += await self._set_rules(_RUNTIME, running, needs)
@@ -184,9 +186,9 @@ class Firewalld:
         saved = [file.stem for file in self._files if file.exists()]
         command = _PERMANENT if is_on else ("firewall-offline-cmd",)
         if saved:
-            await self._remove_bridge(command)
+            await self._remove_devices(command)
         if saved and is_on:
-            await self._remove_bridge(_RUNTIME)
+            await self._remove_devices(_RUNTIME)
         for policy in saved:
             await self._run([*command, f"--delete-policy={policy}"])
         for file in self._files:
@@ -197,13 +199,16 @@ class Firewalld:
             return True
         return bool(saved)
 
-    async def _lacks_bridge(self, command: tuple[str, ...], needs: Needs) -> bool:
-        """The administrator may move it to another zone."""
-        return bool(needs.forwarded) and not _zones_of_bridge(await self._run([*command, "--list-all-zones"]))
+    async def _unnamed_devices(self, command: tuple[str, ...], needs: Needs) -> list[str]:
+        """The administrator may move them to another zone."""
+        if not needs.forwarded:
+            return []
+        named = _zones_of_devices(await self._run([*command, "--list-all-zones"]))
+        return [each for each in _DEVICES if each not in named]
 
-    async def _remove_bridge(self, command: tuple[str, ...]) -> None:
-        for zone in _zones_of_bridge(await self._run([*command, "--list-all-zones"])):
-            await self._run([*command, f"--zone={zone}", f"--remove-{_BRIDGE}"])
+    async def _remove_devices(self, command: tuple[str, ...]) -> None:
+        for device, zone in _zones_of_devices(await self._run([*command, "--list-all-zones"])).items():
+            await self._run([*command, f"--zone={zone}", f"--remove-{device}"])
 
     async def _create(self, policy: str) -> None:
         with tempfile.NamedTemporaryFile("w", suffix=".xml", encoding="utf-8") as file:

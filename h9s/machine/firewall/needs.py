@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from h9s._pb import core_pb2, network_pb2
 from h9s.addresses import is_ip
+from h9s.api import cluster_network, node_addresses
 from h9s.api.pods import is_terminal
 from h9s.machine import layout
 from h9s.machine.settings import MachineSettings
@@ -152,7 +153,7 @@ def _openings(machine: Machine, facts: ClusterFacts, senders: _Senders) -> Itera
             yield Opening("DNS", protocol, (_DNS_PORT,), pods, network.dns_address)
     if machine.connects_pods:
         yield Opening("VXLAN", "udp", (VXLAN_PORT,), nodes)
-        if network is not None and network.transport == "wireguard":
+        if network is not None and network.transport == cluster_network.WIREGUARD:
             # Nobody knows the address of a node behind NAT, and WireGuard answers no stranger.
             yield Opening("WireGuard", "udp", (WIREGUARD_PORT,))
 
@@ -167,12 +168,12 @@ def _components(machine: Machine) -> list[str]:
 
 
 def _addresses(nodes: Iterable[core_pb2.Node]) -> set[str]:
-    return {
-        each.address
-        for node in nodes
-        for each in node.status.addresses
-        if each.type in ("InternalIP", "ExternalIP")
-    }
+    """All from which their packets may come."""
+    found: set[str] = set()
+    for node in nodes:
+        found.update(one.address for one in node.status.addresses if one.type in ("InternalIP", "ExternalIP"))
+        found.update(node.metadata.annotations.get(node_addresses.SOURCE_ADDRESSES, "").split(","))
+    return found
 
 
 def _sorted(texts: Iterable[str]) -> tuple[str, ...]:

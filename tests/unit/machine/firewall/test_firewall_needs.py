@@ -3,9 +3,12 @@ from __future__ import annotations
 from dataclasses import replace
 
 from h9s._pb import core_pb2, network_pb2
-from h9s.machine.firewall.needs import ClusterFacts, Machine, needs_of
+from h9s.api.node_addresses import SOURCE_ADDRESSES
+from h9s.kubelet.network.peer_routes import OVERLAY_PORT
+from h9s.machine.firewall.needs import VXLAN_PORT, WIREGUARD_PORT, ClusterFacts, Machine, needs_of
 from h9s.machine.layout import Ports
 from h9s.machine.settings import MachineSettings
+from h9s.network import wireguard
 
 SETTINGS = MachineSettings(node_name="h1", vip="192.0.2.240")
 SERVER, WORKER = Machine("h1", True, SETTINGS), Machine("h1", False, SETTINGS)
@@ -104,3 +107,17 @@ def test_pods_on_dockers_bridge_reach_the_dns_and_docker_forwards_for_them() -> 
     needs = needs_of(machine, FACTS)
     assert "UDP 53 at 10.96.0.10 from 10.244.0.0/16, 172.17.0.0/16 (DNS)" in needs.describe()
     assert needs.forwarded == ""
+
+
+def test_a_node_with_several_networks_is_let_in_from_each() -> None:
+    other = node("h2", "192.0.2.2")
+    other.metadata.annotations[SOURCE_ADDRESSES] = "198.51.100.2,203.0.113.2"
+    assert needs_of(WORKER, ClusterFacts(nodes=[other])).members == (
+        "192.0.2.2",
+        "198.51.100.2",
+        "203.0.113.2",
+    )
+
+
+def test_the_ports_are_those_of_the_pod_network() -> None:
+    assert (VXLAN_PORT, WIREGUARD_PORT) == (OVERLAY_PORT, wireguard.PORT)

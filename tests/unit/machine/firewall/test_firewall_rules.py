@@ -44,7 +44,7 @@ h9s-input (active)
 ZONE = """\
 public (default, active)
   target: default
-  interfaces: eth0 h9s-+
+  interfaces: eth0 h9s-+ h9v-+ h9w-+
   services: {services}
   ports: {ports}
   forward: yes
@@ -183,7 +183,7 @@ async def test_the_reload_for_new_policies_keeps_what_was_not_permanent() -> Non
     )
     await Firewalld(run).apply(NEEDS)
     assert [each.split()[-1] for each in run.changes[:2]] == ["--name=h9s-forward", "--name=h9s-input"]
-    assert "--permanent --add-interface=h9s-+" in run.changes
+    assert "--permanent --add-interface=h9s-+ --add-interface=h9v-+ --add-interface=h9w-+" in run.changes
     assert run.changes[-3:] == [
         "--reload",
         "--zone=public --remove-service=http",
@@ -195,7 +195,7 @@ def test_the_settings_of_a_zone_become_options() -> None:
     assert settings_in(ZONE.format(services="ssh", ports="")) == {
         "public": [
             "interface=eth0",
-            "interface=h9s-+",
+            *(f"interface=h9{kind}-+" for kind in "svw"),
             "service=ssh",
             "forward",
             "forward-port=port=81:proto=tcp:toport=80:toaddr=",
