@@ -8,14 +8,17 @@ import pytest
 
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.lifecycle import temporary_bare_laboratory
-from tests.lab.machines.support import install_everywhere
+from tests.lab.machines.support import install_everywhere, print_journals
 
 
 @pytest.fixture(scope="module")
-def machines() -> Iterator[BareLaboratory]:
+def machines(request: pytest.FixtureRequest) -> Iterator[BareLaboratory]:
     """h1 to h4, with nothing but Docker."""
+    failed = request.session.testsfailed
     with temporary_bare_laboratory(hosts=4) as lab:
         yield lab
+        if request.session.testsfailed > failed:
+            print_journals(lab)
 
 
 @pytest.fixture(scope="module")

@@ -45,6 +45,12 @@ def installed_laboratory(
         yield lab
 
 
+def print_journals(lab: BareLaboratory) -> None:
+    """Print what h9s has logged last on each host that runs, for the report of a failure."""
+    for name in filter(lab.is_running, lab.topology.hosts):
+        print(f"--- {name}\n{lab.journal(name, '--unit=h9s', '--lines=150', '--output=cat')}")
+
+
 def open_client(lab: BareLaboratory) -> Client:
     """Open one on this machine, with the administrator's configuration from the first server."""
     path = lab.layout.state_dir / "laptop.yaml"

@@ -1,20 +1,26 @@
-"""`h9s upgrade`: all machines change versions while the cluster serves; one returns from a broken one."""
+"""`h9s upgrade`: all machines go from the last release to this checkout while the cluster serves and pods
+call each other; one returns from a broken version."""
 
 from __future__ import annotations
 
 import asyncio
 import re
+import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from zipfile import ZIP_DEFLATED, ZipFile
 
 import pytest
 
+from cluster.lab.bare.installation import install
 from cluster.lab.bare.laboratory import BareLaboratory
+from cluster.lab.bare.wheels import provide_wheels
+from cluster.lab.lifecycle import lock_laboratories
 from cluster.lab.machines import MachineError
 from h9s import __version__
 from h9s.local.waiting import wait_until
-from tests.e2e.support import await_ready_pods
+from tests.conftest import ROOT
 from tests.lab.machines.support import (
     WORKER,
     longest_write_pause,
@@ -23,22 +29,24 @@ from tests.lab.machines.support import (
     open_client,
     require_all_stored,
 )
+from tests.lab.machines.traffic import Callers
 
+RELEASED = "9821862a"
 NEW_VERSION, BROKEN_VERSION = "99.0", "99.1"
 #: How long no write may be acknowledged, in seconds.
 LONGEST_PAUSE = 2.0
-PODS = """\
-kind: DaemonSet
-apiVersion: apps/v1
-metadata: {name: sleeper}
-spec:
-  selector: {matchLabels: {app: sleeper}}
-  template:
-    metadata: {labels: {app: sleeper}}
-    spec:
-      containers:
-      - {name: sleeper, image: busybox, imagePullPolicy: Never, command: [sleep, "3600"]}
-"""
+
+
+def install_release(lab: BareLaboratory, scratch: Path) -> None:
+    """Install the last release, from the project's history, on all hosts."""
+    files = ("h9s", "pyproject.toml", "README.md", "LICENSE")
+    archive = subprocess.run(["git", "archive", RELEASED, *files], cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode != 0:
+        pytest.skip(f"this copy has no commit {RELEASED}: {archive.stderr.decode().strip()}")
+    subprocess.run(["tar", "--extract", f"--directory={scratch}"], input=archive.stdout, check=True)
+    with lock_laboratories():
+        wheel = provide_wheels(lab.layout, source=scratch, folder="released")
+    install(lab, lab.topology.hosts, wheel)
 
 
 def provide_version(wheels: Path, version: str, *, works: bool = True) -> str:
@@ -63,8 +71,9 @@ def install_cluster(lab: BareLaboratory) -> None:
     """Three servers and a worker, as the output of the first one says."""
     said = lab.run("h1", "h9s", "server", "--install", timeout=120)
     server, agent = (line.strip() for line in said.splitlines() if line.startswith("  echo "))
-    for name, command in (("h2", server), ("h3", server), (WORKER, agent)):
-        lab.run(name, "sh", "-c", command, timeout=120)
+    joins = {"h2": server, "h3": server, WORKER: agent}
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda name: lab.run(name, "sh", "-c", joins[name], timeout=120), joins))
 
 
 def containers(lab: BareLaboratory) -> dict[str, str]:
@@ -77,15 +86,17 @@ def running_versions(lab: BareLaboratory) -> list[str]:
     return [lab.run(name, "python3", "-c", script).strip() for name in lab.topology.hosts]
 
 
-async def test_all_machines_are_upgraded_while_the_cluster_serves(installed: BareLaboratory):
-    lab = installed
+async def test_all_machines_are_upgraded_while_the_cluster_serves(machines: BareLaboratory, tmp_path: Path):
+    lab = machines
+    install_release(lab, tmp_path)
     wheel = provide_version(lab.layout.wheels_dir, NEW_VERSION)
     broken = provide_version(lab.layout.wheels_dir, BROKEN_VERSION, works=False)
     await asyncio.to_thread(install_cluster, lab)
     async with open_client(lab) as client:
         await wait_until(lambda: missing_machines(client), what="the cluster", timeout=60)
-        lab.run("h1", "howbectl", "apply", "-f", "-", text=PODS)
-        await await_ready_pods(client, "app=sleeper", 4)
+        callers = await Callers.start(lab, client)
+        await callers.await_all_paths()
+        await callers.keep_calling()
         before = containers(lab)
         assert all(before.values()), before
 
@@ -93,6 +104,15 @@ async def test_all_machines_are_upgraded_while_the_cluster_serves(installed: Bar
         begin = time.monotonic()
         async with asyncio.TaskGroup() as group:
             group.create_task(writer.run())
+            await asyncio.to_thread(lab.run, "h2", "h9s", "upgrade", wheel, timeout=120)
+            assert [version == NEW_VERSION for version in running_versions(lab)] == [
+                False,
+                True,
+                False,
+                False,
+            ]
+            await callers.await_all_paths()
+
             upgrade = ("h9s", "upgrade", "--all", wheel)
             print(await asyncio.to_thread(lab.run, "h1", *upgrade, timeout=300))
             assert running_versions(lab) == [NEW_VERSION] * 4
@@ -107,6 +127,10 @@ async def test_all_machines_are_upgraded_while_the_cluster_serves(installed: Bar
             writer.stop()
         pause = longest_write_pause(begin, writer)
         await require_all_stored(client, writer)
+        await callers.await_all_paths()
+        calls = await callers.results()
+    assert len(calls) > 100
+    assert [call for call in calls if call != "ok"] == []
     assert containers(lab) == before
     print(f"longest pause of {len(writer.acknowledged)} writes: {pause:.2f} s")
     assert pause < LONGEST_PAUSE
