@@ -147,9 +147,6 @@ def _own_field(message: str, name: str, *, is_effective: bool) -> Iterator[Field
         yield Field(message, name, Result.IGNORED, IGNORED[full])
         return
     yield Field(message, name, Result.ACTED_ON if is_effective else Result.IGNORED)
-    for key, reason in IGNORED.items():
-        if key.startswith(f"{full}["):
-            yield Field(message, key.removeprefix(f"{message}."), Result.IGNORED, reason)
 
 
 def _foreign_field(message: str, name: str) -> Field:

@@ -29,6 +29,7 @@ from h9s.controllers.job.controller import JobController
 from h9s.controllers.load_balancer import LoadBalancerController
 from h9s.controllers.namespace import NamespaceController
 from h9s.controllers.node_lifecycle import NodeLifecycleController
+from h9s.controllers.node_pressure import NodePressureController
 from h9s.controllers.pod_gc import PodGarbageCollector
 from h9s.controllers.replica_set.controller import ReplicaSetController, ReplicationControllerController
 from h9s.controllers.resource_quota import ResourceQuotaController
@@ -105,6 +106,7 @@ def _controllers(cluster: Cluster, client: Client, settings: Settings) -> Sequen
         DependsOnController(cluster),
         GarbageCollector(cluster),
         NodeLifecycleController(cluster, clock=clock, eviction_timeout_seconds=settings.pod_eviction_timeout),
+        NodePressureController(cluster),
         NamespaceController(cluster, client),
         DefinitionController(cluster),
         ServiceAccountController(cluster),

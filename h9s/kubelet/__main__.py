@@ -38,6 +38,8 @@ from h9s.kubelet.arguments import (
     default_node_name,
 )
 from h9s.kubelet.devices.patterns import parse_devices
+from h9s.kubelet.eviction.gauges import Gauges
+from h9s.kubelet.eviction.policy import DEFAULT_TRANSITION_PERIOD, ENFORCEMENTS
 from h9s.kubelet.howbelet import Howbelet
 from h9s.kubelet.images import garbage_policy
 from h9s.kubelet.network.network_syncer import clean_up
@@ -217,6 +219,31 @@ _UNMOUNT_SECONDS = 20.0
     " has a loopback address and no --docker-host, else all.",
 )
 @click.option(
+    "--system-reserved",
+    default="",
+    metavar="NAME=AMOUNT,...",
+    help="What is kept from pods, of cpu, memory, ephemeral-storage and pid. Default: by the machine's size.",
+)
+@click.option(
+    "--eviction-hard",
+    default="",
+    metavar="SIGNAL<AMOUNT,...",
+    help="When pods are evicted, such as memory.available<200Mi,nodefs.available<5%. Default: by the"
+    " machine's size.",
+)
+@click.option(
+    "--eviction-pressure-transition-period",
+    default=DEFAULT_TRANSITION_PERIOD,
+    show_default=True,
+    help="How long the node reports pressure after its end.",
+)
+@click.option(
+    "--enforce-node-allocatable",
+    type=click.Choice(ENFORCEMENTS),
+    help="pods: a cgroup around all containers keeps them out of the reserve. Default: none if the node has a"
+    " loopback address and no --docker-host, else pods.",
+)
+@click.option(
     "--warm-sandboxes",
     type=click.IntRange(min=0),
     default=0,
@@ -276,6 +303,7 @@ async def _run(arguments: Arguments) -> None:
     parse_components(arguments.component_metrics)
     parse_devices(arguments.device)
     arguments.image_gc(arguments.address)
+    arguments.eviction(arguments.address)
     machine_shuts_down = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, machine_shuts_down.set)
     # A supervisor may have blocked it until here, so that it is not lost.
@@ -286,6 +314,7 @@ async def _run(arguments: Arguments) -> None:
         if arguments.cleanup and not arguments.remove_pods:
             await clean_up(arguments.data_dir, cluster=cluster, node=arguments.node_name)
             return
+        address = "" if arguments.remove_pods else arguments.effective_address(config)
         prepared = await open_runtime(
             arguments.runtime,
             node_name=arguments.node_name,
@@ -297,6 +326,7 @@ async def _run(arguments: Arguments) -> None:
             engine_patience_seconds=0.0 if arguments.remove_pods else _ENGINE_PATIENCE_SECONDS,
             own_network=arguments.pod_network != "engine",
             require_own_network=arguments.pod_network == "cluster",
+            bounds_pods=not arguments.remove_pods and arguments.eviction(address).bounds_pods,
         )
         logger.info("runtime %s (%s): %s", prepared.runtime.name, prepared.info.version, prepared.reason)
         try:
@@ -316,6 +346,7 @@ async def _run(arguments: Arguments) -> None:
                     arguments,
                     config,
                     prepared,
+                    address=address,
                     labels=labels,
                     taints=taints,
                     machine_shuts_down=machine_shuts_down,
@@ -331,13 +362,13 @@ async def _serve(
     config: ClientConfig,
     prepared: ChosenRuntime,
     *,
+    address: str,
     labels: Mapping[str, str],
     taints: tuple[placement_pb2.Taint, ...],
     machine_shuts_down: asyncio.Event,
 ) -> None:
     clock = SystemClock()
     serve_metrics(arguments.effective_metrics_address())
-    address = arguments.effective_address(config)
     settings = HowbeletSettings(
         node_name=arguments.node_name,
         address=address,
@@ -357,9 +388,11 @@ async def _serve(
         node_labels=labels,
         node_taints=taints,
         image_gc=arguments.image_gc(address),
+        eviction=arguments.eviction(address),
         devices=parse_devices(arguments.device),
         gpus=arguments.gpus and prepared.runtime.name == "docker",
     )
+    gauges = Gauges(settings.eviction, prepared.info, data_dir=arguments.data_dir, pods=prepared.pods_cgroup)
     transport = GrpcTransport(config, changed_options=PATIENT_OPTIONS)
     async with BatchingClient(
         config, clock=clock, rng=system_random(), name="howbelet", transport=transport
@@ -372,6 +405,7 @@ async def _serve(
             settings=settings,
             network=prepared.network,
             image_store=prepared.image_store,
+            read_gauges=gauges.read,
         )
         reports = NodeReports(
             client,

@@ -9,8 +9,10 @@ from ipaddress import ip_address
 from pathlib import Path
 
 from h9s.addresses import is_ip
+from h9s.api.stacks import SERVER_LABEL
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
+from h9s.kubelet.eviction.policy import EvictionPolicy, eviction_policy
 from h9s.kubelet.images.garbage_policy import ImageGcPolicy, image_gc_policy
 
 #: The port of a cluster's first howbelet; its metrics are on the next one.
@@ -49,6 +51,10 @@ class Arguments:
     image_gc_low_threshold: int
     minimum_image_ttl_duration: str
     image_gc_scope: str
+    system_reserved: str
+    eviction_hard: str
+    eviction_pressure_transition_period: str
+    enforce_node_allocatable: str | None
     pod_network: str
     dns_patience: float
     shutdown_grace_period: float
@@ -73,15 +79,29 @@ class Arguments:
 
     def image_gc(self, address: str) -> ImageGcPolicy:
         """When images are removed from the node with this address. Raises UsageError."""
-        # Such a node belongs to a cluster on somebody's own machine, and the images there are theirs.
-        is_guest = is_ip(address) and ip_address(address).is_loopback and not self.docker_host
-        default = "pulled" if is_guest else "all"
+        default = "pulled" if self._is_guest(address) else "all"
         return image_gc_policy(
             high=self.image_gc_high_threshold,
             low=self.image_gc_low_threshold,
             minimum_age=self.minimum_image_ttl_duration,
             scope=default if self.image_gc_scope == "auto" else self.image_gc_scope,
         )
+
+    def eviction(self, address: str) -> EvictionPolicy:
+        """What the node with this address keeps from pods, and when it evicts them. Raises UsageError."""
+        return eviction_policy(
+            system_reserved=self.system_reserved,
+            eviction_hard=self.eviction_hard,
+            eviction_pressure_transition_period=self.eviction_pressure_transition_period,
+            enforce_node_allocatable=self.enforce_node_allocatable or "",
+            is_server=f"{SERVER_LABEL}=true" in self.node_label,
+            is_guest=self._is_guest(address),
+        )
+
+    def _is_guest(self, address: str) -> bool:
+        """Whether the node belongs to a cluster on somebody's own machine. The images and the disk there are
+        theirs."""
+        return is_ip(address) and ip_address(address).is_loopback and not self.docker_host
 
 
 def default_node_name() -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from functools import partial
@@ -30,6 +30,9 @@ from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.containers.run_options_generator import RunOptionsGenerator
 from h9s.kubelet.containers.service_lister import ServiceLister
 from h9s.kubelet.devices.manager import DeviceManager
+from h9s.kubelet.eviction.decisions import Reading
+from h9s.kubelet.eviction.manager import EvictionManager
+from h9s.kubelet.eviction.policy import MI, Signal
 from h9s.kubelet.images.garbage_collection import ImageGarbageCollector, ImageStore
 from h9s.kubelet.images.loaded_images import LoadedImages
 from h9s.kubelet.images.store import ArchiveStore
@@ -37,7 +40,7 @@ from h9s.kubelet.network.network_file import NETWORK_FILE, NetworkFile
 from h9s.kubelet.network.network_syncer import NetworkSyncer
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.node.cluster_network import ClusterNetworkWatch
-from h9s.kubelet.node.node_status import NodeStatusManager
+from h9s.kubelet.node.node_status import NodeStatusManager, allocatable
 from h9s.kubelet.node.usage import UsageMeter
 from h9s.kubelet.node.usage_history import UsageHistory
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
@@ -84,8 +87,10 @@ class Howbelet:
         settings: HowbeletSettings,
         network: PodNetwork | None = None,
         image_store: ImageStore | None = None,
+        read_gauges: Callable[[], Reading] | None = None,
     ) -> None:
-        """`network` connects the pods; None: the runtime does. `image_store` None: no image is removed."""
+        """`network` connects the pods; None: the runtime does. `image_store` None: no image is removed.
+        `read_gauges` measures the machine; None: no pod is evicted."""
         self._runtime = runtime
         self._message_folder = data_dir / "messages"
         self._clock = clock
@@ -123,9 +128,10 @@ class Howbelet:
             wake=self._on_reference_change,
             on_offer=self._on_devices_change,
         )
+        volumes = VolumeManager(data_dir, may_mount=may_mount, nfs=self._nfs)
         self._run_options = RunOptionsGenerator(
             self._objects,
-            VolumeManager(data_dir, may_mount=may_mount, nfs=self._nfs),
+            volumes,
             services=self._services,
             tokens=self._tokens,
             recorder=self._recorder,
@@ -185,6 +191,22 @@ class Howbelet:
             else None
         )
         self._workers: dict[str, PodWorker] = {}
+        self._evictions: EvictionManager | None = None
+        if read_gauges is not None:
+            self._evictions = EvictionManager(
+                read_gauges,
+                runtime,
+                volumes.empty_dirs,
+                data_dir / "admitted-pods.json",
+                settings=settings,
+                clock=clock,
+                recorder=self._recorder,
+                workers=self._workers,
+                find=self.desired.get,
+                reclaim_images=self._image_gc.reclaim if self._image_gc is not None else None,
+                on_change=self._node.refresh,
+            )
+            self._node.reporters.append(self._evictions.conditions)
         self._log_links = LogLinks(runtime, log_dir=settings.log_dir, data_dir=data_dir)
         self._claim_users = ClaimUsers(
             runtime, data_dir / "paused", workers=self._workers.values, find=self.desired.get
@@ -214,7 +236,9 @@ class Howbelet:
                 await self._nfs.close()
 
     async def _run_all(self, info: RuntimeInfo) -> NoReturn:
-        self._run_options.allocatable = Allocatable(info.cpu_millis, info.memory_bytes)
+        if self._evictions is not None:
+            await self._evictions.measure()
+        self._run_options.allocatable = allocatable(self._capacity(info), self._settings.eviction)
         if info.warning:
             logger.warning("%s", info.warning)
             self._recorder.record(self._node_reference(), "Warning", "RuntimeSettings", info.warning)
@@ -228,7 +252,7 @@ class Howbelet:
             group.create_task(self._statuses.run(), name="statuses")
             group.create_task(self._recorder.run(), name="events")
             group.create_task(self._devices.run(), name="devices")
-            group.create_task(self._node.run(info), name="node")
+            group.create_task(self._node.run(info, partial(self._capacity, info)), name="node")
             platform = f"{info.operating_system}/{info.architecture}"
             group.create_task(self.loaded_images.run(platform), name="loaded images")
             if self._pod_network is not None:
@@ -243,6 +267,8 @@ class Howbelet:
             # From now on, workers may run.
             self._group = group
             self._loaded.set()
+            if self._evictions is not None:
+                group.create_task(self._evictions.run(), name="eviction")
             group.create_task(self._run_options.run(), name="volumes")
             group.create_task(self._follow_runtime(), name="runtime events")
             group.create_task(self._resync(), name="resync")
@@ -253,6 +279,13 @@ class Howbelet:
             if self._image_gc is not None:
                 group.create_task(self._image_gc.run(), name="unused images")
         raise AssertionError("a howbelet does not end")
+
+    def _capacity(self, info: RuntimeInfo) -> Allocatable:
+        """The machine's size as last measured: a container's can change."""
+        levels = self._evictions.reading.levels if self._evictions is not None else {}
+        sizes = {signal: level.capacity for signal, level in levels.items()}
+        disk = sizes.get(Signal.NODE_BYTES, 0) // MI * MI
+        return Allocatable(info.cpu_millis, sizes.get(Signal.MEMORY, info.memory_bytes), disk)
 
     async def _load_desired_pods(self, group: asyncio.TaskGroup) -> None:
         """Wait until the apiservers have listed the node's pods. If they are unavailable, use the pods of
@@ -389,6 +422,7 @@ class Howbelet:
             resolve_image=self.loaded_images.resolve,
             on_observed=self._log_links.follow,
             holds=self._claim_users.holds,
+            admit=self._evictions.admit if self._evictions is not None else lambda _: None,
         )
         if self._is_shutting_down:
             worker.shut_down(self._clock.wall())

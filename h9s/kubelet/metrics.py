@@ -41,6 +41,12 @@ Gauge(
 STATUS_QUEUE_LENGTH = Gauge(
     "h9s_kubelet_status_queue_length", "Pod statuses that the API does not have yet.", registry=REGISTRY
 )
+EVICTIONS = Counter(
+    "h9s_kubelet_evictions_total",
+    "Pods that were evicted: by the signal that was short, or for a limit of their own.",
+    ["signal"],
+    registry=REGISTRY,
+)
 HEARTBEAT_FAILURES = Counter(
     "h9s_kubelet_heartbeat_failures_total", "Heartbeats that no leader took.", registry=REGISTRY
 )

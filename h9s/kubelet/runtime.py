@@ -17,7 +17,7 @@ from h9s.errors import H9sError
 from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.containers.security_context import Security
 from h9s.kubelet.pods.observed import ObservedPod, PodIdentity
-from h9s.kubelet.stats.model import ContainerStats, Interface
+from h9s.kubelet.stats.model import ContainerStats, DiskUse, Interface
 
 
 class RuntimeFailureError(H9sError):
@@ -83,6 +83,8 @@ class RuntimeInfo:
     architecture: str
     #: What users should change in the runtime's settings; "" if nothing.
     warning: str = ""
+    #: A directory on the disk of the images and containers; "" if that is not on this machine.
+    container_folder: str = ""
 
 
 @dataclass(frozen=True)
@@ -406,6 +408,10 @@ class Runtime(Protocol):
 
     async def stats(self, container_ids: Sequence[str]) -> dict[str, ContainerStats]:
         """As `sample`, with all that the driver can measure."""
+        ...
+
+    async def disk_use(self, pod: ObservedPod) -> dict[str, DiskUse]:
+        """What goes from the disk with each of the pod's containers, by id; under "", what they share."""
         ...
 
     async def interfaces(self, sandbox_ids: Sequence[str]) -> dict[str, tuple[Interface, ...]]:

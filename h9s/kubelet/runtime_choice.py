@@ -14,6 +14,7 @@ from h9s.errors import UsageError
 from h9s.kubelet.docker.client import ADDRESS_SCHEMES, DockerClient
 from h9s.kubelet.docker.labels import Owner
 from h9s.kubelet.docker.runtime import DockerRuntime
+from h9s.kubelet.eviction.cgroups import PodsCgroup
 from h9s.kubelet.images.garbage_collection import ImageStore
 from h9s.kubelet.network.availability import unavailable_reason
 from h9s.kubelet.network.pod_network import PodNetwork
@@ -38,6 +39,8 @@ class ChosenRuntime:
     network: PodNetwork | None = None
     #: None: the runtime has no images.
     image_store: ImageStore | None = None
+    #: None: the kernel sets no limit for all pods together.
+    pods_cgroup: PodsCgroup | None = None
 
 
 async def open_runtime(
@@ -52,6 +55,7 @@ async def open_runtime(
     engine_patience_seconds: float = 0.0,
     own_network: bool = True,
     require_own_network: bool = False,
+    bounds_pods: bool = False,
 ) -> ChosenRuntime:
     """Connect to the requested runtime. `auto`: the one that this node used before, since its pods are
     there; at first, Docker if an engine answers. `own_network`: the howbelet connects the pods, not the
@@ -79,6 +83,7 @@ async def open_runtime(
                 clock=clock,
                 allow_cached_images=allow_cached_images,
                 network=network,
+                bounds_pods=bounds_pods,
             )
             reason = "as asked for" if wish == "docker" else f"a Docker Engine answers at {address}"
             prepared = await _prepare_docker(runtime, network, reason)
@@ -134,7 +139,7 @@ async def _prepare_docker(runtime: DockerRuntime, network: PodNetwork | None, re
     except BaseException:
         await runtime.close()
         raise
-    return ChosenRuntime(runtime, info, reason, network, image_store=runtime.image_store)
+    return ChosenRuntime(runtime, info, reason, network, runtime.image_store, runtime.pods_cgroup)
 
 
 async def _open_process(data_dir: Path, clock: Clock, reason: str) -> ChosenRuntime:

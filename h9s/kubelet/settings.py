@@ -9,6 +9,7 @@ from typing import Literal, Protocol
 
 from h9s._pb import core_pb2, placement_pb2
 from h9s.kubelet.devices.patterns import DevicePattern
+from h9s.kubelet.eviction.policy import EvictionPolicy
 from h9s.kubelet.images.garbage_policy import ImageGcPolicy
 from h9s.kubelet.pods.backoff import BackoffPolicy
 
@@ -115,3 +116,4 @@ class HowbeletSettings:
     #: Whether the node offers the machine's GPUs.
     gpus: bool = False
     image_gc: ImageGcPolicy = field(default_factory=ImageGcPolicy)
+    eviction: EvictionPolicy = field(default_factory=EvictionPolicy)

@@ -13,7 +13,7 @@ from h9s.api import quantity
 from h9s.api.suggestions import nearest
 from h9s.placement.node import NodeSnapshot
 from h9s.placement.node_affinity import matches_any
-from h9s.placement.pod_requirements import PodRequirements
+from h9s.placement.pod_requirements import EPHEMERAL_STORAGE, PodRequirements
 from h9s.placement.taints import NO_SCHEDULE, UNSCHEDULABLE, Taint, describe, untolerated
 
 #: `Reason.filter` of the plugins for pod affinity and topology spread.
@@ -135,8 +135,10 @@ def _resources(requirements: PodRequirements, node: NodeSnapshot) -> list[Reason
     for name, amount in requirements.extended:
         offered = node.extended.get(name, 0)
         free = offered - node.extended_requested.get(name, 0)
-        if amount > free:
-            detail = f"requested {amount}, free {max(free, 0)} of {offered}"
+        # A node of an earlier version does not measure its disk.
+        if amount > free and (name != EPHEMERAL_STORAGE or name in node.extended):
+            show: Callable[[int], str] = _memory if name == EPHEMERAL_STORAGE else str
+            detail = f"requested {show(amount)}, free {show(max(free, 0))} of {show(offered)}"
             summary = f"Insufficient {name}"
             if name not in node.extended and (meant := _similar_resource(name, node.extended)):
                 summary += f" (did you mean {meant}?)"

@@ -12,10 +12,11 @@ from typing import NamedTuple
 
 from h9s._pb import core_pb2
 from h9s.api import pods, quantity
+from h9s.api.components import MEMORY_PRESSURE
 from h9s.api.pods import Resources
 from h9s.errors import InvalidError
 from h9s.placement.node_affinity import Term, Terms, read_term, required_terms
-from h9s.placement.taints import Toleration, read_toleration
+from h9s.placement.taints import NO_SCHEDULE, PRESSURE_TAINTS, Toleration, read_toleration
 
 #: The requests that are assumed for a pod without any when nodes are scored, not when they are filtered: such
 #: pods use something too, and would otherwise all go to one node. Kubernetes' numbers.
@@ -25,8 +26,11 @@ DEFAULT_MEMORY_BYTES = 200 * 1024 * 1024
 NO_RESOURCES = Resources()
 
 _ANY_ADDRESS = ("", "0.0.0.0")
-#: Not extended resources: cpu and memory have their own fields, and ephemeral storage is not measured.
-_BASIC_RESOURCES = frozenset({"cpu", "memory", "ephemeral-storage"})
+EPHEMERAL_STORAGE = "ephemeral-storage"
+#: These have their own fields.
+_BASIC_RESOURCES = frozenset({"cpu", "memory"})
+#: All pods but BestEffort ones have it without saying so.
+_MEMORY_TOLERATION = Toleration(PRESSURE_TAINTS[MEMORY_PRESSURE].key, "Exists", "", NO_SCHEDULE)
 
 
 class HostPort(NamedTuple):
@@ -58,7 +62,7 @@ class PodRequirements:
     #: Sorted.
     node_selector: tuple[tuple[str, str], ...] = ()
     host_ports: tuple[HostPort, ...] = ()
-    #: Requests of extended resources (`example.com/dongle`), sorted.
+    #: Requests of ephemeral storage and extended resources (`example.com/dongle`), sorted.
     extended: tuple[tuple[str, int], ...] = ()
     #: Required node affinity: one of the terms must match. None: there is none.
     node_terms: Terms | None = None
@@ -96,14 +100,16 @@ def _read(spec: core_pb2.PodSpec) -> PodRequirements:
     preferences: tuple[NodePreference, ...] = ()
     if spec.HasField("affinity"):
         node_terms, preferences = required_terms(spec), _preferences(spec)
+    pod = core_pb2.Pod(spec=spec)
+    implied = () if pods.qos_class(pod) == "BestEffort" else (_MEMORY_TOLERATION,)
     return PodRequirements(
-        requests=pods.cpu_and_memory_requests(core_pb2.Pod(spec=spec)),
+        requests=pods.cpu_and_memory_requests(pod),
         node_selector=tuple(sorted(spec.node_selector.items())),
         host_ports=_host_ports(spec),
         extended=_extended_resources(spec),
         node_terms=node_terms,
         preferences=preferences,
-        tolerations=tuple(map(read_toleration, spec.tolerations)),
+        tolerations=(*map(read_toleration, spec.tolerations), *implied),
     )
 
 

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple, Protocol, TypeVar
 
 from h9s._pb import placement_pb2
+from h9s.api.components import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE
 
 NO_SCHEDULE, PREFER_NO_SCHEDULE, NO_EXECUTE = EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 #: The effects that keep a pod from being scheduled to a node.
@@ -52,6 +53,13 @@ class Toleration(NamedTuple):
     value: str
     effect: str
 
+
+#: By the node condition that they stand for.
+PRESSURE_TAINTS = {
+    DISK_PRESSURE: Taint("node.kubernetes.io/disk-pressure", "", NO_SCHEDULE),
+    MEMORY_PRESSURE: Taint("node.kubernetes.io/memory-pressure", "", NO_SCHEDULE),
+    PID_PRESSURE: Taint("node.kubernetes.io/pid-pressure", "", NO_SCHEDULE),
+}
 
 T = TypeVar("T", bound=TaintLike)
 

@@ -44,7 +44,7 @@ from h9s.kubelet.runtime import (
     SandboxConfig,
     StartContainerError,
 )
-from h9s.kubelet.stats.model import ContainerStats, Interface
+from h9s.kubelet.stats.model import ContainerStats, DiskUse, Interface
 
 _TERMINATED = 143
 
@@ -75,6 +75,7 @@ class FakeRuntime:
         #: Called with the name of every operation before it is done; may raise.
         self.before: Callable[[str], None] = lambda operation: None
         #: What containers use, by id.
+        self.disk: dict[str, DiskUse] = {}
         self.samples: dict[str, ContainerSample] = {}
         #: Who takes connections to a port, of any pod: called with the pod's end of each.
         self.listeners: dict[int, Callable[[socket.socket], object]] = {}
@@ -206,6 +207,10 @@ class FakeRuntime:
     async def stats(self, container_ids: Sequence[str]) -> dict[str, ContainerStats]:
         samples = await self.sample(container_ids)
         return {each: ContainerStats(found.cpu_nanos, found.memory_bytes) for each, found in samples.items()}
+
+    async def disk_use(self, pod: ObservedPod) -> dict[str, DiskUse]:
+        """Returns what a test has put into `disk`."""
+        return {run.id: self.disk[run.id] for run in pod.containers if run.id in self.disk}
 
     async def interfaces(self, sandbox_ids: Sequence[str]) -> dict[str, tuple[Interface, ...]]:
         """Pods have none of their own."""

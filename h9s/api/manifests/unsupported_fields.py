@@ -131,8 +131,7 @@ def is_status(name: str) -> bool:
 #: The path of an object that has no effect at all.
 WHOLE_KIND = "kind"
 
-#: `Message.field`, as manifests write the field, `Message.field[key]` for one entry of a map, or `Kind` for
-#: all of one -> what becomes of it.
+#: `Message.field`, as manifests write the field, or `Kind` for all of one -> what becomes of it.
 IGNORED: dict[str, str] = {
     "Container.resizePolicy": "a container is never resized in place",
     "Container.volumeDevices": "there are no block devices",
@@ -160,8 +159,6 @@ IGNORED: dict[str, str] = {
     "PodSpec.priorityClassName": "there is no preemption",
     "PodSpec.runtimeClassName": "a node has one runtime",
     "PriorityClass": "is stored, but gives pods no priority",
-    "ResourceRequirements.limits[ephemeral-storage]": "disk space is not measured",
-    "ResourceRequirements.requests[ephemeral-storage]": "disk space is not measured",
     "RuntimeClass": "is stored, but selects no runtime: a node has only one",
     "ServiceAccount.secrets": "a Secret with a token names its account itself",
     "ServiceSpec.ipFamilies": "services have IPv4 addresses",
@@ -215,12 +212,11 @@ def ignored_fields(message: ApiObject) -> list[IgnoredField]:
 
 
 class _Part(NamedTuple):
-    """A field to be listed, for `reason` and unless its value is harmless, or some `keys` of it; without
-    these, there is something to look for below it."""
+    """A field to be listed, for `reason` and unless its value is harmless; without a reason,
+    there is something to look for below it."""
 
     reason: str | None
     harmless: tuple[str | bool | int, ...]
-    keys: dict[str, str]
 
 
 def _collect(message: Message, path: str, found: list[IgnoredField]) -> None:
@@ -232,11 +228,7 @@ def _collect(message: Message, path: str, found: list[IgnoredField]) -> None:
         if part is None:
             continue
         place = f"{path}.{field.json_name}" if path else field.json_name
-        if part.keys:
-            found += (
-                IgnoredField(f"{place}[{key}]", part.keys[key]) for key in sorted(value) if key in part.keys
-            )
-        elif part.reason is not None:
+        if part.reason is not None:
             if not _says_nothing(field, value, part.harmless):
                 found.append(IgnoredField(place, part.reason))
         elif _is_map(field):
@@ -263,10 +255,9 @@ def _parts(descriptor: Descriptor) -> dict[str, _Part]:
         name = f"{descriptor.name}.{field.json_name}"
         reason = IGNORED.get(name)
         deep = reason is None and (below := _below(field)) is not None and bool(_parts(below))
-        keys = {key.removeprefix(name)[1:-1]: IGNORED[key] for key in IGNORED if key.startswith(f"{name}[")}
         is_status = field.name == "status" and "metadata" in descriptor.fields_by_name
-        if (reason is not None or keys or deep) and not is_status:
-            parts[field.name] = _Part(reason, HARMLESS.get(name, ()), keys)
+        if (reason is not None or deep) and not is_status:
+            parts[field.name] = _Part(reason, HARMLESS.get(name, ()))
     return parts
 
 

@@ -17,9 +17,7 @@ from h9s.placement import node_affinity, taints
 _TOLERATED = (
     (taints.NOT_READY, taints.NO_EXECUTE),
     (taints.UNREACHABLE, taints.NO_EXECUTE),
-    ("node.kubernetes.io/disk-pressure", taints.NO_SCHEDULE),
-    ("node.kubernetes.io/memory-pressure", taints.NO_SCHEDULE),
-    ("node.kubernetes.io/pid-pressure", taints.NO_SCHEDULE),
+    *((taint.key, taint.effect) for taint in taints.PRESSURE_TAINTS.values()),
     (taints.UNSCHEDULABLE, taints.NO_SCHEDULE),
 )
 _NETWORK_UNAVAILABLE = (taints.NETWORK_UNAVAILABLE, taints.NO_SCHEDULE)

@@ -34,7 +34,7 @@ class DockerImageStore:
         if "unix://" not in self._engine.address:
             raise OSError(f"the disk of the engine at {self._engine.address} cannot be measured from here")
         if not self._folder:
-            self._folder = _image_folder(await self._engine.call("info", "GET", "/info"))
+            self._folder = image_folder(await self._engine.call("info", "GET", "/info"))
         disk = await asyncio.to_thread(os.statvfs, self._folder)
         return DiskUsage((disk.f_blocks - disk.f_bfree) * disk.f_frsize, disk.f_bavail * disk.f_frsize)
 
@@ -75,7 +75,8 @@ def _names(listed: list[str] | None) -> tuple[str, ...]:
     return tuple(usual_name(name) for name in listed or () if not name.startswith("<none>"))
 
 
-def _image_folder(info: Mapping[str, Any]) -> str:
+def image_folder(info: Mapping[str, Any]) -> str:
+    """Where the engine with this information keeps images and the layers of containers."""
     root = str(info["DockerRootDir"])
     # A containerd that the engine has started itself keeps its data in the engine's directory.
     is_apart = _CONTAINERD_STORE in (info.get("DriverStatus") or ()) and not os.path.isdir(

@@ -4,27 +4,32 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import socket
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
+from dataclasses import replace
 from pathlib import Path
 
 from h9s.clock import Clock
+from h9s.kubelet import oom_scores
 from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.docker import cgroup_stats, engine_answers, engine_requests, labels, legacy_sandboxes
 from h9s.kubelet.docker.cgroups import CgroupReader
 from h9s.kubelet.docker.client import DockerClient, says_not_running
 from h9s.kubelet.docker.container_cache import ContainerCache
 from h9s.kubelet.docker.container_creation import ContainerCreator
+from h9s.kubelet.docker.disk_use import disk_use
 from h9s.kubelet.docker.exec_attach import DockerAttach, DockerExec
 from h9s.kubelet.docker.image_loader import DockerImageLoader
-from h9s.kubelet.docker.image_store import DockerImageStore
+from h9s.kubelet.docker.image_store import DockerImageStore, image_folder
 from h9s.kubelet.docker.images import Images
 from h9s.kubelet.docker.logs import read_log
 from h9s.kubelet.docker.oom_events import OomEvents
 from h9s.kubelet.docker.pausing import Pauses
 from h9s.kubelet.docker.sandboxes import Sandboxes, force_remove
 from h9s.kubelet.docker.volume_filling import VolumeFiller
+from h9s.kubelet.eviction.cgroups import PodsCgroup
 from h9s.kubelet.network import pod_connections
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.pods.observed import ObservedPod, ObservedSandbox
@@ -45,7 +50,7 @@ from h9s.kubelet.runtime import (
     SandboxConfig,
     StartContainerError,
 )
-from h9s.kubelet.stats.model import ContainerStats, Interface
+from h9s.kubelet.stats.model import ContainerStats, DiskUse, Interface
 from h9s.network.namespaces import namespace_of
 
 logger = logging.getLogger(__name__)
@@ -68,9 +73,14 @@ class DockerRuntime:
         clock: Clock,
         network: PodNetwork | None = None,
         allow_cached_images: bool = False,
+        bounds_pods: bool = False,
     ) -> None:
         """`network` connects the pods; None: the engine does. `allow_cached_images`: use the local image
-        where its registry cannot be reached."""
+        where its registry cannot be reached. `bounds_pods`: give all containers one parent cgroup, if this
+        process can set its limits."""
+        self._bounds_pods = bounds_pods
+        #: Known after `prepare`.
+        self.pods_cgroup: PodsCgroup | None = None
         self._engine = engine
         self._pauses = Pauses(engine)
         self._network = network
@@ -87,6 +97,7 @@ class DockerRuntime:
         self._sandboxes = Sandboxes(engine, self._cache, owner=owner, network=network)
         self._creator = ContainerCreator(engine, self._cache, self._control_groups)
         self._node_memory_bytes = 0
+        self._may_protect = False
 
     async def prepare(self) -> RuntimeInfo:
         """Connect to the engine, and create the sandbox image if it is missing."""
@@ -94,7 +105,19 @@ class DockerRuntime:
         info = self._creator.info = await self._engine.call("info", "GET", "/info")
         self._node_memory_bytes = int(info["MemTotal"])
         await self._sandboxes.open(architecture=str(info["Architecture"]))
-        return engine_answers.runtime_info(info)
+        is_local = "unix://" in self._engine.address
+        is_root = os.geteuid() == 0 and "name=rootless" not in (info.get("SecurityOptions") or ())
+        # The engine then has the same privilege.
+        self._may_protect = is_local and is_root and oom_scores.is_protected()
+        if self._bounds_pods and is_local and is_root and info.get("CgroupDriver") in ("systemd", "cgroupfs"):
+            self.pods_cgroup = PodsCgroup(info["CgroupDriver"])
+        elif self._bounds_pods:
+            logger.warning(
+                "only eviction keeps pods out of the reserve: a limit for all of them takes root, and an"
+                " engine on this machine that runs as root"
+            )
+        folder = image_folder(info) if is_local and "DockerRootDir" in info else ""
+        return replace(engine_answers.runtime_info(info), container_folder=folder)
 
     async def close(self) -> None:
         if self._network is not None:
@@ -121,8 +144,13 @@ class DockerRuntime:
 
     async def create_container(self, config: ContainerConfig) -> str:
         body = engine_requests.container_body(
-            config, owner=self._owner, node_memory_bytes=self._node_memory_bytes
+            config,
+            owner=self._owner,
+            node_memory_bytes=self._node_memory_bytes,
+            may_protect=self._may_protect,
         )
+        if (group := self.pods_cgroup) is not None:
+            body["HostConfig"].update(CgroupParent=group.parent, PidsLimit=group.container_pids)
         name = labels.container_name(config.pod, config.name, config.attempt)
         try:
             await self._filler.fill(config)
@@ -134,6 +162,9 @@ class DockerRuntime:
 
     async def start_container(self, container_id: str) -> None:
         await self._cache.start(container_id, lambda: self._start(container_id))
+        if self.pods_cgroup is not None:
+            # The first container has just created it.
+            await asyncio.to_thread(self.pods_cgroup.enforce, must_exist=True)
 
     async def _start(self, container_id: str) -> None:
         try:
@@ -195,6 +226,9 @@ class DockerRuntime:
         found = await asyncio.to_thread(cgroup_stats.container_stats, self._control_groups, process_ids)
         rest = await self.sample([each for each in container_ids if each not in found])
         return found | {each: ContainerStats(one.cpu_nanos, one.memory_bytes) for each, one in rest.items()}
+
+    async def disk_use(self, pod: ObservedPod) -> dict[str, DiskUse]:
+        return await disk_use(self._engine, pod)
 
     async def interfaces(self, sandbox_ids: Sequence[str]) -> dict[str, tuple[Interface, ...]]:
         process_ids = self._process_ids(sandbox_ids)

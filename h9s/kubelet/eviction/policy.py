@@ -32,18 +32,20 @@ class Signal(enum.StrEnum):
 
 
 class Amount(NamedTuple):
-    """A share of a capacity, but no more than `at_most`."""
+    """A share of a capacity, but no more than `at_most`. `at_least` holds up to a third of the capacity."""
 
     share: Fraction
     at_most: Fraction | float = math.inf
+    at_least: int = 0
 
     def of(self, capacity: int) -> int:
         """The amount for this capacity."""
-        return int(min(self.share * capacity, self.at_most))
+        return max(int(min(self.share * capacity, self.at_most)), min(self.at_least, capacity // 3))
 
 
-# A share alone would call a large disk full that has room for months.
-_DISK, _INODES = Amount(Fraction(1, 10), 5 * GI), Amount(Fraction(1, 20), 100_000)
+# A share alone would call a large disk full that has room for months. On a small one, a pod has to be gone
+# before the apiserver is down to its own reserve of 256 MiB.
+_DISK, _INODES = Amount(Fraction(1, 10), 5 * GI, GI), Amount(Fraction(1, 20), 100_000)
 _PIDS = Amount(Fraction(1, 4), 4096)
 _THRESHOLDS = {
     Signal.MEMORY: Amount(Fraction(1, 5), 100 * MI),
@@ -54,7 +56,7 @@ _THRESHOLDS = {
     Signal.PIDS: _PIDS,
 }
 #: People work with disks that are nearly full.
-_GUEST_THRESHOLDS = dict.fromkeys((Signal.NODE_BYTES, Signal.IMAGE_BYTES), Amount(Fraction(1, 10), 256 * MI))
+_GUEST_THRESHOLDS = dict.fromkeys((Signal.NODE_BYTES, Signal.IMAGE_BYTES), Amount(Fraction(1, 3), 512 * MI))
 
 
 @dataclass(frozen=True)

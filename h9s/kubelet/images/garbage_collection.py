@@ -83,6 +83,7 @@ class ImageGarbageCollector:
         self._listed_at: float | None = None
         self._warned_at: float | None = None
         self._fault = ""
+        self._turn = asyncio.Lock()
         store.follow_use(self._on_use)
 
     async def run(self) -> None:
@@ -107,7 +108,10 @@ class ImageGarbageCollector:
             self._is_collecting = True
         self._is_collecting &= usage.percent > self._policy.low_percent
         if self._is_collecting:
-            await self._collect(usage)
+            usage, refusals = await self._collect(lambda found: found.above(self._policy.low_percent))
+            if refusals is not None:
+                self._is_collecting = False
+                self._report_shortfall(usage, refusals)
         elif is_due:
             await self._candidates()
         # Last: a full disk may have no room for it.
@@ -115,6 +119,16 @@ class ImageGarbageCollector:
             self._saved = dict(self._records)
             content = {image_id: asdict(record) for image_id, record in self._saved.items()}
             await asyncio.to_thread(save_state, self._file, content)
+
+    async def reclaim(self, count: int) -> None:
+        """The node is short of disk: free that many bytes, unless the policy removes nothing. A failure is
+        logged, since the next remedy must not wait."""
+        try:
+            if self._policy.high_percent < 100:
+                goal = (await self._store.disk_usage()).available + count
+                await self._collect(lambda found: max(goal - found.available, 0))
+        except (RuntimeFailureError, OSError) as error:
+            logger.warning("unused images cannot be removed: %s", error)
 
     def _on_use(self, image: str, image_id: str, replaced: str | None) -> None:
         name, now = usual_name(image), self._clock.wall()
@@ -135,19 +149,26 @@ class ImageGarbageCollector:
         wanted = {*map(usual_name, self._pod_images()), *self._kept_ids()}
         return removable(images, self._records, wanted=wanted, policy=self._policy, now=now)
 
-    async def _collect(self, before: DiskUsage) -> None:
-        usage, low = before, self._policy.low_percent
+    async def _collect(self, missing: Callable[[DiskUsage], int]) -> tuple[DiskUsage, list[str] | None]:
+        """Remove images until no bytes are missing. Returns the usage then, and, if the images did not
+        suffice, the engine's refusals."""
+        async with self._turn:
+            return await self._remove(await self._store.disk_usage(), missing)
+
+    async def _remove(
+        self, before: DiskUsage, missing: Callable[[DiskUsage], int]
+    ) -> tuple[DiskUsage, list[str] | None]:
+        usage = before
         removed: list[StoredImage] = []
         refused: dict[str, str] = {}
         try:
             # Some file systems report freed space late: what should suffice ends this round.
-            while usage.above(low) and sum(image.size for image in removed) < before.above(low):
+            while missing(usage) and sum(image.size for image in removed) < missing(before):
                 # Anew for each image: a pod may have come meanwhile.
                 tried = {*refused, *(image.id for image in removed)}
                 image = next((each for each in await self._candidates() if each.id not in tried), None)
                 if image is None:
-                    self._is_collecting = False
-                    break
+                    return usage, list(refused.values())
                 try:
                     await self._store.remove(image)
                 except RuntimeUnavailableError:
@@ -160,8 +181,7 @@ class ImageGarbageCollector:
         finally:
             if removed:
                 self._report_removal(removed, before, usage)
-        if not self._is_collecting:
-            self._report_shortfall(usage, refused.values())
+        return usage, None
 
     def _report_removal(self, removed: list[StoredImage], before: DiskUsage, after: DiskUsage) -> None:
         names = [next(iter(image.tags or image.digests), image.id[:19]) for image in removed]

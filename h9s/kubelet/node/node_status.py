@@ -8,13 +8,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import platform
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import NoReturn
 
 import h9s
 from h9s._pb import core_pb2, meta_pb2
 from h9s.api import conditions, loaded_images, quantity, snapshots, storage, token_volume
+from h9s.api.components import PRESSURE_FEATURE
 from h9s.client.client import Client
 from h9s.client.retry import is_retriable
 from h9s.clock import Clock
@@ -26,6 +27,8 @@ from h9s.errors import (
     InvalidError,
     NotFoundError,
 )
+from h9s.kubelet.containers.resource_fields import Allocatable
+from h9s.kubelet.eviction.policy import EvictionPolicy
 from h9s.kubelet.network.availability import transport_features
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.node.heartbeats import Heartbeats
@@ -44,17 +47,33 @@ _RETRY_SECONDS = 1.0
 _NETWORK_SECONDS = 2.0
 
 
-def node_status(info: RuntimeInfo, settings: HowbeletSettings, *, machine_id: str) -> core_pb2.NodeStatus:
-    """The node's resources and addresses. Pure."""
-    capacity = {
-        "cpu": quantity.format_millis(info.cpu_millis),
-        "memory": quantity.format_bytes(info.memory_bytes),
+def allocatable(capacity: Allocatable, policy: EvictionPolicy) -> Allocatable:
+    """What pods get of the machine. Pure."""
+    return Allocatable(
+        policy.allocatable("cpu", capacity.cpu_millis),
+        policy.allocatable("memory", capacity.memory_bytes),
+        policy.allocatable("ephemeral-storage", capacity.storage_bytes),
+    )
+
+
+def _quantities(amounts: Allocatable, *, has_disk: bool) -> dict[str, str]:
+    return {
+        "cpu": quantity.format_millis(amounts.cpu_millis),
+        "memory": quantity.format_bytes(amounts.memory_bytes),
         "pods": str(_MAX_PODS),
+        **({"ephemeral-storage": quantity.format_bytes(amounts.storage_bytes)} if has_disk else {}),
     }
+
+
+def node_status(
+    info: RuntimeInfo, capacity: Allocatable, settings: HowbeletSettings, *, machine_id: str
+) -> core_pb2.NodeStatus:
+    """The node's resources and addresses. Pure."""
+    has_disk = capacity.storage_bytes > 0
     status = core_pb2.NodeStatus(
-        capacity=capacity,
-        allocatable=capacity,
-        declared_features=[token_volume.NODE_FEATURE, loaded_images.NODE_FEATURE],
+        capacity=_quantities(capacity, has_disk=has_disk),
+        allocatable=_quantities(allocatable(capacity, settings.eviction), has_disk=has_disk),
+        declared_features=[token_volume.NODE_FEATURE, loaded_images.NODE_FEATURE, PRESSURE_FEATURE],
         addresses=[
             core_pb2.NodeAddress(type="InternalIP", address=settings.address),
             core_pb2.NodeAddress(type="Hostname", address=settings.node_name),
@@ -124,6 +143,8 @@ class NodeStatusManager:
         self._clock = clock
         self._settings = settings
         self._extended_capacity = extended_capacity
+        #: Each returns conditions of the node. Whoever adds one calls `refresh` when they change.
+        self.reporters: list[Callable[[], Iterable[meta_pb2.Condition]]] = []
         self._must_register = asyncio.Event()
         self._heartbeats = Heartbeats(
             client,
@@ -140,10 +161,10 @@ class NodeStatusManager:
         if network is not None:
             network.on_fault = self._must_register.set
 
-    async def run(self, info: RuntimeInfo) -> NoReturn:
-        """Run until cancelled. Raises errors that a retry cannot fix."""
+    async def run(self, info: RuntimeInfo, capacity: Callable[[], Allocatable]) -> NoReturn:
+        """Run until cancelled. `capacity`: the machine's size. Raises errors that a retry cannot fix."""
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._keep_registered(info))
+            group.create_task(self._keep_registered(info, capacity))
             beating = group.create_task(self._beat())
             await self._shutting_down.wait()
             beating.cancel()
@@ -159,11 +180,11 @@ class NodeStatusManager:
         """The machine shuts down: the node is not ready any more."""
         self._shutting_down.set()
 
-    async def _keep_registered(self, info: RuntimeInfo) -> NoReturn:
-        status = node_status(info, self._settings, machine_id=_machine_id())
-        labels = node_labels(info, self._settings)
+    async def _keep_registered(self, info: RuntimeInfo, capacity: Callable[[], Allocatable]) -> NoReturn:
+        machine_id, labels = _machine_id(), node_labels(info, self._settings)
         while True:
             self._must_register.clear()
+            status = node_status(info, capacity(), self._settings, machine_id=machine_id)
             # Labels from the settings are set once, at the start: people may change them afterwards.
             given = {} if self._registered.is_set() else self._settings.node_labels
             try:
@@ -211,6 +232,8 @@ class NodeStatusManager:
             wanted.declared_features.extend(transport_features())
             await self._network.wait_until_ready(_NETWORK_SECONDS)
             condition = network_condition(self._network.fault)
+            conditions.set_condition(wanted.conditions, condition, timestamp(self._clock.wall()))
+        for condition in (each for report in self.reporters for each in report()):
             conditions.set_condition(wanted.conditions, condition, timestamp(self._clock.wall()))
         if node.status != wanted:
             node.status.CopyFrom(wanted)

@@ -28,11 +28,13 @@ from h9s.kubelet.pods.backoff import BackoffPolicy, retry_at
 from h9s.kubelet.pods.observed import CANNOT_RUN, ObservedContainer, ObservedPod, ObservedSandbox, State
 from h9s.kubelet.pods.restart_policy import deadline, is_finished, is_outdated, may_restart, restart_policy
 from h9s.kubelet.pods.stopping import hook_address, stop, stop_all, teardown
-from h9s.kubelet.pods.sync_state import PodSyncState
+from h9s.kubelet.pods.sync_state import EVICTED, PodSyncState
 from h9s.kubelet.status import readiness
 
 #: The grace period of containers whose sandbox has died: without a network they serve nobody.
 _ORPHANED_GRACE_SECONDS = 0.5
+#: How often a pod that is held back asks again.
+_HELD_BACK_SECONDS = 2.0
 
 
 def compute_pod_actions(
@@ -40,6 +42,10 @@ def compute_pod_actions(
 ) -> PodActions:
     """The next actions for a pod that the API has. `sync_state` has been updated with `observed`."""
     is_deleted, is_shutdown = pod.metadata.HasField("deletion_timestamp"), sync_state.shutdown_at is not None
+    if not is_deleted and (sync_state.eviction is not None or pod.status.reason == EVICTED):
+        # Killed before they are removed, so that the status tells how the containers ended.
+        kills = stop_all(pod, observed, sync_state, now, grace=0, why="the pod is evicted")
+        return kills or replace(teardown(pod, observed, sync_state, now=now), finished=False)
     if is_deleted or is_shutdown:
         grace = node_shutdown.remaining_grace(pod, sync_state)
         if sync_state.gets_traffic(now) and observed.running and grace:
@@ -53,6 +59,9 @@ def compute_pod_actions(
         return _after_the_end(pod, observed, sync_state, now, why="the pod is over")
     if sync_state.is_restoring:
         return _during_a_restore(pod, observed, sync_state, now)
+    if sync_state.held_back is not None:
+        waiting = {each.name: sync_state.held_back for each in pods.all_containers(pod)}
+        return PodActions(wake_at=now + _HELD_BACK_SECONDS, waiting=waiting)
     computer = _ActionComputer(pod, observed, sync_state, now, policy)
     return merge([computer.pod_actions(), PodActions(wake_at=deadline(pod))])
 

@@ -26,8 +26,9 @@ DISRUPTION_TARGET = "DisruptionTarget"
 
 
 def remaining_grace(pod: core_pb2.Pod, sync_state: PodSyncState) -> float:
-    """The pod's grace period, counted from when it had to end; shorter if the machine shuts down before."""
-    grace = float(grace_seconds(pod))
+    """The pod's grace period, counted from when it had to end; shorter if the machine shuts down before,
+    and none if it is evicted."""
+    grace = float(grace_seconds(pod)) if sync_state.eviction is None else 0.0
     if sync_state.shutdown_at is None or sync_state.ending_since is None:
         return grace
     return max(min(grace, sync_state.shutdown_at - sync_state.ending_since), 0.0)
@@ -55,8 +56,13 @@ def set_failure(status: core_pb2.PodStatus, reason: str) -> meta_pb2.Condition:
     """Write the reason into the status. Returns the condition that tells Jobs that the pod did not fail by
     itself."""
     status.reason, status.message = reason, _MESSAGES[reason]
+    return disruption(status.message)
+
+
+def disruption(message: str) -> meta_pb2.Condition:
+    """The condition of a pod that its node has ended."""
     return meta_pb2.Condition(
-        type=DISRUPTION_TARGET, status="True", reason="TerminationByKubelet", message=status.message
+        type=DISRUPTION_TARGET, status="True", reason="TerminationByKubelet", message=message
     )
 
 

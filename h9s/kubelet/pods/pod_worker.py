@@ -14,11 +14,12 @@ from types import MappingProxyType
 
 from h9s._pb import core_pb2
 from h9s.api import pods
+from h9s.api.objects import controller_of
 from h9s.clock import Clock
 from h9s.kubelet import metrics
 from h9s.kubelet.containers.run_options import REFERENCE_FAILURES, RunOptionsProvider
 from h9s.kubelet.pods.action_executor import ActionExecutor, ResolveImage
-from h9s.kubelet.pods.actions import PodActions
+from h9s.kubelet.pods.actions import PodActions, Waiting
 from h9s.kubelet.pods.claim_holds import ClaimKey, Hold, claims_of, hold_on
 from h9s.kubelet.pods.desired_pods import DesiredPods
 from h9s.kubelet.pods.endpoint_withdrawal import LONGEST_SECONDS, EndpointWithdrawals
@@ -28,7 +29,7 @@ from h9s.kubelet.pods.observed import ObservedPod, PodIdentity
 from h9s.kubelet.pods.port_conflicts import PortConflicts
 from h9s.kubelet.pods.restart_policy import update_ending
 from h9s.kubelet.pods.stopping import teardown
-from h9s.kubelet.pods.sync_state import PodSyncState, remember, without_failures
+from h9s.kubelet.pods.sync_state import EVICTED, Eviction, PodSyncState, remember, without_failures
 from h9s.kubelet.probes.desired_probes import desired_probes
 from h9s.kubelet.probes.manager import ProbeManager
 from h9s.kubelet.runtime import Runtime, RuntimeFailureError
@@ -41,6 +42,9 @@ logger = logging.getLogger(__name__)
 
 #: After this many reconciliations in a row with actions, pause: the runtime does not do what it reports.
 _ROUNDS_WITHOUT_REST = 30
+#: How long a pod is held back before it is given up, so that its owner can try another node. Not at once: an
+#: owner that names this node would create pods as fast as they fail.
+_HELD_BACK_SECONDS = 10.0
 
 
 @dataclass(frozen=True)
@@ -73,8 +77,10 @@ class PodWorker:
         resolve_image: ResolveImage | None = None,
         on_observed: Callable[[ObservedPod], None] = lambda _: None,
         holds: Mapping[ClaimKey, Hold] = MappingProxyType({}),
+        admit: Callable[[core_pb2.Pod], Waiting | None] = lambda _: None,
     ) -> None:
-        """`holds`: the claims that are held at any time."""
+        """`holds`: the claims that are held at any time. `admit`: what a new pod has to wait for."""
+        self._admit = admit
         self.uid = uid
         self._on_observed = on_observed
         self._holds = holds
@@ -114,6 +120,21 @@ class PodWorker:
         self._shutdown_at: float | None = None
         #: After `shut_down`: set when nothing of the pod runs any more.
         self.ended = asyncio.Event()
+        self._eviction: Eviction | None = None
+        #: After `evict`: set when the pod's containers and volumes are gone.
+        self.cleared = asyncio.Event()
+
+    @property
+    def is_evicted(self) -> bool:
+        """Whether `evict` was called."""
+        return self._eviction is not None
+
+    def evict(self, pod: core_pb2.Pod, eviction: Eviction) -> None:
+        """Kill the pod, and remove its containers and volumes. It fails, unless it has ended before."""
+        if self._eviction is None:
+            self._eviction = eviction
+            self._recorder.record(pod, "Warning", EVICTED, eviction.message)
+            self.wake()
 
     def shut_down(self, at: float) -> None:
         """End the pod, because the machine shuts down `at` this time (seconds since 1970)."""
@@ -147,6 +168,7 @@ class PodWorker:
             await self._work()
         self._next_round.set()
         self.ended.set()
+        self.cleared.set()
 
     async def _work(self) -> None:
         rounds = failures = 0
@@ -218,6 +240,11 @@ class PodWorker:
         if pods.is_terminal(pod) and not self.observed.running:
             await self._run_options.release(self.uid)
         self._report(pod, observed, pod_actions, now)
+        if self._sync_state.eviction is not None and not self.observed.running:
+            # Without waiting for the API to know: its server may need what this frees.
+            await self._run_options.release(self.uid)
+            if self.observed.is_empty:
+                self.cleared.set()
         self._probe_manager.follow(pod, desired_probes(pod, observed, self._sync_state))
         return await self._act(pod, pod_actions, now)
 
@@ -229,7 +256,22 @@ class PodWorker:
         if self._references_changed:
             self._references_changed = False
             sync_state = without_failures(sync_state, REFERENCE_FAILURES)
+        held_back = self._hold_back(pod, observed, sync_state)
+        sync_state = replace(sync_state, held_back=held_back, eviction=self._eviction)
         return self._await_endpoint_removal(pod, update_ending(pod, sync_state, now), now)
+
+    def _hold_back(
+        self, pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState
+    ) -> Waiting | None:
+        """What the pod has to wait for, if it is new."""
+        has_run = any(known.last is not None for known in sync_state.containers.values())
+        if has_run or not observed.is_empty or not pods.is_active(pod) or (why := self._admit(pod)) is None:
+            return None
+        owner = controller_of(pod)
+        is_replaced = owner is not None and owner.kind != "DaemonSet"
+        if is_replaced and self._clock.monotonic() - self._first_seen >= _HELD_BACK_SECONDS:
+            self.evict(pod, Eviction(why.message, is_disruption=True))
+        return why
 
     def _await_endpoint_removal(
         self, pod: core_pb2.Pod, sync_state: PodSyncState, now: float

@@ -51,8 +51,8 @@ def is_outdated(container: core_pb2.Container, run: ObservedContainer) -> bool:
 def is_finished(pod: core_pb2.Pod, sync_state: PodSyncState, now: float) -> bool:
     """Whether the pod's phase is final, or will be when the running containers have ended: all main
     containers have ended and may not restart, or an init container failed for good, or the deadline has
-    passed."""
-    if pods.is_terminal(pod) or is_past_deadline(pod, now):
+    passed, or it is evicted."""
+    if pods.is_terminal(pod) or is_past_deadline(pod, now) or sync_state.eviction is not None:
         return True
     lasts = [sync_state.of(container.name).last for container in pod.spec.containers]
     if any(last is not None and last.state is State.RUNNING for last in lasts):

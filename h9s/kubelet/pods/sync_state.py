@@ -14,6 +14,7 @@ from typing import Any
 
 from h9s._pb import core_pb2
 from h9s.api import pods
+from h9s.kubelet.pods.actions import Waiting
 from h9s.kubelet.pods.backoff import Backoff, BackoffPolicy, advance
 from h9s.kubelet.pods.observed import (
     ERROR,
@@ -97,6 +98,18 @@ class StopState:
     is_crash: bool = False
 
 
+#: The status reason of a pod that its node has evicted.
+EVICTED = "Evicted"
+
+
+@dataclass(frozen=True)
+class Eviction:
+    """Why a pod is evicted. `is_disruption`: because of the node's state, not of the pod's own limits."""
+
+    message: str
+    is_disruption: bool = False
+
+
 def _empty() -> Mapping[Any, Any]:
     return MappingProxyType({})
 
@@ -126,6 +139,10 @@ class PodSyncState:
     shutdown_at: float | None = None
     #: Whether the pod has to stay stopped, because the content of one of its volumes is replaced.
     is_restoring: bool = False
+    #: The pod has to end at once, and leave nothing behind.
+    eviction: Eviction | None = None
+    #: Why the node does not start the new pod yet.
+    held_back: Waiting | None = None
 
     def of(self, name: str) -> ContainerSyncState:
         """The sync state of the container of that name."""

@@ -8,10 +8,12 @@ import os
 import signal
 import struct
 import termios
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
+from functools import partial
 from pathlib import Path
 
+from h9s.kubelet.oom_scores import OWN_FILE
 from h9s.kubelet.process.images import PYTHON
 from h9s.kubelet.process.kill_session import kill_session
 from h9s.kubelet.process.logs import read_log
@@ -21,6 +23,8 @@ from h9s.kubelet.runtime import AttachOptions, ExecOptions, ExecOutput, LogOptio
 _PIECE = 64 * 1024
 _CANNOT_RUN = 127
 _TERMINAL = Path(__file__).resolve().parent / "terminal.py"
+#: Runs in the new process, before its program.
+_Prepare = Callable[[], object] | None
 
 
 class ProcessExec:
@@ -34,21 +38,26 @@ class ProcessExec:
         self._readers: list[asyncio.Task[None]] = []
 
     @classmethod
-    async def start(cls, options: ExecOptions, *, env: Mapping[str, str], cwd: Path) -> ProcessExec:
+    async def start(
+        cls, options: ExecOptions, *, env: Mapping[str, str], cwd: Path, oom_score: int | None = None
+    ) -> ProcessExec:
         """Run the command. If it cannot run, the session's output says so, and its exit code is 127, as in
-        a shell."""
+        a shell. `oom_score` None: the howbelet's."""
         session = cls()
+        prepare = None if oom_score is None else partial(OWN_FILE.write_bytes, b"%d" % oom_score)
         try:
-            await session._launch(options, env, cwd)
+            await session._launch(options, env, cwd, prepare)
         except OSError as error:
             message = f"cannot run {options.command[0]!r}: {error.strerror}\n"
             session._outputs.put_nowait(ExecOutput(message.encode(), is_stderr=True))
             session._outputs.put_nowait(None)
         return session
 
-    async def _launch(self, options: ExecOptions, env: Mapping[str, str], cwd: Path) -> None:
+    async def _launch(
+        self, options: ExecOptions, env: Mapping[str, str], cwd: Path, prepare: _Prepare
+    ) -> None:
         if options.tty:
-            await self._launch_on_terminal(options, env, cwd)
+            await self._launch_on_terminal(options, env, cwd, prepare)
             return
         pipe = asyncio.subprocess.PIPE
         self._process = await asyncio.create_subprocess_exec(
@@ -59,6 +68,7 @@ class ProcessExec:
             env=dict(env),
             cwd=cwd,
             start_new_session=True,
+            preexec_fn=prepare,
         )
         stdout, stderr = self._process.stdout, self._process.stderr
         assert stdout is not None
@@ -69,7 +79,9 @@ class ProcessExec:
             asyncio.create_task(self._finish()),
         ]
 
-    async def _launch_on_terminal(self, options: ExecOptions, env: Mapping[str, str], cwd: Path) -> None:
+    async def _launch_on_terminal(
+        self, options: ExecOptions, env: Mapping[str, str], cwd: Path, prepare: _Prepare
+    ) -> None:
         self._terminal, far_side = os.openpty()
         try:
             if options.columns and options.rows:
@@ -82,6 +94,7 @@ class ProcessExec:
                 stdout=far_side,
                 stderr=far_side,
                 env={"TERM": "xterm", **env},
+                preexec_fn=prepare,
                 cwd=cwd,
             )
         finally:

@@ -19,7 +19,7 @@ from typing import Any
 
 from h9s.clock import Clock
 from h9s.errors import UnsupportedError
-from h9s.kubelet import metrics
+from h9s.kubelet import metrics, oom_scores
 from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.containers.security_context import Security
 from h9s.kubelet.network import pod_connections
@@ -57,7 +57,8 @@ from h9s.kubelet.runtime import (
     SandboxError,
     StartContainerError,
 )
-from h9s.kubelet.stats.model import ContainerStats, Interface
+from h9s.kubelet.stats import directories
+from h9s.kubelet.stats.model import ContainerStats, DiskUse, Interface
 from h9s.kubelet.volumes import linux_mounts
 from h9s.kubelet.volumes.remove_tree import remove_tree
 
@@ -90,7 +91,7 @@ class ProcessRuntime:
             if any(pod.sandboxes()):
                 # The shared directory may have been cleared since, by a restart of the machine.
                 self._addresses.reserve(pod.uid, pod.path)
-        return machine_info()
+        return replace(machine_info(), container_folder=str(self._root))
 
     async def close(self) -> None:
         self._watcher.close()
@@ -178,6 +179,12 @@ class ProcessRuntime:
             "spec_hash": config.spec_hash,
             "grace_seconds": config.grace_seconds,
             "stop_signal": config.stop_signal,
+            "oom_score": oom_scores.container_score(
+                config.qos_class,
+                request_bytes=config.memory_request_bytes,
+                node_bytes=_memory_bytes(),
+                may_protect=oom_scores.is_protected(),
+            ),
             "at": self._clock.wall(),
         }
         with _as_failure(CreateContainerError, f"container {config.name}"):
@@ -276,6 +283,10 @@ class ProcessRuntime:
         return observed_container(container_id, directory, config, shim_is_alive=is_alive, clock=self._clock)
 
     async def sample(self, container_ids: Sequence[str]) -> dict[str, ContainerSample]:
+        stats = await self.stats(container_ids)
+        return {each: ContainerSample(one.cpu_nanos, one.working_set_bytes) for each, one in stats.items()}
+
+    async def stats(self, container_ids: Sequence[str]) -> dict[str, ContainerStats]:
         mains = {}
         for container_id in container_ids:
             parsed = ContainerId.parse(container_id)
@@ -283,11 +294,13 @@ class ProcessRuntime:
             started = read_json(pod.container(parsed.name, parsed.attempt) / "start.json")
             if started is not None and records.is_alive(started):
                 mains[container_id] = int(started["pid"])
-        return await asyncio.to_thread(lambda: usage.samples(mains, usage.processes()))
+        return await asyncio.to_thread(lambda: usage.stats(mains, usage.processes()))
 
-    async def stats(self, container_ids: Sequence[str]) -> dict[str, ContainerStats]:
-        samples = await self.sample(container_ids)
-        return {each: ContainerStats(found.cpu_nanos, found.memory_bytes) for each, found in samples.items()}
+    async def disk_use(self, pod: ObservedPod) -> dict[str, DiskUse]:
+        """The logs, and the working directory. What programs write elsewhere stays after them."""
+        own = PodDirectory(self._root, pod.identity.uid)
+        folders = {"": own.work} | {run.id: own.container(run.name, run.attempt) for run in pod.containers}
+        return await asyncio.to_thread(lambda: {key: directories.disk_use([folders[key]]) for key in folders})
 
     async def interfaces(self, sandbox_ids: Sequence[str]) -> dict[str, tuple[Interface, ...]]:
         """Pods have none of their own."""
@@ -317,10 +330,13 @@ class ProcessRuntime:
         if started is None or (directory / "exit.json").exists():
             raise GoneError(f"container {container_id} is not running")
         config = read_json(directory / "config.json") or {}
+        score = config.get("oom_score", 0) if oom_scores.is_protected() else None
         if not config.get("mounts"):
-            return await ProcessExec.start(options, env=config["env"], cwd=Path(config["cwd"]))
+            return await ProcessExec.start(
+                options, env=config["env"], cwd=Path(config["cwd"]), oom_score=score
+            )
         inside = replace(options, command=mounting.command_inside(config, started["pid"], options.command))
-        return await ProcessExec.start(inside, env=config["env"], cwd=Path("/"))
+        return await ProcessExec.start(inside, env=config["env"], cwd=Path("/"), oom_score=score)
 
     async def attach(self, container_id: str, options: AttachOptions) -> ExecSession:
         """The program's output, in whole lines; no input."""
@@ -390,12 +406,16 @@ def machine_info() -> RuntimeInfo:
     return RuntimeInfo(
         version=f"process://{system.release}",
         cpu_millis=(os.cpu_count() or 1) * 1000,
-        memory_bytes=os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"),
+        memory_bytes=_memory_bytes(),
         kernel_version=system.release,
         os_image=_os_image(Path("/etc/os-release")),
         operating_system=system.system.lower(),
         architecture=_ARCHITECTURES.get(system.machine, system.machine),
     )
+
+
+def _memory_bytes() -> int:
+    return os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
 
 
 def _os_image(release_file: Path) -> str:

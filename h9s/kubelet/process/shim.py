@@ -1,8 +1,8 @@
 """The parent of a container's process: it outlives the howbelet, writes the log, and records the exit code.
 
 Run as `python -S -E -I shim.py DIRECTORY`. Standalone, with few imports, since one starts with each
-container. The directory has `config.json`: argv, env, cwd, stdin, tty. The shim adds these files, each
-atomically:
+container. The directory has `config.json`: argv, env, cwd, stdin, tty, oom_score. The shim adds these files,
+each atomically:
 
   shim.json   its own pid and start time; a second shim in the directory ends at once
   start.json  the container's pid and start time, once its program runs
@@ -128,6 +128,16 @@ def launch(config: dict[str, Any]) -> tuple[int, dict[int, str], str]:
     return pid, outputs, fault.decode(errors="replace")
 
 
+def set_oom_score(score: int) -> None:
+    """In place of the howbelet's, which protects it from the kernel."""
+    try:
+        with open("/proc/self/oom_score_adj", "wb", buffering=0) as file:
+            file.write(b"%d" % score)
+    except PermissionError:
+        # Lowering takes a privilege. So the inherited score is higher, and protects nothing.
+        return
+
+
 def become(config: dict[str, Any], ends: tuple[int, int, int], fault_write: int) -> NoReturn:
     """In the child: execute the program, or report why that failed. Never returns."""
     try:
@@ -142,6 +152,7 @@ def become(config: dict[str, Any], ends: tuple[int, int, int], fault_write: int)
             fcntl.ioctl(0, termios.TIOCSCTTY, 0)
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGPIPE):
             signal.signal(number, signal.SIG_DFL)
+        set_oom_score(config.get("oom_score", 0))
         if config.get("mounts"):
             sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
             import_module("mount_namespace").enter(config["mounts"], config["scratch"])

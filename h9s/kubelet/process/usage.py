@@ -1,4 +1,4 @@
-"""Computes the CPU time and memory of a container's processes from /proc."""
+"""Computes the CPU time, memory and threads of a container's processes from /proc."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from h9s.kubelet.runtime import ContainerSample
+from h9s.kubelet.stats.model import ContainerStats
 
 _PROC = Path("/proc")
 _MAX_STAT_BYTES = 4096
@@ -23,6 +23,7 @@ class Process(NamedTuple):
     group: int
     ticks: int
     pages: int
+    threads: int = 1
 
 
 def processes(proc: Path = _PROC) -> list[Process]:
@@ -51,10 +52,11 @@ def parse_stat(text: str) -> Process:
         group=int(fields[2]),
         ticks=sum(map(int, fields[11:15])),
         pages=int(fields[21]),
+        threads=int(fields[17]),
     )
 
 
-def samples(mains: Mapping[str, int], table: Iterable[Process]) -> dict[str, ContainerSample]:
+def stats(mains: Mapping[str, int], table: Iterable[Process]) -> dict[str, ContainerStats]:
     """The usage of each container, by the pid of its main process: includes its descendants and its
     process group."""
     children: defaultdict[int, list[Process]] = defaultdict(list)
@@ -75,8 +77,9 @@ def samples(mains: Mapping[str, int], table: Iterable[Process]) -> dict[str, Con
                 members[process.pid] = process
                 waiting += children[process.pid]
         if members:
-            found[container_id] = ContainerSample(
+            found[container_id] = ContainerStats(
                 cpu_nanos=sum(process.ticks for process in members.values()) * tick_nanos,
-                memory_bytes=sum(process.pages for process in members.values()) * page_bytes,
+                working_set_bytes=sum(process.pages for process in members.values()) * page_bytes,
+                threads=sum(process.threads for process in members.values()),
             )
     return found

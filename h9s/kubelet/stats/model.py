@@ -48,6 +48,13 @@ class FileSystem(NamedTuple):
     inodes_used: int | None = None
 
 
+class DiskUse(NamedTuple):
+    """What some files take of their disk."""
+
+    bytes: int = 0
+    inodes: int = 0
+
+
 class ClaimedVolume(NamedTuple):
     """The file system behind a pod's claim."""
 

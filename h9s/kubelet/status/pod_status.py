@@ -11,7 +11,7 @@ from h9s.kubelet.pods import container_roles, node_shutdown
 from h9s.kubelet.pods.actions import Waiting
 from h9s.kubelet.pods.observed import ObservedPod
 from h9s.kubelet.pods.restart_policy import DEADLINE_EXCEEDED, is_finished, is_past_deadline
-from h9s.kubelet.pods.sync_state import PodSyncState
+from h9s.kubelet.pods.sync_state import EVICTED, PodSyncState
 from h9s.kubelet.status.container_status import StatusSource, has_run, has_succeeded
 from h9s.kubelet.status.timestamps import timestamp
 
@@ -41,7 +41,12 @@ def pod_status(
     preparing = [source.status(container) for container in pod.spec.init_containers]
     working = [source.status(container) for container in pod.spec.containers]
     shutdown_reason = node_shutdown.failure_reason(pod, observed, sync_state, now)
-    phase = pods.FAILED if shutdown_reason else _phase(pod, observed, sync_state, preparing, working, now)
+    eviction = None if observed.running or pods.is_terminal(pod) else sync_state.eviction
+    phase = (
+        pods.FAILED
+        if shutdown_reason or eviction
+        else _phase(pod, observed, sync_state, preparing, working, now)
+    )
     status = core_pb2.PodStatus(
         phase=phase,
         message=previous.message,
@@ -66,7 +71,10 @@ def pod_status(
         status.host_ips.add(ip=host_ip)
     status.conditions.extend(previous.conditions)
     new_conditions = [*_conditions(pod, observed, sync_state, phase, preparing, working)]
-    if shutdown_reason:
+    if eviction is not None:
+        status.reason, status.message = EVICTED, eviction.message
+        new_conditions += [node_shutdown.disruption(eviction.message)] if eviction.is_disruption else []
+    elif shutdown_reason:
         new_conditions.append(node_shutdown.set_failure(status, shutdown_reason))
     for condition in new_conditions:
         conditions.set_condition(status.conditions, condition, timestamp(now))

@@ -10,7 +10,7 @@ from pathlib import Path
 #: Where NFS volumes are mounted, in the howbelet's data directory.
 NFS_FOLDER = "nfs"
 
-_MS_NOSUID, _MS_NODEV, _MS_BIND = 2, 4, 4096
+_MS_NOSUID, _MS_NODEV, _MS_REMOUNT, _MS_BIND = 2, 4, 32, 4096
 _MNT_DETACH = 2
 _CAP_SYS_ADMIN = 21
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -28,6 +28,11 @@ def mount_tmpfs(target: Path, *, size_bytes: int = 0, mode: int = 0o755) -> None
     """Mount a tmpfs; `size_bytes` 0: the kernel's default size. Raises OSError."""
     options = f"mode={mode:o}" + (f",size={size_bytes}" if size_bytes else "")
     _mount("tmpfs", str(target), "tmpfs", _MS_NOSUID | _MS_NODEV, options)
+
+
+def resize_tmpfs(target: Path, size_bytes: int) -> None:
+    """Give a mounted tmpfs another size, wherever else it is mounted too. Raises OSError."""
+    _mount("tmpfs", str(target), "tmpfs", _MS_REMOUNT | _MS_NOSUID | _MS_NODEV, f"size={size_bytes}")
 
 
 def bind(source: str, target: Path) -> None:

@@ -20,7 +20,7 @@ from pathlib import Path
 from types import MappingProxyType
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import pods, quantity, token_volume
+from h9s.api import pods, token_volume
 from h9s.api.storage import nfs_export
 from h9s.client.object_watches import ObjectReader
 from h9s.errors import InvalidError
@@ -31,6 +31,7 @@ from h9s.kubelet.runtime import Mount
 from h9s.kubelet.volumes import linux_mounts, payload, sub_paths
 from h9s.kubelet.volumes.atomic_writer import write_payload
 from h9s.kubelet.volumes.claims import claimed_path
+from h9s.kubelet.volumes.empty_dirs import EmptyDirs
 from h9s.kubelet.volumes.fs_group import set_group_ownership
 from h9s.kubelet.volumes.host_paths import ensure_host_path
 from h9s.kubelet.volumes.nfs import Export, NfsMounts, Source, Use
@@ -65,6 +66,7 @@ class VolumeManager:
         self._folder = folder / "volumes"
         self._memory = folder / "memory"
         self.may_mount = may_mount
+        self.empty_dirs = EmptyDirs(self._folder)
         self.nfs = nfs or NfsMounts(folder / linux_mounts.NFS_FOLDER)
         #: Only one thread at a time may mount or unmount the tmpfs for Secrets.
         self._memory_lock = threading.Lock()
@@ -234,7 +236,7 @@ class VolumeManager:
         is_new = not path.exists()
         path.mkdir(exist_ok=True)
         if source.medium == "Memory" and self.may_mount and not os.path.ismount(path):
-            linux_mounts.mount_tmpfs(path, size_bytes=quantity.byte_count(source.size_limit or "0"))
+            linux_mounts.mount_tmpfs(path, size_bytes=self.empty_dirs.tmpfs_size(pod, volume))
             is_new = True
         if is_new:
             # Whatever this process's umask is.
@@ -392,13 +394,13 @@ def sub_path_of(mount: volumes_pb2.VolumeMount, env: Mapping[str, str]) -> str:
 
 def warnings(pod: core_pb2.Pod, *, may_mount: bool) -> tuple[PodWarning, ...]:
     """The unsupported settings of the pod's volumes."""
-    texts = []
-    for volume in used_volumes(pod):
-        if volume.empty_dir.medium == "Memory" and not may_mount:
-            texts.append(f"volume {volume.name!r} is on disk: the howbelet needs root to mount a tmpfs")
-        if volume.empty_dir.size_limit and (volume.empty_dir.medium != "Memory" or not may_mount):
-            texts.append(f"the sizeLimit of volume {volume.name!r} is not enforced")
-    return tuple(PodWarning("NotEnforced", text) for text in texts)
+    return tuple(
+        PodWarning(
+            "NotEnforced", f"volume {volume.name!r} is on disk: the howbelet needs root to mount a tmpfs"
+        )
+        for volume in used_volumes(pod)
+        if volume.empty_dir.medium == "Memory" and not may_mount
+    )
 
 
 def _fs_group(pod: core_pb2.Pod) -> int | None:

@@ -22,6 +22,7 @@ from pathlib import Path
 
 from h9s import __version__
 from h9s.clock import Clock
+from h9s.kubelet import oom_scores
 from h9s.machine.layout import APISERVER, HOWBELET
 from h9s.machine.supervisor.components import Component
 from h9s.machine.supervisor.state import ComponentState, SupervisorState
@@ -76,6 +77,7 @@ class Supervisor:
     def run(self) -> bool:
         """Run everything; return when it has stopped. True: SIGHUP asked for the installed version."""
         signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
+        oom_scores.protect()
         for process in self._processes.values():
             self._start(process)
         self._save()

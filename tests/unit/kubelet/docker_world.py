@@ -41,6 +41,8 @@ class Container:
 class EngineInMemory:
     """Answers the driver's calls as an engine does, in place of its `DockerClient`."""
 
+    address = "unix:///nonexistent"
+
     def __init__(self):
         self.there: dict[str, Container] = {}
         self.info: dict[str, Any] = dict(INFO)

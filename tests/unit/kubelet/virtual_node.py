@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from h9s._pb import core_pb2
 from h9s.clock import LoopClock
+from h9s.kubelet.eviction.decisions import Reading
 from h9s.kubelet.howbelet import Howbelet
 from h9s.kubelet.settings import HowbeletSettings, WorkerSettings
 from h9s.kubelet.status.timestamps import timestamp
@@ -31,6 +33,7 @@ class Node:
         self.clock = LoopClock(asyncio.get_running_loop())
         self.runtime = FakeRuntime(clock=self.clock)
         self.data_dir = tmp_path
+        self.read_gauges: Callable[[], Reading] | None = None
         self._seeds = itertools.count(1)
         self._stack = contextlib.AsyncExitStack()
         self._task: asyncio.Task[None] | None = None
@@ -45,6 +48,7 @@ class Node:
             clock=self.clock,
             data_dir=self.data_dir,
             settings=replace(SETTINGS, **settings),
+            read_gauges=self.read_gauges,
         )
         info = replace(await self.runtime.prepare(), warning=warning)
         self._task = asyncio.create_task(self.howbelet.run(info))
@@ -56,7 +60,7 @@ class Node:
             await self._task
         await self._stack.aclose()
 
-    async def __aenter__(self) -> Node:
+    async def __aenter__(self) -> Self:
         await self.start()
         return self
 

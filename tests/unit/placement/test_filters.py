@@ -193,6 +193,7 @@ def test_a_demand_is_read_from_the_pod():
         requests=Resources(1250, 64 * 1024**2),
         node_selector=(("a", "1"), ("b", "2")),
         host_ports=(HostPort("TCP", 8080),),
+        tolerations=(Toleration("node.kubernetes.io/memory-pressure", "Exists", "", "NoSchedule"),),
     )
 
 
@@ -221,7 +222,7 @@ def test_affinity_tolerations_and_extended_resources_are_read_from_the_pod():
     required.node_selector_terms.add().match_fields.add(key="metadata.name", operator="In", values=["n1"])
     assert requirements_of(pod) == PodRequirements(
         host_ports=(HostPort("TCP", 80),),
-        extended=(("example.com/dongle", 3),),
+        extended=(("ephemeral-storage", 1 << 30), ("example.com/dongle", 3)),
         node_terms=(Term(fields=(Requirement("metadata.name", "In", ("n1",)),)),),
         preferences=(NodePreference(7, Term(labels=(Requirement("disk", "Exists"),))),),
         tolerations=(Toleration("gpu", "Exists", "", ""),),

@@ -47,17 +47,11 @@ def test_a_value_that_asks_for_nothing_else_is_not_listed():
     assert ignored_fields(pod) == []
 
 
-def test_entries_of_maps_are_listed_one_by_one(monkeypatch):
-    monkeypatch.setattr(
-        "h9s.api.manifests.unsupported_fields.IGNORED", {"ResourceRequirements.limits[disk]": "why"}
-    )
-    from h9s.api.manifests import unsupported_fields
-
-    unsupported_fields._parts.cache_clear()
+def test_ephemeral_storage_has_an_effect():
     pod = complete(POD)
-    pod.spec.containers[0].resources.limits["disk"] = "1"
-    assert ignored_fields(pod) == [("spec.containers[0].resources.limits[disk]", "why")]
-    unsupported_fields._parts.cache_clear()
+    pod.spec.containers[0].resources.limits["ephemeral-storage"] = "1Gi"
+    pod.spec.containers[0].resources.requests["ephemeral-storage"] = "1Gi"
+    assert ignored_fields(pod) == []
 
 
 @pytest.mark.usefixtures("hosts_users_do_nothing")

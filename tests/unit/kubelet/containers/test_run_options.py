@@ -206,7 +206,7 @@ def test_unsupported_volume_settings_cause_warnings():
     assert world.there.running
     told = [message for _, reason, message in world.recorder.events if reason == "NotEnforced"]
     assert any("is on disk" in message for message in told)
-    assert any("sizeLimit" in message for message in told)
+    assert not any("sizeLimit" in message for message in told)
     world.close()
 
 

@@ -21,13 +21,14 @@ def test_a_server_keeps_more_memory_than_a_worker_and_a_small_machine_still_take
 
 def test_the_threshold_of_a_disk_does_not_grow_with_it_for_ever():
     policy = eviction_policy()
+    assert policy.threshold(Signal.NODE_BYTES, 4 * GI) == GI
     assert policy.threshold(Signal.NODE_BYTES, 30 * GI) == 3 * GI
     assert policy.threshold(Signal.IMAGE_BYTES, 4096 * GI) == 5 * GI
 
 
 def test_on_somebodys_own_computer_the_disk_may_be_nearly_full_and_pods_are_not_bounded():
     policy = eviction_policy(is_guest=True)
-    assert (policy.threshold(Signal.NODE_BYTES, 256 * GI), policy.bounds_pods) == (256 * MI, False)
+    assert (policy.threshold(Signal.NODE_BYTES, 256 * GI), policy.bounds_pods) == (512 * MI, False)
     assert eviction_policy().bounds_pods
     assert not eviction_policy(enforce_node_allocatable="none").bounds_pods
 

@@ -231,3 +231,15 @@ def test_a_node_on_loopback_leaves_the_images_of_the_machines_engine_alone(monke
 def test_bad_options_are_refused(word, message):
     with pytest.raises(UsageError, match=message):
         policy_of("192.0.2.1", word)
+
+
+@pytest.mark.parametrize(("high", "left"), [(85, {"c:1"}), (100, {"a:1", "b:1", "c:1"})])
+@virtual
+async def test_disk_pressure_takes_as_many_images_as_it_needs_unless_none_may_go(
+    tmp_path, monkeypatch, high, left
+):
+    node = Node(tmp_path, monkeypatch, minimum_age_seconds=0, high_percent=high)
+    for tag in ("a:1", "b:1", "c:1"):
+        node.engine.add(tag)
+    await node.collector.reclaim(5)
+    assert node.engine.tags() == left

@@ -14,7 +14,7 @@ from h9s.clock import LoopClock
 from h9s.kubelet.docker.engine_answers import container_sample
 from h9s.kubelet.node.usage import HostCounters, UsageMeter, UsageSnapshot, choose_base, cpu_millis
 from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod, PodIdentity, State
-from h9s.kubelet.process.usage import Process, parse_stat, processes, samples
+from h9s.kubelet.process.usage import Process, parse_stat, processes, stats
 from h9s.kubelet.runtime import ContainerSample
 from h9s.testing.fake_runtime import FakeRuntime
 from h9s.testing.virtual_loop import run_virtual
@@ -123,15 +123,18 @@ def test_processes_belong_to_a_container_by_descent_or_by_group():
         Process(13, 1, 10, 1, 5),
         Process(14, 1, 14, 1000, 1000),
     ]
-    found = samples({"c": 10, "gone": 77}, table)
+    found = stats({"c": 10, "gone": 77}, table)
     assert set(found) == {"c"}
     assert found["c"].cpu_nanos == 171 * (10**9 // os.sysconf("SC_CLK_TCK"))
-    assert found["c"].memory_bytes == 20 * os.sysconf("SC_PAGE_SIZE")
+    assert found["c"].working_set_bytes == 20 * os.sysconf("SC_PAGE_SIZE")
+    assert found["c"].threads == 4
 
 
 def test_a_process_may_have_any_name():
-    words = " ".join(["S", "1", "10", *["0"] * 8, "1", "2", "3", "4", *["0"] * 6, "42", "0"])
-    assert parse_stat(f"10 (a ) (b) {words}") == Process(10, 1, 10, 10, 42)
+    words = " ".join(
+        ["S", "1", "10", *["0"] * 8, "1", "2", "3", "4", "0", "0", "7", "0", "0", "0", "42", "0"]
+    )
+    assert parse_stat(f"10 (a ) (b) {words}") == Process(10, 1, 10, 10, 42, 7)
 
 
 def test_this_process_is_among_all():

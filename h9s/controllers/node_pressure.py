@@ -1,0 +1,66 @@
+"""Taints a node for as long as it reports pressure on its memory, disk or pids. A node may not do that
+itself."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Iterable, Sequence
+from typing import ClassVar
+
+from h9s._pb import core_pb2, placement_pb2
+from h9s.api import conditions
+from h9s.api.components import PRESSURE_FEATURE
+from h9s.client import operations
+from h9s.controllers.cluster import Cluster
+from h9s.controllers.controller import Controller, Watch
+from h9s.controllers.decision import NOTHING_TO_DO, Decision
+from h9s.placement.taints import PRESSURE_TAINTS, Taint, read_taint
+
+
+def _differences(node: core_pb2.Node) -> set[Taint]:
+    """The taints to add or to remove. A howbelet that went back to a version without eviction leaves its
+    last conditions behind."""
+    is_current = PRESSURE_FEATURE in node.status.declared_features
+    present = set(map(read_taint, node.spec.taints))
+    return {
+        taint
+        for name, taint in PRESSURE_TAINTS.items()
+        if (condition := conditions.get(node.status.conditions, name)) is not None
+        and (is_current and condition.status == "True")
+        != any((each.key, each.effect) == (taint.key, taint.effect) for each in present)
+    }
+
+
+def decide(node: core_pb2.Node | None) -> Decision:
+    """Make the node's pressure taints match its conditions."""
+    if node is None or not (differences := _differences(node)):
+        return NOTHING_TO_DO
+    changed = copy.deepcopy(node)
+    for key, _, effect in sorted(differences):
+        found = [each for each in changed.spec.taints if (each.key, each.effect) == (key, effect)]
+        if found:
+            changed.spec.taints.remove(found[0])
+        else:
+            changed.spec.taints.append(placement_pb2.Taint(key=key, effect=effect))
+    return Decision((operations.update(changed),))
+
+
+class NodePressureController(Controller[str]):
+    """Keys are names of nodes."""
+
+    name: ClassVar[str] = "nodepressure"
+    workers: ClassVar[int] = 1
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+
+    def watches(self) -> Sequence[Watch[str]]:
+        return (Watch(self._cluster.nodes, _keys),)
+
+    async def decide(self, key: str) -> Decision:
+        return decide(self._cluster.nodes.get("", key))
+
+
+def _keys(old: core_pb2.Node | None, new: core_pb2.Node | None) -> Iterable[str]:
+    del old
+    return (new.metadata.name,) if new is not None and _differences(new) else ()

@@ -1,0 +1,97 @@
+"""Reads and sets the limits of cgroups, version 1 and 2: the one around a machine that is a container, and
+the one around all pods. Blocks."""
+
+from __future__ import annotations
+
+import logging
+import mmap
+from pathlib import Path
+
+logger = logging.getLogger(__name__)
+
+MOUNT = Path("/sys/fs/cgroup")
+#: Without a dash, which systemd takes for a step down in the tree.
+_PODS = "h9spods"
+
+
+class Cgroup:
+    """One cgroup. Its methods return None if it has no such file, or no such limit."""
+
+    def __init__(self, path: str = "", *, mount: Path = MOUNT) -> None:
+        self._is_version_2 = (mount / "cgroup.controllers").exists()
+        memory = mount / path if self._is_version_2 else mount / "memory" / path
+        pids = mount / path if self._is_version_2 else mount / "pids" / path
+        self.memory_limit_file = memory / ("memory.max" if self._is_version_2 else "memory.limit_in_bytes")
+        self.pid_limit_file = pids / "pids.max"
+        self._memory_stat, self._memory_current = memory / "memory.stat", memory / "memory.current"
+        self._pids_current = pids / "pids.current"
+
+    def memory_limit(self) -> int | None:
+        """In bytes. Version 1 has a huge number for none."""
+        return _number(self.memory_limit_file)
+
+    def memory_used(self) -> int | None:
+        """The bytes that the kernel cannot reclaim: no cached files, but what is in a tmpfs."""
+        words = _read(self._memory_stat).split()
+        if not words:
+            return None
+        figures = dict(zip(words[::2], map(int, words[1::2]), strict=True))
+        if not self._is_version_2:
+            return sum(figures[f"total_{name}"] for name in ("active_anon", "inactive_anon", "unevictable"))
+        caches = sum(figures.get(name, 0) for name in ("active_file", "inactive_file", "slab_reclaimable"))
+        return max((_number(self._memory_current) or 0) - caches, 0)
+
+    def pid_limit(self) -> int | None:
+        """How many processes and threads it may have."""
+        return _number(self.pid_limit_file)
+
+    def pids_used(self) -> int | None:
+        """How many it has."""
+        return _number(self._pids_current)
+
+
+class PodsCgroup(Cgroup):
+    """The parent of all containers. Its limits hold against a pod that is quicker than any measurement, and
+    while the howbelet does not run. The engine creates it with the first container."""
+
+    def __init__(self, driver: str, *, mount: Path = MOUNT) -> None:
+        """`driver`: the engine's, systemd or cgroupfs."""
+        #: As the engine wants it named.
+        self.parent = f"{_PODS}.slice" if driver == "systemd" else f"/{_PODS}"
+        super().__init__(self.parent.lstrip("/"), mount=mount)
+        #: The limits that it should have; 0: not known yet.
+        self.memory_bytes = self.pids = 0
+        #: The limit of one container, so that it cannot take the last pids of the others.
+        self.container_pids = 0
+        self._told: set[Path] = set()
+
+    def enforce(self, *, must_exist: bool = False) -> None:
+        """Set the limits where they differ: systemd resets them when it reloads. A limit that pods exceed
+        already waits until eviction has made room, since the kernel would kill at once."""
+        memory = self.memory_bytes // mmap.PAGESIZE * mmap.PAGESIZE
+        for file, wanted, used in (
+            (self.memory_limit_file, memory, self.memory_used),
+            (self.pid_limit_file, self.pids, self.pids_used),
+        ):
+            if wanted <= 0 or _number(file) == wanted or not (must_exist or file.exists()):
+                continue
+            try:
+                if (used() or 0) < wanted:
+                    with file.open("r+", encoding="ascii") as opened:
+                        opened.write(str(wanted))
+            except OSError as error:
+                if file not in self._told:
+                    self._told.add(file)
+                    logger.warning("only eviction keeps pods out of the reserve, not the kernel: %s", error)
+
+
+def _read(file: Path) -> str:
+    try:
+        return file.read_bytes().decode("ascii").strip()
+    except OSError:
+        return ""
+
+
+def _number(file: Path) -> int | None:
+    text = _read(file)
+    return int(text) if text.isdecimal() else None

@@ -1,0 +1,89 @@
+"""Measures what the machine has left of each resource. Blocks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from h9s.kubelet.eviction.cgroups import MOUNT, Cgroup, PodsCgroup
+from h9s.kubelet.eviction.decisions import Level, Reading
+from h9s.kubelet.eviction.policy import EvictionPolicy, Signal
+from h9s.kubelet.runtime import RuntimeInfo
+from h9s.kubelet.stats import kernel
+from h9s.kubelet.stats.model import FileSystem
+
+#: The kernel allows one thread for this much of the machine's memory; it does not know of a cgroup's limit.
+_BYTES_PER_PID = 128 * 1024
+
+
+class Gauges:
+    """Of one machine. What is available is the least of three: on the machine, in the cgroup around it if it
+    is a container, and in the cgroup of the pods."""
+
+    def __init__(
+        self,
+        policy: EvictionPolicy,
+        info: RuntimeInfo,
+        *,
+        data_dir: Path,
+        pods: PodsCgroup | None,
+        proc: Path = Path("/proc"),
+        mount: Path = MOUNT,
+    ) -> None:
+        self._policy = policy
+        self._info = info
+        self._data_dir = data_dir
+        self._pods = pods
+        self._meminfo, self._loadavg = proc / "meminfo", proc / "loadavg"
+        self._pid_limits = (proc / "sys/kernel/pid_max", proc / "sys/kernel/threads-max")
+        self._machine = Cgroup(mount=mount)
+
+    def read(self) -> Reading:
+        """Measure, and keep the limits of the pods' cgroup in step with the machine's size. Raises
+        OSError."""
+        memory = self._memory()
+        levels = {Signal.MEMORY: memory, Signal.PIDS: self._pids(memory.capacity)}
+        if self._pods is not None:
+            self._pods.enforce()
+        node = kernel.file_system(self._data_dir)
+        images = kernel.file_system(self._info.container_folder) if self._info.container_folder else None
+        levels.update(self._disk(node, Signal.NODE_BYTES, Signal.NODE_INODES))
+        levels.update(self._disk(images, Signal.IMAGE_BYTES, Signal.IMAGE_INODES))
+        # By size, since an overlay or a subvolume has a device number of its own.
+        sizes = {(disk.capacity_bytes, disk.inodes) if disk else None for disk in (node, images)}
+        return Reading(levels, is_one_disk=len(sizes) == 1)
+
+    def _memory(self) -> Level:
+        capacity = self._info.memory_bytes
+        available = int(self._meminfo.read_bytes().partition(b"MemAvailable:")[2].split(None, 1)[0]) * 1024
+        if (limit := self._machine.memory_limit()) is not None and limit < capacity:
+            capacity, available = limit, min(available, limit - (self._machine.memory_used() or 0))
+        if self._pods is not None:
+            self._pods.memory_bytes = capacity - self._policy.reserve("memory", capacity)
+            available = min(available, self._pods.memory_bytes - (self._pods.memory_used() or 0))
+        return self._level(Signal.MEMORY, capacity, available)
+
+    def _pids(self, memory_bytes: int) -> Level:
+        capacity = min(int(file.read_bytes()) for file in self._pid_limits)
+        # The fourth word is "running/all".
+        available = capacity - int(self._loadavg.read_bytes().split()[3].partition(b"/")[2])
+        if (limit := self._machine.pid_limit()) is not None:
+            capacity, available = (
+                min(capacity, limit),
+                min(available, limit - (self._machine.pids_used() or 0)),
+            )
+        capacity = min(capacity, memory_bytes // _BYTES_PER_PID)
+        if self._pods is not None:
+            self._pods.pids = capacity - self._policy.reserve("pid", capacity)
+            self._pods.container_pids = self._policy.allocatable("pid", capacity) + 1
+            available = min(available, self._pods.pids - (self._pods.pids_used() or 0))
+        return self._level(Signal.PIDS, capacity, available)
+
+    def _disk(self, disk: FileSystem | None, space: Signal, inodes: Signal) -> Iterator[tuple[Signal, Level]]:
+        if disk is not None and disk.capacity_bytes:
+            yield space, self._level(space, disk.capacity_bytes, disk.available_bytes)
+        if disk is not None and disk.inodes and disk.inodes_free is not None:
+            yield inodes, self._level(inodes, disk.inodes, disk.inodes_free)
+
+    def _level(self, signal: Signal, capacity: int, available: int) -> Level:
+        return Level(capacity, max(available, 0), self._policy.threshold(signal, capacity))

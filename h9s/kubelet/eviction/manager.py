@@ -1,0 +1,300 @@
+"""Watches the machine's resources, reports pressure, and has pods evicted before the kernel acts.
+
+Needs no apiserver: the machine that runs short may be the one that has it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import NoReturn
+
+from h9s._pb import core_pb2, meta_pb2
+from h9s.api import pods
+from h9s.api.components import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE
+from h9s.clock import Clock
+from h9s.errors import H9sError
+from h9s.kubelet import metrics
+from h9s.kubelet.eviction import decisions
+from h9s.kubelet.eviction.decisions import SIGNALS, Reading, Use
+from h9s.kubelet.eviction.pod_meter import PodMeter
+from h9s.kubelet.eviction.policy import Signal
+from h9s.kubelet.pods.actions import Waiting
+from h9s.kubelet.pods.pod_worker import PodWorker
+from h9s.kubelet.pods.sync_state import Eviction
+from h9s.kubelet.runtime import Runtime
+from h9s.kubelet.settings import HowbeletSettings, NodeEventRecorder
+from h9s.kubelet.state_files import load_state, save_state
+from h9s.kubelet.volumes.empty_dirs import EmptyDirs
+from h9s.placement import taints
+from h9s.placement.pod_requirements import requirements_of
+from h9s.time_limit import time_limit
+
+logger = logging.getLogger(__name__)
+
+#: Kubernetes' words in reasons: with pressure, and without.
+_STATES = {
+    MEMORY_PRESSURE: ("InsufficientMemory", "SufficientMemory"),
+    DISK_PRESSURE: ("DiskPressure", "NoDiskPressure"),
+    PID_PRESSURE: ("InsufficientPID", "SufficientPID"),
+}
+#: How often the disk limits of pods are checked, and a shortage that no pod can end.
+_AGAIN_SECONDS = 10.0
+#: Counting files takes no more than one part in so many of the time.
+_REST_FACTOR = 20
+#: How long the next eviction waits for a pod that does not go.
+_END_SECONDS = 30.0
+#: How long it then waits for what was freed to show. Some file systems free space in the background.
+_SETTLE_SECONDS = {MEMORY_PRESSURE: 1.0, DISK_PRESSURE: 15.0, PID_PRESSURE: 1.0}
+
+
+class EvictionManager:
+    """Of one node. Each condition has a task of its own, since counting files must not delay the others."""
+
+    def __init__(
+        self,
+        read: Callable[[], Reading],
+        runtime: Runtime,
+        empty_dirs: EmptyDirs,
+        file: Path,
+        *,
+        settings: HowbeletSettings,
+        clock: Clock,
+        recorder: NodeEventRecorder,
+        workers: Mapping[str, PodWorker],
+        find: Callable[[str], core_pb2.Pod | None],
+        reclaim_images: Callable[[int], Awaitable[None]] | None,
+        on_change: Callable[[], None],
+    ) -> None:
+        """`read` measures the machine, and may block. `file` keeps which pods were started with eviction.
+        `reclaim_images`: frees that many bytes. `on_change`: the node's conditions or size have changed."""
+        self._read = read
+        self._meter = PodMeter(runtime, empty_dirs)
+        self._empty_dirs = empty_dirs
+        self._file = file
+        self._policy = settings.eviction
+        self._node = core_pb2.Node(metadata=meta_pb2.ObjectMeta(name=settings.node_name))
+        self._clock = clock
+        self._recorder = recorder
+        self._workers = workers
+        self._find = find
+        self._reclaim_images = reclaim_images
+        self._on_change = on_change
+        #: The last measurement.
+        self.reading = Reading({})
+        self._has_read = {condition: asyncio.Event() for condition in SIGNALS}
+        #: By condition that holds: what was short at its start, and when something was short last.
+        self._pressure: dict[str, tuple[str, float]] = {}
+        #: By signal that is short: what each pod used at the start.
+        self._baselines: dict[Signal, dict[str, int]] = {}
+        self._admitted: set[str] = load_state(file, set) or set()
+        self._saved = set(self._admitted)
+        self._warned: set[str] = set()
+
+    def conditions(self) -> list[meta_pb2.Condition]:
+        """The node's."""
+        return [
+            meta_pb2.Condition(
+                type=condition,
+                status=str(condition in self._pressure),
+                reason=f"KubeletHas{bad if condition in self._pressure else good}",
+                message=self._pressure[condition][0] if condition in self._pressure else "",
+            )
+            for condition, (bad, good) in _STATES.items()
+        ]
+
+    def admit(self, pod: core_pb2.Pod) -> Waiting | None:
+        """What a new pod has to wait for; None if it may start, and is subject to all limits from now on."""
+        for condition, (message, _) in self._pressure.items():
+            taint = taints.PRESSURE_TAINTS[condition]
+            if not pods.is_critical(pod) and taints.untolerated(requirements_of(pod).tolerations, (taint,)):
+                return Waiting(condition, f"The node had condition: [{condition}]. {message}.")
+        self._admitted.add(pod.metadata.uid)
+        return None
+
+    async def measure(self) -> Reading:
+        """Measure the machine now, and update the conditions. Raises OSError."""
+        before, self.reading = self.reading, await asyncio.to_thread(self._read)
+        memory = self.reading.levels[Signal.MEMORY]
+        if memory.capacity != before.levels.get(Signal.MEMORY, memory).capacity:
+            self._on_change()
+        for condition in SIGNALS:
+            self._update(condition)
+        return self.reading
+
+    def _update(self, condition: str) -> None:
+        now, known = self._clock.monotonic(), self._pressure.get(condition)
+        short, (bad, good) = self.reading.short(condition), _STATES[condition]
+        if short:
+            message = known[0] if known else decisions.shortage(short[0], self.reading.levels[short[0]])
+            self._pressure[condition] = (message, now)
+            if not known:
+                logger.warning("%s: %s", condition, message)
+                self._recorder.record(self._node, "Warning", f"NodeHas{bad}", message)
+                self._on_change()
+        elif known and now - known[1] >= self._policy.transition_seconds:
+            del self._pressure[condition]
+            logger.info("%s has ended", condition)
+            self._recorder.record(self._node, "Normal", f"NodeHas{good}", f"{condition} has ended")
+            self._on_change()
+
+    async def run(self) -> NoReturn:
+        """Run until cancelled. `measure` has been called."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._watch())
+            group.create_task(self._enforce_limits())
+            group.create_task(self._keep_admitted())
+            for condition in SIGNALS:
+                group.create_task(self._relieve(condition))
+        raise AssertionError("watching does not end")
+
+    async def _watch(self) -> NoReturn:
+        before, at, fault = self.reading, self._clock.monotonic(), ""
+        while True:
+            try:
+                memory = (await self.measure()).levels[Signal.MEMORY]
+                # Not during a shortage: other pods keep the room that they had.
+                if not memory.is_short or self._empty_dirs.room is None:
+                    known = filter(None, map(self._find, self._workers))
+                    room = max(memory.available, memory.threshold) - memory.threshold // 2
+                    await self._empty_dirs.fit(known, room=room)
+                fault = ""
+            except OSError as error:
+                if str(error) != fault:
+                    logger.warning("the machine's resources cannot be watched: %s", fault := str(error))
+            for event in self._has_read.values():
+                event.set()
+            seconds = decisions.pause(before, self.reading, self._clock.monotonic() - at)
+            before, at = self.reading, self._clock.monotonic()
+            await asyncio.sleep(seconds)
+
+    async def _until(self, condition: str, holds: Callable[[], object], seconds: float | None) -> None:
+        with suppress(TimeoutError):
+            async with time_limit(seconds):
+                while not holds():
+                    self._has_read[condition].clear()
+                    await self._has_read[condition].wait()
+
+    # -- pressure
+
+    async def _relieve(self, condition: str) -> NoReturn:
+        while True:
+            if not self.reading.short(condition):
+                for signal in SIGNALS[condition]:
+                    self._baselines.pop(signal, None)
+            await self._until(condition, lambda: self.reading.short(condition), None)
+            started = self._clock.monotonic()
+            try:
+                worker = await self._evict_one(condition)
+            except (H9sError, OSError) as error:
+                logger.warning("%s cannot be relieved: %s", condition, error)
+                worker = None
+            if worker is None:
+                await self._until_changed(condition, self._rest(started))
+                continue
+            with suppress(TimeoutError):
+                async with time_limit(_END_SECONDS):
+                    await worker.cleared.wait()
+            await self._until(
+                condition, lambda: not self.reading.short(condition), _SETTLE_SECONDS[condition]
+            )
+
+    async def _until_changed(self, condition: str, seconds: float) -> None:
+        """Until the shortage has ended or become worse."""
+        known = self.reading.levels
+
+        def has_changed() -> bool:
+            now = {signal: self.reading.levels[signal] for signal in self.reading.short(condition)}
+            return not now or any(
+                known.get(signal, level).available - level.available > level.threshold // 10
+                for signal, level in now.items()
+            )
+
+        await self._until(condition, has_changed, seconds)
+
+    async def _evict_one(self, condition: str) -> PodWorker | None:
+        for signal in self.reading.short(condition):
+            has_images = signal in decisions.ON_IMAGE_DISK or self.reading.is_one_disk
+            if condition == DISK_PRESSURE and has_images and self._reclaim_images is not None:
+                # How many inodes an image has is not known: all that can go, go.
+                level, is_space = (
+                    self.reading.levels[signal],
+                    signal in (Signal.NODE_BYTES, Signal.IMAGE_BYTES),
+                )
+                await self._reclaim_images(level.goal if is_space else 1 << 62)
+                if signal not in (await self.measure()).short(condition):
+                    continue
+            uses = await self._uses(signal)
+            # Afterwards: the kernel may have ended the hog meanwhile, and the next in line is innocent.
+            if signal not in (await self.measure()).short(condition):
+                continue
+            level = self.reading.levels[signal]
+            use = decisions.victim(signal, level, uses)
+            if use is not None and (worker := self._workers.get(use.pod.metadata.uid)) is not None:
+                message = decisions.eviction_message(signal, level, use)
+                self._evict(worker, use.pod, Eviction(message, is_disruption=True), signal)
+                return worker
+        return None
+
+    async def _uses(self, signal: Signal) -> list[Use]:
+        known = [
+            (pod, worker.observed)
+            for uid, worker in self._workers.items()
+            if (pod := self._find(uid)) is not None and not worker.is_evicted
+        ]
+        amounts = await self._meter.amounts(signal, known, is_one_disk=self.reading.is_one_disk)
+        by_uid = {pod.metadata.uid: amount for (pod, _), amount in zip(known, amounts, strict=True)}
+        baseline = self._baselines.setdefault(signal, by_uid)
+        return [
+            Use(pod, amount, amount - baseline.get(uid, 0), is_inherited=uid not in self._admitted)
+            for (pod, _), (uid, amount) in zip(known, by_uid.items(), strict=True)
+        ]
+
+    def _evict(self, worker: PodWorker, pod: core_pb2.Pod, eviction: Eviction, why: str) -> None:
+        logger.warning("evicting pod %s: %s", worker.observed.identity, eviction.message)
+        metrics.EVICTIONS.labels(why).inc()
+        worker.evict(pod, eviction)
+
+    def _rest(self, started: float) -> float:
+        return max(_AGAIN_SECONDS, (self._clock.monotonic() - started) * _REST_FACTOR)
+
+    # -- the limits of pods
+
+    async def _enforce_limits(self) -> NoReturn:
+        while True:
+            started = self._clock.monotonic()
+            for uid, worker in list(self._workers.items()):
+                pod = self._find(uid)
+                if pod is None or not decisions.has_disk_limits(pod) or uid in self._warned:
+                    continue
+                try:
+                    if not pods.is_terminal(pod) and not pods.is_critical(pod) and not worker.is_evicted:
+                        await self._check(worker, pod)
+                except H9sError as error:
+                    logger.warning("cannot measure pod %s: %s", worker.observed.identity, error.message)
+            self._warned.intersection_update(self._workers)
+            await asyncio.sleep(self._rest(started))
+
+    async def _check(self, worker: PodWorker, pod: core_pb2.Pod) -> None:
+        message = decisions.exceeded_limit(pod, await self._meter.disk(pod, worker.observed))
+        if message and worker.uid in self._admitted:
+            self._evict(worker, pod, Eviction(message), "limit")
+        elif message:
+            self._warned.add(worker.uid)
+            message += " It stays, since it ran before such limits were enforced; its successor would not."
+            self._recorder.record(pod, "Warning", "EphemeralStorageExceeded", message)
+
+    async def _keep_admitted(self) -> NoReturn:
+        """A pod that the file lacks is only spared, so it may lag."""
+        while True:
+            await asyncio.sleep(_AGAIN_SECONDS / 2)
+            self._admitted = {uid for uid in self._admitted if uid in self._workers or self._find(uid)}
+            if self._admitted != self._saved:
+                self._saved = set(self._admitted)
+                try:
+                    await asyncio.to_thread(save_state, self._file, sorted(self._saved))
+                except OSError as error:
+                    logger.warning("cannot write %s: %s", self._file, error)

@@ -1,0 +1,86 @@
+"""Measures the emptyDir volumes of pods, and sizes those in memory.
+
+No kill frees a tmpfs, and the kernel would kill other pods for it. So each is no larger than the memory that
+is left: a pod that fills it gets ENOSPC, and is evicted.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from h9s._pb import core_pb2, volumes_pb2
+from h9s.api import quantity
+from h9s.kubelet.stats import directories, kernel
+from h9s.kubelet.stats.model import DiskUse
+from h9s.kubelet.volumes import linux_mounts
+
+#: A size follows the memory that is left in steps of this many bytes.
+_STEP = 8 << 20
+
+
+class EmptyDirs:
+    """Those of one node, in <folder>/<pod uid>/volumes/<name>."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        #: By how many bytes a tmpfs may grow; None: not known.
+        self.room: int | None = None
+
+    def tmpfs_size(self, pod: core_pb2.Pod, volume: volumes_pb2.Volume, *, used: int = 0) -> int:
+        """The size that the volume should have; 0: the kernel's default. Raises InvalidError."""
+        limits = [
+            each.resources.limits.get("memory") for each in (*pod.spec.init_containers, *pod.spec.containers)
+        ]
+        sizes = (
+            quantity.byte_count(volume.empty_dir.size_limit or "0"),
+            sum(quantity.byte_count(limit or "0") for limit in limits) if all(limits) else 0,
+            0 if self.room is None else max((used + self.room) // _STEP, 1) * _STEP,
+        )
+        return min((size for size in sizes if size > 0), default=0)
+
+    async def fit(self, pods: Iterable[core_pb2.Pod], *, room: int) -> None:
+        """Let each tmpfs of these pods grow by `room` bytes at most. Raises OSError."""
+        self.room = room
+        volumes = [
+            (pod, each) for pod in pods for each in pod.spec.volumes if each.empty_dir.medium == "Memory"
+        ]
+        if volumes:
+            await asyncio.to_thread(self._resize, volumes)
+
+    def _resize(self, volumes: Iterable[tuple[core_pb2.Pod, volumes_pb2.Volume]]) -> None:
+        for pod, volume in volumes:
+            path = self._path(pod, volume)
+            if not os.path.ismount(path) or (found := kernel.file_system(path)) is None:
+                continue
+            size = self.tmpfs_size(pod, volume, used=found.used_bytes)
+            try:
+                if abs(size - found.capacity_bytes) >= _STEP:
+                    linux_mounts.resize_tmpfs(path, max(size, found.used_bytes))
+            except OSError as error:
+                # It has grown or gone meanwhile.
+                if error.errno not in (errno.EINVAL, errno.ENOENT):
+                    raise
+
+    def memory_use(self, pod: core_pb2.Pod) -> int:
+        """The bytes in the pod's tmpfs volumes."""
+        found = (kernel.file_system(path) for _, path, is_tmpfs in self._volumes(pod) if is_tmpfs)
+        return sum(each.used_bytes for each in found if each is not None)
+
+    def disk_use(self, pod: core_pb2.Pod) -> dict[str, DiskUse]:
+        """Of the others, by name. Blocks."""
+        return {
+            name: directories.disk_use([path]) for name, path, is_tmpfs in self._volumes(pod) if not is_tmpfs
+        }
+
+    def _volumes(self, pod: core_pb2.Pod) -> Iterator[tuple[str, Path, bool]]:
+        for volume in pod.spec.volumes:
+            if volume.HasField("empty_dir"):
+                path = self._path(pod, volume)
+                yield volume.name, path, volume.empty_dir.medium == "Memory" and os.path.ismount(path)
+
+    def _path(self, pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> Path:
+        return self._folder / pod.metadata.uid / "volumes" / volume.name

@@ -1,0 +1,163 @@
+"""A whole howbelet on a machine that runs short."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from h9s._pb import core_pb2
+from h9s.api import conditions
+from h9s.kubelet.eviction.decisions import Level, Reading
+from h9s.kubelet.eviction.policy import GI, MI, Signal
+from h9s.kubelet.runtime import ContainerSample
+from h9s.kubelet.stats.model import DiskUse
+from tests.unit.client.virtual import until, virtual
+from tests.unit.kubelet.virtual_node import Node
+from tests.unit.kubelet.world import make_pod
+
+
+@pytest.fixture(autouse=True)
+def _no_threads(monkeypatch):
+    async def without_thread(function, *arguments):
+        # Virtual time would run ahead of a thread.
+        return function(*arguments)
+
+    monkeypatch.setattr(asyncio, "to_thread", without_thread)
+
+
+class Machine(Node):
+    """Has 1 GiB of memory and 20 of disk for pods and `foreign` files."""
+
+    def __init__(self, tmp_path: Path) -> None:
+        super().__init__(tmp_path)
+        self.foreign = 0
+        self.read_gauges = self._read
+
+    def _read(self) -> Reading:
+        memory = sum(
+            self.runtime.samples[run].memory_bytes for run in self.running() & {*self.runtime.samples}
+        )
+        disk = sum(use.bytes for run, use in self.runtime.disk.items() if self.has(run.split("-")[1]))
+        return Reading(
+            {
+                Signal.MEMORY: Level(GI, GI - memory, 100 * MI),
+                Signal.NODE_BYTES: Level(20 * GI, 20 * GI - disk - self.foreign, 2 * GI),
+            }
+        )
+
+    def has(self, name: str) -> bool:
+        return not self.runtime.everything(name).is_empty
+
+    async def run(self, name: str, *, memory: int = 0, disk: int = 0, limit: str = "", **spec: Any) -> None:
+        pod = make_pod(uid=name, name=name, **spec)
+        pod.spec.containers[0].resources.limits.update({"ephemeral-storage": limit} if limit else {})
+        self.put(pod)
+        await until(lambda: self.phase(name) == "Running", seconds=3)
+        self.runtime.samples[f"main-{name}-0"] = ContainerSample(0, memory)
+        self.runtime.disk[f"main-{name}-0"] = DiskUse(disk, 1)
+
+    def status(self, name: str) -> core_pb2.PodStatus:
+        pod = self.pod(name)
+        assert pod is not None
+        return pod.status
+
+    def pressure(self) -> list[str]:
+        return [each.type for each in self.node().status.conditions if each.status == "True"]
+
+    def events(self, reason: str) -> list[str]:
+        stored = (each.value.value for key, each in self.api.objects.objects.items() if key[1] == "Event")
+        return [each.message for each in map(core_pb2.Event.FromString, stored) if each.reason == reason]
+
+
+@virtual
+async def test_a_hog_is_killed_at_once_and_the_pressure_outlasts_it(tmp_path):
+    async with Machine(tmp_path) as node:
+        node.runtime.stubborn = {"main"}
+        await node.run("other", memory=100 * MI)
+        assert (node.node().status.capacity["ephemeral-storage"], node.pressure()) == ("20Gi", [])
+        assert node.node().status.allocatable["ephemeral-storage"] == "17Gi"
+        await node.run("hog", memory=850 * MI)
+        await until(lambda: not node.has("hog"), seconds=2)
+        await asyncio.sleep(55)
+        status = node.status("hog")
+        assert (status.phase, status.reason) == ("Failed", "Evicted")
+        assert status.message == (
+            "The node was low on resource: memory. memory.available was 74Mi, below the threshold of 100Mi."
+            " The pod used 850Mi and requested none."
+        )
+        assert node.events("Evicted") == [status.message]
+        assert status.container_statuses[0].state.terminated.exit_code == 137
+        assert conditions.is_true(status.conditions, "DisruptionTarget")
+        assert (node.running(), node.pressure()) == ({"main-other-0"}, ["MemoryPressure"])
+        await until(lambda: not node.pressure(), seconds=10)
+        await node.stop()
+        await node.start()
+        await asyncio.sleep(20)
+        assert (node.running(), node.status("hog")) == ({"main-other-0"}, status)
+
+
+@virtual
+async def test_eviction_needs_no_apiserver(tmp_path):
+    async with Machine(tmp_path) as node:
+        await node.run("hog", disk=19 * GI)
+        node.go_away()
+        await until(lambda: not node.has("hog"), seconds=2)
+        await asyncio.sleep(20)
+        assert not node.running()
+        node.come_back()
+        await until(lambda: node.status("hog").reason == "Evicted", seconds=30)
+
+
+@virtual
+async def test_a_finished_pod_loses_its_files_but_keeps_its_result(tmp_path):
+    async with Machine(tmp_path) as node:
+        await node.run("job", disk=5 * GI, policy="Never")
+        node.runtime.exit("main-job-0", 0)
+        await until(lambda: node.phase("job") == "Succeeded", seconds=2)
+        await node.run("big", disk=14 * GI)
+        await asyncio.sleep(30)
+        assert (node.has("job"), node.phase("job"), node.status("job").reason) == (False, "Succeeded", "")
+        assert node.phase("big") == "Running"
+
+
+@virtual
+async def test_the_files_of_others_evict_nobody_but_keep_new_pods_away(tmp_path):
+    async with Machine(tmp_path) as node:
+        await node.run("old", disk=30 * MI)
+        node.foreign = 19 * GI
+        await until(lambda: node.pressure() == ["DiskPressure"], seconds=2)
+        owned = make_pod(uid="owned", name="owned")
+        owned.metadata.owner_references.add(kind="ReplicaSet", name="web", uid="web", controller=True)
+        node.put(owned)
+        node.put(make_pod(uid="bare", name="bare"))
+        await node.run("tolerant", tolerations=[{"operator": "Exists"}])
+        await asyncio.sleep(60)
+        assert node.running() == {"main-old-0", "main-tolerant-0"}
+        assert node.status("bare").container_statuses[0].state.waiting.reason == "DiskPressure"
+        assert (node.phase("owned"), node.status("owned").reason) == ("Failed", "Evicted")
+        node.foreign = 0
+        await until(lambda: node.phase("bare") == "Running", seconds=65)
+        assert not node.has("owned")
+
+
+@virtual
+async def test_a_limit_evicts_new_pods_and_warns_those_from_before_the_upgrade(tmp_path):
+    node = Machine(tmp_path)
+    read, node.read_gauges = node.read_gauges, None
+    async with node:
+        await node.run("old", disk=2 * GI, limit="1Gi")
+        await node.stop()
+        node.read_gauges = read
+        await node.start()
+        await node.run("new", limit="1Gi")
+        await asyncio.sleep(10)
+        await node.stop()
+        node.runtime.disk["main-new-0"] = DiskUse(2 * GI)
+        await node.start()
+        await asyncio.sleep(30)
+        assert (node.phase("old"), node.status("new").reason) == ("Running", "Evicted")
+        assert not conditions.is_true(node.status("new").conditions, "DisruptionTarget")
+        assert "used 2Gi, more than its limit of 1Gi. It stays" in node.events("EphemeralStorageExceeded")[0]
