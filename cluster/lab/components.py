@@ -79,6 +79,8 @@ def commands(host: Host, layout: LabLayout, *, programs: Path) -> dict[str, list
         f"--data-dir={layout.howbelet_dir(host.name)}",
         *([f"--node-label={SERVER_LABEL}=true"] if host.replica_id else []),
         "--runtime=docker",
+        # Hosts share this machine's control groups; the engine keeps its containers in the host's.
+        "--enforce-node-allocatable=none",
         "--log-dir=/var/log",
         # Hosts have no registry, but their engines have all images.
         "--allow-cached-images",
