@@ -33,18 +33,23 @@ from benchmarks.wrk import Load, compare, run_wrk, wrk_command
 from cluster.lab.components import PROXY, commands
 from cluster.lab.laboratory import Laboratory
 from cluster.lab.lifecycle import LabOptions, open_lab_client, temporary_laboratory
-from h9s._pb import core_pb2, services_pb2
+from h9s._pb import core_pb2, network_pb2, services_pb2
+from h9s.api import cluster_network
+from h9s.api.cluster_network import DIRECT, VXLAN, WIREGUARD
 from h9s.api.pods import is_ready
 from h9s.client.client import Client
 from h9s.clock import SystemClock
 from h9s.errors import UnavailableError
 from h9s.local.progress import Progress
 from h9s.local.waiting import wait_until
+from h9s.network import netlink
 from h9s.time_limit import time_limit
 
 _CLOCK = SystemClock()
 _DIRECT = "the pod's own address"
 _SYNCS = 3
+#: What the routes to other nodes show with each transport.
+_DEVICES = {VXLAN: "dev h9v-", WIREGUARD: "dev h9w-", DIRECT: "dev eth"}
 _ROOT = Path(__file__).resolve().parents[1]
 #: Connects until it gets an answer, and prints when, on the monotonic clock that all processes share.
 _CONNECT_LOOP = """
@@ -84,6 +89,7 @@ async def run_services(settings: ServicesSettings, *, peer: bool) -> list[Result
         targets = await create_targets(lab, client)
         results = await _throughput(lab, targets, settings, peer=peer)
         results += await _first_response(lab, client, targets.client, settings.rounds)
+        results += await _transports(lab, client, targets, settings)
         results += await _userspace(lab, targets, settings)
         results += await _sync(lab, settings)
     return results
@@ -206,6 +212,42 @@ async def _left(client: Client) -> str:
     if any(pod.metadata.name == "late" for pod in pods):
         return "the pod to go"
     return "its endpoint to go" if any(one.endpoints for one in left) else ""
+
+
+async def _transports(
+    lab: Laboratory, client: Client, targets: ServiceTargets, settings: ServicesSettings
+) -> list[Result]:
+    """Measure each transport in turn, while the cluster runs. The last one is direct again."""
+    name = "other host, ClusterIP"
+    turns = min(3, settings.rounds)
+    found: dict[str, list[Load]] = {transport: [] for transport in _DEVICES}
+    for transport in [*_DEVICES] * turns:
+        await _change_transport(lab, client, transport)
+        await await_answer(lab, targets.client, targets.urls[name])
+        loads = await _measure(lab, targets, replace(settings, rounds=settings.rounds // turns), [name])
+        found[transport] += loads[name]
+    wireguard = "the kernel's WireGuard" if netlink.has_generic_family("wireguard") else "wireguard-go"
+    return [
+        result
+        for transport, title in ((VXLAN, "VXLAN"), (WIREGUARD, wireguard))
+        for result in compare(
+            f"other host: requests through a ClusterIP over {title}, beside direct routes",
+            found[transport],
+            found[DIRECT],
+        )
+    ]
+
+
+async def _change_transport(lab: Laboratory, client: Client, transport: str) -> None:
+    network = await client.get(network_pb2.ClusterNetwork, cluster_network.NAME)
+    network.spec.transport = transport
+    await client.update(network)
+
+    async def missing() -> str:
+        routes = [lab.run(host, "ip", "route", "show", "proto", "104") for host in (CLIENT_HOST, SERVER_HOST)]
+        return "" if all(_DEVICES[transport] in each for each in routes) else "the routes to change"
+
+    await wait_until(missing, what=transport, timeout=TIMEOUT)
 
 
 async def _userspace(lab: Laboratory, targets: ServiceTargets, settings: ServicesSettings) -> list[Result]:
