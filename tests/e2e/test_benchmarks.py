@@ -96,6 +96,9 @@ async def test_services_are_measured_in_a_laboratory(tmp_path: Path):
     results = check_form(document, "services")
     through = results["other host: requests through a ClusterIP, beside the pod's own address"]
     assert through["ratio"] == pytest.approx(through["value"] / through["peer"])
+    assert (
+        sum("beside direct routes" in name and result["value"] > 0 for name, result in results.items()) == 4
+    )
     assert results["1,000 services with 10,000 endpoints: first sync"]["aim"] == "≤ 2 s"
 
 
