@@ -35,7 +35,9 @@ spec:
         image: busybox
         imagePullPolicy: Never
         command: [sh, -c, 'mkdir -p /www; hostname | tee /www/index.html; exec httpd -f -p 8080 -h /www']
-        ports: [{containerPort: 8080, hostPort: 5432, hostIP: 127.0.0.1}, {containerPort: 8080, hostPort: 8000}]
+        ports:
+        - {containerPort: 8080, hostPort: 5432, hostIP: 127.0.0.1}
+        - {containerPort: 8080, hostPort: 8000}
 ---
 apiVersion: v1
 kind: Service
