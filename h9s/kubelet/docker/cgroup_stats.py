@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from h9s.kubelet.docker.cgroups import CgroupReader
+from h9s.kubelet.process import usage
 from h9s.kubelet.stats import kernel
 from h9s.kubelet.stats.model import ContainerStats, DeviceIo, Interface
 
@@ -25,7 +26,7 @@ def container_stats(
 ) -> dict[str, ContainerStats]:
     """The usage of containers by id, from the pids of their main processes. Containers that cannot be read
     are left out."""
-    found = {}
+    found, uncounted = {}, {}
     for container_id, process_id in process_ids.items():
         folders = reader.folders(container_id, process_id)
         sample = reader.sample(container_id, process_id)
@@ -40,7 +41,10 @@ def container_stats(
                     stats, cpu_period=None, periods=None, throttled_periods=None, throttled_seconds=None
                 )
             found[container_id] = stats
-    return found
+        elif folders:
+            uncounted[container_id] = process_id
+    # A Raspberry Pi comes without the memory controller, and eviction has to know the hog there too.
+    return found | usage.stats(uncounted, usage.processes(reader.proc)) if uncounted else found
 
 
 def sandbox_interfaces(

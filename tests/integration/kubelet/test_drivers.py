@@ -358,3 +358,24 @@ async def test_what_a_container_uses_is_told_while_it_runs(bench, runtime):
     await runtime.kill_container(busy)
     await bench.ended(busy)
     assert busy not in await runtime.sample([busy])
+
+
+async def test_what_a_container_has_written_is_counted_while_it_runs_and_afterwards(bench, runtime):
+    container_id = await bench.run(
+        "sh", "-c", "head -c 3145728 /dev/urandom >file; echo done; exec sleep 1000"
+    )
+    await until(lambda: bench.output(container_id))
+    for _ in ("running", "ended"):
+        found = await runtime.disk_use(await runtime.observe(bench.pod.uid))
+        assert sum(use.bytes for use in found.values()) >> 20 == 3
+        await runtime.kill_container(container_id)
+        await bench.ended(container_id)
+
+
+async def test_a_best_effort_container_is_the_kernels_first_choice_and_h9s_protection_is_not_inherited(
+    bench, monkeypatch
+):
+    container_id = await bench.run("sh", "-c", "cat /proc/self/oom_score_adj; exec sleep 1000")
+    assert await until(lambda: bench.output(container_id)) == b"1000\n"
+    monkeypatch.setattr("h9s.kubelet.oom_scores.is_protected", lambda: True)
+    assert await bench.exec(container_id, "cat", "/proc/self/oom_score_adj") == (b"1000\n", b"", 0)

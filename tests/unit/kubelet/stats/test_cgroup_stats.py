@@ -114,3 +114,11 @@ def test_the_machines_interface_is_that_of_the_default_route(tmp_path):
     assert kernel.default_interface(tmp_path) is None
     write(tmp_path, {"net/route": head + near + "eth0 00000000 0100000A 0003 0 0 0 00000000\n"})
     assert kernel.default_interface(tmp_path) == ETH0
+
+
+def test_without_the_memory_controller_the_processes_tell(tmp_path):
+    version_2(tmp_path)
+    (tmp_path / V2 / "memory.current").unlink()
+    words = " ".join(["S", "1", "7", *["0"] * 14, "3", "0", "0", "0", "42", "0"])
+    stats = container_stats(write(tmp_path, {"proc/7/stat": f"7 (hog) {words}"}), {ID: 7})[ID]
+    assert (stats.working_set_bytes, stats.threads) == (42 * os.sysconf("SC_PAGE_SIZE"), 3)
