@@ -34,6 +34,7 @@ logger = logging.getLogger(__name__)
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 PORT = 53
 _RESOLV_CONF = Path("/etc/resolv.conf")
+_SYSTEMD_RESOLV_CONF = Path("/run/systemd/resolve/resolv.conf")
 #: How often to check that the machine has the address, and to retry if listening has failed.
 _CHECK_SECONDS = 5.0
 
@@ -72,7 +73,14 @@ class ClusterDns:
         self._network = network_pb2.ClusterNetworkSpec()
         self._network_changed = asyncio.Event()
         self._servers: Callable[[], Sequence[Server]] = lambda: ()
-        self._upstream = Upstream(lambda: self._servers(), clock=clock, rng=rng, exchange=exchange)
+        self._systemd_servers = ResolvConfServers(_SYSTEMD_RESOLV_CONF)
+        self._upstream = Upstream(
+            lambda: self._servers(),
+            clock=clock,
+            rng=rng,
+            exchange=exchange,
+            behind_systemd=self._behind_systemd,
+        )
         self._resolver = Resolver(Zone(domain="cluster.local", dns_address=""), self._upstream)
         #: Where it listens; None while it does not.
         self.address: tuple[str, int] | None = None
@@ -182,6 +190,9 @@ class ClusterDns:
         )
         for service in self._services:
             self._mark(*service)
+
+    def _behind_systemd(self) -> list[Server]:
+        return [server for server in self._systemd_servers() if server.host != self._network.dns_address]
 
     def _configured(self, network: network_pb2.ClusterNetworkSpec) -> Callable[[], Sequence[Server]]:
         if not network.upstream_dns:

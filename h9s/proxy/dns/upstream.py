@@ -15,6 +15,7 @@ import dns.flags
 import dns.message
 import dns.rcode
 from dns.message import Message
+from dns.rdatatype import AAAA, A
 
 from h9s.clock import Clock
 from h9s.proxy.dns import metrics
@@ -45,6 +46,11 @@ class Server(NamedTuple):
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+#: systemd-resolved knows the servers of VPNs and speaks DNS over TLS, so it is asked. But it answers the
+#: machine's own names with loopback addresses, and fails for names without a dot, which it never forwards.
+_SYSTEMD_STUB = Server("127.0.0.53")
 
 
 class Exchange(Protocol):
@@ -115,8 +121,10 @@ class Upstream:
         rng: random.Random,
         exchange: Exchange | None = None,
         timeout: float = _TIMEOUT,
+        behind_systemd: Callable[[], Sequence[Server]] = tuple,
     ) -> None:
-        """`servers`: in order of preference."""
+        """`servers`: in order of preference. `behind_systemd`: those that systemd-resolved forwards to."""
+        self._behind_systemd = behind_systemd
         self._servers = servers
         self._clock = clock
         self._rng = rng
@@ -157,8 +165,20 @@ class Upstream:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _find(self, question: Question) -> Answer | UpstreamError:
+        servers = self._servers()
+        # The root is a label too.
+        if _SYSTEMD_STUB in servers and len(question.name) == 2:
+            servers = self._behind_systemd() or servers
+        found = await self._ask_each(question, servers)
+        if _SYSTEMD_STUB in servers and isinstance(found, Answer) and _has_loopback(found):
+            found = await self._ask_each(question, self._behind_systemd())
+        if isinstance(found, Answer):
+            self._cache.put(question, found)
+        return found
+
+    async def _ask_each(self, question: Question, servers: Sequence[Server]) -> Answer | UpstreamError:
         now = self._clock.monotonic()
-        servers = sorted(self._servers(), key=lambda one: self._avoided_until.get(one, 0.0) > now)
+        servers = sorted(servers, key=lambda one: self._avoided_until.get(one, 0.0) > now)
         for server in servers:
             if server in self._avoided_until:
                 # Only this question tests whether the server is back; others need not wait for it.
@@ -175,7 +195,6 @@ class Upstream:
             answer = answer_of(reply)
             metrics.FORWARDED.labels(str(server), dns.rcode.to_text(answer.rcode)).inc()
             if answer.rcode in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN):
-                self._cache.put(question, answer)
                 return answer
         reason = "no upstream server has answered" if servers else "there is no upstream server"
         return UpstreamError(f"{question.name}: {reason}")
@@ -192,6 +211,13 @@ class Upstream:
         if question.checking_disabled:
             query.flags |= dns.flags.CD
         return query
+
+
+def _has_loopback(answer: Answer) -> bool:
+    addresses = (
+        record.address for records in answer.answer if records.rdtype in (A, AAAA) for record in records
+    )
+    return any(ipaddress.ip_address(address).is_loopback for address in addresses)
 
 
 async def ask(query: Message, server: Server, *, timeout: float) -> Message:

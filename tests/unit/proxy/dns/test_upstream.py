@@ -55,6 +55,8 @@ class Servers:
         name = query.question[0].name
         if says == "found":
             reply.answer.append(record_set(name, A, self.ttl, [address("198.51.100.7")]))
+        elif says == "loopback":
+            reply.answer.append(record_set(name, A, self.ttl, [address("127.0.1.1")]))
         elif says == "nothing":
             reply.set_rcode(dns.rcode.NXDOMAIN)
             text = dns.message.from_text("id 1\n;AUTHORITY\ncom. 900 IN SOA a. b. 1 2 3 4 20\n")
@@ -190,3 +192,28 @@ def test_a_changed_resolv_conf_is_used_at_once(tmp_path):
     other.write_text("nameserver 192.0.2.2\n")
     other.rename(file)
     assert servers() == [Server("192.0.2.2")]
+
+
+STUB = Server("127.0.0.53")
+
+
+@pytest.mark.parametrize(
+    ("name", "stub_says", "asked", "rcode"),
+    [
+        ("wiki.vpn.example", "found", [STUB], dns.rcode.NOERROR),
+        ("h1.example.test", "loopback", [STUB, FIRST], dns.rcode.NXDOMAIN),
+        ("h1", "loopback", [FIRST], dns.rcode.NXDOMAIN),
+        ("unknown", "SERVFAIL", [FIRST], dns.rcode.NXDOMAIN),
+    ],
+)
+async def test_what_systemd_resolved_answers_itself_comes_from_its_servers(name, stub_says, asked, rcode):
+    servers, question = Servers(), Question(dns.name.from_text(name), A)
+    servers.says = {STUB: stub_says, FIRST: "nothing"}
+    upstream = Upstream(
+        lambda: [STUB], clock=Clock(), rng=random.Random(1), exchange=servers, behind_systemd=lambda: [FIRST]
+    )
+    answer = await upstream.ask(question)
+    assert (answer.rcode, servers.asked) == (rcode, asked)
+    cached = upstream.known(question)
+    assert cached is not None
+    assert cached.rcode == rcode
