@@ -164,7 +164,7 @@ class Images:
     async def _pull_as_any(self, image: str, logins: tuple[Login, ...], patience: float) -> None:
         """Try the pod's pull secrets one after the other, then the node's own credentials. Every answer of
         the registry leads to the next attempt: with containerd's image store, a refusal has its own words."""
-        refusals: list[str] = []
+        refusals: dict[str, str] = {}
         for login in (*logins, None):
             try:
                 if login is None:
@@ -177,8 +177,8 @@ class Images:
                 raise
             except RuntimeFailureError as error:
                 who = "without them" if login is None else "with the pod's imagePullSecrets"
-                refusals.append(f"{who}: {error.message}" if logins else error.message)
-        raise RuntimeFailureError("; ".join(dict.fromkeys(refusals)))
+                refusals.setdefault(error.message, f"{who}: {error.message}" if logins else error.message)
+        raise RuntimeFailureError("; ".join(refusals.values()))
 
     async def _pull_now(self, image: str, headers: dict[str, str], patience: float) -> None:
         registry, repository, tag = parse_reference(image)
