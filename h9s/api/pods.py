@@ -79,6 +79,12 @@ def is_on_lost_node(pod: core_pb2.Pod) -> bool:
     return is_marked or (pod.status.reason == NODE_LOST and not is_terminal(pod))
 
 
+def why_lost(pod: core_pb2.Pod) -> str:
+    """For a pod on a lost node: that, and once it is evicted, whether it is replaced."""
+    is_told = pod.status.reason == NODE_LOST
+    return pod.status.message if is_told else f"node {pod.spec.node_name} is not ready"
+
+
 def is_available(pod: core_pb2.Pod, min_ready_seconds: int, now: float) -> bool:
     """Whether it has been ready for `min_ready_seconds` at `now` (seconds since 1970)."""
     ready = conditions.get(pod.status.conditions, "Ready")

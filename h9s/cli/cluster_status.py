@@ -175,7 +175,7 @@ class ClusterView:
 
 @dataclass(frozen=True)
 class Component:
-    """One process that should run. `state`: leader, standby, ready, silent, missing or unknown."""
+    """One process that should run. `state`: leader, standby, ready, failing, silent, missing or unknown."""
 
     name: str
     machine: str
@@ -247,11 +247,18 @@ def _node_components(node: core_pb2.Node) -> Iterator[Component]:
         elif known.reason == HOWBELET_RESTARTING:
             yield Component(name, machine, "silent", known.message)
         elif known.status == "True" and (howbelet_is_ready or name == "howbelet"):
-            yield Component(name, machine, "ready")
+            yield Component(name, machine, "ready", _shortages(node) if name == "howbelet" else "")
         elif known.status == "True":
             yield Component(name, machine, "unknown", "the node is not ready")
+        elif known.status == "False" and name != "howbelet":
+            yield Component(name, machine, "failing", known.message)
         else:
             yield Component(name, machine, "silent", known.message)
+
+
+def _shortages(node: core_pb2.Node) -> str:
+    short = [one for one in node.status.conditions if one.type.endswith("Pressure") and one.status == "True"]
+    return "; ".join(f"{one.type}: {one.message}" for one in short)
 
 
 def component_rows(found: Sequence[Component], *, everything: bool) -> list[list[str]]:

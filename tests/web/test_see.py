@@ -255,6 +255,11 @@ def test_faults_that_take_long_or_need_docker_have_causes_too(page):
     pull = {"reason": "ImagePullBackOff", "message": "cannot pull image shop:2: manifest unknown"}
     silent = {"type": "Ready", "status": "Unknown", "message": "no heartbeat from its howbelet for 8 s"}
     held = {"deletionTimestamp": LONG_AGO, "finalizers": ["example.com/hold"]}
+    lost = {"reason": "NodeLost", "message": "its volume is there"}
+    taken = [
+        {"type": "Ready", "status": "True"},
+        {"type": "IngressControllerReady", "status": "False", "message": "port 80 is taken"},
+    ]
     backend = {"service": {"name": "gone", "port": {"number": 80}}}
     cases = [
         (pod({"waiting": {"reason": "ContainerCreating"}}), r"busy \| Starting \| $"),
@@ -275,6 +280,11 @@ def test_faults_that_take_long_or_need_docker_have_causes_too(page):
             manifest("v1", "Node", "n9", status={"conditions": [silent | {"lastTransitionTime": LONG_AGO}]}),
             r"error .* No heartbeat from its howbelet for \d+d\.$",
         ),
+        (
+            manifest("v1", "Pod", "db-0", metadata=held, status=lost),
+            r"error \| Node lost \| Its volume is there\.$",
+        ),
+        (manifest("v1", "Node", "n9", status={"conditions": taken}), r"warning .* Port 80 is taken\.$"),
         (manifest("v1", "Secret", "any", metadata=held), r"warning .* the finalizer example.com/hold\.$"),
         (
             manifest("networking.k8s.io/v1", "Ingress", "any", spec={"defaultBackend": backend}),

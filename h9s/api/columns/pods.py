@@ -1,7 +1,7 @@
 """Columns of pods, their templates and classes. Pure.
 
 The phase of a pod does not say which container waits, why, and how often it has failed. The STATUS column
-does, in kubectl's words: `CrashLoopBackOff`, `ErrImagePull`, `Completed`, `Terminating`, `Unknown`.
+does, in kubectl's words: `CrashLoopBackOff`, `ErrImagePull`, `Completed`, `Terminating`, `NodeLost`.
 """
 
 from __future__ import annotations
@@ -18,8 +18,10 @@ def pod_status(pod: core_pb2.Pod) -> str:
     """The STATUS column."""
     status = pod.status
     finished = status.phase in ("Succeeded", "Failed")
+    if pods.is_on_lost_node(pod) and not finished:
+        return pods.NODE_LOST
     if pod.metadata.HasField("deletion_timestamp") and not finished:
-        return "Unknown" if status.reason == "NodeLost" else "Terminating"
+        return "Terminating"
     word = status.reason or status.phase or "Pending"
     scheduled = conditions.get(status.conditions, "PodScheduled")
     if not pod.spec.node_name and scheduled is not None and scheduled.reason == "SchedulingGated":
@@ -69,7 +71,8 @@ def _is_running(container: core_pb2.ContainerStatus) -> bool:
 
 def pod_ready(pod: core_pb2.Pod) -> str:
     """The READY column: how many containers are ready, of all that run at the same time."""
-    together = _running_statuses(pod)
+    # A lost node cannot take back what it has said of its containers.
+    together = [] if pods.is_on_lost_node(pod) else _running_statuses(pod)
     ready = sum(_is_running(container) for container in together)
     return f"{ready}/{len(pod.spec.containers) + len(pods.sidecar_names(pod))}"
 

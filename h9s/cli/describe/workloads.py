@@ -9,6 +9,7 @@ from h9s._pb import apps_pb2, autoscaling_pb2, core_pb2, policy_pb2, volumes_pb2
 from h9s.api import int_or_string
 from h9s.api.columns.column import NONE, label_text, selector_text
 from h9s.api.columns.workloads import NOT_APPLICABLE, int_or_string_field, reference_text, target_texts
+from h9s.api.pods import NODE_LOST, is_on_lost_node, is_terminal, why_lost
 from h9s.cli.describe.containers import add_pod_template
 from h9s.cli.describe.description import Description, Section, format_time
 from h9s.cli.history.rollouts import newest_replica_set
@@ -65,10 +66,12 @@ def describe_replica_set(
 
 
 def pod_phases(pods: Sequence[core_pb2.Pod]) -> str:
-    """Return how many pods are in each phase."""
-    counted = Counter(pod.status.phase or "Pending" for pod in pods)
+    """Return how many pods are in each phase, and how many on lost nodes, whose phase is not known."""
+    known = [pod for pod in pods if is_terminal(pod) or not is_on_lost_node(pod)]
+    counted = Counter(pod.status.phase or "Pending" for pod in known)
     words = {"Running": "Running", "Pending": "Waiting", "Succeeded": "Succeeded", "Failed": "Failed"}
-    return " / ".join(f"{counted[phase]} {word}" for phase, word in words.items())
+    lost = f" / {len(pods) - len(known)} {NODE_LOST}" if len(known) < len(pods) else ""
+    return " / ".join(f"{counted[phase]} {word}" for phase, word in words.items()) + lost
 
 
 def describe_stateful_set(description: Description, stateful_set: apps_pb2.StatefulSet) -> None:
@@ -82,6 +85,8 @@ def describe_stateful_set(description: Description, stateful_set: apps_pb2.State
     description.add("Current Revision", f"{status.current_revision} ({status.current_replicas} pods)")
     description.add("Update Revision", f"{status.update_revision} ({status.updated_replicas} pods)")
     description.add("Pods", pod_phases(description.related.pods))
+    if lost := [pod for pod in description.related.pods if is_on_lost_node(pod) and not is_terminal(pod)]:
+        description.add_lines("Waits For", (f"{pod.metadata.name}: {why_lost(pod)}" for pod in lost))
     add_pod_template(description, spec.template)
     _add_volume_claims(description, spec)
     description.add_conditions(status.conditions)

@@ -129,7 +129,7 @@ def _own_problem(workload: Workload, warnings: Sequence[Event], failure: str) ->
 def pod_problem(pod: Pod, warnings: Sequence[Event]) -> Problem | None:
     """Return what keeps a pod from being ready; None if nothing does, or it is just starting."""
     if pods.is_on_lost_node(pod):
-        return Problem(f"node {pod.spec.node_name} is not ready")
+        return Problem(pods.why_lost(pod))
     if pods.is_ready(pod) or pod.status.phase == "Succeeded" or pod.metadata.HasField("deletion_timestamp"):
         return None
     if needed := dependencies(pod):

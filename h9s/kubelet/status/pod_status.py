@@ -62,6 +62,9 @@ def pod_status(
         observed_generation=pod.metadata.generation,
         qos_class=previous.qos_class or pods.qos_class(pod),
     )
+    if status.reason == pods.NODE_LOST:
+        # This is its node, which is back.
+        status.reason = status.message = ""
     if phase == pods.FAILED and not pods.is_terminal(pod) and is_past_deadline(pod, now):
         status.reason = DEADLINE_EXCEEDED
         status.message = "the pod was active on its node for longer than its activeDeadlineSeconds"

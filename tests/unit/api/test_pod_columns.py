@@ -50,10 +50,18 @@ def test_a_pod_that_is_deleted() -> None:
     leaving.metadata.deletion_timestamp.seconds = START
     assert pod_status(leaving) == "Terminating"
     leaving.status.reason = "NodeLost"
-    assert pod_status(leaving) == "Unknown"
+    assert (pod_ready(leaving), pod_status(leaving)) == ("0/1", "NodeLost")
     done = _ended(reason="Completed", phase="Succeeded")
     done.metadata.deletion_timestamp.seconds = START
     assert pod_status(done) == "Completed"
+
+
+def test_a_pod_that_stays_on_a_lost_node_is_not_shown_as_running() -> None:
+    staying = pod()
+    assert (pod_ready(staying), pod_status(staying)) == ("1/1", "Running")
+    del staying.status.conditions[:]
+    staying.status.conditions.add(type="Ready", status="False", reason="NodeNotReady")
+    assert (pod_ready(staying), pod_status(staying)) == ("0/1", "NodeLost")
 
 
 def test_the_first_failing_container_counts() -> None:

@@ -6,6 +6,7 @@ import yaml
 
 from h9s._pb import cluster_pb2, coordination_pb2, core_pb2
 from h9s.cli.cluster_status import ClusterView, component_rows, components_of
+from h9s.cli.commands.notify.problems import node_problems
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import START, FakeCluster
 from tests.unit.cli.objects import node
@@ -111,3 +112,15 @@ def test_a_replica_has_its_own_address_although_it_also_answers_at_a_virtual_one
     view = ClusterView({"10.0.0.9:7400": status, "10.0.0.1:7400": status}).without_duplicates()
     assert list(view.answers) == ["10.0.0.1:7400"]
     assert view.stale_addresses == ()
+
+
+def test_a_component_that_fails_and_a_node_under_pressure_say_why() -> None:
+    machine = _machine("n1")
+    machine.status.conditions.add(type="IngressControllerReady", status="False", message="port 80 is taken")
+    machine.status.conditions.add(type="DiskPressure", status="True", message="1Gi is free")
+    machine.status.conditions.add(type="MemoryPressure", status="False", message="enough")
+    found = {one.name: (one.state, one.message) for one in components_of([machine], [], now=START)}
+    assert found["howbe-ingress"] == ("failing", "port 80 is taken")
+    assert found["howbelet"] == ("ready", "DiskPressure: 1Gi is free")
+    assert [one.cause for one in node_problems([machine]).values()] == ["port 80 is taken; 1Gi is free"]
+    assert not node_problems([_machine("n2", ingress="True")])

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import re
 
-from h9s._pb import apps_pb2, coordination_pb2, core_pb2
+from h9s._pb import apps_pb2, coordination_pb2, core_pb2, meta_pb2
 from h9s.api.names import LAST_APPLIED
 from h9s.cli.describe.description import Section
 from tests.unit.cli.conftest import Howbectl
@@ -178,3 +178,23 @@ def test_describe_by_name_prefix(cluster: FakeCluster, howbectl: Howbectl) -> No
     names = [line.split()[1] for line in howbectl("describe pod web-zl").lines if line.startswith("Name:")]
     assert names == ["web-zl1", "web-zl2"]
     assert howbectl("describe pod db").stderr == 'Error from server (NotFound): pods "db" not found\n'
+
+
+def test_a_stateful_set_and_its_pod_say_what_a_lost_node_holds(
+    cluster: FakeCluster, howbectl: Howbectl
+) -> None:
+    stateful_set = apps_pb2.StatefulSet(
+        metadata=meta_pb2.ObjectMeta(name="db", namespace="default", uid="db")
+    )
+    stateful_set.spec.selector.match_labels["app"] = "db"
+    lost = pod("db-0")
+    lost.metadata.labels["app"] = "db"
+    lost.metadata.owner_references.add(kind="StatefulSet", name="db", uid="db", controller=True)
+    lost.metadata.deletion_timestamp.seconds = START
+    lost.status.reason, lost.status.message = "NodeLost", "its volume is on that machine"
+    cluster.put(stateful_set)
+    cluster.put(lost)
+    assert "its volume is on that machine" in howbectl("describe pod db-0").stdout
+    described = howbectl("describe statefulset db").stdout
+    assert "0 Running / 0 Waiting / 0 Succeeded / 0 Failed / 1 NodeLost" in described
+    assert "db-0: its volume is on that machine" in described

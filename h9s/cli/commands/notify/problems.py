@@ -36,6 +36,11 @@ _LEAST_STABLE, _MOST_STABLE = 60, 600
 _LAST_PART = 1 / 5
 #: ...and at most this many seconds before its end.
 _LAST_SECONDS = 14 * 86_400
+#: The status in which a condition of a ready node is a problem.
+_NODE_FAULTS = {
+    **dict.fromkeys(("MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable"), "True"),
+    **dict.fromkeys((components.SERVICE_PROXY_READY, components.INGRESS_CONTROLLER_READY), "False"),
+}
 
 
 class Subject(NamedTuple):
@@ -64,12 +69,14 @@ def subject_of(obj: ApiObject) -> Subject:
 
 
 def node_problems(nodes: Iterable[core_pb2.Node]) -> dict[Subject, Problem]:
-    """The nodes that are not ready."""
+    """The nodes that are not ready, are short of something, or have a component that fails."""
     found = {}
     for node in nodes:
         ready = conditions.get(node.status.conditions, components.READY)
         if ready is None or ready.status != "True":
             found[subject_of(node)] = Problem(ready.message or ready.reason if ready else "it never reported")
+        elif faults := [one for one in node.status.conditions if _NODE_FAULTS.get(one.type) == one.status]:
+            found[subject_of(node)] = Problem("; ".join(one.message or one.type for one in faults))
     return found
 
 
@@ -140,7 +147,11 @@ class _Judge:
         unready = [(pod, self._unready(pod)) for pod in active]
         if ready >= wanted and not any(cause for _, cause in (*faults, *unready)):
             return None
-        cause = _first(faults) or _first(unready) or self._warning(workload)
+        # A pod that cannot leave its lost node is the reason why its replacement is missing.
+        stuck = [
+            (pod, pods.why_lost(pod)) for pod in self._pods(workload) if pod.status.reason == pods.NODE_LOST
+        ]
+        cause = _first(faults) or _first(unready) or _first(stuck) or self._warning(workload)
         summary = f"{ready} of {wanted} pods are ready"
         return Problem(f"{summary}; {cause}" if cause else summary, progress=updated)
 

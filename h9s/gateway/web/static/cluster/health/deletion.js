@@ -30,6 +30,7 @@ function obstacle(object) {
 }
 
 export function deletionHealth(object) {
+  if (object.status?.reason === "NodeLost") return verdict("error", "Node lost", object.status.message);
   // A pod's timestamp is the end of its grace period.
   const seconds = secondsSince(object.metadata.deletionTimestamp);
   if (seconds < PATIENCE_SECONDS) return verdict("busy", "Terminating", object.kind === "Pod" ? "" : obstacle(object));

@@ -14,6 +14,8 @@ const NODE_FAULTS = [
   ["DiskPressure", "True", "Low on disk", "it is low on disk space"],
   ["PIDPressure", "True", "Too many processes", "it runs too many processes"],
   ["ServiceProxyReady", "Unknown", "No proxy", "its howbe-proxy does not report, so Services may be out of date there"],
+  ["ServiceProxyReady", "False", "Proxy fails"],
+  ["IngressControllerReady", "False", "Ingress fails"],
 ];
 
 // The message of a silent node tells how long it had been silent when the condition was written.
@@ -30,7 +32,7 @@ export function nodeHealth(node) {
   if (ready.status !== "True") return verdict("error", "Not ready", faultOf(ready));
   if (ready.reason === "HowbeletRestarting") return verdict("warning", "Howbelet down", ready.message);
   const fault = NODE_FAULTS.find(([type, status]) => conditionIs(node, type, status));
-  if (fault) return verdict("warning", fault[2], fault[3]);
+  if (fault) return verdict("warning", fault[2], fault[3] ?? condition(node, fault[0]).message);
   return node.spec?.unschedulable ? verdict("idle", "Cordoned", "it takes no new pods") : verdict("ok", "Ready");
 }
 

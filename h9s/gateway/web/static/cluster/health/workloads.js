@@ -39,6 +39,14 @@ function missingPods(workload, pods, wanted) {
   return verdict("error", "Blocked", `${subject} cannot be created: ${refusal}`);
 }
 
+// The pods on lost nodes that may be the reason why others are missing, or find no node.
+function strandedPods(workload, pods, wanted) {
+  if (pods.filter((pod) => pod.spec.nodeName).length >= wanted) return [];
+  const isBound = (pod) =>
+    workload.kind === "StatefulSet" || pod.spec.volumes?.some((one) => one.persistentVolumeClaim);
+  return podsOf(workload).filter((pod) => pod.status?.reason === "NodeLost" && isBound(pod));
+}
+
 // Whether the strategy leaves the old pods alone.
 function isHeld({ spec }, { wanted, updated }) {
   const { type, rollingUpdate } = spec.updateStrategy ?? {};
@@ -49,7 +57,9 @@ export function workloadHealth(workload) {
   const rollout = rolloutOf(workload);
   const { wanted, ready, updated, old } = rollout;
   const pods = podsOf(workload).filter((pod) => !pod.metadata.deletionTimestamp && !hasEnded(pod));
-  const trouble = troubleOf(pods) ?? missingPods(workload, pods, wanted);
+  const stranded = strandedPods(workload, pods, wanted);
+  const shown = stranded.length ? [...stranded, ...pods.filter((pod) => pod.spec.nodeName)] : pods;
+  const trouble = troubleOf(shown) ?? missingPods(workload, pods, wanted);
   if (trouble)
     return verdict(ready ? "warning" : trouble.level, ready && old ? "Rollout stuck" : trouble.label, trouble.clause);
   const progress = `${integer(updated)} of ${count(wanted, "pod")} ${updated === 1 ? "has" : "have"} the new version`;
