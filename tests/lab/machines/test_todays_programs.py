@@ -1,0 +1,130 @@
+"""Pods and Ingresses on a host whose Docker, containerd and resolver are set up as on newer systems."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from cluster.lab.bare.laboratory import BareLaboratory
+from tests.lab.machines.support import installed_laboratory
+
+HOST = "h1"
+GPU = "GPU-5f0c"
+#: More than two files of a log.
+LINES = 200_000
+DAEMON = {
+    "features": {"cdi": True},
+    "log-opts": {"max-size": "1m", "max-file": "2", "compress": "true", "mode": "non-blocking"},
+}
+CDI = {
+    "cdiVersion": "0.5.0",
+    "kind": "nvidia.com/gpu",
+    "devices": [{"name": GPU, "containerEdits": {"env": ["CAME_THROUGH=cdi"]}}],
+}
+#: The unit of containerd 2 leaves the soft limit at systemd's 1,024.
+SETUP = f"""
+mkdir -p /etc/docker /etc/cdi /etc/systemd/system/containerd.service.d
+printf '[Service]\\nLimitNOFILE=1024:8192\\n' >/etc/systemd/system/containerd.service.d/limit.conf
+echo '{json.dumps(DAEMON)}' >/etc/docker/daemon.json
+echo '{json.dumps(CDI)}' >/etc/cdi/nvidia.json
+printf '#!/bin/sh\\necho "GPU 0: T4 (UUID: {GPU})"\\n' >/usr/local/bin/nvidia-smi
+chmod +x /usr/local/bin/nvidia-smi
+systemctl daemon-reload
+systemctl restart containerd docker
+"""
+
+
+@pytest.fixture(scope="module")
+def lab() -> Iterator[BareLaboratory]:
+    with installed_laboratory(hosts=1) as lab:
+        lab.run(HOST, "sh", "-ec", SETUP, timeout=120)
+        lab.run(HOST, "h9s", "server", "--install", "--ingress", timeout=180)
+        pods = [
+            pod("idle", "ulimit -n; echo $CAME_THROUGH; sleep 600", {"nvidia.com/gpu": 1}),
+            pod("chatty", f"seq {LINES} | sed 's/^/{'x' * 44}/'"),
+            pod(
+                "survivor",
+                "(echo 1000 >/proc/self/oom_score_adj; exec tail /dev/zero); echo $?; sleep 1",
+                {"memory": "32Mi"},
+            ),
+        ]
+        lab.run(HOST, "howbectl", "apply", "-f", "-", text="\n---\n".join(map(json.dumps, pods)))
+        lab.run(HOST, "howbectl", "wait", "--for=condition=Ready", "pod/idle", "--timeout=90s", timeout=120)
+        yield lab
+
+
+def pod(name: str, script: str, limits: dict[str, Any] | None = None) -> dict[str, Any]:
+    container = {
+        "name": "main",
+        "image": "busybox",
+        "imagePullPolicy": "Never",
+        "command": ["sh", "-c", script],
+    }
+    spec = {"restartPolicy": "Never", "containers": [container | {"resources": {"limits": limits or {}}}]}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+
+
+def howbectl(lab: BareLaboratory, *words: str) -> str:
+    return lab.run(HOST, "howbectl", *words, timeout=120)
+
+
+def in_pod(lab: BareLaboratory, script: str) -> str:
+    return howbectl(lab, "exec", "idle", "--", "sh", "-c", script)
+
+
+def await_success(lab: BareLaboratory, name: str) -> None:
+    howbectl(lab, "wait", "--for=jsonpath={.status.phase}=Succeeded", f"pod/{name}", "--timeout=90s")
+
+
+def test_a_container_and_its_commands_get_all_open_files_and_the_gpu_through_cdi(lab):
+    assert (
+        lab.run(HOST, "docker", "run", "--rm", "--network=none", "busybox", "sh", "-c", "ulimit -n").strip()
+        == "1024"
+    )
+    assert in_pod(lab, "ulimit -Sn; ulimit -Hn").split() == ["8192", "8192"]
+    assert howbectl(lab, "logs", "idle").split() == ["8192", "cdi"]
+
+
+def test_a_pod_gets_no_answer_that_systemd_resolved_makes_up(lab):
+    assert "127.0.0.53" in lab.run(HOST, "cat", "/etc/resolv.conf")
+    assert lab.address(HOST) in in_pod(lab, f"nslookup -type=a {HOST}.")
+    assert "NXDOMAIN" in in_pod(lab, "nslookup -type=a unknown. || true")
+
+
+def test_a_rotated_log_is_whole(lab):
+    await_success(lab, "chatty")
+    assert int(lab.run(HOST, "sh", "-c", "howbectl logs chatty | wc -l", timeout=120)) == LINES
+
+
+def test_a_pod_that_outlives_a_killed_child_has_completed(lab):
+    await_success(lab, "survivor")
+    assert "137" in howbectl(lab, "logs", "survivor").split()
+    assert "Completed" in howbectl(lab, "get", "pod", "survivor")
+
+
+def test_ingresses_return_on_both_families_when_port_80_is_free_again(lab):
+    def await_condition(status: str) -> None:
+        howbectl(
+            lab, "wait", f"--for=condition=IngressControllerReady={status}", f"node/{HOST}", "--timeout=60s"
+        )
+
+    await_condition("True")
+    # The other program takes the port in the second before HAProxy is started again.
+    take_port = (
+        "import os, signal, socket, sys, time\n"
+        "os.kill(int(open(sys.argv[1]).read()), signal.SIGTERM)\n"
+        "while True:\n"
+        "    try: held = socket.create_server(('', 80)); signal.pause()\n"
+        "    except OSError: time.sleep(0.01)\n"
+    )
+    pid_file = lab.run(HOST, "find", "/var/lib/h9s", "-name", "haproxy.pid").strip()
+    lab.run(HOST, "systemd-run", "--unit=other", "python3", "-c", take_port, pid_file)
+    await_condition("False")
+    assert "port 80 is taken" in howbectl(lab, "describe", "node", HOST)
+    lab.run(HOST, "systemctl", "stop", "other")
+    await_condition("True")
+    for address in ("127.0.0.1", "[::1]"):
+        assert "nothing here" in lab.run(HOST, "curl", "--silent", f"http://{address}/")
