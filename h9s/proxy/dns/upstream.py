@@ -49,8 +49,10 @@ class Server(NamedTuple):
 
 
 #: systemd-resolved knows the servers of VPNs and speaks DNS over TLS, so it is asked. But it answers the
-#: machine's own names with loopback addresses, and fails for names without a dot, which it never forwards.
+#: machine's own names with loopback addresses, and never forwards a name without a dot.
 _SYSTEMD_STUB = Server("127.0.0.53")
+#: For such a name: /etc/hosts and neighbours answer at once, but it waits long for LLMNR before it fails.
+_SHORT_NAME_TIMEOUT = 0.5
 
 
 class Exchange(Protocol):
@@ -167,16 +169,21 @@ class Upstream:
     async def _find(self, question: Question) -> Answer | UpstreamError:
         servers = self._servers()
         # The root is a label too.
-        if _SYSTEMD_STUB in servers and len(question.name) == 2:
-            servers = self._behind_systemd() or servers
-        found = await self._ask_each(question, servers)
-        if _SYSTEMD_STUB in servers and isinstance(found, Answer) and _has_loopback(found):
-            found = await self._ask_each(question, self._behind_systemd())
+        is_short = _SYSTEMD_STUB in servers and len(question.name) == 2
+        found = await self._ask_each(question, servers, _SHORT_NAME_TIMEOUT if is_short else self._timeout)
+        if isinstance(found, UpstreamError) or found.rcode == dns.rcode.NXDOMAIN:
+            asks_behind = is_short
+        else:
+            asks_behind = _SYSTEMD_STUB in servers and _has_loopback(found)
+        if asks_behind:
+            found = await self._ask_each(question, self._behind_systemd(), self._timeout)
         if isinstance(found, Answer):
             self._cache.put(question, found)
         return found
 
-    async def _ask_each(self, question: Question, servers: Sequence[Server]) -> Answer | UpstreamError:
+    async def _ask_each(
+        self, question: Question, servers: Sequence[Server], seconds: float
+    ) -> Answer | UpstreamError:
         now = self._clock.monotonic()
         servers = sorted(servers, key=lambda one: self._avoided_until.get(one, 0.0) > now)
         for server in servers:
@@ -185,7 +192,7 @@ class Upstream:
                 self._avoided_until[server] = self._clock.monotonic() + _AVOID_SECONDS
             query = self._query(question)
             try:
-                reply = await self._exchange(query, server, timeout=self._timeout)
+                reply = await self._exchange(query, server, timeout=seconds)
             except (OSError, dns.exception.DNSException, ValueError) as error:
                 logger.info("name server %s: %s", server, str(error) or type(error).__name__)
                 self._avoided_until[server] = self._clock.monotonic() + _AVOID_SECONDS

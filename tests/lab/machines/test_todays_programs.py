@@ -31,6 +31,7 @@ printf '[Service]\\nLimitNOFILE=1024:8192\\n' >/etc/systemd/system/containerd.se
 echo '{json.dumps(DAEMON)}' >/etc/docker/daemon.json
 echo '{json.dumps(CDI)}' >/etc/cdi/nvidia.json
 printf '#!/bin/sh\\necho "GPU 0: T4 (UUID: {GPU})"\\n' >/usr/local/bin/nvidia-smi
+echo '192.0.2.7 nas' >>/etc/hosts
 chmod +x /usr/local/bin/nvidia-smi
 systemctl daemon-reload
 systemctl restart containerd docker
@@ -91,6 +92,7 @@ def test_a_container_and_its_commands_get_all_open_files_and_the_gpu_through_cdi
 def test_a_pod_gets_no_answer_that_systemd_resolved_makes_up(lab):
     assert "127.0.0.53" in lab.run(HOST, "cat", "/etc/resolv.conf")
     assert lab.address(HOST) in in_pod(lab, f"nslookup -type=a {HOST}.")
+    assert "192.0.2.7" in in_pod(lab, "nslookup -type=a nas.")
     assert "NXDOMAIN" in in_pod(lab, "nslookup -type=a unknown. || true")
 
 

@@ -202,8 +202,11 @@ STUB = Server("127.0.0.53")
     [
         ("wiki.vpn.example", "found", [STUB], dns.rcode.NOERROR),
         ("h1.example.test", "loopback", [STUB, FIRST], dns.rcode.NXDOMAIN),
-        ("h1", "loopback", [FIRST], dns.rcode.NXDOMAIN),
-        ("unknown", "SERVFAIL", [FIRST], dns.rcode.NXDOMAIN),
+        ("unknown.example", "nothing", [STUB], dns.rcode.NXDOMAIN),
+        ("nas", "found", [STUB], dns.rcode.NOERROR),
+        ("h1", "loopback", [STUB, FIRST], dns.rcode.NXDOMAIN),
+        ("unknown", "SERVFAIL", [STUB, FIRST], dns.rcode.NXDOMAIN),
+        ("unknown", "silent", [STUB, FIRST], dns.rcode.NXDOMAIN),
     ],
 )
 async def test_what_systemd_resolved_answers_itself_comes_from_its_servers(name, stub_says, asked, rcode):
