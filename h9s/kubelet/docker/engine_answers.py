@@ -28,8 +28,8 @@ from h9s.kubelet.runtime import (
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm"}
 SNAP_FAULT = (
-    "Docker from a snap cannot see the files that h9s mounts into containers, so no pod starts: run "
-    "`snap remove docker`, and install the package docker.io or docker-ce"
+    "Docker from a snap cannot see the files that h9s mounts into containers, so no pod starts: save the "
+    "images and volumes that you need, run `snap remove docker`, and install docker.io or docker-ce"
 )
 _PODMAN_FAULT = "the engine is Podman, which h9s is not tested with: install Docker if pods fail"
 
@@ -160,7 +160,8 @@ def runtime_info(info: Mapping[str, Any]) -> RuntimeInfo:
 
 def is_snap(info: Mapping[str, Any]) -> bool:
     """Whether the engine is confined in a snap."""
-    return str(info.get("DockerRootDir")).startswith("/var/snap/")
+    has_snap_base = str(info.get("OperatingSystem")).startswith("Ubuntu Core")
+    return has_snap_base or str(info.get("DockerRootDir")).startswith("/var/snap/")
 
 
 def _is_podman(info: Mapping[str, Any]) -> bool:

@@ -49,11 +49,11 @@ class OomEvents:
 
     async def is_oom_killed(self, inspected: Mapping[str, Any]) -> bool:
         """Whether an inspected container ran out of memory. Waits for a late event, once, if the container
-        has a memory limit and somebody else has killed it."""
+        has a memory limit, or shares that of all pods, and somebody else has killed it."""
         container_id, state = inspected["Id"], inspected["State"]
         if state["OOMKilled"] or state["ExitCode"] != _KILLED:
             return bool(state["OOMKilled"])
-        if inspected["HostConfig"].get("Memory"):
+        if inspected["HostConfig"].get("Memory") or inspected["HostConfig"].get("CgroupParent"):
             settled = self._settled[container_id]
             with suppress(TimeoutError):
                 async with time_limit(_DELAY_SECONDS):

@@ -6,6 +6,7 @@ from contextlib import aclosing
 import pytest
 
 from h9s.kubelet.docker import oom_events
+from h9s.kubelet.docker.oom_events import OomEvents
 from h9s.kubelet.runtime import ContainerConfig, SandboxConfig
 from tests.unit.kubelet.docker_world import POD, Node
 
@@ -24,6 +25,7 @@ async def killed(node, *, limit=16 << 20):
     config = ContainerConfig(POD, "main", 0, sandbox, "app", "i", ("x",), memory_limit_bytes=limit)
     container = node.engine.there[await node.runtime.create_container(config)]
     container.status, container.exit_code = "exited", 137
+    node.engine.operations.clear()
     return container
 
 
@@ -81,3 +83,10 @@ async def test_a_removed_container_is_forgotten(node):
     await node.runtime.remove_container(container.id)
     await node.runtime.observe_all()
     assert node.runtime._oom_events.containers() == set()
+
+
+async def test_the_event_is_awaited_below_the_limit_of_all_pods():
+    events = OomEvents()
+    state = {"OOMKilled": False, "ExitCode": 137}
+    asyncio.get_running_loop().call_soon(events.record, "c")
+    assert await events.is_oom_killed({"Id": "c", "State": state, "HostConfig": {"CgroupParent": "/h9spods"}})
