@@ -12,6 +12,8 @@ from h9s.errors import UnavailableError
 #: addresses other than its own from which its machine sends to other nodes, separated by commas.
 WIREGUARD_KEY = "h9s.io/wireguard-key"
 SOURCE_ADDRESSES = "h9s.io/source-addresses"
+#: How the name of a node's WireGuard device begins.
+TUNNEL_PREFIX = "h9w-"
 
 
 def addresses_of(node: core_pb2.Node) -> list[str]:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable
 
 from h9s._pb import core_pb2
 from h9s._pb.network_pb2 import ClusterNetworkSpec
-from h9s.api.cluster_network import NODE_FEATURES, TRANSPORT_LEVEL, VXLAN
+from h9s.api import conditions
+from h9s.api.cluster_network import NODE_FEATURES, TRANSPORT_LEVEL, VXLAN, WIREGUARD
 from h9s.errors import RefusedError
 
 
@@ -31,16 +33,29 @@ def require_possible(
         )
     if new.transport == old.transport or new.transport not in NODE_FEATURES:
         return
+    # Others leave their pods' network to the runtime.
+    nodes = [node for node in nodes if conditions.get(node.status.conditions, "NetworkUnavailable")]
     reasons = sorted(filter(None, (_hindrance(node, new.transport) for node in nodes)))
+    if new.transport == WIREGUARD:
+        reasons += _shared_machines(nodes)
     if reasons:
         raise RefusedError(f"the transport cannot be {new.transport} yet: {'; '.join(reasons)}")
 
 
 def _hindrance(node: core_pb2.Node, transport: str) -> str:
     features = node.status.declared_features
-    connects_pods = any(condition.type == "NetworkUnavailable" for condition in node.status.conditions)
-    if not connects_pods or NODE_FEATURES[transport] in features:
+    if NODE_FEATURES[transport] in features:
         return ""
     if NODE_FEATURES[VXLAN] not in features:
         return f"node {node.metadata.name} runs an older h9s (upgrade or delete it)"
     return f"node {node.metadata.name} has no WireGuard in its kernel (install wireguard-go there)"
+
+
+def _shared_machines(nodes: Iterable[core_pb2.Node]) -> list[str]:
+    """Two howbelets cannot both have WireGuard's port. A cluster of one machine needs no tunnel."""
+    machines = defaultdict(list)
+    for node in nodes:
+        address = next((each.address for each in node.status.addresses if each.type == "InternalIP"), "")
+        machines[address].append(node.metadata.name)
+    shared = [names for names in machines.values() if len(names) > 1 and len(machines) > 1]
+    return [f"nodes {', '.join(sorted(names))} share a machine (delete all but one)" for names in shared]

@@ -7,12 +7,14 @@ address of a howbelet can change.
 from __future__ import annotations
 
 import asyncio
+import socket
+from collections.abc import Callable
 from dataclasses import replace
 
 import grpc.aio
 
 from h9s._pb import core_pb2
-from h9s.api.node_addresses import addresses_of
+from h9s.api.node_addresses import TUNNEL_PREFIX, addresses_of
 from h9s.apiserver.nodes.node_health import ProbeResult
 from h9s.client.grpc_transport import DrainingChannels, open_channel
 from h9s.config import ClientConfig
@@ -62,12 +64,17 @@ class HowbeletChannels:
         await self._retired.close()
 
 
+def _has_tunnel() -> bool:
+    return any(name.startswith(TUNNEL_PREFIX) for _, name in socket.if_nameindex())
+
+
 class HowbeletProbe:
     """Probes howbelets. The kernel accepts connections for a stopped process too, so only a TLS handshake
     proves that the howbelet answers."""
 
-    def __init__(self, channels: HowbeletChannels) -> None:
+    def __init__(self, channels: HowbeletChannels, *, has_tunnel: Callable[[], bool] = _has_tunnel) -> None:
         self._channels = channels
+        self._has_tunnel = has_tunnel
         self._handshakes = asyncio.Semaphore(_HANDSHAKES)
 
     async def probe(self, node: core_pb2.Node) -> ProbeResult:
@@ -77,7 +84,10 @@ class HowbeletProbe:
         except UnavailableError:
             return ProbeResult.NO_ANSWER
         results = await asyncio.gather(*map(self._probe_at, addresses))
-        return next((each for each in results if each is not ProbeResult.NO_ANSWER), ProbeResult.NO_ANSWER)
+        if ProbeResult.HEALTHY in results:
+            return ProbeResult.HEALTHY
+        # At the own address of a node behind NAT, another machine may refuse.
+        return results[0 if self._has_tunnel() else -1]
 
     async def _probe_at(self, address: str) -> ProbeResult:
         try:

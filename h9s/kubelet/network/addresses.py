@@ -10,6 +10,8 @@ import hashlib
 from collections.abc import Collection
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 
+from h9s.api.node_addresses import TUNNEL_PREFIX
+
 #: The first bytes of hardware addresses: locally administered, of pods and of machines, and of bridges.
 _OF_ADDRESS, _OF_BRIDGE = "0a:68", "0a:69"
 _POD_DEVICE = "h9p"
@@ -69,7 +71,7 @@ def overlay_name(cluster: str) -> str:
 
 def tunnel_name(cluster: str, node: str) -> str:
     """The WireGuard device of a node."""
-    return f"h9w-{_short(f'{cluster}/{node}')}"
+    return f"{TUNNEL_PREFIX}{_short(f'{cluster}/{node}')}"
 
 
 def table_name(cluster: str, node: str) -> str:

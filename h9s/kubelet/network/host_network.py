@@ -7,7 +7,6 @@ Compares the actual state with the desired one and corrects the differences, who
 
 from __future__ import annotations
 
-import errno
 import logging
 import os
 import threading
@@ -22,7 +21,7 @@ from h9s.kubelet.network.host_devices import HostDevices
 from h9s.kubelet.network.nftables_rules import HostPort
 from h9s.kubelet.network.peer_routes import ROUTE_PROTOCOL, Device, NodeRange, Peer
 from h9s.network import forwarding, namespaces, wireguard
-from h9s.network.links import Link, LinkError
+from h9s.network.links import Link
 from h9s.network.netlink_watch import WatchFilter
 from h9s.network.nftables import Nftables, NftablesError
 from h9s.network.table_replacement import removal, replace_table
@@ -174,6 +173,11 @@ class HostNetwork:
     def _apply_routes(
         self, peers: Collection[Peer], machine: HostDevices, own: NodeRange, devices: list[Device]
     ) -> None:
+        if own.transport == WIREGUARD:
+            # A node at another site may have one of this host's addresses.
+            local = machine.local_addresses()
+            elsewhere = (peer for peer in peers if str(addresses.gateway(peer.pods).ip) not in local)
+            peers = [peer for peer in elsewhere if not peer.address.is_loopback]
         computed = peer_routes.compute_routes(
             peers,
             cluster=self._cluster,
@@ -184,14 +188,7 @@ class HostNetwork:
             transport=own.transport,
             tunnel=self._tunnel,
         )
-        near = peer_routes.peers_on_this_host(peers, devices)
-        if own.transport == WIREGUARD and len(near) < len(peers):
-            if near:
-                raise LinkError(
-                    f"node {near[0].name} has an address of this machine, {near[0].address}: WireGuard needs "
-                    "one howbelet on each machine, each with another address",
-                    errno.EADDRINUSE,
-                )
+        if own.transport == WIREGUARD and peers:
             self._apply_tunnel([peer for peer in peers if peer.key], machine, own)
         else:
             machine.remove_tunnel()

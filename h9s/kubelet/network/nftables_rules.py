@@ -93,8 +93,10 @@ def _guard(own: NodeRange, peers: Collection[Peer] | None, *, bridge: str, insid
     """Drops what others send to pods and cluster IPs. It comes before any address is translated, so it sees
     neither what is published nor the answers to pods: both are sent to other addresses."""
     pods, is_direct = own.ranges.pods, own.transport == DIRECT
-    nodes = {address for peer in peers or () for address in (peer.address, *peer.sources)}
-    senders = nodes | {peer.external_address for peer in peers or () if peer.external_address}
+    # A server that holds the virtual address may send from that one.
+    nodes = {
+        one for peer in peers or () for one in (peer.address, peer.external_address, *peer.sources) if one
+    }
     trusted = [*own.trusted, *([pods, *map(IPv4Network, nodes)] if is_direct else [])]
     devices = ", ".join(f'"{name}"' for name in (bridge, "lo", *inside, _BRIDGE_OF_THE_ENGINE))
     # The number in the VXLAN header, so that overlays of other programs are left alone.
@@ -102,15 +104,16 @@ def _guard(own: NodeRange, peers: Collection[Peer] | None, *, bridge: str, insid
     return f"""\
 \tset nodes {{
 \t\ttype ipv4_addr
-{_elements(sorted(senders) if own.transport != WIREGUARD else ())}\t}}
+{_elements(sorted(nodes) if own.transport != WIREGUARD else ())}\t}}
 \tset trusted {{
 \t\ttype ipv4_addr; flags interval
 {_elements(collapse_addresses(trusted))}\t}}
 \tchain insiders_only {{
 \t\tiifname {{ {devices} }} accept
+\t\t{"" if is_direct else f"ip saddr {pods} drop"}
 \t\tip saddr @trusted accept
 \t\t# If a range overlaps with the machine's own network, that must not lock everybody out.
-\t\tip saddr != {pods} fib daddr . iif type local accept
+\t\tfib daddr . iif type local accept
 \t\tdrop
 \t}}
 \tchain loopback {{

@@ -168,9 +168,9 @@ def compute_routes(
     tunnel: str = "",
 ) -> PeerRoutes:
     """The routes to the pods of other hosts. `devices`: the host's devices without h9s's own. Nodes with
-    one of the host's addresses are on this host. `tunnel`: the name of the WireGuard device."""
+    one of the host's addresses are on this host, except with WireGuard, whose device is `tunnel`."""
     peers = list(peers)
-    near = peers_on_this_host(peers, devices)
+    near = peers_on_this_host(peers, devices) if transport != WIREGUARD else []
     routes: set[Route] = set()
     machines: set[tuple[str, IPv4Address]] = set()
     gateways: set[tuple[IPv4Address, str]] = set()

@@ -55,11 +55,13 @@ def compute_peers(
     """What the device should have for these nodes, which have keys and are sorted by name."""
     wanted = {peer.key: WireGuardPeer(endpoint=_endpoint(peer, present, heard, now)) for peer in peers}
     addresses = tunnelled_addresses(peers)
+    # Without a majority, a server that is lost stays Ready.
+    relays = [peer for peer in peers if peer.can_relay and heard[peer.key].silent_from > now]
     for peer in peers:
         ranges = {peer.pods, *([IPv4Network(peer.address)] if peer.address in addresses else [])}
         via = peer
         if now - heard[peer.key].silent_from >= 2 * _ATTEMPT_SECONDS:
-            via = next((other for other in peers if other.can_relay and other != peer), peer)
+            via = next(iter(relays), peer)
         wanted[via.key] = replace(wanted[via.key], ranges=wanted[via.key].ranges | ranges)
     return wanted
 

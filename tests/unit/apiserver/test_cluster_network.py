@@ -8,6 +8,7 @@ from h9s._pb import config_pb2, core_pb2, network_pb2, networking_pb2
 from h9s.api.cluster_network import NODE_FEATURES, TRANSPORT_LEVEL
 from h9s.api.kinds import kind_of
 from h9s.api.objects import object_key
+from h9s.apiserver.admission.transport import require_possible
 from h9s.apiserver.auth.authentication import SYSTEM
 from h9s.apiserver.auth.authorization import authorize_read, authorize_reference
 from h9s.apiserver.commit.object_metadata import NAMESPACE, SYSTEM_NAMESPACES
@@ -73,7 +74,7 @@ def test_only_administrators_write_it_and_nobody_deletes_it():
 
 @virtual
 async def test_a_new_cluster_trusts_no_network_and_an_upgraded_one_keeps_its_routed_access(monkeypatch):
-    assert (default_network().spec.transport, default_network().spec.trusted_networks) == ("direct", [])
+    assert (default_network().spec.transport, [*default_network().spec.trusted_networks]) == ("direct", [])
     cluster, level = Cluster(), TRANSPORT_LEVEL - 1
     monkeypatch.setattr(cluster.store, "cluster_level", lambda: level)
     network = default_network()
@@ -87,7 +88,7 @@ async def test_a_new_cluster_trusts_no_network_and_an_upgraded_one_keeps_its_rou
     level = TRANSPORT_LEVEL
     await completed
     spec = cluster.get(network).spec
-    assert (spec.transport, spec.trusted_networks) == ("direct", ["0.0.0.0/0"])
+    assert (spec.transport, [*spec.trusted_networks]) == ("direct", ["0.0.0.0/0"])
 
 
 def with_transport(transport, *trusted):
@@ -135,6 +136,21 @@ async def test_the_transport_changes_only_if_all_nodes_can_follow(features, tran
     else:
         await cluster.commit(update(with_transport(transport)))
     assert cluster.get(default_network()).spec.transport == ("direct" if refusal else transport)
+
+
+def test_wireguard_is_refused_for_two_howbelets_on_one_of_several_machines():
+    def node(name, address):
+        found = core_pb2.Node(metadata=meta(name))
+        found.status.conditions.add(type="NetworkUnavailable", status="False")
+        found.status.addresses.add(type="InternalIP", address=address)
+        found.status.declared_features.extend(NODE_FEATURES.values())
+        return found
+
+    change = with_transport("wireguard").spec, default_network().spec
+    twins = [node("n1", "192.0.2.1"), node("n2", "192.0.2.1")]
+    require_possible(*change, twins, cluster_level=TRANSPORT_LEVEL)
+    with pytest.raises(RefusedError, match="nodes n1, n2 share a machine"):
+        require_possible(*change, [*twins, node("n3", "192.0.2.3")], cluster_level=TRANSPORT_LEVEL)
 
 
 def test_allocations_are_the_apiservers_own_and_everybody_sees_them():

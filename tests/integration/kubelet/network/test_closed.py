@@ -5,6 +5,7 @@ import os
 import socket
 import struct
 from collections.abc import Iterator
+from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
 
 import pytest
@@ -63,6 +64,30 @@ async def test_a_neighbour_reaches_only_what_is_published_unless_it_is_trusted_o
     await eventually(lambda: neighbour.is_ignored(pod))
     node.configure(NEIGHBOUR)
     await eventually(lambda: neighbour.ask(pod, kind=TCP))
+
+
+async def test_a_node_may_send_from_each_of_its_addresses_but_with_an_overlay_not_as_a_pod(link, new_node):
+    machine, neighbour = link
+    machine.run("ip", "route", "add", "default", "via", "192.0.2.2")
+    virtual, second, forged = "192.0.2.100", "192.0.2.101", "10.244.2.7"
+    peer = replace(NEIGHBOUR, external_address=IPv4Address(virtual), sources=(IPv4Address(second),))
+    node = await new_node(machine, 1).start(peer)
+    listener, target = await listening_pod(node)
+    for source in (virtual, second, forged):
+        neighbour.run("ip", "address", "add", f"{source}/32", "dev", "lo")
+
+    def first_of(*sources):
+        for source in sources:
+            with run_inside(neighbour.path, lambda: socket.socket(type=socket.SOCK_DGRAM)) as sender:
+                sender.bind((source, 0))
+                sender.sendto(source.encode(), (target, ECHO_PORT))
+        return listener.recv(100).decode()
+
+    with listener:
+        assert [first_of(virtual), first_of(second), first_of(forged)] == [virtual, second, forged]
+        node.configure(peer, transport="vxlan", trusted=(IPv4Network("0.0.0.0/0"),))
+        await eventually(lambda: machine.has_link(addresses.overlay_name(CLUSTER)))
+        assert first_of(forged, virtual) == virtual
 
 
 async def test_a_range_that_contains_the_machines_address_locks_nobody_out(link, new_node):

@@ -139,13 +139,13 @@ async def test_the_transport_changes_under_running_pods_and_nothing_else_is_on_t
 
 @pytest.fixture
 def sites() -> Iterator[list[Host]]:
-    """A server, and two workers behind a NAT each that lets nothing in."""
+    """A server, and two workers with the same address, behind a NAT each that lets nothing in."""
     with hosts("server", "internet", "nat1", "one", "nat2", "two") as (server, internet, *homes):
         cable(server, internet, a_address="192.0.2.1/24", b_address="192.0.2.254/24")
         server.run("ip", "route", "add", "default", "via", "192.0.2.254")
         internet.run("sysctl", "-qw", "net.ipv4.ip_forward=1")
         for n, (nat, worker) in enumerate((homes[:2], homes[2:]), 1):
-            outside, inside = f"203.0.113.{4 * n}", f"198.51.100.{4 * n}"
+            outside, inside = f"203.0.113.{4 * n}", "198.51.100.4"
             provider, public = (f"{IPv4Address(outside) + offset}" for offset in (1, 2))
             router, private = (f"{IPv4Address(inside) + offset}" for offset in (1, 2))
             cable(nat, internet, a_address=f"{public}/30", b_address=f"{provider}/30", device=f"up{n}")
@@ -163,7 +163,7 @@ async def test_workers_behind_nat_are_reached_and_reach_each_other_through_a_ser
     sites, new_node, monkeypatch
 ):
     monkeypatch.setattr(tunnel_peers, "_ATTEMPT_SECONDS", 1.0)
-    places = zip(sites, ("192.0.2.1", "198.51.100.6", "198.51.100.10"), strict=True)
+    places = zip(sites, ("192.0.2.1", "198.51.100.6", "198.51.100.6"), strict=True)
     nodes = [new_node(host, n, address=at, transport="wireguard") for n, (host, at) in enumerate(places, 1)]
     server, one, two = nodes
     relay = replace(server.peer, can_relay=True)

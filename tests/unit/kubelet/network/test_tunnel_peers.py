@@ -54,6 +54,12 @@ def test_a_server_relays_only_for_a_peer_that_stays_silent():
     assert ranges(compute_peers([SERVER, WORKER], {}, {"key1": Heard(0, 0.0), "key2": LIVE}, 99.0)) == own
 
 
+def test_a_server_that_is_silent_relays_nothing_although_it_is_still_ready():
+    other = peer(3, "10.0.0.3", can_relay=True)
+    heard = {"key1": Heard(5, 0.0), "key2": Heard(0, 0.0), "key3": LIVE}
+    assert WORKER.pods in compute_peers([SERVER, WORKER, other], {}, heard, 99.0)["key3"].ranges
+
+
 def test_an_address_that_two_nodes_have_leads_to_neither():
     found = compute_peers([WORKER, peer(3, "192.168.1.2")], {}, {"key2": LIVE, "key3": LIVE}, 0.0)
     assert ranges(found) == {"key2": ["10.244.2.0/24"], "key3": ["10.244.3.0/24"]}

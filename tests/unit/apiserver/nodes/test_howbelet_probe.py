@@ -1,0 +1,34 @@
+import pytest
+
+from h9s._pb import core_pb2
+from h9s.api.node_addresses import WIREGUARD_KEY
+from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels, HowbeletProbe
+from h9s.apiserver.nodes.node_health import ProbeResult
+from h9s.pki import Credential
+
+HEALTHY, REFUSED, NO_ANSWER = ProbeResult.HEALTHY, ProbeResult.REFUSED, ProbeResult.NO_ANSWER
+
+
+@pytest.mark.parametrize(
+    ("has_tunnel", "through_tunnel", "at_own_address", "result"),
+    [
+        (True, NO_ANSWER, REFUSED, NO_ANSWER),
+        (True, REFUSED, NO_ANSWER, REFUSED),
+        (True, REFUSED, HEALTHY, HEALTHY),
+        (False, NO_ANSWER, REFUSED, REFUSED),
+    ],
+)
+async def test_a_refusal_counts_only_on_the_way_that_surely_leads_to_the_node(
+    monkeypatch, has_tunnel, through_tunnel, at_own_address, result
+):
+    async def answer(address):
+        return {"10.244.2.1:7460": through_tunnel, "192.168.1.2:7460": at_own_address}[address]
+
+    node = core_pb2.Node(spec=core_pb2.NodeSpec(pod_cidr="10.244.2.0/24"))
+    node.metadata.annotations[WIREGUARD_KEY] = "key"
+    node.status.addresses.add(type="InternalIP", address="192.168.1.2")
+    node.status.daemon_endpoints.kubelet_endpoint.port = 7460
+    channels = HowbeletChannels(ca=b"", credential=Credential(b"", b""))
+    probe = HowbeletProbe(channels, has_tunnel=lambda: has_tunnel)
+    monkeypatch.setattr(probe, "_probe_at", answer)
+    assert await probe.probe(node) is result
