@@ -38,6 +38,7 @@ from h9s.kubelet.images.loaded_images import LoadedImages
 from h9s.kubelet.images.store import ArchiveStore
 from h9s.kubelet.network.network_file import NETWORK_FILE, NetworkFile
 from h9s.kubelet.network.network_syncer import NetworkSyncer
+from h9s.kubelet.network.path_probe import PathProbe
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.node.cluster_network import ClusterNetworkWatch
 from h9s.kubelet.node.node_status import NodeStatusManager, allocatable
@@ -169,6 +170,17 @@ class Howbelet:
             if network is not None
             else None
         )
+        self._probe = None
+        if network is not None and self._pod_network is not None:
+            self._probe = PathProbe(
+                network,
+                self._pod_network.nodes,
+                node_name=settings.node_name,
+                names=lambda: self._names.current,
+                on_change=self._node.refresh,
+                clock=clock,
+            )
+            self._node.reporters.append(self._probe.conditions)
         self.loaded_images = LoadedImages(
             client,
             ArchiveStore(data_dir / "images", clock=clock),
@@ -272,6 +284,8 @@ class Howbelet:
             group.create_task(self._run_options.run(), name="volumes")
             group.create_task(self._follow_runtime(), name="runtime events")
             group.create_task(self._resync(), name="resync")
+            if self._probe is not None:
+                group.create_task(self._probe.run(), name="path probe")
             if self._snapshots is not None:
                 group.create_task(self._run_snapshots(self._snapshots), name="snapshots")
             group.create_task(self.usage_history.run(), name="usage history")

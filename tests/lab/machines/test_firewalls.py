@@ -1,0 +1,155 @@
+"""One cluster behind firewalls, from its first machine to `uninstall`. The tests build on each other.
+
+h1 is a server with ufw, h2 a worker whose firewalld is turned on later, h3 a server without pods.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from cluster.lab.bare.firewalls import Firewall, disable_firewall, enable_firewall
+from cluster.lab.bare.laboratory import BareLaboratory
+from cluster.lab.machines import MachineError
+from tests.lab.machines.support import installed_laboratory
+
+pytestmark = pytest.mark.slow
+
+UFW_RULES = "ufw show added"
+FIREWALLD_RULES = (
+    "for p in '' --permanent; do firewall-cmd $p --list-all-zones; firewall-cmd $p --get-policies; done"
+)
+#: A web server on each node, with a Service of its own.
+WEB = """\
+howbectl apply -f - <<END
+apiVersion: v1
+kind: Pod
+metadata: {{name: web-{0}, labels: {{app: web-{0}}}}}
+spec:
+  nodeName: {0}
+  terminationGracePeriodSeconds: 0
+  containers:
+  - name: web
+    image: busybox:latest
+    imagePullPolicy: Never
+    command: [sh, -c, 'mkdir -p /www; echo {0} >/www/index.html; exec httpd -f -h /www']
+END
+howbectl create service nodeport web-{0} --tcp=80 --node-port={1}
+"""
+NODE_PORTS = {"h1": 30081, "h2": 30082}
+
+
+class Cluster:
+    def __init__(self, lab: BareLaboratory) -> None:
+        self.lab = lab
+        #: The firewalls' rules before h9s came.
+        self.before: dict[str, str] = {}
+
+    def run(self, name: str, command: str) -> str:
+        return self.lab.run(name, "sh", "-ec", command, timeout=180)
+
+    def is_open(self, name: str, port: int) -> bool:
+        """For a neighbour."""
+        with contextlib.suppress(MachineError):
+            self.lab.neighbour.run(
+                ["timeout", "2", "bash", "-c", f"</dev/tcp/{self.lab.address(name)}/{port}"]
+            )
+            return True
+        return False
+
+    def await_traffic(self) -> None:
+        """Each pod reaches the other by its name, and a neighbour reaches it through the other's machine."""
+        for here, there in (("h1", "h2"), ("h2", "h1")):
+            ask = f"howbectl exec web-{here} -- timeout 3 wget -qO- web-{there}"
+            url = f"http://{self.lab.address(here)}:{NODE_PORTS[there]}"
+            until(lambda: self.run("h1", ask).strip() == there)  # noqa: B023
+            until(lambda: there in self.lab.neighbour.run(["curl", "--noproxy", "*", "-m3", url]))  # noqa: B023
+
+    def doctor(self, name: str) -> str:
+        return self.run(name, "h9s doctor || true")
+
+
+def until(condition: Callable[[], bool]) -> None:
+    deadline, failure = time.monotonic() + 120, ""
+    while time.monotonic() < deadline:
+        try:
+            if condition():
+                return
+        except MachineError as error:
+            failure = str(error)
+        time.sleep(1)
+    pytest.fail(f"waited in vain; {failure}")
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with installed_laboratory(hosts=3) as lab:
+        yield Cluster(lab)
+
+
+def test_machines_join_and_pods_talk_without_a_port_opened_by_hand(cluster: Cluster) -> None:
+    lab = cluster.lab
+    # The second is a rule that h9s needs too.
+    enable_firewall(lab, "h1", Firewall.UFW, ports=["22/tcp", "80,443/tcp"])
+    enable_firewall(lab, "h3", Firewall.FIREWALLD)
+    cluster.run("h3", "firewall-cmd --add-port=2222/tcp")
+    cluster.before = {"h1": cluster.run("h1", UFW_RULES), "h3": cluster.run("h3", FIREWALLD_RULES)}
+
+    said = cluster.run("h1", "h9s server --install --ingress")
+    assert "TCP 7400, 7403, 7404 from anyone" in said
+    server, agent = (line for line in said.splitlines() if line.startswith("  echo "))
+    cluster.run("h2", f"{agent} --ingress")
+    assert f"TCP 7401 from {lab.address('h1')}" in cluster.run("h3", f"{server} --no-worker")
+    until(lambda: f"from {lab.address('h3')} to any port 7401" in cluster.run("h1", UFW_RULES))
+    for name, port in NODE_PORTS.items():
+        cluster.run("h1", WEB.format(name, port))
+    enable_firewall(lab, "h2", Firewall.FIREWALLD)
+    cluster.await_traffic()
+
+    ports = [("h1", 7401), ("h1", 7403), ("h1", 7460), ("h2", 80), ("h2", 7460), ("h3", 7400), ("h3", 7401)]
+    assert [each for each in ports if cluster.is_open(*each)] == [("h1", 7403), ("h2", 80), ("h3", 7400)]
+    for name in ("h1", "h2", "h3"):
+        assert "has the rules that the cluster needs" in cluster.doctor(name)
+
+
+def test_the_rules_outlast_a_reload_and_a_restart(cluster: Cluster) -> None:
+    cluster.run("h1", "ufw reload")
+    cluster.run("h2", "firewall-cmd --reload")
+    cluster.await_traffic()
+    cluster.lab.lose_power("h2")
+    cluster.lab.start_host("h2")
+    cluster.await_traffic()
+
+
+@pytest.mark.parametrize("transport", ["wireguard", "vxlan"])
+def test_they_follow_the_transport(cluster: Cluster, transport: str) -> None:
+    patch = f'{{"spec": {{"transport": "{transport}"}}}}'
+    cluster.run("h1", f"howbectl patch clusternetwork cluster --type=merge -p '{patch}'")
+    for name in NODE_PORTS:
+        until(lambda: f"dev h9{transport[0]}-" in cluster.run(name, "ip route show proto 104"))  # noqa: B023
+    until(lambda: ("8473/udp" in cluster.run("h1", UFW_RULES)) == (transport == "wireguard"))
+    cluster.await_traffic()
+
+
+def test_doctor_names_the_port_that_the_administrator_has_closed(cluster: Cluster) -> None:
+    cluster.run("h1", "ufw prepend deny 8472/udp; conntrack -D -p udp --dport 8472 || true")
+    until(lambda: "allow UDP port 8472" in cluster.doctor("h2"))
+    cluster.run("h1", "ufw delete deny 8472/udp")
+    until(lambda: "PodNetworkReady" not in cluster.doctor("h2"))
+
+
+def test_uninstall_takes_back_what_h9s_has_added_and_nothing_else(cluster: Cluster) -> None:
+    lab = cluster.lab
+    cluster.run("h3", "h9s uninstall --yes")
+    assert cluster.run("h3", FIREWALLD_RULES) == cluster.before["h3"]
+    until(lambda: lab.address("h3") not in cluster.run("h1", UFW_RULES))
+
+    disable_firewall(lab, "h2", Firewall.FIREWALLD)
+    cluster.run("h2", "h9s uninstall --yes")
+    assert "h9" not in cluster.run("h2", "ls /etc/firewalld/policies; firewall-offline-cmd --list-all-zones")
+
+    cluster.run("h1", "h9s uninstall --yes")
+    assert cluster.run("h1", UFW_RULES) == cluster.before["h1"]
