@@ -68,8 +68,11 @@ class Needs:
         opened to anyone stays so: a rule for one more sender must not shut out all others."""
 
         def is_limited(opening: Opening) -> bool:
-            ranges = [ports for protocol, ports in limited if protocol in ("", opening.protocol)]
-            return any(port in ports for ports in ranges for port in opening.ports)
+            # Not WireGuard, the only UDP for anyone: members behind NAT have unknown addresses.
+            ranges = [ports for protocol, ports in limited if protocol in ("", "tcp")]
+            return opening.protocol == "tcp" and any(
+                port in ports for ports in ranges for port in opening.ports
+            )
 
         openings = [
             replace(each, sources=self.members, purpose=f"{each.purpose}; your own rules decide on others")
@@ -144,7 +147,8 @@ def _openings(machine: Machine, facts: ClusterFacts, senders: _Senders) -> Itera
         return
     yield Opening("howbelet", "tcp", (ports.howbelet,), members)
     if settings.ingress:
-        yield Opening("Ingresses", "tcp", _INGRESS_PORTS)
+        # One by one: the administrator's rule for one of them says nothing of the other.
+        yield from (Opening("Ingresses", "tcp", (port,)) for port in _INGRESS_PORTS)
     yield Opening("health checks of load balancers", "tcp", tuple(sorted(facts.health_check_ports)))
     for protocol in ("tcp", "udp"):
         declared = _ports_on_the_host(facts.pods, protocol, all_pods=settings.runtime == "process")

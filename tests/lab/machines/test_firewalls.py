@@ -93,7 +93,7 @@ def cluster() -> Iterator[Cluster]:
 def test_machines_join_and_pods_talk_without_a_port_opened_by_hand(cluster: Cluster) -> None:
     lab = cluster.lab
     # The second is a rule that h9s needs too.
-    enable_firewall(lab, "h1", Firewall.UFW, ports=["22/tcp", "80,443/tcp"])
+    enable_firewall(lab, "h1", Firewall.UFW, ports=["22/tcp", "80/tcp"])
     enable_firewall(lab, "h3", Firewall.FIREWALLD)
     cluster.run("h3", "firewall-cmd --add-port=2222/tcp")
     cluster.before = {"h1": cluster.run("h1", UFW_RULES), "h3": cluster.run("h3", FIREWALLD_RULES)}

@@ -58,7 +58,7 @@ def test_a_worker_opens_to_strangers_only_what_is_meant_for_them() -> None:
     encrypted = network_pb2.ClusterNetworkSpec(transport="wireguard")
     facts = replace(FACTS, network=encrypted, health_check_ports={31000})
     with_ingress = replace(WORKER, settings=replace(SETTINGS, ingress=True))
-    assert public(with_ingress, facts) == [(80, 443), (31000,), (8473,)]
+    assert public(with_ingress, facts) == [(80,), (443,), (31000,), (8473,)]
 
 
 def test_a_server_without_pods_forwards_nothing_and_ports_follow_the_settings() -> None:
@@ -121,3 +121,10 @@ def test_a_node_with_several_networks_is_let_in_from_each() -> None:
 
 def test_the_ports_are_those_of_the_pod_network() -> None:
     assert (VXLAN_PORT, WIREGUARD_PORT) == (OVERLAY_PORT, wireguard.PORT)
+
+
+def test_the_administrators_rule_for_http_narrows_neither_https_nor_wireguard() -> None:
+    facts = replace(FACTS, network=network_pb2.ClusterNetworkSpec(transport="wireguard"))
+    needs = needs_of(replace(WORKER, settings=replace(SETTINGS, ingress=True)), facts)
+    narrowed = needs.narrowed([("tcp", range(80, 81)), ("", range(1024, 65536))], is_open=lambda _: False)
+    assert [each.ports for each in narrowed.openings if each.sources is None] == [(443,), (8473,)]
