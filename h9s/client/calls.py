@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import random
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
@@ -50,6 +51,17 @@ R = TypeVar("R", bound=Message)
 
 #: How long, in seconds, all replicas may answer that they have not reached a revision before the call fails.
 _FUTURE_REVISION_SECONDS = 1.0
+
+#: While all servers refuse connections, a call waits so many times as long as it took to find that out, up to
+#: so many seconds. That is next to nothing, except where retries would keep a slow server from starting.
+_REST_FACTOR, _LONGEST_REST = 8.0, 5.0
+_REFUSED = "Connection refused"
+
+#: When new watches get no answer in time, all watches of a client may be silent for longer: at most so many
+#: times as long, and for so many seconds. Otherwise a slow server does nothing but begin them again.
+_MOST_LIVENESS_FACTOR, _LONGER_LIVENESS_SECONDS = 8.0, 120.0
+#: After so many attempts that timed out, the next call begins with the limit that this one has reached.
+_MANY_TIMEOUTS = 4
 
 #: After these errors it is certain that the server did not execute the request.
 _NOT_EXECUTED = (NotLeaderError, OverloadedError, RequestExpiredError, NotConnectedError)
@@ -120,6 +132,7 @@ class Calls:
         self.observer = observer or _metrics_of(name)
         #: How long the last answer took, by the path of its method.
         self._answer_seconds: dict[str, float] = {}
+        self._longer_liveness, self._longer_liveness_until = policy.liveness, -math.inf
 
     async def call_leader(
         self,
@@ -156,6 +169,16 @@ class Calls:
         _, server = await self._call(method, request, self.servers.for_reading, None, WriteAttempts())
         self.servers.record_answer(server)
         return server
+
+    def liveness(self) -> float:
+        """How long a watch may be silent at present, in seconds."""
+        is_slow = self.clock.monotonic() < self._longer_liveness_until
+        return self._longer_liveness if is_slow else self.policy.liveness
+
+    def record_silent_start(self, waited: float) -> None:
+        """A new watch got no first response in so many seconds."""
+        self._longer_liveness = min(2 * waited, _MOST_LIVENESS_FACTOR * self.policy.liveness)
+        self._longer_liveness_until = self.clock.monotonic() + _LONGER_LIVENESS_SECONDS
 
     def backoff(self) -> Backoff:
         """The waits for a new series of attempts."""
@@ -200,10 +223,14 @@ class Calls:
         refusals = _Refusals()
         not_held: HistoryNotHeldError | None = None
         timeouts = 0
+        # The quickest attempt of this round, in seconds; 0 if one was not refused.
+        quickest = math.inf
         while True:
             now = self.clock.monotonic()
             server = choose(tried)
             wait = 0.0 if server else self.wait_after(last, backoff)
+            if server is None:
+                wait = max(wait, min(_REST_FACTOR * quickest, _LONGEST_REST, (deadline - now) / 2))
             if now + wait >= deadline:
                 raise self._timed_out(method, last, started)
             if server is None and not_held is not None:
@@ -212,6 +239,7 @@ class Calls:
             if server is None:
                 await asyncio.sleep(wait)
                 tried.clear()
+                quickest = math.inf
                 continue
             patience = self.policy.patience(timeouts, usual=self._answer_seconds.get(method.path, 0.0))
             limit = deadline - now if patient else min(patience, deadline - now)
@@ -236,6 +264,10 @@ class Calls:
                 is_full = isinstance(error, OverloadedError) or retry_after(error) > 0
                 tried.update(self.servers.known if is_full else [server])
                 timeouts += isinstance(error, TimeoutExpiredError)
+                if timeouts >= _MANY_TIMEOUTS:
+                    self._answer_seconds[method.path] = patience
+                is_refused = isinstance(error, NotConnectedError) and _REFUSED in error.message
+                quickest = min(quickest, self.clock.monotonic() - now if is_refused else 0.0)
                 last = error
             else:
                 self._answer_seconds[method.path] = self.clock.monotonic() - now
@@ -276,7 +308,6 @@ async def watch(
     `confirm`: the first response is returned even if it does not advance the revision, and until then
     FutureRevisionError is raised at once.
     """
-    liveness = calls.policy.liveness + request.min_bookmark_interval_ms / 1000
     position = request.after_revision
     backoff = calls.backoff()
     last_success = calls.clock.monotonic()
@@ -289,14 +320,14 @@ async def watch(
         if streams > 1:
             calls.observer.reconnected(WATCH.name)
         request.after_revision = position
+        # The first response comes at once, however rare bookmarks are.
+        patience, has_begun = calls.liveness(), False
         try:
             async with aclosing(calls.transport.stream(server, WATCH, request)) as stream:
-                # The first response comes at once, however rare bookmarks are.
-                patience = calls.policy.liveness
                 while True:
                     async with time_limit(patience):
                         response = await anext(stream, None)
-                    patience = liveness
+                    patience, has_begun = calls.liveness() + request.min_bookmark_interval_ms / 1000, True
                     if response is None:
                         raise UnavailableError(f"{server} ended the watch")
                     last_success = calls.clock.monotonic()
@@ -306,6 +337,8 @@ async def watch(
                         position, confirm = max(position, response.revision), False
                         yield response
         except TimeoutError:
+            if not has_begun:
+                calls.record_silent_start(patience)
             error: H9sError = TimeoutExpiredError(f"{server}: the watch was silent for too long")
         except H9sError as raised:
             # During an upgrade, an old replica cannot send the objects of a kind that a newer leader stores.

@@ -3,10 +3,19 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+
+from h9s.clock import Clock, SystemClock
+from h9s.errors import TimeoutExpiredError
+from h9s.local.waiting import wait_until
 
 #: A server of today takes half of this time for so many steps.
 _STEPS, _USUAL_SECONDS = 500_000, 0.06
 _MOST = 10.0
+#: How long a usual machine may take to start its components, and how often it is asked, in seconds.
+_START_SECONDS, _INTERVAL_SECONDS = 90.0, 0.1
+_SYSTEM_CLOCK = SystemClock()
 
 
 def slowness() -> float:
@@ -17,3 +26,38 @@ def slowness() -> float:
     begin = time.monotonic()
     sum(number * number for number in range(_STEPS))
     return min(max((time.monotonic() - begin) / _USUAL_SECONDS, 1.0), _MOST)
+
+
+async def await_on_this_machine(
+    check: Callable[[], Awaitable[str]],
+    *,
+    what: str,
+    seconds: float = _START_SECONDS,
+    watch: Callable[[], None] | None = None,
+    on_missing: Callable[[str], None] | None = None,
+    clock: Clock = _SYSTEM_CLOCK,
+) -> None:
+    """`wait_until`, for so many seconds on a usual machine. A slow one gets more, and is asked less often."""
+    begin, factor = clock.monotonic(), 1.0
+    missing = ""
+
+    def note(found: str) -> None:
+        nonlocal missing
+        missing = found
+        if on_missing is not None:
+            on_missing(found)
+
+    # In parts: the load that slows the machine down may only come with what is awaited.
+    while (waited := clock.monotonic() - begin) < seconds * (factor := max(factor, slowness())):
+        with suppress(TimeoutExpiredError):
+            await wait_until(
+                check,
+                what=what,
+                timeout=seconds / 3,
+                interval=_INTERVAL_SECONDS * factor,
+                watch=watch,
+                on_missing=note,
+                clock=clock,
+            )
+            return
+    raise TimeoutExpiredError(f"{what}: timed out after {waited:.0f} s, waiting for {missing}")

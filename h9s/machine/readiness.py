@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from functools import partial
 
 from h9s._pb import core_pb2
@@ -12,7 +11,6 @@ from h9s.config import ClientConfig
 from h9s.errors import H9sError
 from h9s.kubeconfig import LOCAL_API_HOST
 from h9s.local.probes import missing_gateway
-from h9s.local.waiting import wait_until
 from h9s.machine.checks.cluster_network import ignored_settings, read_network
 from h9s.machine.checks.fault import Fault
 from h9s.machine.checks.node_conditions import missing_from_node, node_faults
@@ -20,12 +18,9 @@ from h9s.machine.checks.processes import load_supervisor
 from h9s.machine.checks.servers import open_client
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.layout import HOWBELET, INGRESS, Layout
-from h9s.machine.pace import slowness
+from h9s.machine.pace import await_on_this_machine
 from h9s.machine.settings import MachineSettings
 
-#: On a usual machine. A slow one gets more time, and is asked less often.
-_TIMEOUT_SECONDS = 90.0
-_INTERVAL_SECONDS = 0.1
 #: For a program of this machine; one that is absent refuses at once.
 _ANSWER_SECONDS = 30.0
 
@@ -59,12 +54,6 @@ async def await_gateway(settings: MachineSettings, layout: Layout) -> None:
     port = settings.ports.local_api
     check = partial(missing_gateway, LOCAL_API_HOST, port, ca, path="/livez", timeout=_ANSWER_SECONDS)
     await await_on_this_machine(check, what="the gateway")
-
-
-async def await_on_this_machine(check: Callable[[], Awaitable[str]], *, what: str) -> None:
-    """`wait_until`, for as long as this machine may need to start its components."""
-    factor = slowness()
-    await wait_until(check, what=what, timeout=_TIMEOUT_SECONDS * factor, interval=_INTERVAL_SECONDS * factor)
 
 
 async def _missing(client: Client, node_name: str, layout: Layout, *, has_node: bool) -> str:

@@ -11,7 +11,7 @@ from h9s.machine.checks.processes import load_supervisor
 from h9s.machine.checks.servers import find_leader, open_client
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.layout import HOWBELET, Layout
-from h9s.machine.readiness import await_on_this_machine
+from h9s.machine.pace import await_on_this_machine
 from h9s.machine.upgrade.readiness import missing_components, missing_replica
 
 

@@ -15,14 +15,13 @@ from h9s.clock import Clock, SystemClock
 from h9s.errors import H9sError, RefusedError, TimeoutExpiredError, UnavailableError, UsageError
 from h9s.local.probes import fetch
 from h9s.local.progress import Progress, Step
-from h9s.local.waiting import wait_until
 from h9s.machine import environment, systemd
 from h9s.machine.checks.processes import load_supervisor
 from h9s.machine.checks.servers import client_configs, find_leader, load_client_config, open_client
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.installation import Installation
 from h9s.machine.layout import Layout
-from h9s.machine.pace import slowness
+from h9s.machine.pace import await_on_this_machine
 from h9s.machine.settings import MachineSettings, load_settings
 from h9s.machine.upgrade import compatibility
 from h9s.machine.upgrade.installed import InstalledVersions
@@ -38,7 +37,6 @@ from h9s.machine.upgrade.readiness import (
 #: How long a usual machine may take to be ready after its restart, and a component to answer, in seconds.
 _READY_SECONDS = 120.0
 _ANSWER_SECONDS = 20.0
-_INTERVAL_SECONDS = 0.2
 
 
 def load_upgrade() -> MachineUpgrade:
@@ -206,13 +204,11 @@ class MachineUpgrade:
             if state is None and is_service and systemd.service_state() == "failed":
                 raise UnavailableError("h9s ends as soon as it starts: `journalctl -u h9s` shows why")
 
-        factor = slowness()
-        await wait_until(
+        await await_on_this_machine(
             missing,
             watch=refuse_broken,
             what=f"the restart of {self._identity.node_name}",
-            timeout=_READY_SECONDS * factor,
-            interval=_INTERVAL_SECONDS * factor,
+            seconds=_READY_SECONDS,
             on_missing=step.waiting_for,
             clock=self._clock,
         )

@@ -1,4 +1,5 @@
 import asyncio
+from contextlib import aclosing
 
 import pytest
 
@@ -417,3 +418,40 @@ async def test_calls_that_are_always_slow_are_not_always_repeated(monkeypatch):
             await client.get(core_pb2.Pod, "web")
             sent.append(sum(method == "Get" for _, method in api.requests))
         assert sent == [3, 1, 1]
+
+
+@pytest.mark.parametrize(("seconds", "fewest", "most"), [(0.001, 40, 60), (0.3, 5, 20)])
+@virtual
+async def test_a_machine_that_is_slow_to_be_refused_tries_less_often(monkeypatch, seconds, fewest, most):
+    api, attempts = FakeApi(), []
+
+    async def refuse(server, *_, timeout):
+        attempts.append(server)
+        await asyncio.sleep(min(seconds, timeout))
+        raise NotConnectedError(f"{server}: Connection refused")
+
+    monkeypatch.setattr(api, "unary", refuse)
+    async with new_client(api, servers=("a:1",)) as client:
+        with pytest.raises(TimeoutExpiredError):
+            await client.get(core_pb2.Pod, "web")
+    assert fewest <= len(attempts) <= most
+
+
+@virtual
+async def test_a_server_that_is_slow_to_begin_a_watch_gets_the_time(monkeypatch):
+    api, begun = FakeApi(), []
+    stream = api.stream
+
+    async def slow_stream(*arguments):
+        begun.append(now())
+        await asyncio.sleep(7)
+        async for response in stream(*arguments):
+            yield response
+
+    monkeypatch.setattr(api, "stream", slow_stream)
+    async with new_client(api) as client:
+        await client.create(pod("first"))
+        await client.create(pod("web"))
+        async with aclosing(client.watch(core_pb2.Pod, after_revision=1)) as changes:
+            assert [event.object.metadata.name for event in (await anext(changes)).events] == ["web"]
+    assert len(begun) == 2

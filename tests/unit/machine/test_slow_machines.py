@@ -3,11 +3,12 @@
 import asyncio
 import socket
 from dataclasses import replace
+from itertools import chain, repeat
 
 import pytest
 
 from h9s._pb import cluster_pb2
-from h9s.clock import SystemClock
+from h9s.clock import LoopClock, SystemClock
 from h9s.config import ClientConfig
 from h9s.errors import TimeoutExpiredError
 from h9s.machine import pace, start
@@ -17,6 +18,7 @@ from h9s.machine.joining import first_server
 from h9s.machine.layout import Layout
 from h9s.machine.settings import MachineSettings
 from tests.stream_server import StreamServer
+from tests.unit.client.virtual import virtual
 from tests.unit.machine.machine_facts import ENGINE
 
 
@@ -87,3 +89,17 @@ async def test_a_server_that_takes_connections_is_asked_again_with_more_time(mon
 @pytest.mark.parametrize(("told", "ahead"), [(100, 0), (108, 0), (90, 10), (120, -12)])
 def test_a_slow_answer_is_no_wrong_clock(told, ahead):
     assert servers.least_ahead(told, before=100, after=108) == ahead
+
+
+@pytest.mark.parametrize(("factors", "seconds"), [([1], 90), ([1, 1, 5, 2], 450)])
+@virtual
+async def test_a_machine_that_slows_down_while_it_starts_gets_more_time(monkeypatch, factors, seconds):
+    async def missing():
+        return "its node"
+
+    monkeypatch.setattr(pace, "slowness", chain(factors, repeat(1)).__next__)
+    clock = LoopClock(asyncio.get_running_loop())
+    begin = clock.monotonic()
+    with pytest.raises(TimeoutExpiredError, match="waiting for its node"):
+        await pace.await_on_this_machine(missing, what="m1", clock=clock)
+    assert clock.monotonic() - begin == pytest.approx(seconds, rel=0.05)
