@@ -86,7 +86,7 @@ class MachineConfiguration(_message.Message):
     address: _builtins.str
     """The IP address at which other machines reach this one. Default: found."""
     external_address: _builtins.str
-    """The IP address at which machines and clients beyond a NAT reach this one. Default: none."""
+    """The IPv4 address at which machines and clients beyond a NAT reach this one. Default: none."""
     token_file: _builtins.str
     """The file of the token that this machine joins with, or that a new cluster gets."""
     agent_token_file: _builtins.str

@@ -33,7 +33,7 @@ _SHARED = (
     ),
     click.option("--node-name", help="Default: the machine's name."),
     click.option("--address", help="The IP address at which other machines reach this one. Default: found."),
-    click.option("--external-address", help="The IP address that leads to this machine from beyond a NAT."),
+    click.option("--external-address", help="The IPv4 address that leads to this machine from beyond a NAT."),
     click.option("--node-label", "node_labels", multiple=True, metavar="KEY=VALUE", help="Repeatable."),
     click.option(
         "--node-taint", "node_taints", multiple=True, metavar="KEY=VALUE:EFFECT", help="Repeatable."

@@ -25,9 +25,11 @@ from h9s.machine.settings import MachineSettings
 _ANSWER_SECONDS = 30.0
 
 
-async def await_ready(identity: MachineIdentity, settings: MachineSettings, layout: Layout) -> list[Fault]:
+async def await_ready(
+    identity: MachineIdentity, settings: MachineSettings, layout: Layout, *, awaits_node: bool = True
+) -> list[Fault]:
     """Wait until the cluster has a leader and, if pods run here, all conditions of this node say that it
-    serves. Return what is left to warn of.
+    serves. Return what is left to warn of. Without `awaits_node`, bad conditions are among that.
 
     Raises TimeoutExpiredError with what is missing.
     """
@@ -37,13 +39,14 @@ async def await_ready(identity: MachineIdentity, settings: MachineSettings, layo
     name, has_node = identity.node_name, settings.worker or not is_server
     async with open_client(config, clock=SystemClock(), name="h9s") as client:
         await await_on_this_machine(
-            partial(_missing, client, name, layout, has_node=has_node),
+            partial(_missing, client, name, layout, has_node=has_node and awaits_node),
             what=f"{name} to be ready",
         )
         network = await read_network(client)
         warnings = [] if network is None else list(ignored_settings(settings.network, network))
-        if has_node:
-            warnings += node_faults(await client.get(core_pb2.Node, name), has_ingress=_runs_ingress(layout))
+        node, _ = await client.look_up(core_pb2.Node, name)
+        if has_node and node is not None:
+            warnings += node_faults(node, has_ingress=_runs_ingress(layout))
     return warnings
 
 

@@ -202,10 +202,12 @@ def _faults(found: machine_pb2.MachineConfiguration) -> Iterator[str]:
         value = getattr(found, name)
         if value and value not in choices:
             yield f"{_json(name)}: there is no {value!r}; there are {', '.join(choices)}"
-    for name in ("address", "external_address", "vip", "metrics_host"):
+    for name in ("address", "vip", "metrics_host"):
         value = getattr(found, name)
         if value and not is_ip(value):
             yield f"{_json(name)}: {value!r} is not an IP address"
+    if found.external_address and (":" in found.external_address or not is_ip(found.external_address)):
+        yield f"externalAddress: {found.external_address!r} is not an IPv4 address"
     for address in found.join:
         if not _is_host(address):
             yield f"join: {address!r} is not of the form host or host:port"

@@ -19,6 +19,7 @@ from h9s.machine.adoption.replacement import await_replacement
 from h9s.machine.checks.engine import ask_engine, engine_address, without_live_restore
 from h9s.machine.checks.fault import refuse
 from h9s.machine.checks.preflight import ingress_faults, uses_engine
+from h9s.machine.checks.processes import load_supervisor
 from h9s.machine.docker_settings import DAEMON_JSON, enable_live_restore, may_enable
 from h9s.machine.firewall.commands import open_firewalls
 from h9s.machine.identity import SERVER, WORKER, MachineIdentity, Role
@@ -116,21 +117,24 @@ def _install(request: StartRequest) -> None:
         click.echo(note)
     if uses_engine(settings, request.role):
         _set_live_restore(layout)
+    for path in changed if not is_new else ():
+        click.echo(f"{path} has changed: `systemctl restart h9s` applies it")
+    # The change may be what mends the node.
+    is_outdated = bool(changed) and load_supervisor(layout.supervisor_state) is not None
     systemd.install(program=Path(sys.argv[0]).absolute(), command=_COMMANDS[request.role])
     if identity is None:
         click.echo(f"no server answers yet at {', '.join(settings.join)}: the service keeps trying")
     else:
         if request.adoption is not None:
             asyncio.run(await_replacement(identity, layout))
-        for warning in asyncio.run(await_ready(identity, settings, layout)):
+        for warning in asyncio.run(await_ready(identity, settings, layout, awaits_node=not is_outdated)):
             click.echo(f"warning: {warning}", err=True)
         for line in asyncio.run(open_firewalls(identity, settings, layout)):
             click.echo(line)
         if is_new and identity.role == SERVER:
             asyncio.run(await_gateway(settings, layout))
-        click.echo(f"{identity.node_name} is ready")
-    for path in changed if not is_new else ():
-        click.echo(f"{path} has changed: `systemctl restart h9s` applies it")
+        if not is_outdated:
+            click.echo(f"{identity.node_name} is ready")
 
 
 def _set_live_restore(layout: Layout) -> None:

@@ -15,7 +15,7 @@ from h9s.machine.adoption.processes import (
     parse_options,
 )
 from h9s.machine.layout import DEFAULT_BASE_PORT, HOWBELET, INGRESS, PROXY, Ports
-from h9s.machine.settings import IMAGE_GC_FIELDS
+from h9s.machine.settings import EVICTION_FIELDS, IMAGE_GC_FIELDS
 from h9s.machine.supervisor.components import Component
 
 _PROGRAMS = {HOWBELET: HOWBELET_PROGRAM, PROXY: PROXY_PROGRAM, INGRESS: INGRESS_PROGRAM}
@@ -63,7 +63,7 @@ def options_of(
         found.node_taints.extend(options["node_taint"])
         found.devices.extend(options["device"])
         usual = parse_options(HOWBELET_PROGRAM, ())
-        for name in ("gpus", *IMAGE_GC_FIELDS):
+        for name in ("gpus", *IMAGE_GC_FIELDS, *EVICTION_FIELDS):
             if options[name] != usual[name]:
                 setattr(found, name, options[name])
         if apiserver is None:

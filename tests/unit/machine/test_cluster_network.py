@@ -110,7 +110,10 @@ def test_options_leave_the_other_network_settings_in_the_file(tmp_path):
 
 @pytest.mark.parametrize(
     ("options", "said"),
-    [({"trusted_networks": ("office",)}, "trustedNetworks"), ({"external_address": "x"}, "externalAddress")],
+    [
+        ({"trusted_networks": ("office",)}, "trustedNetworks"),
+        ({"external_address": "2001:db8::1"}, "externalAddress"),
+    ],
 )
 def test_wrong_values_are_refused(tmp_path, options, said):
     with pytest.raises(UsageError, match=said):

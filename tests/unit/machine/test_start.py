@@ -1,16 +1,20 @@
 """`h9s server --install` and `h9s agent --install`, without a systemd."""
 
 import asyncio
+import os
 
 import pytest
 
 from h9s._pb.machine_pb2 import MachineConfiguration
 from h9s.client.join_tokens import JoinTokens
+from h9s.errors import UsageError
 from h9s.machine import start, systemd
-from h9s.machine.identity import WORKER, MachineIdentity
+from h9s.machine.checks.fault import Fault
+from h9s.machine.identity import SERVER, WORKER, MachineIdentity
 from h9s.machine.layout import Layout
 from h9s.machine.service import StartRequest
 from h9s.machine.settings import load_settings
+from h9s.machine.supervisor.state import SupervisorState
 
 TOKEN = "a token that workers have"
 
@@ -45,7 +49,7 @@ def test_the_service_goes_on_where_no_server_answered(layout, monkeypatch, capsy
 
 
 def test_other_options_of_a_running_machine_need_a_restart(layout, monkeypatch, capsys):
-    async def ready(*_):
+    async def ready(*_, **__):
         return []
 
     MachineIdentity(role=WORKER, node_name="m1", cluster_id="h9s-1").save(layout.identity)
@@ -56,3 +60,25 @@ def test_other_options_of_a_running_machine_need_a_restart(layout, monkeypatch, 
     assert "`systemctl restart h9s` applies it" in capsys.readouterr().out
     start.start(WORKER, options(), install=True)
     assert capsys.readouterr().out == "m1 is ready\n"
+
+
+def test_a_change_that_may_mend_the_node_does_not_wait_for_it(layout, monkeypatch, capsys):
+    async def ready(*_, awaits_node):
+        assert not awaits_node
+        return [Fault("IngressControllerReady is False", "look")]
+
+    MachineIdentity(role=WORKER, node_name="m1", cluster_id="h9s-1").save(layout.identity)
+    layout.run.mkdir()
+    SupervisorState("0.2.0", os.getpid(), 0.0, ()).save(layout.supervisor_state)
+    monkeypatch.setattr(systemd, "install", lambda *, program, command: None)
+    monkeypatch.setattr(start, "await_ready", ready)
+    monkeypatch.setattr(start, "open_firewalls", lambda *_: asyncio.sleep(0, []))
+    start.start(WORKER, options(ingress=False), install=True)
+    said = capsys.readouterr()
+    assert said.out.endswith("`systemctl restart h9s` applies it\n")
+    assert "warning: IngressControllerReady is False" in said.err
+
+
+def test_a_server_has_one_address_for_the_outside(layout):
+    with pytest.raises(UsageError, match="--vip or --external-address"):
+        start.start(SERVER, options(vip="10.0.0.9", external_address="203.0.113.1"), install=True)
