@@ -249,7 +249,7 @@ class Howbelet:
 
     async def _run_all(self, info: RuntimeInfo) -> NoReturn:
         if self._evictions is not None:
-            await self._evictions.measure()
+            await self._evictions.prepare(cpu_millis=info.cpu_millis)
         self._run_options.allocatable = allocatable(self._capacity(info), self._settings.eviction)
         if info.warning:
             logger.warning("%s", info.warning)
@@ -436,7 +436,7 @@ class Howbelet:
             resolve_image=self.loaded_images.resolve,
             on_observed=self._log_links.follow,
             holds=self._claim_users.holds,
-            admit=self._evictions.admit if self._evictions is not None else lambda _: None,
+            admit=self._evictions.admit if self._evictions is not None else lambda *_: None,
         )
         if self._is_shutting_down:
             worker.shut_down(self._clock.wall())

@@ -43,8 +43,8 @@ STATUS_QUEUE_LENGTH = Gauge(
 )
 EVICTIONS = Counter(
     "h9s_kubelet_evictions_total",
-    "Pods that were evicted: by the signal that was short, or for a limit of their own.",
-    ["signal"],
+    "Pods that were evicted: by the node's condition, or for a Limit of their own.",
+    ["cause"],
     registry=REGISTRY,
 )
 HEARTBEAT_FAILURES = Counter(

@@ -10,6 +10,7 @@ from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from h9s.clock import Clock
 from h9s.kubelet import oom_scores
@@ -60,6 +61,12 @@ _EVENTS = ("start", "die", "died", "oom", "destroy", "remove")
 _RECONNECT_SECONDS = 0.5
 
 
+def _is_local(address: str, root: str) -> bool:
+    """Whether the engine runs on this machine. A loopback address may be a tunnel to another."""
+    is_loopback = urlsplit(address).hostname in ("localhost", "127.0.0.1", "::1")
+    return "unix://" in address or (is_loopback and os.path.isdir(root))
+
+
 class DockerRuntime:
     name = "docker"
     has_own_files = True
@@ -105,12 +112,12 @@ class DockerRuntime:
         info = self._creator.info = await self._engine.call("info", "GET", "/info")
         self._node_memory_bytes = int(info["MemTotal"])
         await self._sandboxes.open(architecture=str(info["Architecture"]))
-        is_local = "unix://" in self._engine.address
+        is_local = _is_local(self._engine.address, info.get("DockerRootDir", ""))
         is_root = os.geteuid() == 0 and "name=rootless" not in (info.get("SecurityOptions") or ())
         # The engine then has the same privilege.
         self._may_protect = is_local and is_root and oom_scores.is_protected()
-        if self._bounds_pods and is_local and is_root and info.get("CgroupDriver") in ("systemd", "cgroupfs"):
-            self.pods_cgroup = PodsCgroup(info["CgroupDriver"])
+        if is_local and is_root and info.get("CgroupDriver") in ("systemd", "cgroupfs"):
+            self._adopt(PodsCgroup(info["CgroupDriver"]))
         elif self._bounds_pods:
             logger.warning(
                 "only eviction keeps pods out of the reserve: a limit for all of them takes root, and an"
@@ -118,6 +125,15 @@ class DockerRuntime:
             )
         folder = image_folder(info) if is_local and "DockerRootDir" in info else ""
         return replace(engine_answers.runtime_info(info), container_folder=folder)
+
+    def _adopt(self, group: PodsCgroup) -> None:
+        if self._bounds_pods:
+            self.pods_cgroup = group
+            return
+        try:
+            group.lift()
+        except OSError as error:
+            logger.warning("running pods keep their common limit: %s", error)
 
     async def close(self) -> None:
         if self._network is not None:

@@ -65,6 +65,13 @@ class PodsCgroup(Cgroup):
         self.container_pids = 0
         self._told: set[Path] = set()
 
+    def lift(self) -> None:
+        """Take away the limits of an earlier run, which nobody would watch. Raises OSError."""
+        if self.memory_limit() is not None:
+            self.memory_limit_file.write_text("max" if self._is_version_2 else "-1", encoding="ascii")
+        if self.pid_limit() is not None:
+            self.pid_limit_file.write_text("max", encoding="ascii")
+
     def enforce(self, *, must_exist: bool = False) -> None:
         """Set the limits where they differ: systemd resets them when it reloads. A limit that pods exceed
         already waits until eviction has made room, since the kernel would kill at once."""

@@ -45,10 +45,12 @@ class Level(NamedTuple):
 
 
 class Reading(NamedTuple):
-    """One measurement of the machine. A signal that cannot be measured is missing."""
+    """One measurement of the machine. A signal that cannot be measured is missing. `has_pods`: they run
+    on this machine."""
 
     levels: Mapping[Signal, Level]
     is_one_disk: bool = True
+    has_pods: bool = True
 
     def short(self, condition: str) -> list[Signal]:
         """The condition's signals that are below their thresholds."""
@@ -85,26 +87,34 @@ def victim(signal: Signal, level: Level, uses: Iterable[Use]) -> Use | None:
     """The pod to evict. None if no pod's end would help: what is short is somebody else's.
 
     Pods that have ended go first. Then Kubernetes' order: those that use more than they request, the lowest
-    priority, the most above the request.
+    priority, the most above the request. Small pods are passed over where larger ones suffice. If an
+    inherited pod is first, it stays until the shortage is grave, and no other goes in its place.
     """
     if not level.is_short:
         return None
-    is_grave = level.available < level.threshold // 2
     least = max(level.goal // 10, 1)
-    candidates = [
-        use
-        for use in uses
-        if use.amount >= least and not pods.is_critical(use.pod) and (is_grave or not use.is_inherited)
-    ]
-    if sum(use.amount for use in candidates) < level.goal:
-        # They cannot end the shortage, but they must not take what is left.
-        candidates = [use for use in candidates if use.growth >= least]
 
-    def rank(use: Use) -> tuple[bool, bool, int, int]:
-        excess = use.amount - _request(use.pod, signal)
-        return not pods.is_terminal(use.pod), excess <= 0, use.pod.spec.priority, -excess
+    def excess(use: Use) -> int:
+        return use.amount - (0 if pods.is_terminal(use.pod) else _request(use.pod, signal))
 
-    return min(candidates, key=rank, default=None)
+    ranked = sorted(
+        (use for use in uses if use.amount and not pods.is_critical(use.pod)),
+        key=lambda use: (
+            not pods.is_terminal(use.pod),
+            excess(use) <= 0,
+            use.pod.spec.priority,
+            -excess(use),
+        ),
+    )
+    above = [use for use in ranked if excess(use) > 0]
+    large = [use for use in ranked if use.amount >= least]
+    for group in ([use for use in above if use.amount >= least], above, large):
+        if sum(use.amount for use in group) >= level.goal:
+            if not group[0].is_inherited or level.available < level.threshold // 2:
+                return group[0]
+            break
+    # Nobody is to end the shortage, but no pod may take what is left.
+    return next((use for use in large if use.growth >= least), None)
 
 
 def _request(pod: core_pb2.Pod, signal: Signal) -> int:

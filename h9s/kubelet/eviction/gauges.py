@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
 from h9s.kubelet.eviction.cgroups import MOUNT, Cgroup, PodsCgroup
 from h9s.kubelet.eviction.decisions import Level, Reading
-from h9s.kubelet.eviction.policy import EvictionPolicy, Signal
+from h9s.kubelet.eviction.policy import MI, EvictionPolicy, Signal
 from h9s.kubelet.runtime import RuntimeInfo
 from h9s.kubelet.stats import kernel
 from h9s.kubelet.stats.model import FileSystem
@@ -49,9 +50,14 @@ class Gauges:
         images = kernel.file_system(self._info.container_folder) if self._info.container_folder else None
         levels.update(self._disk(node, Signal.NODE_BYTES, Signal.NODE_INODES))
         levels.update(self._disk(images, Signal.IMAGE_BYTES, Signal.IMAGE_INODES))
-        # By size, since an overlay or a subvolume has a device number of its own.
-        sizes = {(disk.capacity_bytes, disk.inodes) if disk else None for disk in (node, images)}
-        return Reading(levels, is_one_disk=len(sizes) == 1)
+        folder = self._info.container_folder
+        # An overlay or a subvolume has a device number of its own, and a ZFS dataset a size too.
+        is_one_disk = (node is not None and images is not None) and (
+            node.capacity_bytes == images.capacity_bytes
+            or abs(node.available_bytes - images.available_bytes) < MI
+            or os.stat(folder).st_dev == self._data_dir.stat().st_dev
+        )
+        return Reading(levels, is_one_disk=is_one_disk, has_pods=bool(folder))
 
     def _memory(self) -> Level:
         capacity = self._info.memory_bytes

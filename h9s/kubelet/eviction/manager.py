@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -15,14 +16,16 @@ from typing import NoReturn
 from h9s._pb import core_pb2, meta_pb2
 from h9s.api import pods
 from h9s.api.components import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE
+from h9s.api.objects import controller_of
 from h9s.clock import Clock
 from h9s.errors import H9sError
 from h9s.kubelet import metrics
 from h9s.kubelet.eviction import decisions
 from h9s.kubelet.eviction.decisions import SIGNALS, Reading, Use
 from h9s.kubelet.eviction.pod_meter import PodMeter
-from h9s.kubelet.eviction.policy import Signal
+from h9s.kubelet.eviction.policy import RESOURCE_SIGNALS, Signal
 from h9s.kubelet.pods.actions import Waiting
+from h9s.kubelet.pods.backoff import BackoffPolicy
 from h9s.kubelet.pods.pod_worker import PodWorker
 from h9s.kubelet.pods.sync_state import Eviction
 from h9s.kubelet.runtime import Runtime
@@ -49,6 +52,8 @@ _REST_FACTOR = 20
 _END_SECONDS = 30.0
 #: How long it then waits for what was freed to show. Some file systems free space in the background.
 _SETTLE_SECONDS = {MEMORY_PRESSURE: 1.0, DISK_PRESSURE: 15.0, PID_PRESSURE: 1.0}
+#: How long a new pod is held back before it is evicted: longer each time, since its successor may come too.
+_PATIENCE = BackoffPolicy(initial=10.0, maximum=300.0)
 
 
 class EvictionManager:
@@ -88,6 +93,8 @@ class EvictionManager:
         self._has_read = {condition: asyncio.Event() for condition in SIGNALS}
         #: By condition that holds: what was short at its start, and when something was short last.
         self._pressure: dict[str, tuple[str, float]] = {}
+        #: By condition that holds: how many pods each owner has lost to it. Its next ones wait for the end.
+        self._losses = {condition: Counter[str]() for condition in SIGNALS}
         #: By signal that is short: what each pod used at the start.
         self._baselines: dict[Signal, dict[str, int]] = {}
         self._admitted: set[str] = load_state(file, set) or set()
@@ -106,14 +113,33 @@ class EvictionManager:
             for condition, (bad, good) in _STATES.items()
         ]
 
-    def admit(self, pod: core_pb2.Pod) -> Waiting | None:
-        """What a new pod has to wait for; None if it may start, and is subject to all limits from now on."""
+    def admit(self, pod: core_pb2.Pod, waited: float) -> Waiting | None:
+        """What a new pod has to wait for; None if it may start, and is subject to all limits from now on.
+        After it has `waited` long enough it is evicted, so that its owner can try another node."""
+        uid, owner = pod.metadata.uid, controller_of(pod)
         for condition, (message, _) in self._pressure.items():
-            taint = taints.PRESSURE_TAINTS[condition]
-            if not pods.is_critical(pod) and taints.untolerated(requirements_of(pod).tolerations, (taint,)):
-                return Waiting(condition, f"The node had condition: [{condition}]. {message}.")
-        self._admitted.add(pod.metadata.uid)
+            losses = self._losses[condition][owner.uid] if owner is not None else 0
+            taint = taints.untolerated(requirements_of(pod).tolerations, [taints.PRESSURE_TAINTS[condition]])
+            if pods.is_critical(pod) or not (taint or losses):
+                continue
+            why = Waiting(condition, f"The node had condition: [{condition}]. {message}.")
+            if owner is not None and owner.kind != "DaemonSet" and waited >= _PATIENCE.delay(losses + 1):
+                self._evict(self._workers[uid], pod, Eviction(why.message, is_disruption=True), condition)
+            return why
+        self._admitted.add(uid)
         return None
+
+    async def prepare(self, *, cpu_millis: int) -> None:
+        """Measure for the first time, and report a reserve that is too large. Raises OSError."""
+        levels = (await self.measure()).levels
+        sizes = {
+            name: levels[signal].capacity for name, signal in RESOURCE_SIGNALS.items() if signal in levels
+        }
+        for name, capacity in {**sizes, "cpu": cpu_millis}.items():
+            if self._policy.leaves_nothing(name, capacity):
+                message = f"systemReserved would leave pods no {name} on this machine: the default is used"
+                logger.warning("%s", message)
+                self._recorder.record(self._node, "Warning", "InvalidReserve", message)
 
     async def measure(self) -> Reading:
         """Measure the machine now, and update the conditions. Raises OSError."""
@@ -137,12 +163,13 @@ class EvictionManager:
                 self._on_change()
         elif known and now - known[1] >= self._policy.transition_seconds:
             del self._pressure[condition]
+            self._losses[condition].clear()
             logger.info("%s has ended", condition)
             self._recorder.record(self._node, "Normal", f"NodeHas{good}", f"{condition} has ended")
             self._on_change()
 
     async def run(self) -> NoReturn:
-        """Run until cancelled. `measure` has been called."""
+        """Run until cancelled. `prepare` has been called."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch())
             group.create_task(self._enforce_limits())
@@ -216,17 +243,21 @@ class EvictionManager:
         await self._until(condition, has_changed, seconds)
 
     async def _evict_one(self, condition: str) -> PodWorker | None:
+        if not self.reading.has_pods:
+            return None
+        if condition == DISK_PRESSURE and self._reclaim_images is not None:
+            # How many inodes an image has is not known: all that can go, go.
+            goals = [
+                self.reading.levels[signal].goal
+                if signal in (Signal.NODE_BYTES, Signal.IMAGE_BYTES)
+                else 1 << 62
+                for signal in self.reading.short(condition)
+                if signal in decisions.ON_IMAGE_DISK or self.reading.is_one_disk
+            ]
+            if goals:
+                await self._reclaim_images(max(goals))
+                await self.measure()
         for signal in self.reading.short(condition):
-            has_images = signal in decisions.ON_IMAGE_DISK or self.reading.is_one_disk
-            if condition == DISK_PRESSURE and has_images and self._reclaim_images is not None:
-                # How many inodes an image has is not known: all that can go, go.
-                level, is_space = (
-                    self.reading.levels[signal],
-                    signal in (Signal.NODE_BYTES, Signal.IMAGE_BYTES),
-                )
-                await self._reclaim_images(level.goal if is_space else 1 << 62)
-                if signal not in (await self.measure()).short(condition):
-                    continue
             uses = await self._uses(signal)
             # Afterwards: the kernel may have ended the hog meanwhile, and the next in line is innocent.
             if signal not in (await self.measure()).short(condition):
@@ -235,7 +266,7 @@ class EvictionManager:
             use = decisions.victim(signal, level, uses)
             if use is not None and (worker := self._workers.get(use.pod.metadata.uid)) is not None:
                 message = decisions.eviction_message(signal, level, use)
-                self._evict(worker, use.pod, Eviction(message, is_disruption=True), signal)
+                self._evict(worker, use.pod, Eviction(message, is_disruption=True), condition)
                 return worker
         return None
 
@@ -253,9 +284,13 @@ class EvictionManager:
             for (pod, _), (uid, amount) in zip(known, by_uid.items(), strict=True)
         ]
 
-    def _evict(self, worker: PodWorker, pod: core_pb2.Pod, eviction: Eviction, why: str) -> None:
-        logger.warning("evicting pod %s: %s", worker.observed.identity, eviction.message)
-        metrics.EVICTIONS.labels(why).inc()
+    def _evict(self, worker: PodWorker, pod: core_pb2.Pod, eviction: Eviction, condition: str = "") -> None:
+        if worker.is_evicted:
+            return
+        logger.warning("evicting pod %s/%s: %s", pod.metadata.namespace, pod.metadata.name, eviction.message)
+        metrics.EVICTIONS.labels(condition or "Limit").inc()
+        if condition and not pods.is_terminal(pod) and (owner := controller_of(pod)) is not None:
+            self._losses[condition][owner.uid] += 1
         worker.evict(pod, eviction)
 
     def _rest(self, started: float) -> float:
@@ -281,7 +316,7 @@ class EvictionManager:
     async def _check(self, worker: PodWorker, pod: core_pb2.Pod) -> None:
         message = decisions.exceeded_limit(pod, await self._meter.disk(pod, worker.observed))
         if message and worker.uid in self._admitted:
-            self._evict(worker, pod, Eviction(message), "limit")
+            self._evict(worker, pod, Eviction(message))
         elif message:
             self._warned.add(worker.uid)
             message += " It stays, since it ran before such limits were enforced; its successor would not."
@@ -289,12 +324,16 @@ class EvictionManager:
 
     async def _keep_admitted(self) -> NoReturn:
         """A pod that the file lacks is only spared, so it may lag."""
+        is_told = False
         while True:
             await asyncio.sleep(_AGAIN_SECONDS / 2)
             self._admitted = {uid for uid in self._admitted if uid in self._workers or self._find(uid)}
             if self._admitted != self._saved:
-                self._saved = set(self._admitted)
+                uids = set(self._admitted)
                 try:
-                    await asyncio.to_thread(save_state, self._file, sorted(self._saved))
+                    await asyncio.to_thread(save_state, self._file, sorted(uids))
+                    self._saved, is_told = uids, False
                 except OSError as error:
-                    logger.warning("cannot write %s: %s", self._file, error)
+                    if not is_told:
+                        logger.warning("cannot write %s: %s", self._file, error)
+                    is_told = True

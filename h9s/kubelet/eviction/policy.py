@@ -31,6 +31,9 @@ class Signal(enum.StrEnum):
     PIDS = "pid.available"
 
 
+RESOURCE_SIGNALS = {"memory": Signal.MEMORY, "ephemeral-storage": Signal.NODE_BYTES, "pid": Signal.PIDS}
+
+
 class Amount(NamedTuple):
     """A share of a capacity, but no more than `at_most`. `at_least` holds up to a third of the capacity."""
 
@@ -76,7 +79,7 @@ class EvictionPolicy:
 
     def reserve(self, resource: str, capacity: int) -> int:
         """What is kept for h9s and the system; cpu in thousandths."""
-        if resource in self.reserved:
+        if resource in self.reserved and not self.leaves_nothing(resource, capacity):
             return self.reserved[resource].of(capacity)
         match resource:
             case "cpu":
@@ -89,11 +92,17 @@ class EvictionPolicy:
                 return _PIDS.of(capacity)
         return min(GI, capacity // 10)
 
+    def leaves_nothing(self, resource: str, capacity: int) -> bool:
+        """Whether the reserve that was set is too large for this machine. The default holds then."""
+        given = self.reserved.get(resource)
+        return given is not None and 0 < capacity <= given.of(capacity) + self._margin(resource, capacity)
+
     def allocatable(self, resource: str, capacity: int) -> int:
         """What pods can use together before one of them is evicted."""
-        signal = {"memory": Signal.MEMORY, "ephemeral-storage": Signal.NODE_BYTES, "pid": Signal.PIDS}
-        margin = self.threshold(signal[resource], capacity) if resource in signal else 0
-        return max(capacity - self.reserve(resource, capacity) - margin, 0)
+        return max(capacity - self.reserve(resource, capacity) - self._margin(resource, capacity), 0)
+
+    def _margin(self, resource: str, capacity: int) -> int:
+        return self.threshold(RESOURCE_SIGNALS[resource], capacity) if resource in RESOURCE_SIGNALS else 0
 
 
 def eviction_policy(

@@ -14,7 +14,6 @@ from types import MappingProxyType
 
 from h9s._pb import core_pb2
 from h9s.api import pods
-from h9s.api.objects import controller_of
 from h9s.clock import Clock
 from h9s.kubelet import metrics
 from h9s.kubelet.containers.run_options import REFERENCE_FAILURES, RunOptionsProvider
@@ -42,9 +41,6 @@ logger = logging.getLogger(__name__)
 
 #: After this many reconciliations in a row with actions, pause: the runtime does not do what it reports.
 _ROUNDS_WITHOUT_REST = 30
-#: How long a pod is held back before it is given up, so that its owner can try another node. Not at once: an
-#: owner that names this node would create pods as fast as they fail.
-_HELD_BACK_SECONDS = 10.0
 
 
 @dataclass(frozen=True)
@@ -77,9 +73,10 @@ class PodWorker:
         resolve_image: ResolveImage | None = None,
         on_observed: Callable[[ObservedPod], None] = lambda _: None,
         holds: Mapping[ClaimKey, Hold] = MappingProxyType({}),
-        admit: Callable[[core_pb2.Pod], Waiting | None] = lambda _: None,
+        admit: Callable[[core_pb2.Pod, float], Waiting | None] = lambda *_: None,
     ) -> None:
-        """`holds`: the claims that are held at any time. `admit`: what a new pod has to wait for."""
+        """`holds`: the claims that are held at any time. `admit`: what a new pod has to wait for, given how
+        long it has waited."""
         self._admit = admit
         self.uid = uid
         self._on_observed = on_observed
@@ -265,13 +262,9 @@ class PodWorker:
     ) -> Waiting | None:
         """What the pod has to wait for, if it is new."""
         has_run = any(known.last is not None for known in sync_state.containers.values())
-        if has_run or not observed.is_empty or not pods.is_active(pod) or (why := self._admit(pod)) is None:
+        if has_run or not observed.is_empty or not pods.is_active(pod):
             return None
-        owner = controller_of(pod)
-        is_replaced = owner is not None and owner.kind != "DaemonSet"
-        if is_replaced and self._clock.monotonic() - self._first_seen >= _HELD_BACK_SECONDS:
-            self.evict(pod, Eviction(why.message, is_disruption=True))
-        return why
+        return self._admit(pod, self._clock.monotonic() - self._first_seen)
 
     def _await_endpoint_removal(
         self, pod: core_pb2.Pod, sync_state: PodSyncState, now: float

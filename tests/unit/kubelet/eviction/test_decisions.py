@@ -60,6 +60,17 @@ def test_a_pod_from_before_the_upgrade_goes_only_in_a_grave_shortage():
     old = use("old", 500)._replace(is_inherited=True)
     assert chosen(old) == ""
     assert chosen(old, level=SHORT._replace(available=49 * MI)) == "old"
+    assert chosen(old._replace(growth=20 * MI)) == "old"
+
+
+def test_no_pod_goes_in_place_of_one_from_before_the_upgrade():
+    old = use("old", 500)._replace(is_inherited=True)
+    assert chosen(old, use("new", 300)) == ""
+    assert chosen(old, use("new", 300, growth=50)) == "new"
+
+
+def test_many_small_pods_without_a_request_go_before_one_that_keeps_to_its_request():
+    assert chosen(use("database", 100, request=200), *(use("small", 3) for _ in range(20))) == "small"
 
 
 def test_a_pod_counts_only_on_the_disk_that_has_its_files():

@@ -79,6 +79,14 @@ def test_pods_are_kept_out_of_the_reserve_also_after_the_limits_were_reset(machi
         assert (machine.pods.memory_limit(), machine.pods.pid_limit()) == (bound, 28672)
 
 
+def test_limits_are_lifted_when_they_are_turned_off(machine):
+    machine.pods.lift()
+    machine.cgroup(machine.pods.parent, used=MI)
+    machine.gauges.read()
+    machine.pods.lift()
+    assert (machine.pods.memory_limit(), machine.pods.pid_limit()) == (None, None)
+
+
 def test_a_limit_that_would_kill_at_once_is_not_set(machine):
     machine.cgroup(machine.pods.parent, used=8 * GI - MI, limit=9 * GI)
     assert machine.level(Signal.MEMORY) == (8 * GI, 0)

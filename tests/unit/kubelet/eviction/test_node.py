@@ -144,6 +144,27 @@ async def test_the_files_of_others_evict_nobody_but_keep_new_pods_away(tmp_path)
 
 
 @virtual
+async def test_the_successors_of_a_victim_wait_longer_and_longer_although_they_tolerate_the_taint(tmp_path):
+    spec: dict[str, Any] = {"tolerations": [{"operator": "Exists"}]}
+
+    async def lifetime(name: str) -> float:
+        pod, began = make_pod(uid=name, name=name, **spec), node.clock.monotonic()
+        pod.metadata.owner_references.add(kind="ReplicaSet", name="web", uid="web", controller=True)
+        node.put(pod)
+        await until(lambda: node.phase(name) == "Failed", seconds=100)
+        return node.clock.monotonic() - began
+
+    async with Machine(tmp_path) as node:
+        node.foreign, node.runtime.disk["main-first-0"] = 19 * GI, DiskUse(GI)
+        await asyncio.sleep(3)
+        assert node.pressure() == ["DiskPressure"]
+        assert await lifetime("first") < 3
+        assert 20 <= await lifetime("second") < 23
+        assert 40 <= await lifetime("third") < 43
+        assert node.status("third").message.startswith("The node had condition: [DiskPressure].")
+
+
+@virtual
 async def test_a_limit_evicts_new_pods_and_warns_those_from_before_the_upgrade(tmp_path):
     node = Machine(tmp_path)
     read, node.read_gauges = node.read_gauges, None

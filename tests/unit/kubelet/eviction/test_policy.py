@@ -33,6 +33,12 @@ def test_on_somebodys_own_computer_the_disk_may_be_nearly_full_and_pods_are_not_
     assert not eviction_policy(enforce_node_allocatable="none").bounds_pods
 
 
+def test_a_reserve_that_leaves_pods_nothing_gives_way_to_the_default():
+    policy = eviction_policy(system_reserved="memory=2Gi")
+    assert [policy.leaves_nothing("memory", size * GI) for size in (2, 3)] == [True, False]
+    assert policy.allocatable("memory", 2 * GI) == eviction_policy().allocatable("memory", 2 * GI)
+
+
 def test_a_setting_changes_only_what_it_names():
     policy = eviction_policy(
         system_reserved="cpu=0.5, memory=25%", eviction_hard="memory.available<0,nodefs.available<15%"
