@@ -25,10 +25,18 @@ _INIT = Path(__file__).with_name("guest-init.sh")
 _KERNEL_PACKAGE = "linux-image-amd64"
 #: What `_INIT` needs. The kernel loads others by itself.
 _MODULES = ("virtio_pci", "virtio_blk", "virtio_net", "virtio_rng", "crc32c_generic", "ext4", "overlay")
+#: Services that take seconds, and change nothing in a guest.
+_NEEDLESS = (
+    *("systemd-random-seed", "systemd-sysusers", "systemd-update-done", "systemd-user-sessions"),
+    *("systemd-tmpfiles-setup-dev", "systemd-tmpfiles-setup-dev-early"),
+)
 _KERNEL_OPTIONS = (
     *("console=ttyS0", "quiet", "panic=-1", "net.ifnames=0", "systemd.default_timeout_start_sec=600"),
     # Each of these saves an emulated processor much work.
     *("mitigations=off", "init_on_alloc=0", "audit=0", "nowatchdog", "cryptomgr.notests", "tsc=reliable"),
+    # The emulator reuses what it has translated only for code at the same address.
+    "norandmaps",
+    *(f"systemd.mask={unit}.service" for unit in _NEEDLESS),
 )
 _DOOR = """\
 [Unit]

@@ -49,6 +49,10 @@ def print_journals(lab: BareLaboratory) -> None:
     """Print what h9s has logged last on each host that runs, for the report of a failure."""
     for name in filter(lab.is_running, lab.topology.hosts):
         print(f"--- {name}\n{lab.journal(name, '--unit=h9s', '--lines=150', '--output=cat')}")
+        if lab.topology.host(name).guest:
+            print(
+                lab.run(name, "sh", "-c", "dmesg --ctime | grep -i -e oom-kill: -e 'killed process' || true")
+            )
 
 
 def open_client(lab: BareLaboratory) -> Client:

@@ -1,0 +1,200 @@
+"""What only a kernel of its own can show: a server, and two guests as its workers."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import time
+from collections.abc import AsyncIterator, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import pytest
+
+from cluster.lab.bare.guests import MEMORY_MIB
+from cluster.lab.bare.laboratory import BareLaboratory
+from h9s._pb import core_pb2
+from h9s.client.client import Client
+from tests.e2e.support import await_ready_pods, until
+from tests.lab.machines.support import installed_laboratory, open_client, print_journals
+from tests.lab.machines.traffic import Callers
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+
+GUESTS = ("g1", "g2")
+#: How long anything may take in a guest, in seconds.
+PATIENCE = 600.0
+MIB = 1 << 20
+#: Pod traffic that travels by a direct route or through VXLAN is lost.
+DROP_CLEAR_TEXT = """
+table netdev test {
+  chain leave {
+    type filter hook egress device eth0 priority 0
+    ip daddr 10.244.0.0/16 drop
+    udp dport 8472 drop
+  }
+}
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster(request: pytest.FixtureRequest) -> Iterator[BareLaboratory]:
+    begin, failed = time.monotonic(), request.session.testsfailed
+    with installed_laboratory(hosts=1, guests=len(GUESTS)) as lab:
+        print(f"the guests run after {time.monotonic() - begin:.0f} s")
+        said = lab.run("h1", "h9s", "server", "--install", timeout=120)
+        _, agent = (line.strip() for line in said.splitlines() if line.startswith("  echo "))
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda name: lab.run(name, "sh", "-c", agent, timeout=2 * PATIENCE), GUESTS))
+        print(f"they are workers after {time.monotonic() - begin:.0f} s")
+        yield lab
+        if request.session.testsfailed > failed:
+            print_journals(lab)
+
+
+@pytest.fixture
+async def client(cluster: BareLaboratory) -> AsyncIterator[Client]:
+    async with open_client(cluster) as made:
+        yield made
+
+
+def howbectl(lab: BareLaboratory, *words: str, text: str = "") -> str:
+    return lab.run("h1", "howbectl", *words, text=text, timeout=PATIENCE)
+
+
+def create_pod(
+    lab: BareLaboratory,
+    name: str,
+    node: str,
+    script: str,
+    *,
+    limits: dict[str, str] | None = None,
+    nfs: str = "",
+) -> None:
+    """One that runs a script once. `nfs`: a directory of g1, for /files."""
+    container: dict[str, Any] = {"name": "main", "image": "busybox", "imagePullPolicy": "Never"}
+    container |= {"command": ["sh", "-c", script], "resources": {"limits": limits or {}}}
+    spec: dict[str, Any] = {"nodeName": node, "restartPolicy": "Never", "terminationGracePeriodSeconds": 1}
+    if nfs:
+        container["volumeMounts"] = [{"name": "files", "mountPath": "/files"}]
+        spec["volumes"] = [{"name": "files", "nfs": {"server": lab.address("g1"), "path": nfs}}]
+    metadata = {"name": name, "labels": {"app": name}}
+    pod = {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": metadata,
+        "spec": {**spec, "containers": [container]},
+    }
+    howbectl(lab, "apply", "-f", "-", text=json.dumps(pod))
+
+
+async def end_of(client: Client, name: str) -> tuple[int, str]:
+    """Wait until a pod has ended; return the exit code of its container, and the reason."""
+
+    async def missing() -> str:
+        phase = (await client.get(core_pb2.Pod, name, "default")).status.phase
+        return "" if phase in ("Succeeded", "Failed") else f"an end, not {phase}"
+
+    await until(missing, f"the pod {name}", timeout=PATIENCE, interval=0.5)
+    (status,) = (await client.get(core_pb2.Pod, name, "default")).status.container_statuses
+    return status.state.terminated.exit_code, status.state.terminated.reason
+
+
+async def test_limits_act_and_usage_is_measured_with_control_groups_v2(
+    cluster: BareLaboratory, client: Client
+):
+    script = "dd if=/dev/zero of=/dev/shm/held bs=1M count=20; while :; do :; done"
+    create_pod(cluster, "busy", "g1", script, limits={"cpu": "100m", "memory": "64Mi"})
+    await await_ready_pods(client, "app=busy", 1, timeout=PATIENCE)
+    limits = howbectl(
+        cluster, "exec", "busy", "--", "cat", "/sys/fs/cgroup/cpu.max", "/sys/fs/cgroup/memory.max"
+    )
+    assert limits.split() == ["10000", "100000", str(64 * MIB)]
+
+    async def missing() -> str:
+        top = "howbectl top pod busy 2>&1 || true"
+        said = await asyncio.to_thread(cluster.run, "h1", "sh", "-c", top)
+        found = re.search(r"^busy +(\d+)m +(\d+)Mi", said, re.MULTILINE)
+        return "" if found and 50 <= int(found[1]) <= 120 and 20 <= int(found[2]) < 40 else said
+
+    await until(missing, "a tenth of a processor and 20 MiB", timeout=PATIENCE, interval=2)
+    howbectl(cluster, "delete", "pod", "busy")
+
+
+async def test_only_a_container_that_the_kernel_ends_is_oom_killed(cluster: BareLaboratory, client: Client):
+    limits = {"memory": "32Mi"}
+    hog = "dd if=/dev/zero of=/dev/null bs=100M count=1"
+    create_pod(cluster, "hog", "g1", f"exec {hog}", limits=limits)
+    create_pod(cluster, "parent", "g2", f"{hog}; echo the child ended with $?; sleep 5", limits=limits)
+    assert await end_of(client, "hog") == (137, "OOMKilled")
+    assert await end_of(client, "parent") == (0, "Completed")
+    assert "the child ended with 137" in howbectl(cluster, "logs", "parent")
+    for name in GUESTS:
+        assert "Memory cgroup out of memory: Killed process" in cluster.run(name, "dmesg")
+
+
+async def test_pods_of_two_nodes_share_a_directory_of_an_nfs_server(cluster: BareLaboratory, client: Client):
+    export = "mkdir /srv/shop; echo '/srv/shop *(rw,no_root_squash,no_subtree_check)' >>/etc/exports"
+    cluster.run("g1", "sh", "-ec", f"{export}; systemctl start nfs-server", timeout=PATIENCE)
+    read = "until [ -s /files/order ]; do ls /files; sleep 1; done; cp /files/order /files/copy"
+    create_pod(cluster, "reader", "g1", read, nfs="/srv/shop")
+    create_pod(cluster, "writer", "g2", "echo two apples >/files/order", nfs="/srv/shop")
+    assert [await end_of(client, name) for name in ("writer", "reader")] == [(0, "Completed")] * 2
+    howbectl(cluster, "delete", "pod", "writer", "reader")
+
+    async def missing() -> str:
+        mounts = [await asyncio.to_thread(cluster.run, name, "cat", "/proc/mounts") for name in GUESTS]
+        return "; ".join(line for text in mounts for line in text.splitlines() if ":/srv/shop " in line)
+
+    await until(missing, "the mounts to go", timeout=PATIENCE, interval=2)
+    assert cluster.run("g1", "cat", "/srv/shop/order", "/srv/shop/copy") == "two apples\n" * 2
+
+
+async def test_pod_traffic_goes_through_the_kernels_wireguard(cluster: BareLaboratory, client: Client):
+    callers = await Callers.start(cluster, client, timeout=PATIENCE)
+    await callers.await_all_paths(timeout=PATIENCE)
+    patch = json.dumps({"spec": {"transport": "wireguard"}})
+    howbectl(cluster, "patch", "clusternetwork", "cluster", "--type=merge", "-p", patch)
+
+    async def missing() -> str:
+        """A device of wireguard-go would have the type tun."""
+        for name, other in (GUESTS, GUESTS[::-1]):
+            script = 'ip route get "$0"; ip -brief link show type wireguard'
+            said = await asyncio.to_thread(
+                cluster.run, name, "sh", "-c", script, callers.pods[other].status.pod_ip
+            )
+            route = re.search(r" dev (\S+)", said)
+            if route is None or not re.search(f"^{route[1]} ", said, re.MULTILINE):
+                return f"on {name}: {said}"
+        return ""
+
+    await until(missing, "routes through WireGuard", timeout=PATIENCE, interval=2)
+    for name in GUESTS:
+        cluster.run(name, "nft", "-f", "-", text=DROP_CLEAR_TEXT)
+    await callers.await_all_paths(timeout=PATIENCE)
+
+
+def components(lab: BareLaboratory, name: str) -> dict[str, int]:
+    """The processes of h9s on a host."""
+    status = json.loads(lab.run(name, "cat", "/run/h9s/supervisor.json"))
+    return {one["name"]: one["pid"] for one in status["components"]}
+
+
+async def test_a_pod_that_takes_all_memory_ends_alone(cluster: BareLaboratory, client: Client):
+    """Stands last here, because the node may keep its taint for a while."""
+    before = components(cluster, "g2")
+    scores = cluster.run("g2", "cat", *(f"/proc/{pid}/oom_score_adj" for pid in before.values())).split()
+    assert max(map(int, scores)) < 0
+    create_pod(cluster, "modest", "g2", "sleep 3600", limits={"memory": "32Mi"})
+    await await_ready_pods(client, "app=modest", 1, timeout=PATIENCE)
+    create_pod(
+        cluster, "greedy", "g2", f"exec dd if=/dev/zero of=/dev/null bs={MEMORY_MIB - 200}M count=1000"
+    )
+    _, reason = await end_of(client, "greedy")
+    assert (
+        reason == "OOMKilled"
+        or (await client.get(core_pb2.Pod, "greedy", "default")).status.reason == "Evicted"
+    )
+    assert howbectl(cluster, "exec", "modest", "--", "echo", "alive") == "alive\n"
+    assert components(cluster, "g2") == before
