@@ -1,16 +1,19 @@
 """Tells whether a container ran out of memory where the engine's `OOMKilled` flag does not.
 
 containerd reports a container's exit and its OOM event independently. On a busy machine the exit can come
-first. The engine then leaves the flag false, and only passes the event on.
+first. The engine then leaves the flag false, and only passes the event on. With cgroup v2, systemd may even
+remove the cgroup before containerd has read it: then only the kernel's log knows.
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
 import signal
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from h9s.time_limit import time_limit
@@ -18,12 +21,16 @@ from h9s.time_limit import time_limit
 #: How long after the exit the event is awaited. At ten times more load than cores, it took up to 0.7 s.
 _DELAY_SECONDS = 1.0
 _KILLED = 128 + signal.SIGKILL
+_KERNEL_LOG = Path("/dev/kmsg")
+#: More than the longest record of that log.
+_RECORD_BYTES = 8192
 
 
 class OomEvents:
     """The OOM events of one node's containers. Belongs to one event loop."""
 
-    def __init__(self) -> None:
+    def __init__(self, kernel_log: Path = _KERNEL_LOG) -> None:
+        self._kernel_log = kernel_log
         self._recorded: set[str] = set()
         #: By container: set once there is no event to wait for.
         self._settled: defaultdict[str, asyncio.Event] = defaultdict(asyncio.Event)
@@ -58,5 +65,28 @@ class OomEvents:
             with suppress(TimeoutError):
                 async with time_limit(_DELAY_SECONDS):
                     await settled.wait()
+            if not settled.is_set() and await asyncio.to_thread(_logs_kill, self._kernel_log, container_id):
+                self._recorded.add(container_id)
             settled.set()
         return container_id in self._recorded
+
+
+def _logs_kill(kernel_log: Path, container_id: str) -> bool:
+    """Whether the kernel's log has an OOM kill in the container's cgroup. False if it may not be read."""
+    try:
+        descriptor = os.open(kernel_log, os.O_RDONLY | os.O_NONBLOCK)
+    except (FileNotFoundError, PermissionError):
+        return False
+    try:
+        while True:
+            # EPIPE: the kernel has overwritten records meanwhile, and goes on with the oldest that it has.
+            with suppress(BrokenPipeError):
+                record = os.read(descriptor, _RECORD_BYTES)
+                if container_id.encode() in record.partition(b"task_memcg=")[2]:
+                    return True
+                if not record:
+                    return False
+    except BlockingIOError:
+        return False
+    finally:
+        os.close(descriptor)

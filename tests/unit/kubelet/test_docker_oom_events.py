@@ -90,3 +90,19 @@ async def test_the_event_is_awaited_below_the_limit_of_all_pods():
     state = {"OOMKilled": False, "ExitCode": 137}
     asyncio.get_running_loop().call_soon(events.record, "c")
     assert await events.is_oom_killed({"Id": "c", "State": state, "HostConfig": {"CgroupParent": "/h9spods"}})
+
+
+@pytest.mark.parametrize(("container_id", "is_killed"), [("5f0c", True), ("77aa", False)])
+async def test_a_lost_event_is_found_in_the_kernels_log(tmp_path, monkeypatch, container_id, is_killed):
+    monkeypatch.setattr(oom_events, "_DELAY_SECONDS", 0)
+    (tmp_path / "kmsg").write_text(
+        "6,9,1,-;oom-kill:constraint=CONSTRAINT_MEMCG,nodemask=(null),cpuset=docker-77aa.scope,mems_allowed=0,"
+        "oom_memcg=/h9spods.slice,task_memcg=/h9spods.slice/docker-5f0c.scope,task=dd,pid=7,uid=0\n"
+    )
+    inspected = {
+        "Id": container_id,
+        "State": {"OOMKilled": False, "ExitCode": 137},
+        "HostConfig": {"Memory": 1},
+    }
+    assert await OomEvents(tmp_path / "kmsg").is_oom_killed(inspected) is is_killed
+    assert not await OomEvents(tmp_path / "none").is_oom_killed(inspected)
