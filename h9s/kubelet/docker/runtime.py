@@ -111,11 +111,11 @@ class DockerRuntime:
         await self._engine.connect()
         info = self._creator.info = await self._engine.call("info", "GET", "/info")
         self._node_memory_bytes = int(info["MemTotal"])
-        await self._sandboxes.open(architecture=str(info["Architecture"]))
         is_local = _is_local(self._engine.address, info.get("DockerRootDir", ""))
         is_root = os.geteuid() == 0 and "name=rootless" not in (info.get("SecurityOptions") or ())
         # The engine then has the same privilege.
         self._may_protect = is_local and is_root and oom_scores.is_protected()
+        await self._sandboxes.open(architecture=str(info["Architecture"]), may_protect=self._may_protect)
         if is_local and is_root and info.get("CgroupDriver") in ("systemd", "cgroupfs"):
             self._adopt(PodsCgroup(info["CgroupDriver"]))
         elif self._bounds_pods:

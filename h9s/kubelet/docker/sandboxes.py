@@ -22,6 +22,8 @@ from h9s.kubelet.runtime import (
 
 #: The kernel's limit.
 _MAX_HOST_NAME = 64
+#: As in Kubernetes: the kernel kills a sandbox only after all containers of its pod.
+_OOM_SCORE = -998
 
 
 class Sandboxes:
@@ -41,10 +43,12 @@ class Sandboxes:
         self._owner = owner
         self._network = network
         self._architecture = ""
+        self._may_protect = False
 
-    async def open(self, *, architecture: str) -> None:
-        """Create the sandbox image if needed, and adopt the sandboxes of the last run. Raises
-        RuntimeFailureError."""
+    async def open(self, *, architecture: str, may_protect: bool = False) -> None:
+        """Create the sandbox image if needed, and adopt the sandboxes of the last run. `may_protect`: the
+        engine may set a negative OOM score. Raises RuntimeFailureError."""
+        self._may_protect = may_protect
         self._architecture = architecture
         try:
             image: Mapping[str, Any] = await self._engine.call(
@@ -75,6 +79,8 @@ class Sandboxes:
         body = engine_requests.sandbox_body(
             config, owner=self._owner, image=pause_image.IMAGE, address=address
         )
+        if self._may_protect:
+            body["HostConfig"]["OomScoreAdj"] = _OOM_SCORE
         name = labels.sandbox_name(config.pod, config.attempt)
         try:
             try:

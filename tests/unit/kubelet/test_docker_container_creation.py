@@ -201,3 +201,12 @@ async def test_a_snap_is_named_on_the_node_and_in_the_pod_that_cannot_start():
 
 def test_podman_is_named():
     assert "Podman" in engine_answers.runtime_info({**INFO, "BuildahVersion": "1.28.2"}).warning
+
+
+@pytest.mark.parametrize(("may_protect", "score"), [(True, -998), (False, None)])
+async def test_a_sandbox_outlasts_guaranteed_containers_where_the_engine_may_say_so(may_protect, score):
+    node = Node()
+    await node.runtime.prepare()
+    await node.runtime._sandboxes.open(architecture="x86_64", may_protect=may_protect)
+    sandbox = node.engine.there[await node.runtime.create_sandbox(SandboxConfig(POD, 0, "web"))]
+    assert sandbox.config["HostConfig"].get("OomScoreAdj") == score
