@@ -39,10 +39,10 @@ def provide_wheels(layout: LabLayout, *, source: Path = SOURCE, folder: str = ""
 
 
 def _provide_dependencies(wheel: Path, folder: Path, *, cache: Path) -> None:
-    metadata, constraints = _requirements(wheel)
+    needed, constraints = _requirements(wheel)
     # This process may run another Python than the hosts.
     python = (provide_system() / "usr/bin/python3").readlink().name.removeprefix("python")
-    ready = cache / hashlib.sha256(metadata + constraints + python.encode()).hexdigest()[:16]
+    ready = cache / hashlib.sha256(needed + constraints + python.encode()).hexdigest()[:16]
     if not ready.exists():
         with TemporaryDirectory() as scratch:
             # setuptools: for those who install from source.
@@ -86,10 +86,12 @@ def _build(source: Path) -> tuple[str, bytes]:
 
 
 def _requirements(wheel: Path) -> tuple[bytes, bytes]:
-    """Return the metadata of a wheel of h9s, and the exact versions that it is installed with. Old ones have
-    them in the metadata."""
+    """Return what a wheel of h9s needs, and the exact versions that it is installed with. Old ones have only
+    the former."""
     with ZipFile(wheel) as archive:
         names = archive.namelist()
         (metadata,) = (name for name in names if name.endswith(".dist-info/METADATA"))
         constraints = "h9s/constraints.txt"
-        return archive.read(metadata), archive.read(constraints) if constraints in names else b""
+        lines = archive.read(metadata).splitlines(keepends=True)
+        needed = b"".join(line for line in lines if line.startswith(b"Requires-Dist:"))
+        return needed, archive.read(constraints) if constraints in names else b""
