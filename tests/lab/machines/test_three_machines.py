@@ -1,9 +1,13 @@
-"""Three servers and a worker: from the first command to an application that outlives each of the machines."""
+"""Three servers and a worker: from the first command to an application that outlives each of the machines.
+
+Two of the servers have a firewall that lets only SSH in; the manual asks for no rule.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import json
+import re
 import threading
 import time
 import urllib.request
@@ -13,6 +17,7 @@ from contextlib import contextmanager
 from functools import partial
 
 from cluster.failover.writer import Writer
+from cluster.lab.bare.firewalls import Firewall, enable_firewall
 from cluster.lab.bare.laboratory import BareLaboratory
 from h9s._pb import core_pb2
 from h9s.api import conditions
@@ -33,8 +38,10 @@ from tests.lab.machines.support import (
     open_client,
     require_all_stored,
 )
+from tests.lab.machines.traffic import Callers
 
 PORT = 30080
+FIREWALLS = {"h1": Firewall.UFW, "h2": Firewall.FIREWALLD}
 #: What the application and the API may be away for when a machine loses its power, in seconds.
 LONGEST_PAUSE = 10.0
 #: From the first command to the first answer, in seconds.
@@ -147,10 +154,31 @@ async def freeze_holders_gateway(lab: BareLaboratory, client: Client, address: s
     lab.run(holder, "kill", "-CONT", pid)
 
 
+def firewall_settings(lab: BareLaboratory, name: str) -> str:
+    """What a host's firewall is told to allow; "" without one."""
+    if name not in FIREWALLS:
+        return ""
+    if FIREWALLS[name] is Firewall.UFW:
+        return lab.run(name, "ufw", "status", "verbose")
+    return lab.run(name, "sh", "-c", "firewall-cmd --permanent --list-all; firewall-cmd --get-policies")
+
+
+def left_behind(lab: BareLaboratory, name: str) -> set[str]:
+    """A host's new files, but for the copies that firewalld keeps of what it changes."""
+    return {path for path in lab.new_files(name) if not re.fullmatch(r"/etc/firewalld/.*\.xml\.old", path)}
+
+
 async def test_an_application_outlives_each_machine(installed: BareLaboratory):
     lab = installed
     address = lab.topology.free_address
+    before = {}
     for name in lab.topology.hosts:
+        if name in FIREWALLS:
+            enable_firewall(lab, name, FIREWALLS[name], ports=["22/tcp"])
+        own_files = {
+            path for path in left_behind(lab, name) if not path.startswith(("/opt/h9s", "/usr/local/"))
+        }
+        before[name] = (own_files, firewall_settings(lab, name))
         # Hosts reach no registry.
         lab.run(name, "docker", "tag", "nginx", PAGE_IMAGE)
     begin = time.monotonic()
@@ -166,6 +194,8 @@ async def test_an_application_outlives_each_machine(installed: BareLaboratory):
 
     async with open_client(lab) as client:
         await wait_until(lambda: missing_machines(client), what="the cluster", timeout=60)
+        callers = await Callers.start(lab, client)
+        await callers.await_all_paths()
         await asyncio.to_thread(
             use_custom_kind_with_a_pods_token, lab, server="h2", workload="deployment/web"
         )
@@ -175,11 +205,13 @@ async def test_an_application_outlives_each_machine(installed: BareLaboratory):
             await lose_each_machine(lab, client, address, writer)
             writer.stop()
         await require_all_stored(client, writer)
+        # Every machine has started anew, with its firewall.
+        await (await Callers.start(lab, client)).await_all_paths()
         await freeze_holders_gateway(lab, client, address)
 
     for name in (WORKER, *reversed(SERVERS)):
         await asyncio.to_thread(lab.run, name, "h9s", "uninstall", "--yes", timeout=120)
-        assert lab.new_files(name) == []
+        assert (left_behind(lab, name), firewall_settings(lab, name)) == before[name]
         assert "h9s" not in lab.run(name, "docker", "ps", "--all")
         assert "h9s/" not in lab.run(name, "docker", "images")
         assert "h9s" not in lab.run(name, "sh", "-c", "ip link; ip rule; nft list ruleset")
