@@ -48,7 +48,7 @@ class Amount(NamedTuple):
 
 # A share alone would call a large disk full that has room for months. On a small one, a pod has to be gone
 # before the apiserver is down to its own reserve of 256 MiB.
-_DISK, _INODES = Amount(Fraction(1, 10), 5 * GI, GI), Amount(Fraction(1, 20), 100_000)
+_DISK, _INODES = Amount(Fraction(1, 10), 5 * GI, GI), Amount(Fraction(1, 20), 100_000, 50_000)
 _PIDS = Amount(Fraction(1, 4), 4096)
 _THRESHOLDS = {
     Signal.MEMORY: Amount(Fraction(1, 5), 100 * MI),
@@ -87,7 +87,7 @@ class EvictionPolicy:
             case "memory":
                 # A larger machine runs more pods, and the engine has processes for each.
                 more = min(max(capacity - GI, 0) // 20, 2 * GI) // MI * MI
-                return min((512 if self.is_server else 256) * MI + more, capacity * 3 // 5)
+                return min((512 if self.is_server else 384) * MI + more, capacity * 3 // 5)
             case "pid":
                 return _PIDS.of(capacity)
         return min(GI, capacity // 10)
@@ -99,7 +99,8 @@ class EvictionPolicy:
 
     def allocatable(self, resource: str, capacity: int) -> int:
         """What pods can use together before one of them is evicted."""
-        return max(capacity - self.reserve(resource, capacity) - self._margin(resource, capacity), 0)
+        left = max(capacity - self.reserve(resource, capacity) - self._margin(resource, capacity), 0)
+        return left if resource in ("cpu", "pid") else left // MI * MI
 
     def _margin(self, resource: str, capacity: int) -> int:
         return self.threshold(RESOURCE_SIGNALS[resource], capacity) if resource in RESOURCE_SIGNALS else 0
