@@ -47,8 +47,8 @@ class ProbeTiming:
     retry: float = 1.0
     #: Longer than the 3 s after which another machine says that it has no probe.
     answer: float = 4.0
-    #: How long a fault has to last.
-    patience: float = 30.0
+    #: How long a fault has to last. A node whose howbelet has stopped stays Ready for 40 s.
+    patience: float = 50.0
 
 
 def probed_nodes(nodes: Iterable[core_pb2.Node], *, own_name: str) -> dict[str, IPv4Network]:

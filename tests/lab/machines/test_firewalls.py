@@ -14,6 +14,8 @@ import pytest
 from cluster.lab.bare.firewalls import Firewall, disable_firewall, enable_firewall
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.machines import MachineError
+from h9s.kubelet.network.path_probe import ProbeTiming
+from tests.conftest import ROOT
 from tests.lab.machines.support import installed_laboratory
 
 pytestmark = pytest.mark.slow
@@ -139,6 +141,33 @@ def test_doctor_names_the_port_that_the_administrator_has_closed(cluster: Cluste
     until(lambda: "allow UDP port 8472" in cluster.doctor("h2"))
     cluster.run("h1", "ufw delete deny 8472/udp")
     until(lambda: "PodNetworkReady" not in cluster.doctor("h2"))
+
+
+def test_the_manuals_commands_close_the_apis_to_strangers_but_not_to_members(cluster: Cluster) -> None:
+    section = (ROOT / "docs/firewalls.md").read_text().partition("## Your own rules")[2]
+    of_ufw, of_firewalld = section.partition("```sh\n")[2].partition("```")[0].split("\n\n")
+    cluster.run("h1", of_ufw)
+    cluster.run("h3", of_firewalld)
+    worker = cluster.lab.address("h2")
+    until(lambda: f"from {worker} to any port 7400,7403,7404" in cluster.run("h1", UFW_RULES))
+    until(lambda: f'"{worker}" port port="7400"' in cluster.run("h3", "firewall-cmd --info-policy h9s-input"))
+    until(lambda: not cluster.is_open("h1", 7403) and not cluster.is_open("h3", 7403))
+
+    cluster.run("h1", of_ufw.splitlines()[0].replace("allow", "delete allow"))
+    cluster.run("h3", of_firewalld.splitlines()[0].replace("--add-", "--remove-"))
+    cluster.run("h3", "firewall-cmd --reload; firewall-cmd --add-port=2222/tcp")
+    until(lambda: cluster.is_open("h1", 7403) and cluster.is_open("h3", 7403))
+
+
+def test_a_stopped_node_raises_no_alarm_on_the_others(cluster: Cluster) -> None:
+    """It is not Ready before a fault would count."""
+    ready = "howbectl get node h2 -o jsonpath='{.status.conditions[?(@.type==\"Ready\")].status}'"
+    cluster.run("h2", "systemctl stop h9s")
+    stopped = time.monotonic()
+    until(lambda: cluster.run("h1", ready).strip() != "True")
+    assert time.monotonic() - stopped < ProbeTiming().patience
+    cluster.run("h2", "systemctl start h9s")
+    until(lambda: cluster.run("h1", ready).strip() == "True")
 
 
 def test_uninstall_takes_back_what_h9s_has_added_and_nothing_else(cluster: Cluster) -> None:
