@@ -8,6 +8,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from ipaddress import IPv4Address
 from pathlib import Path
 
 from h9s._pb import machine_pb2, network_pb2
@@ -208,6 +209,8 @@ def _faults(found: machine_pb2.MachineConfiguration) -> Iterator[str]:
             yield f"{_json(name)}: {value!r} is not an IP address"
     if found.external_address and (":" in found.external_address or not is_ip(found.external_address)):
         yield f"externalAddress: {found.external_address!r} is not an IPv4 address"
+    elif found.external_address and not _is_reachable(IPv4Address(found.external_address)):
+        yield f"externalAddress: no other machine can reach {found.external_address}"
     for address in found.join:
         if not _is_host(address):
             yield f"join: {address!r} is not of the form host or host:port"
@@ -228,6 +231,10 @@ def _faults(found: machine_pb2.MachineConfiguration) -> Iterator[str]:
 
 def _json(name: str) -> str:
     return str(machine_pb2.MachineConfiguration.DESCRIPTOR.fields_by_name[name].json_name)
+
+
+def _is_reachable(address: IPv4Address) -> bool:
+    return not (address.is_loopback or address.is_multicast or address.is_unspecified or address.is_reserved)
 
 
 def _is_host(text: str) -> bool:

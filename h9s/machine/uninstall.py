@@ -20,6 +20,7 @@ from h9s.config import ClientConfig
 from h9s.errors import H9sError, NotFoundError, RefusedError, TimeoutExpiredError, UsageError
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.pause_image import IMAGE as PAUSE_IMAGE
+from h9s.kubelet.eviction.cgroups import remove_pods_cgroup
 from h9s.kubelet.runtime import RuntimeFailureError
 from h9s.kubelet.volumes.linux_mounts import unmount_nfs
 from h9s.local.kubeconfigs.user_context import UserContext
@@ -74,6 +75,7 @@ class Uninstallation:
                 _run([*proxy, "--cleanup"])
                 howbelet = ["h9s.kubelet.__main__", "--node-name", identity.node_name]
                 _run([*howbelet, "--remove-pods", "--cleanup"])
+                remove_pods_cgroup()
                 step.result = asyncio.run(self._remove_pause_image())
         if firewalls := installed_firewalls():
             with self._progress.step("firewall") as step:

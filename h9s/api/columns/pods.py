@@ -22,6 +22,8 @@ def pod_status(pod: core_pb2.Pod) -> str:
         return pods.NODE_LOST
     if pod.metadata.HasField("deletion_timestamp") and not finished:
         return "Terminating"
+    if status.reason == "Evicted":
+        return status.reason
     word = status.reason or status.phase or "Pending"
     scheduled = conditions.get(status.conditions, "PodScheduled")
     if not pod.spec.node_name and scheduled is not None and scheduled.reason == "SchedulingGated":

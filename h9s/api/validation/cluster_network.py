@@ -64,7 +64,7 @@ def _block(text: str, path: str, faults: Faults) -> IPv4Network | None:
     try:
         return IPv4Network(text)
     except ValueError as error:
-        faults.append(FieldFault(path, f"{text!r} is not a range such as 10.244.0.0/16: {error}"))
+        faults.append(FieldFault(path, f"{text!r} is not a range such as 10.244.0.0/16 (IPv4): {error}"))
         return None
 
 

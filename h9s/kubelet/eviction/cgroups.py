@@ -92,6 +92,18 @@ class PodsCgroup(Cgroup):
                     logger.warning("only eviction keeps pods out of the reserve, not the kernel: %s", error)
 
 
+def remove_pods_cgroup(mount: Path = MOUNT) -> None:
+    """Remove it with its limits, unless containers are in it. A slice is left to systemd."""
+    for group in (*mount.glob(_PODS), *mount.glob(f"*/{_PODS}")):
+        try:
+            group.rmdir()
+        except FileNotFoundError:
+            # Version 1 has several names for one hierarchy.
+            continue
+        except OSError as error:
+            logger.warning("the cgroup of pods stays until the machine restarts: %s", error)
+
+
 def _read(file: Path) -> str:
     try:
         return file.read_bytes().decode("ascii").strip()

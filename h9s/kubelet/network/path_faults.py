@@ -50,11 +50,13 @@ _TEXTS = {
     ),
     Cause.VXLAN: (
         "nothing passes between pods here and {names} through VXLAN: allow UDP port 8472 between the "
-        f"machines, and let both firewalls forward the pod range {_MANUAL}"
+        "machines, and let both firewalls forward the pod range; if one of them is behind NAT, set "
+        f"`transport: wireguard` with `howbectl edit clusternetwork cluster` {_MANUAL}"
     ),
     Cause.WIREGUARD: (
         "nothing passes between pods here and {names} through WireGuard: allow UDP port 8473 between the "
-        f"machines, and let both firewalls forward the pod range {_MANUAL}"
+        "machines, and let both firewalls forward the pod range, your own tables in `nft list ruleset` "
+        f"included {_MANUAL}"
     ),
     Cause.MTU: (
         "between pods here and {names}, packets of {passes} bytes pass, but those of {full} are lost: lower "

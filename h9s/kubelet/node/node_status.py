@@ -113,7 +113,7 @@ def network_condition(fault: str) -> meta_pb2.Condition:
         type="NetworkUnavailable",
         status="True" if fault else "False",
         reason="PodNetworkNotReady" if fault else "PodNetworkReady",
-        message=fault or "pods have addresses of the node's range and reach each other",
+        message=fault or "pods get addresses of the node's range",
     )
 
 

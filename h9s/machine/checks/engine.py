@@ -24,7 +24,7 @@ _TIMEOUT_SECONDS = 60.0
 PODMAN, SNAP = "podman", "snap"
 _UNSUPPORTED = {
     PODMAN: Fault(
-        "Podman answers instead of Docker, and the logs of its pods would be empty",
+        "Podman answers instead of Docker, and h9s is not made for it",
         "install Docker (Debian: apt install docker.io, Fedora: dnf install moby-engine) in place of "
         "podman-docker, and unset $DOCKER_HOST if it leads to Podman",
     ),

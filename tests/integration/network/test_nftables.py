@@ -7,8 +7,9 @@ from ipaddress import IPv4Address, IPv4Network
 
 import pytest
 
+from h9s.kubelet.network import addresses
 from h9s.kubelet.network.nftables_rules import EVERY_ADDRESS, HostPort, ruleset
-from h9s.kubelet.network.peer_routes import ClusterRanges
+from h9s.kubelet.network.peer_routes import ClusterRanges, NodeRange
 from h9s.network.nftables import Nftables, NftablesError
 from h9s.network.table_replacement import replace_table
 from h9s.testing.namespaces import NetworkNamespace
@@ -129,12 +130,14 @@ def test_a_howbelets_table_keeps_its_base_chains_when_a_host_port_moves(nftables
     def forward_to(pod: str) -> None:
         ranges = ClusterRanges(IPv4Network("10.244.0.0/16"), IPv4Network("10.96.0.0/16"), 1)
         port = HostPort(EVERY_ADDRESS, "tcp", 8080, IPv4Address(pod), 80)
-        replace_table(nftables, "own", ruleset("own", bridge="h9s-1", ranges=ranges, host_ports=[port]))
+        own = NodeRange(IPv4Network("10.244.0.0/24"), ranges, None)
+        replace_table(nftables, table, ruleset(cluster="c", node="n", own=own, peers=(), host_ports=[port]))
 
+    table = addresses.table_name("c", "n")
     forward_to("10.244.0.2")
-    listing, before = nftables.run("list ruleset"), base_chains(nftables, "own")
+    listing, before = nftables.run("list ruleset"), base_chains(nftables, table)
     forward_to("10.244.0.3")
-    assert base_chains(nftables, "own") == before
+    assert base_chains(nftables, table) == before
     wanted = listing.replace("10.244.0.2", "10.244.0.3")
     assert sorted(nftables.run("list ruleset").splitlines()) == sorted(wanted.splitlines())
 

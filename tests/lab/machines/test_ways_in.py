@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -192,6 +193,13 @@ async def test_only_what_is_published_answers_also_over_wireguard_with_a_worker_
     for host in lab.topology.hosts:
         await eventually(f"the doctor of {host}", lambda host=host: not lab.run(host, "h9s", "doctor"))
 
+    supervisor = ("systemctl", "show", "--property=MainPID,NRestarts,ActiveState", "h9s")
+    before = lab.run("h2", *supervisor)
+    lab.run("h2", "sh", "-c", "echo 'evictionHard: memory.available<lots' >>/etc/h9s/config.yaml")
+    with pytest.raises(MachineError, match=r"h9s\.service failed"):
+        lab.run("h2", "systemctl", "reload", "h9s")
+    assert lab.run("h2", *supervisor) == before
+
     # Without any server, a machine that starts anew has its tunnels again.
     other = pods(lab)["h2"][1]
     lab.lose_power("h1")
@@ -201,6 +209,6 @@ async def test_only_what_is_published_answers_also_over_wireguard_with_a_worker_
     await eventually("the tunnel", lambda: not lab.run(BEHIND_NAT, *ask))
 
     await asyncio.to_thread(lab.run, BEHIND_NAT, "h9s", "uninstall", "--yes", timeout=120)
-    left = lab.run(BEHIND_NAT, "sh", "-c", "ip link; ip rule; nft list ruleset")
-    assert "h9" not in left
+    left = lab.run(BEHIND_NAT, "sh", "-c", "ip link; ip rule; nft list ruleset; ls /sys/fs/cgroup/*/")
+    assert not re.search("h9[svwp]", left)
     assert "8473" not in left

@@ -43,6 +43,8 @@ def test_the_phase_is_the_default_status() -> None:
     evicted = pod(phase="Failed")
     evicted.status.reason = "Evicted"
     assert pod_status(evicted) == "Evicted"
+    evicted.status.container_statuses.extend(_ended(reason="Error", exit_code=137).status.container_statuses)
+    assert pod_status(evicted) == "Evicted"
 
 
 def test_a_pod_that_is_deleted() -> None:

@@ -113,6 +113,7 @@ def test_options_leave_the_other_network_settings_in_the_file(tmp_path):
     [
         ({"trusted_networks": ("office",)}, "trustedNetworks"),
         ({"external_address": "2001:db8::1"}, "externalAddress"),
+        ({"external_address": "127.0.0.1"}, "externalAddress: no other machine"),
     ],
 )
 def test_wrong_values_are_refused(tmp_path, options, said):
