@@ -26,10 +26,16 @@ _ANSWER_SECONDS = 30.0
 
 
 async def await_ready(
-    identity: MachineIdentity, settings: MachineSettings, layout: Layout, *, awaits_node: bool = True
+    identity: MachineIdentity,
+    settings: MachineSettings,
+    layout: Layout,
+    *,
+    awaits_node: bool = True,
+    is_adopted: bool = False,
 ) -> list[Fault]:
     """Wait until the cluster has a leader and, if pods run here, all conditions of this node say that it
     serves. Return what is left to warn of. Without `awaits_node`, bad conditions are among that.
+    `is_adopted`: the leader may be too old to report on proxies, so they count only if it does.
 
     Raises TimeoutExpiredError with what is missing.
     """
@@ -39,7 +45,7 @@ async def await_ready(
     name, has_node = identity.node_name, settings.worker or not is_server
     async with open_client(config, clock=SystemClock(), name="h9s") as client:
         await await_on_this_machine(
-            partial(_missing, client, name, layout, has_node=has_node and awaits_node),
+            partial(_missing, client, name, layout, has_node=has_node and awaits_node, is_adopted=is_adopted),
             what=f"{name} to be ready",
         )
         network = await read_network(client)
@@ -59,7 +65,9 @@ async def await_gateway(settings: MachineSettings, layout: Layout) -> None:
     await await_on_this_machine(check, what="the gateway")
 
 
-async def _missing(client: Client, node_name: str, layout: Layout, *, has_node: bool) -> str:
+async def _missing(
+    client: Client, node_name: str, layout: Layout, *, has_node: bool, is_adopted: bool
+) -> str:
     """What is missing, or ""."""
     try:
         if not has_node:
@@ -68,7 +76,7 @@ async def _missing(client: Client, node_name: str, layout: Layout, *, has_node: 
         node = await client.get(core_pb2.Node, node_name)
     except H9sError as error:
         return error.message
-    return missing_from_node(node, has_ingress=_runs_ingress(layout))
+    return missing_from_node(node, has_ingress=_runs_ingress(layout), awaits_proxies=not is_adopted)
 
 
 def _runs_ingress(layout: Layout) -> bool:

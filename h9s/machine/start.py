@@ -125,9 +125,10 @@ def _install(request: StartRequest) -> None:
     if identity is None:
         click.echo(f"no server answers yet at {', '.join(settings.join)}: the service keeps trying")
     else:
-        if request.adoption is not None:
+        if is_adopted := request.adoption is not None:
             asyncio.run(await_replacement(identity, layout))
-        for warning in asyncio.run(await_ready(identity, settings, layout, awaits_node=not is_outdated)):
+        ready = await_ready(identity, settings, layout, awaits_node=not is_outdated, is_adopted=is_adopted)
+        for warning in asyncio.run(ready):
             click.echo(f"warning: {warning}", err=True)
         for line in asyncio.run(open_firewalls(identity, settings, layout)):
             click.echo(line)

@@ -27,11 +27,13 @@ def node_faults(node: core_pb2.Node, *, has_ingress: bool) -> Iterator[Fault]:
             )
 
 
-def missing_from_node(node: core_pb2.Node, *, has_ingress: bool) -> str:
-    """What keeps a node that has just started from serving, or ""."""
+def missing_from_node(node: core_pb2.Node, *, has_ingress: bool, awaits_proxies: bool = True) -> str:
+    """What keeps a node that has just started from serving, or "". Without `awaits_proxies`, nothing needs
+    to be known of howbe-proxy and howbe-ingress."""
     if faults := [one.what for one in node_faults(node, has_ingress=has_ingress) if not one.is_warning]:
         return f"its node, where {'; '.join(faults)}"
-    expected = (READY, SERVICE_PROXY_READY, *([INGRESS_CONTROLLER_READY] if has_ingress else []))
+    proxies = [SERVICE_PROXY_READY, *([INGRESS_CONTROLLER_READY] if has_ingress else [])]
+    expected = [READY, *(proxies if awaits_proxies else [])]
     absent: list[str] = [kind for kind in expected if not conditions.is_true(node.status.conditions, kind)]
     absent += [one.type for one in node.status.conditions if one.reason == _PROBING]
     return f"its node to report {', '.join(absent)}" if absent else ""

@@ -43,6 +43,13 @@ def test_an_ingress_counts_only_where_it_is_to_run():
     assert missing_from_node(node(IngressControllerReady="Unknown"), has_ingress=False) == ""
 
 
+def test_under_a_leader_that_reports_no_proxies_a_ready_node_is_enough():
+    adopted = core_pb2.Node()
+    adopted.status.conditions.add(type="Ready", status="True")
+    assert missing_from_node(adopted, has_ingress=False) == "its node to report ServiceProxyReady"
+    assert missing_from_node(adopted, has_ingress=True, awaits_proxies=False) == ""
+
+
 def test_a_probe_is_awaited_and_no_fault():
     probing = node(PodNetworkReady="Unknown", reason="Probing")
     assert list(node_faults(probing, has_ingress=False)) == []

@@ -157,12 +157,16 @@ async def set_transport(client: Client, transport: str) -> None:
 
 
 async def test_a_node_publishes_its_key_renews_a_removed_one_and_needs_no_apiserver_to_start_with_it(
-    client: Client, tmp_path: Path
+    client: Client, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
+    caplog.set_level("INFO", "h9s.kubelet.network")
+
     async def uses_published(other_than: str = "") -> bool:
         key = await annotation(client, WIREGUARD_KEY)
         own = network.range.private_key if network.range else ""
-        return bool(own) and other_than != key == public_key(own)
+        # Until the node has seen its first key published, it would publish the same one again.
+        is_seen = f"WireGuard key is {key} now" in caplog.text
+        return is_seen and bool(own) and other_than != key == public_key(own)
 
     async with following(client, tmp_path) as network:
         await register(client, "n1", "192.0.2.1")
