@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
@@ -18,14 +17,14 @@ _START_SECONDS, _INTERVAL_SECONDS = 90.0, 0.1
 _SYSTEM_CLOCK = SystemClock()
 
 
-def slowness() -> float:
+def slowness(clock: Clock = _SYSTEM_CLOCK) -> float:
     """By how much to multiply a time limit that suits a usual machine: from 1 to 10.
 
     Times a piece of work, so it sees a weak processor, other load and a quota alike. Blocks meanwhile.
     """
-    begin = time.monotonic()
+    begin = clock.monotonic()
     sum(number * number for number in range(_STEPS))
-    return min(max((time.monotonic() - begin) / _USUAL_SECONDS, 1.0), _MOST)
+    return min(max((clock.monotonic() - begin) / _USUAL_SECONDS, 1.0), _MOST)
 
 
 async def await_on_this_machine(

@@ -63,7 +63,7 @@ def test_other_options_of_a_running_machine_need_a_restart(layout, monkeypatch, 
 
 
 def test_a_change_that_may_mend_the_node_does_not_wait_for_it(layout, monkeypatch, capsys):
-    async def ready(*_, awaits_node):
+    async def ready(*_, awaits_node, is_adopted):
         assert not awaits_node
         return [Fault("IngressControllerReady is False", "look")]
 
