@@ -4,12 +4,13 @@ IPv4 only."""
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from ipaddress import IPv4Address, IPv4Network, ip_address, summarize_address_range
 
-from h9s._pb import network_pb2
+from h9s._pb import core_pb2, network_pb2
+from h9s.api import conditions
 from h9s.api.kinds import kind_of
 from h9s.api.objects import object_key
 
@@ -170,3 +171,20 @@ def name_server(text: str) -> tuple[str, int]:
     if not (port.isdecimal() and 0 < int(port) <= _MAX_PORT):
         raise ValueError(f"{port!r} is no port")
     return str(ip_address(host)), int(port)
+
+
+def connects_pods(node: core_pb2.Node) -> bool:
+    """Whether the node's pods use the transport. Others leave their pods' network to the runtime."""
+    return conditions.get(node.status.conditions, "NetworkUnavailable") is not None
+
+
+def hindrances(nodes: Iterable[core_pb2.Node], transport: str) -> list[str]:
+    """For each node that needs the transport and cannot use it: why, and the cure."""
+    found = []
+    for node in filter(connects_pods, nodes if transport in NODE_FEATURES else ()):
+        name, features = node.metadata.name, node.status.declared_features
+        if NODE_FEATURES[VXLAN] not in features:
+            found.append(f"node {name} runs an older h9s (upgrade or delete it)")
+        elif NODE_FEATURES[transport] not in features:
+            found.append(f"node {name} has no WireGuard in its kernel (install wireguard-go there)")
+    return sorted(found)

@@ -17,7 +17,13 @@ from h9s.client.client import Client
 from h9s.client.retry import RetryPolicy
 from h9s.clock import Clock, system_random
 from h9s.config import ClientConfig
-from h9s.errors import H9sError, NotFoundError, RefusedError, TimeoutExpiredError, UsageError
+from h9s.errors import (
+    H9sError,
+    NotFoundError,
+    RefusedError,
+    TimeoutExpiredError,
+    UsageError,
+)
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.pause_image import IMAGE as PAUSE_IMAGE
 from h9s.kubelet.eviction.cgroups import remove_pods_cgroup
@@ -61,7 +67,7 @@ class Uninstallation:
                 step.result = asyncio.run(self._remove_replica(identity.replica_id, force=force))
         with self._progress.step("pods") as step:
             was_running = stop_pods(self._layout, clock=self._clock)
-            step.result = "ended, and replaced elsewhere" if was_running else "h9s does not run"
+            step.result = "ended" if was_running else "h9s does not run"
         if identity is not None and is_server:
             with self._progress.step("node") as step:
                 step.result = asyncio.run(self._delete_node(identity.node_name))
@@ -115,12 +121,15 @@ class Uninstallation:
                     return "this is its last server, so it ends"
                 await client.members.remove(name)
             except H9sError as error:
+                why = error.message
+                is_stopped = load_supervisor(self._layout.supervisor_state) is None
+                if is_stopped and isinstance(error, TimeoutExpiredError):
+                    why = "no leader answers, and h9s does not run here (`systemctl start h9s` starts it)"
                 if not force:
                     raise RefusedError(
-                        f"nothing was removed: {error.message}. "
-                        "`h9s uninstall --force` removes h9s all the same"
+                        f"nothing was removed: {why}. `h9s uninstall --force` removes h9s all the same"
                     ) from error
-                return f"{name} is still a member: {error.message}"
+                return f"{name} is still a member: {why}"
         return f"{name} is no longer a member"
 
     async def _delete_node(self, name: str) -> str:

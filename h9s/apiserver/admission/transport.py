@@ -7,8 +7,7 @@ from collections.abc import Iterable
 
 from h9s._pb import core_pb2
 from h9s._pb.network_pb2 import ClusterNetworkSpec
-from h9s.api import conditions
-from h9s.api.cluster_network import NODE_FEATURES, TRANSPORT_LEVEL, VXLAN, WIREGUARD
+from h9s.api.cluster_network import NODE_FEATURES, TRANSPORT_LEVEL, WIREGUARD, connects_pods, hindrances
 from h9s.errors import RefusedError
 
 
@@ -33,22 +32,12 @@ def require_possible(
         )
     if new.transport == old.transport or new.transport not in NODE_FEATURES:
         return
-    # Others leave their pods' network to the runtime.
-    nodes = [node for node in nodes if conditions.get(node.status.conditions, "NetworkUnavailable")]
-    reasons = sorted(filter(None, (_hindrance(node, new.transport) for node in nodes)))
+    nodes = list(filter(connects_pods, nodes))
+    reasons = hindrances(nodes, new.transport)
     if new.transport == WIREGUARD:
         reasons += _shared_machines(nodes)
     if reasons:
         raise RefusedError(f"the transport cannot be {new.transport} yet: {'; '.join(reasons)}")
-
-
-def _hindrance(node: core_pb2.Node, transport: str) -> str:
-    features = node.status.declared_features
-    if NODE_FEATURES[transport] in features:
-        return ""
-    if NODE_FEATURES[VXLAN] not in features:
-        return f"node {node.metadata.name} runs an older h9s (upgrade or delete it)"
-    return f"node {node.metadata.name} has no WireGuard in its kernel (install wireguard-go there)"
 
 
 def _shared_machines(nodes: Iterable[core_pb2.Node]) -> list[str]:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from ipaddress import ip_address
 
-from h9s._pb import network_pb2
-from h9s.api.cluster_network import DIRECT, EVERY_NETWORK, NAME, WIREGUARD, trusted_networks
+from h9s._pb import core_pb2, network_pb2
+from h9s.api.cluster_network import DIRECT, EVERY_NETWORK, NAME, WIREGUARD, hindrances, trusted_networks
 from h9s.client.client import Client
 from h9s.machine.checks.fault import Fault
 from h9s.machine.settings import MachineSettings
@@ -32,6 +32,13 @@ def wireguard_faults(transport: str, settings: MachineSettings, *, is_worker: bo
     connects_pods = is_worker and settings.runtime == "docker" and settings.pod_network == "cluster"
     if transport == WIREGUARD and connects_pods and (reason := wireguard.unavailable_reason()):
         yield Fault("the cluster's transport is wireguard", reason)
+
+
+def stranded_nodes(nodes: Iterable[core_pb2.Node], transport: str) -> Iterator[Fault]:
+    """Warn of nodes that joined although they cannot use the transport. Older ones do not notice. Pure."""
+    for reason in hindrances(nodes, transport):
+        remedy = f"until then, its pods may not reach the others over {transport}: `howbectl cordon` it"
+        yield Fault(reason, remedy, is_warning=True)
 
 
 def ignored_settings(

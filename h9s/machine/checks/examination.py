@@ -27,6 +27,7 @@ from h9s.machine.checks.cluster_network import (
     ignored_settings,
     openness_faults,
     read_network,
+    stranded_nodes,
     wireguard_faults,
 )
 from h9s.machine.checks.connections import OPEN, PortAnswer, port_faults, tls_error, try_overlay, try_port
@@ -210,7 +211,7 @@ async def _node_and_network(
         config, clock=clock, retry=RetryPolicy(deadline=8 * timeout), name="doctor"
     ) as client:
         try:
-            node, _ = await client.look_up(core_pb2.Node, name)
+            nodes = (await client.list(core_pb2.Node)).items
             network = await read_network(client)
         except H9sError as error:
             fault = Fault(
@@ -219,12 +220,14 @@ async def _node_and_network(
             return [Check("node", "", (fault,))]
     found = []
     if files.is_worker:
+        node = next((one for one in nodes if one.metadata.name == name), None)
         missing = Fault(f"the cluster has no node {name}", "see what the howbelet logs: `journalctl -u h9s`")
         faults = [missing] if node is None else node_faults(node, has_ingress=settings.ingress)
         found.append(Check("node", f"{name} has no bad condition", tuple(faults)))
     if network is not None:
         faults = [
             *wireguard_faults(network.transport, settings, is_worker=files.is_worker),
+            *stranded_nodes(nodes, network.transport),
             *ignored_settings(settings.network, network),
             *openness_faults(network),
         ]

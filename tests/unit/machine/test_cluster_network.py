@@ -5,12 +5,18 @@ from dataclasses import replace
 
 import pytest
 
+from h9s._pb.core_pb2 import Node
 from h9s._pb.machine_pb2 import MachineConfiguration
 from h9s._pb.network_pb2 import ClusterNetworkSpec as Spec
 from h9s.apiserver.settings import Settings
 from h9s.clock import SystemClock
 from h9s.errors import RefusedError, UsageError
-from h9s.machine.checks.cluster_network import first_transport, ignored_settings, openness_faults
+from h9s.machine.checks.cluster_network import (
+    first_transport,
+    ignored_settings,
+    openness_faults,
+    stranded_nodes,
+)
 from h9s.machine.configuration_file import save_options
 from h9s.machine.join_commands import introduction
 from h9s.machine.joining.server import found
@@ -119,3 +125,17 @@ def test_options_leave_the_other_network_settings_in_the_file(tmp_path):
 def test_wrong_values_are_refused(tmp_path, options, said):
     with pytest.raises(UsageError, match=said):
         load_settings(tmp_path / "none", configuration_of(options))
+
+
+@pytest.mark.parametrize(
+    ("transport", "named"), [("direct", []), ("vxlan", ["old"]), ("wireguard", ["old", "plain"])]
+)
+def test_nodes_that_joined_without_the_transport_are_named(transport, named):
+    features = {"old": [], "plain": ["VXLANTransport"], "full": ["VXLANTransport", "WireGuardTransport"]}
+    status = {"conditions": [{"type": "NetworkUnavailable", "status": "False"}]}
+    nodes = [
+        Node(metadata={"name": name}, status={**status, "declared_features": declared})
+        for name, declared in features.items()
+    ]
+    nodes.append(Node(metadata={"name": "processes"}))
+    assert [fault.what.split()[1] for fault in stranded_nodes(nodes, transport)] == named

@@ -3,6 +3,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from h9s.clock import SystemClock
+from h9s.errors import RefusedError, TimeoutExpiredError
 from h9s.local.kubeconfigs.user_context import UserContext
 from h9s.local.progress import NoProgress
 from h9s.machine import systemd
@@ -42,3 +43,18 @@ def test_only_other_entries_of_the_servers_kubeconfig_stay(tmp_path, monkeypatch
     uninstallation.run(MachineIdentity(SERVER, "one", "cluster"), force=False)
     assert sorted(tmp_path.rglob("*")) == ([layout.etc, layout.kubeconfig] if others else [])
     assert others is None or layout.kubeconfig.read_text() == others
+
+
+def test_a_stopped_server_says_why_it_cannot_leave(tmp_path, monkeypatch):
+    client = AsyncMock()
+    client.__aenter__.return_value.cluster_status.side_effect = TimeoutExpiredError("no answer")
+    client.__aexit__.return_value = False
+    monkeypatch.setattr(Uninstallation, "_open_client", lambda _: client)
+    uninstallation = Uninstallation(
+        Layout(tmp_path / "etc", tmp_path / "state", tmp_path / "run"),
+        installation=Installation(tmp_path / "opt", tmp_path / "bin"),
+        progress=NoProgress(),
+        clock=SystemClock(),
+    )
+    with pytest.raises(RefusedError, match=r"nothing was removed: .* h9s does not run here .*--force"):
+        uninstallation.run(MachineIdentity(SERVER, "one", "cluster"), force=False)
