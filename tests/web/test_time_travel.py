@@ -76,6 +76,19 @@ def test_the_slider_shows_a_page_as_it_was_by_keyboard_and_mouse(page, api, name
     expect(later).to_be_visible()
 
 
+def test_the_slider_moves_while_another_range_loads(page, api, namespace, create):
+    create("settings")
+    before = latest(api) - 1
+    page.goto(f"#/configuration?namespace={namespace}&at={before + 1}")
+    slider = page.get_by_role("slider", name="Revision")
+    expect(slider).not_to_have_attribute("min", str(before + 1))
+    page.route("**/history/oldest", lambda route: None)
+    with page.expect_request("**/history/oldest"):
+        page.get_by_label("Range of the slider").select_option("All")
+    slider.press("ArrowLeft")
+    expect(page).to_have_url(re.compile(rf"at={before}$"))
+
+
 def test_the_history_follows_changes_as_text_and_undoes_one(page, api, namespace, create):
     settings = create("settings", greeting="hello")
     api.create(

@@ -27,6 +27,8 @@ const MARK_POSITIONS = 200;
 export default function Slider(_, signal) {
   // `wanted`: where the thumb is, until the page has followed. `heldMax`: the scale stays while it is dragged.
   let [span, wanted, heldMax] = ["1h", null, null];
+  // The last one stays while that of another span loads: without one, the thumb could not go back.
+  let start;
   const startOf = perArguments(signal, (lifetime, name) =>
     query(() => findPoint(name, lifetime), lifetime, { every: START_MS }),
   );
@@ -48,7 +50,7 @@ export default function Slider(_, signal) {
     wanted = null;
   }
 
-  function track(at, revisions, start) {
+  function track(at, revisions) {
     const max = heldMax ?? Math.max(cluster.latestRevision, at);
     const min = Math.min(start?.revision ?? at, at);
     const step = (name, label, target) =>
@@ -88,7 +90,7 @@ export default function Slider(_, signal) {
     const namespace = historyNamespace();
     const feed = typeof namespace === "string" ? feedOf(namespace) : null;
     const revisions = feed?.items ?? [];
-    const start = startOf(span).value;
+    start = startOf(span).value ?? start;
     const isShort = !(revisions.at(-1)?.revision < Math.min(start?.revision ?? at, at));
     if (isShort && feed?.pages < MARK_PAGES) feed.loadOlder();
     return h(
@@ -97,7 +99,7 @@ export default function Slider(_, signal) {
       h("div", { class: "time-bar-head" }, caption(at, revisions), actions(at, Boolean(feed))),
       namespace === null
         ? h("p", { class: "muted small" }, "You may not read the history.")
-        : track(at, revisions, start),
+        : track(at, revisions),
     );
   };
 }
