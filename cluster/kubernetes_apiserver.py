@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import fcntl
 import os
 import shutil
 import signal
@@ -56,10 +57,13 @@ def install_packages(packages: Sequence[str]) -> None:
     if "etcd-server" in packages and shutil.which("systemctl"):
         commands.append("systemctl disable etcd")
     offline = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "RUNLEVEL": "1", "SYSTEMD_OFFLINE": "1"}
-    for command in commands:
-        done = subprocess.run(command.split(), env=offline, input="", capture_output=True, text=True)
-        if done.returncode != 0:
-            raise UsageError(f"{command}: exit code {done.returncode}:\n{done.stderr[-2000:]}")
+    # Tests run side by side, and apt does not wait for another apt.
+    with Path(__file__).open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        for command in commands:
+            done = subprocess.run(command.split(), env=offline, input="", capture_output=True, text=True)
+            if done.returncode != 0:
+                raise UsageError(f"{command}: exit code {done.returncode}:\n{done.stderr[-2000:]}")
 
 
 @asynccontextmanager

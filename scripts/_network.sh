@@ -15,6 +15,8 @@ missing_network_packages() {
   for entry in $network_programs; do
     PATH=$PATH:/usr/sbin:/sbin command -v "${entry%%:*}" >/dev/null || printf '%s ' "${entry#*:}"
   done
+  # mmdebstrap needs it for Debian's packages, also on Ubuntu.
+  [ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || printf 'debian-archive-keyring '
 }
 
 install_network() {

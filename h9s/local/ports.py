@@ -9,8 +9,9 @@ import socket
 from h9s.errors import UsageError
 from h9s.local.layout import HOST
 
-#: Below the ports of services on nodes, and those that the kernel gives to outgoing connections.
-PORTS = range(15_000, 29_000)
+#: Below the ports of services on nodes, and those that the kernel gives to outgoing connections. Clusters
+#: whose base ports differ by 10,000 or more may get the same addresses.
+PORTS = range(15_000, 25_000)
 #: Names those of them that a process and its children keep to, as "FIRST-LAST", where several look for ports
 #: at the same time.
 PORTS_VARIABLE = "H9S_TEST_PORTS"

@@ -88,7 +88,9 @@ def _own_mirror() -> list[str]:
     if release["ID"] != "debian":
         return []
     listing = ["apt-get", "indextargets", "--no-release-info", "--format=$(REPO_URI)"]
-    return run_here([*listing, f"Release: {release['VERSION_CODENAME']}", "Component: main"]).split()[:1]
+    found = run_here([*listing, f"Release: {release['VERSION_CODENAME']}", "Component: main"]).split()
+    # mmdebstrap takes neither a list of mirrors nor a CD.
+    return [uri for uri in found if uri.startswith(("http://", "https://"))][:1]
 
 
 if __name__ == "__main__":
