@@ -182,3 +182,14 @@ def test_uninstall_takes_back_what_h9s_has_added_and_nothing_else(cluster: Clust
 
     cluster.run("h1", "h9s uninstall --yes")
     assert cluster.run("h1", UFW_RULES) == cluster.before["h1"]
+
+
+def test_a_firewall_that_is_left_to_the_administrator_stays_as_it_is() -> None:
+    with installed_laboratory(hosts=1) as lab:
+        cluster = Cluster(lab)
+        enable_firewall(lab, "h1", Firewall.UFW, ports=["22/tcp"])
+        before = cluster.run("h1", UFW_RULES)
+        said = cluster.run("h1", "h9s server --install --no-manage-firewall 2>&1 || true")
+        assert "ufw is on, and h9s leaves it alone. It has to allow:" in said
+        until(lambda: "port 53 from the pod range" in cluster.doctor("h1"))
+        assert cluster.run("h1", UFW_RULES) == before

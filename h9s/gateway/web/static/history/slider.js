@@ -97,9 +97,7 @@ export default function Slider(_, signal) {
       "section",
       { class: "time-bar", "aria-label": "Time travel" },
       h("div", { class: "time-bar-head" }, caption(at, revisions), actions(at, Boolean(feed))),
-      namespace === null
-        ? h("p", { class: "muted small" }, "You may not read the history.")
-        : track(at, revisions),
+      namespace === null ? h("p", { class: "muted small" }, "You may not read the history.") : track(at, revisions),
     );
   };
 }
