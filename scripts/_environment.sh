@@ -20,7 +20,7 @@ fail() {
 
 find_python() {
   local candidate system=/usr/bin/python3
-  # The distribution's Python is optimized. One from pyenv takes 1.4 times as long.
+  # The distribution's Python is optimized. One from pyenv takes 1.5 times as long.
   $system -c 'import ensurepip' 2>/dev/null || system=''
   for candidate in ${PYTHON:+"$PYTHON"} $system python3 python3.14 python3.13 python3.12 python3.11; do
     if "$candidate" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then

@@ -21,7 +21,7 @@ from h9s.api.suggestions import suggestion
 from h9s.errors import InvalidError
 
 #: Possessive quantifiers (`*+`) never backtrack, so that no text takes an apiserver long.
-_TERM = re.compile(r"\s*+([A-Za-z0-9._-]++)\s*+(==|=|!=)\s*+((?:[^\\,=]|\\[\\,=])*+)(,|\Z)")
+_TERM = re.compile(r"\s*+([A-Za-z0-9._-]++)\s*+(==|=|!=)\s*+((?>(?:[^\\,=]|\\[\\,=])*))(,|\Z)")
 _ESCAPED = re.compile(r"\\(.)")
 _NOT_CONTENT = ("apiVersion", "kind", "metadata")
 #: By kind: Kubernetes' selectors that are not paths of the stored version, and the paths that they mean.

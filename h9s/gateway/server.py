@@ -6,6 +6,7 @@ import asyncio
 import re
 import socket
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import NoReturn, cast
 from weakref import WeakKeyDictionary
@@ -126,7 +127,9 @@ class Server:
         if connections:
             await asyncio.wait([each.closed for each in connections], timeout=_CLEANUP_SECONDS)
         for transport in transports:
-            transport.abort()
+            # Debian 12's Python raises this for a TLS transport that was closed twice; later ones do nothing.
+            with suppress(AttributeError):
+                transport.abort()
         await asyncio.sleep(0)
 
     async def _handle(self, http: web.BaseRequest) -> web.StreamResponse:

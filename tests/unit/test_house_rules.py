@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -84,3 +85,15 @@ def test_the_product_does_not_know_its_tools():
     for path in MODULES:
         tops = {name.split(".")[0] for name in imported_modules(ast.parse(path.read_text()))}
         assert not tops & {"cluster", "benchmarks", "tests"}, path
+
+
+def test_no_regular_expression_repeats_a_group_possessively():
+    """Python before 3.11.5 (Debian 12) lets `(?:ab?c)*+` match all of "aca". `(?>(?:ab?c)*)` is right."""
+    possessive = re.compile(r"(?<![\\(])\)(?:[*+?]|\{[\d,]+\}\}?)\+")
+    found = [
+        f"{path.relative_to(ROOT)}:{number}"
+        for path in MODULES
+        for number, line in enumerate(path.read_text().splitlines(), 1)
+        if possessive.search(line)
+    ]
+    assert found == []

@@ -83,12 +83,12 @@ def _credit_card(text: str) -> bool:
 
 _CHECKS: dict[str, Callable[[str], object]] = {
     "bsonobjectid": _matches("[0-9a-fA-F]{24}"),
-    "byte": _matches("(?:[A-Za-z0-9+/]{4})*+(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?"),
+    "byte": _matches("(?>(?:[A-Za-z0-9+/]{4})*)(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?"),
     "cidr": _cidr,
     "creditcard": _credit_card,
     "date": _date,
     "datetime": lambda text: _date(text[:10]) and _TIME.fullmatch(text, 10),
-    "duration": _matches(rf"[+-]?(?:0|(?:(?:\d++\.?\d*+|\.\d++) *+(?:{_UNIT})(?![a-z]) *+)++)"),
+    "duration": _matches(rf"[+-]?(?:0|(?>(?:(?:\d++\.?\d*+|\.\d++) *+(?:{_UNIT})(?![a-z]) *+)+))"),
     "email": _matches(f"{_ADDRESS}|[^<>]*+<{_ADDRESS}>"),
     "hexcolor": _matches("#?(?:[0-9a-fA-F]{3}){1,2}"),
     "hostname": _hostname,

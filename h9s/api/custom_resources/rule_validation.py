@@ -31,7 +31,7 @@ REASONS = {
     "FieldValueDuplicate": "Duplicate value",
 }
 _MAX_MESSAGE = 5 * 1024
-_FIELD_STEP = re.compile(r"\.([^.\[\]]++)|\['((?:[^'\\]|\\.)*+)'\]")
+_FIELD_STEP = re.compile(r"\.([^.\[\]]++)|\['((?>(?:[^'\\]|\\.)*))'\]")
 _PARSERS: dict[str, Callable[[str], Any]] = {
     "byte": base64.b64decode,
     "date": cel.Timestamp.parse,

@@ -20,7 +20,7 @@ MAX_PATH = 512
 
 _MAX_WARNING = 256
 _NAME = re.compile(r"[a-z](?:[-a-z0-9]{0,61}[a-z0-9])?")
-_FIELD_PATH = re.compile(r"(?:\.[^.\[\]\s]++)++")
+_FIELD_PATH = re.compile(r"(?>(?:\.[^.\[\]\s]++)+)")
 _COLUMN_TYPES = ("integer", "number", "string", "boolean", "date")
 _COLUMN_FORMATS = ("", "int32", "int64", "float", "double", "byte", "date", "date-time", "password")
 

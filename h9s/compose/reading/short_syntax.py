@@ -9,10 +9,10 @@ from typing import Any
 from h9s.api.suggestions import suggestion
 from h9s.compose.project import Model
 
-_QUOTED = r"""'[^']*+'|"(?:[^"\\]|\\.)*+"|\\."""
+_QUOTED = r"""'[^']*+'|"(?>(?:[^"\\]|\\.)*)"|\\."""
 _PIECE = re.compile(_QUOTED, re.DOTALL)
-_WORD = re.compile(rf"""(?:{_QUOTED}|[^\s'"\\])++""", re.DOTALL | re.ASCII)
-_COMMAND = re.compile(rf"""(?:{_QUOTED}|[^'"\\])*+""", re.DOTALL)
+_WORD = re.compile(rf"""(?>(?:{_QUOTED}|[^\s'"\\])+)""", re.DOTALL | re.ASCII)
+_COMMAND = re.compile(rf"""(?>(?:{_QUOTED}|[^'"\\])*)""", re.DOTALL)
 _ESCAPES = {"n": "\n", "t": "\t"}
 _PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
 _CONSISTENCIES = ("cached", "delegated", "consistent")
