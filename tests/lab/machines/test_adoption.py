@@ -16,8 +16,6 @@ from tests.lab.machines.old_version import FOLDER, OldCluster, install_old_versi
 from tests.lab.machines.rest_api import nodes_seen_on, roots_kubeconfig
 from tests.lab.machines.support import longest_write_pause, new_writer, require_all_stored
 
-pytestmark = pytest.mark.alone
-
 SERVERS = {"r1": "h1", "r2": "h2", "r3": "h3"}
 WORKER = "h4"
 UNIT = """\

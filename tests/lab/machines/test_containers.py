@@ -27,8 +27,6 @@ from tests.conftest import ROOT
 from tests.lab.machines.rest_api import nodes_seen_on
 from tests.lab.machines.support import installed_laboratory
 
-pytestmark = pytest.mark.alone
-
 HOST = "h1"
 FILE = "/root/compose.yaml"
 PORT = 30080
@@ -121,6 +119,7 @@ async def kill_leader_under_writes(lab: BareLaboratory, client: Client) -> tuple
     return verdict, pause
 
 
+@pytest.mark.alone
 async def test_a_cluster_of_containers_outlives_its_leader(lab: BareLaboratory):
     begin = time.monotonic()
     await asyncio.to_thread(compose, lab, "up", "--detach")

@@ -11,8 +11,6 @@ import pytest
 from cluster.lab.bare.laboratory import BareLaboratory
 from tests.lab.machines.support import installed_laboratory, open_client
 
-pytestmark = pytest.mark.alone
-
 #: Has more memory than `cat`, so the kernel would prefer it; and its shell ends if it cannot fork.
 BYSTANDER = "dd if=/dev/zero bs=4M count=1 | sleep 999 & while echo >/memory/file; do sleep 0.2; done"
 SLOW_HEAP = "while :; do dd if=/dev/zero bs=20M count=1 | sleep 999 & sleep 0.1; done"

@@ -16,8 +16,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 
-import pytest
-
 from cluster.failover.writer import Writer
 from cluster.lab.bare.firewalls import Firewall, enable_firewall
 from cluster.lab.bare.laboratory import BareLaboratory
@@ -170,7 +168,6 @@ def left_behind(lab: BareLaboratory, name: str) -> set[str]:
     return {path for path in lab.new_files(name) if not re.fullmatch(r"/etc/firewalld/.*\.xml\.old", path)}
 
 
-@pytest.mark.alone
 async def test_an_application_outlives_each_machine(installed: BareLaboratory):
     lab = installed
     address = lab.topology.free_address

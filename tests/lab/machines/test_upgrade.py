@@ -86,7 +86,6 @@ def running_versions(lab: BareLaboratory) -> list[str]:
     return [lab.run(name, "python3", "-c", script).strip() for name in lab.topology.hosts]
 
 
-@pytest.mark.alone
 async def test_all_machines_are_upgraded_while_the_cluster_serves(machines: BareLaboratory, tmp_path: Path):
     lab = machines
     install_release(lab, tmp_path)

@@ -7,6 +7,7 @@ import pytest
 
 from h9s._pb.core_pb2 import Node
 from h9s._pb.machine_pb2 import MachineConfiguration
+from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.network_pb2 import ClusterNetworkSpec as Spec
 from h9s.apiserver.settings import Settings
 from h9s.clock import SystemClock
@@ -132,10 +133,8 @@ def test_wrong_values_are_refused(tmp_path, options, said):
 )
 def test_nodes_that_joined_without_the_transport_are_named(transport, named):
     features = {"old": [], "plain": ["VXLANTransport"], "full": ["VXLANTransport", "WireGuardTransport"]}
-    status = {"conditions": [{"type": "NetworkUnavailable", "status": "False"}]}
-    nodes = [
-        Node(metadata={"name": name}, status={**status, "declared_features": declared})
-        for name, declared in features.items()
-    ]
-    nodes.append(Node(metadata={"name": "processes"}))
+    nodes = [Node(metadata=ObjectMeta(name=name)) for name in (*features, "processes")]
+    for node, declared in zip(nodes, features.values(), strict=False):
+        node.status.conditions.add(type="NetworkUnavailable", status="False")
+        node.status.declared_features.extend(declared)
     assert [fault.what.split()[1] for fault in stranded_nodes(nodes, transport)] == named

@@ -15,7 +15,15 @@ const known = new WeakMap();
 export const amounts = (list) => ({ cpu: parseQuantity(list?.cpu), memory: parseQuantity(list?.memory) });
 const add = (one, other) => ({ cpu: one.cpu + other.cpu, memory: one.memory + other.memory });
 const larger = (one, other) => ({ cpu: Math.max(one.cpu, other.cpu), memory: Math.max(one.memory, other.memory) });
-export const total = (all) => all.reduce(add, NOTHING);
+
+export function total(all) {
+  let [cpu, memory] = [0, 0];
+  for (const each of all) {
+    cpu += each.cpu;
+    memory += each.memory;
+  }
+  return { cpu, memory };
+}
 
 /**
  * What a pod takes of its node, as the scheduler counts it.

@@ -2,7 +2,8 @@
 
 import { queryNodeUsage } from "../cluster/capacity.js";
 import { healthOf } from "../cluster/health.js";
-import { eventTime, latestFirst } from "../cluster/health/verdict.js";
+import { podHealth } from "../cluster/health/pods.js";
+import { eventTime, isUnwell, latestFirst } from "../cluster/health/verdict.js";
 import { isHidden, may } from "../cluster/permissions.js";
 import { WORKLOAD_KINDS, isManaged } from "../cluster/relations.js";
 import { OWN_API, RESOURCES, objectHref } from "../cluster/resources.js";
@@ -37,20 +38,25 @@ const POLL_MS = 2000;
 
 const isUnseen = (kind) => !cluster.list(kind).length && isHidden(kind, route.params.namespace);
 
-function tally(objects) {
+function tally(judged) {
   const levels = Object.fromEntries(LEVELS.map((level) => [level, 0]));
-  for (const object of objects) levels[healthOf(object).level] += 1;
+  for (const { health } of judged) levels[health.level] += 1;
   return levels;
 }
 
 // Health depends on the time too, so the second is an argument.
 const survey = memoized([...RESOURCES.keys()], () => {
+  const judge = (objects, rule = healthOf) => objects.map((object) => ({ object, health: rule(object) }));
   // The cause of an owner tells of what it controls.
-  const topLevel = (kinds) => kinds.flatMap((kind) => cluster.list(kind).filter((each) => !isManaged(each)));
-  const [nodes, workloads] = [cluster.list("Node"), topLevel(WORKLOAD_KINDS)];
-  const judged = [...nodes, ...workloads, ...topLevel(OTHERS)].map((object) => ({ object, health: healthOf(object) }));
+  const topLevel = (kind) => judge(cluster.list(kind).filter((each) => !isManaged(each)));
+  const [nodes, workloads] = [judge(cluster.list("Node")), WORKLOAD_KINDS.flatMap(topLevel)];
+  // There may be 10,000 pods, so only those that are unwell are looked at twice.
+  const pods = judge(cluster.list("Pod"), podHealth);
+  const unwellPods = pods.filter(({ object, health }) => isUnwell(health) && !isManaged(object));
+  const others = OTHERS.flatMap((kind) => (kind === "Pod" ? unwellPods : topLevel(kind)));
+  const judged = [...nodes, ...workloads, ...others];
   const problems = ["error", "warning"].flatMap((level) => judged.filter((each) => each.health.level === level));
-  return { nodes: tally(nodes), workloads: tally(workloads), pods: tally(cluster.list("Pod")), problems };
+  return { nodes: tally(nodes), workloads: tally(workloads), pods: tally(pods), problems };
 });
 
 const latestEvents = memoized(["Event"], () => latestFirst(cluster.list("Event")).slice(0, EVENTS));
