@@ -128,10 +128,13 @@ def _install(request: StartRequest) -> None:
         if is_adopted := request.adoption is not None:
             asyncio.run(await_replacement(identity, layout))
         ready = await_ready(identity, settings, layout, awaits_node=not is_outdated, is_adopted=is_adopted)
-        for warning in asyncio.run(ready):
-            click.echo(f"warning: {warning}", err=True)
-        for line in asyncio.run(open_firewalls(identity, settings, layout)):
-            click.echo(line)
+        try:
+            for warning in asyncio.run(ready):
+                click.echo(f"warning: {warning}", err=True)
+        finally:
+            # Also after a failure: a firewall that h9s may not change is a likely cause.
+            for line in asyncio.run(open_firewalls(identity, settings, layout)):
+                click.echo(line)
         if is_new and identity.role == SERVER:
             asyncio.run(await_gateway(settings, layout))
         if not is_outdated:

@@ -85,9 +85,10 @@ class EvictionPolicy:
             case "cpu":
                 return min(200 if self.is_server else 100, capacity // 4)
             case "memory":
+                # It includes the programs' code: if that is pushed out of the cache, heartbeats stall.
                 # A larger machine runs more pods, and the engine has processes for each.
                 more = min(max(capacity - GI, 0) // 20, 2 * GI) // MI * MI
-                return min((512 if self.is_server else 384) * MI + more, capacity * 3 // 5)
+                return min((640 if self.is_server else 512) * MI + more, capacity * 3 // 5)
             case "pid":
                 return _PIDS.of(capacity)
         return min(GI, capacity // 10)

@@ -97,7 +97,7 @@ async def test_a_hog_that_outruns_eviction_meets_the_limit_of_all_pods(lab):
     limit = lab.run(
         "h1", "sh", "-c", "cd /sys/fs/cgroup; cat h9spods*/memory.max memory/h9spods*/*y.limit_in_* || :"
     )
-    assert int(limit) == (1200 - 512 - 8) << 20
+    assert int(limit) == (1200 - 640 - 8) << 20
 
 
 async def test_a_pod_goes_for_its_own_limit_but_not_for_the_files_of_others(lab):

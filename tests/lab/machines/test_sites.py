@@ -14,11 +14,11 @@ pytestmark = pytest.mark.slow
 
 EXTERNAL = {"h1": "203.0.113.11", "h2": "203.0.113.12"}
 WORKER = "h3"
-#: The servers' NAT, as the worker sees it.
+#: The servers' NAT. The worker's router plays it.
 OUTSIDE = """
 table ip outside {{
-  chain private {{ type filter hook output priority -300; ip daddr {{ {private} }} drop; }}
-  chain forwarded {{ type nat hook output priority -100; dnat to ip daddr map {{ {forwarded} }}; }}
+  chain private {{ type filter hook prerouting priority raw; iifname far ip daddr {{ {private} }} drop; }}
+  chain forwarded {{ type nat hook prerouting priority dstnat; dnat to ip daddr map {{ {forwarded} }}; }}
 }}
 """
 
@@ -31,10 +31,10 @@ async def test_a_worker_outside_reaches_servers_at_their_external_addresses():
 
         private = ", ".join(map(lab.address, EXTERNAL))
         forwarded = ", ".join(f"{address} : {lab.address(name)}" for name, address in EXTERNAL.items())
-        lab.run(WORKER, "nft", "-f", "-", text=OUTSIDE.format(private=private, forwarded=forwarded))
+        lab.router.run(["nft", "-f", "-"], text=OUTSIDE.format(private=private, forwarded=forwarded))
         h9s("h1", f"server --install --transport wireguard --external-address {EXTERNAL['h1']}")
         h9s("h2", f"server --install --join {lab.address('h1')} --external-address {EXTERNAL['h2']}")
-        h9s(WORKER, f"agent --install --join {EXTERNAL['h1']}")
+        h9s(WORKER, f"agent --install --join {EXTERNAL['h1']} --join {EXTERNAL['h2']}")
 
         async def faults() -> str:
             script = "said=$(h9s doctor 2>&1) || echo $said"

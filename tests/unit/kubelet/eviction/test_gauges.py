@@ -71,7 +71,7 @@ def test_a_machine_that_is_a_container_has_what_its_cgroup_allows(machine):
 
 
 def test_pods_are_kept_out_of_the_reserve_also_after_the_limits_were_reset(machine):
-    bound = 8 * GI - (384 + 358) * MI
+    bound = 8 * GI - (512 + 358) * MI
     for _ in range(2):
         machine.cgroup(machine.pods.parent, used=bound - 70 * MI, pids=28000)
         assert machine.level(Signal.MEMORY) == (8 * GI, 70 * MI)

@@ -10,7 +10,7 @@ from h9s.kubelet.eviction.policy import GI, MI, Signal, eviction_policy
 
 @pytest.mark.parametrize(
     ("capacity", "server", "worker"),
-    [(920, 308, 436), (4096, 3331, 3459), (65536, 62876, 63004), (420, 84, 84)],
+    [(920, 268, 308), (4096, 3203, 3331), (65536, 62748, 62876), (420, 84, 84)],
 )
 def test_a_server_keeps_more_memory_than_a_worker_and_a_small_machine_still_takes_pods(
     capacity, server, worker
