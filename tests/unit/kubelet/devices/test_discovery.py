@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 from h9s.kubelet.devices import discovery
 from h9s.kubelet.devices.assignment import Device
 from h9s.kubelet.devices.patterns import parse_devices
@@ -12,7 +14,8 @@ def test_links_count_once_and_only_if_they_lead_to_a_device(tmp_path):
         (tmp_path / name).symlink_to(target)
     (tmp_path / "d").touch()
     found, others = discovery.find_device_files(parse_devices([f"x={tmp_path}/*", "y=/dev/null"]))
-    assert found == {"h9s.io/x": [Device(f"{tmp_path}/a", "/dev/null")], "h9s.io/y": []}
+    null = Device(f"{tmp_path}/a", "/dev/null", Path("/dev/null").stat().st_gid)
+    assert found == {"h9s.io/x": [null], "h9s.io/y": []}
     assert others == {f"{tmp_path}/d"}
 
 
