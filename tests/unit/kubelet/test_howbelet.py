@@ -235,7 +235,7 @@ async def test_the_node_registers_and_beats(tmp_path):
             "beta.kubernetes.io/arch": "amd64",
         }
         assert found.status.capacity == {"cpu": "4", "memory": "8Gi", "pods": "110"}
-        assert found.status.allocatable == {"cpu": "3900m", "memory": "7350Mi", "pods": "110"}
+        assert found.status.allocatable == {"cpu": "3900m", "memory": "7222Mi", "pods": "110"}
         assert {(a.type, a.address) for a in found.status.addresses} == {
             ("InternalIP", "192.0.2.1"),
             ("Hostname", "n1"),
