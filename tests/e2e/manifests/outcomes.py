@@ -21,16 +21,21 @@ def missing(obj: Object, outcome: Outcome | None, jobs: list[Object]) -> str:
         wanted, ready = status.get("desiredNumberScheduled", 0), status.get("numberReady", 0)
         return "" if 0 < wanted == ready else f"{ready} of {wanted} pods are ready"
     if kind == "Job":
-        is_over = _has_condition(status, "Complete") or (outcome is Outcome.DECIDED and _gave_up(status))
+        is_over = _is_complete(obj) or (outcome is Outcome.DECIDED and _gave_up(status))
         return "" if is_over else f"not complete: {status}"
     if kind == "CronJob":
-        done = [job for job in jobs if _owned_by(job, obj) and _has_condition(job["status"], "Complete")]
+        done = [job for job in jobs if _owned_by(job, obj) and _is_complete(job)]
         return "" if done else "none of its jobs is complete"
     if kind in ("PersistentVolumeClaim", "PersistentVolume"):
         return "" if status.get("phase") == "Bound" else f"phase {status.get('phase')}"
     if kind == "HorizontalPodAutoscaler":
         return "" if status.get("currentMetrics") else f"nothing measured: {status}"
     return ""
+
+
+def _is_complete(job: Object) -> bool:
+    # A new Job has no status until its controller has seen it.
+    return _has_condition(job.get("status", {}), "Complete")
 
 
 def _gave_up(status: Object) -> bool:
