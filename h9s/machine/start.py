@@ -11,7 +11,7 @@ import click
 
 from h9s._pb import machine_pb2
 from h9s.clock import SystemClock
-from h9s.errors import UsageError
+from h9s.errors import H9sError, UsageError
 from h9s.local.kubeconfigs.user_context import UserContext
 from h9s.machine import environment, systemd
 from h9s.machine.adoption.adoption import Adoption, add_options, find_adoption
@@ -131,14 +131,23 @@ def _install(request: StartRequest) -> None:
         try:
             for warning in asyncio.run(ready):
                 click.echo(f"warning: {warning}", err=True)
-        finally:
-            # Also after a failure: a firewall that h9s may not change is a likely cause.
-            for line in asyncio.run(open_firewalls(identity, settings, layout)):
-                click.echo(line)
+        except H9sError:
+            # A firewall that h9s may not change is a likely cause.
+            try:
+                _open_firewalls(identity, settings, layout)
+            except H9sError as error:
+                click.echo(f"warning: the firewall was not checked: {error.message}", err=True)
+            raise
+        _open_firewalls(identity, settings, layout)
         if is_new and identity.role == SERVER:
             asyncio.run(await_gateway(settings, layout))
         if not is_outdated:
             click.echo(f"{identity.node_name} is ready")
+
+
+def _open_firewalls(identity: MachineIdentity, settings: MachineSettings, layout: Layout) -> None:
+    for line in asyncio.run(open_firewalls(identity, settings, layout)):
+        click.echo(line)
 
 
 def _set_live_restore(layout: Layout) -> None:

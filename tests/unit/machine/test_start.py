@@ -7,7 +7,7 @@ import pytest
 
 from h9s._pb.machine_pb2 import MachineConfiguration
 from h9s.client.join_tokens import JoinTokens
-from h9s.errors import UsageError
+from h9s.errors import TimeoutExpiredError, UsageError
 from h9s.machine import start, systemd
 from h9s.machine.checks.fault import Fault
 from h9s.machine.identity import SERVER, WORKER, MachineIdentity
@@ -77,6 +77,42 @@ def test_a_change_that_may_mend_the_node_does_not_wait_for_it(layout, monkeypatc
     said = capsys.readouterr()
     assert said.out.endswith("`systemctl restart h9s` applies it\n")
     assert "warning: IngressControllerReady is False" in said.err
+
+
+def failing(error):
+    async def fail(*_, **__):
+        raise error
+
+    return fail
+
+
+@pytest.fixture
+def member(layout, monkeypatch):
+    MachineIdentity(role=WORKER, node_name="m1", cluster_id="h9s-1").save(layout.identity)
+    monkeypatch.setattr(systemd, "install", lambda *, program, command: None)
+    monkeypatch.setattr(start, "open_firewalls", lambda *_: asyncio.sleep(0, ["ufw has to allow:"]))
+
+
+def test_a_node_that_does_not_get_ready_is_told_what_its_firewall_needs(member, monkeypatch, capsys):
+    monkeypatch.setattr(start, "await_ready", failing(TimeoutExpiredError("no DNS")))
+    with pytest.raises(TimeoutExpiredError, match="no DNS"):
+        start.start(WORKER, options(), install=True)
+    assert capsys.readouterr().out.endswith("ufw has to allow:\n")
+
+
+def test_an_error_at_the_firewall_does_not_hide_why_the_node_is_not_ready(member, monkeypatch, capsys):
+    monkeypatch.setattr(start, "await_ready", failing(TimeoutExpiredError("no DNS")))
+    monkeypatch.setattr(start, "open_firewalls", failing(UsageError("no credentials")))
+    with pytest.raises(TimeoutExpiredError, match="no DNS"):
+        start.start(WORKER, options(), install=True)
+    assert "the firewall was not checked: no credentials" in capsys.readouterr().err
+
+
+def test_an_interrupt_ends_the_installation_at_once(member, monkeypatch, capsys):
+    monkeypatch.setattr(start, "await_ready", failing(KeyboardInterrupt()))
+    with pytest.raises(KeyboardInterrupt):
+        start.start(WORKER, options(), install=True)
+    assert "ufw" not in capsys.readouterr().out
 
 
 def test_a_server_has_one_address_for_the_outside(layout):
