@@ -17,11 +17,13 @@ from h9s._pb import core_pb2, extensions_pb2, meta_pb2
 from h9s.api.custom_kinds import content_of
 from h9s.api.custom_resources.json_values import field_names, value_at
 from h9s.api.kinds import ApiObject, CustomKind, Kind
+from h9s.api.patterns import possessive
 from h9s.api.suggestions import suggestion
 from h9s.errors import InvalidError
 
+_VALUE = possessive(r"[^\\,=]|\\[\\,=]")
 #: Possessive quantifiers (`*+`) never backtrack, so that no text takes an apiserver long.
-_TERM = re.compile(r"\s*+([A-Za-z0-9._-]++)\s*+(==|=|!=)\s*+((?>(?:[^\\,=]|\\[\\,=])*))(,|\Z)")
+_TERM = re.compile(rf"\s*+([A-Za-z0-9._-]++)\s*+(==|=|!=)\s*+({_VALUE})(,|\Z)")
 _ESCAPED = re.compile(r"\\(.)")
 _NOT_CONTENT = ("apiVersion", "kind", "metadata")
 #: By kind: Kubernetes' selectors that are not paths of the stored version, and the paths that they mean.

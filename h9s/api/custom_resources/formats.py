@@ -10,6 +10,7 @@ from functools import partial
 from urllib.parse import urlsplit
 
 from h9s.api import names
+from h9s.api.patterns import possessive
 
 _DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 _TIME = re.compile(r"[Tt](?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d++)?(?:[Zz]|[+-]\d\d:\d\d)", re.ASCII)
@@ -19,6 +20,7 @@ _UNIT = (
     r"nanos?(?:econds?)?|micros?(?:econds?)?|millis?(?:econds?)?|sec(?:ond)?s?|min(?:ute)?s?|hours?|days?"
     r"|weeks?|hr|wk|[nuµμm]s|[smhdw]"
 )
+_SPANS = possessive(rf"(?:\d++\.?\d*+|\.\d++) *+(?:{_UNIT})(?![a-z]) *+", least=1)
 _BYTE = r"\s*+(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\s*+"
 
 
@@ -83,12 +85,12 @@ def _credit_card(text: str) -> bool:
 
 _CHECKS: dict[str, Callable[[str], object]] = {
     "bsonobjectid": _matches("[0-9a-fA-F]{24}"),
-    "byte": _matches("(?>(?:[A-Za-z0-9+/]{4})*)(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?"),
+    "byte": _matches(possessive("[A-Za-z0-9+/]{4}") + "(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?"),
     "cidr": _cidr,
     "creditcard": _credit_card,
     "date": _date,
     "datetime": lambda text: _date(text[:10]) and _TIME.fullmatch(text, 10),
-    "duration": _matches(rf"[+-]?(?:0|(?>(?:(?:\d++\.?\d*+|\.\d++) *+(?:{_UNIT})(?![a-z]) *+)+))"),
+    "duration": _matches(f"[+-]?(?:0|{_SPANS})"),
     "email": _matches(f"{_ADDRESS}|[^<>]*+<{_ADDRESS}>"),
     "hexcolor": _matches("#?(?:[0-9a-fA-F]{3}){1,2}"),
     "hostname": _hostname,

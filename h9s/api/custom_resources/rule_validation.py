@@ -20,6 +20,7 @@ from h9s.api.custom_resources.json_values import (
 )
 from h9s.api.custom_resources.schema import Schema, ValidationRule
 from h9s.api.custom_resources.value_validation import old_items
+from h9s.api.patterns import possessive
 from h9s.errors import FieldFault
 
 VARIABLES = ("self", "oldSelf")
@@ -31,7 +32,7 @@ REASONS = {
     "FieldValueDuplicate": "Duplicate value",
 }
 _MAX_MESSAGE = 5 * 1024
-_FIELD_STEP = re.compile(r"\.([^.\[\]]++)|\['((?>(?:[^'\\]|\\.)*))'\]")
+_FIELD_STEP = re.compile(r"\.([^.\[\]]++)|\['(" + possessive(r"[^'\\]|\\.") + r")'\]")
 _PARSERS: dict[str, Callable[[str], Any]] = {
     "byte": base64.b64decode,
     "date": cel.Timestamp.parse,

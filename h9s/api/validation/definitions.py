@@ -7,6 +7,7 @@ import re
 
 from h9s._pb import extensions_pb2
 from h9s.api.kinds import is_custom_group
+from h9s.api.patterns import possessive
 from h9s.api.validation.fields import enum, fault, required, subdomain, unique
 from h9s.api.validation.metadata import Faults
 from h9s.api.validation.webhooks import client_config_faults, review_version_faults
@@ -20,7 +21,7 @@ MAX_PATH = 512
 
 _MAX_WARNING = 256
 _NAME = re.compile(r"[a-z](?:[-a-z0-9]{0,61}[a-z0-9])?")
-_FIELD_PATH = re.compile(r"(?>(?:\.[^.\[\]\s]++)+)")
+_FIELD_PATH = re.compile(possessive(r"\.[^.\[\]\s]++", least=1))
 _COLUMN_TYPES = ("integer", "number", "string", "boolean", "date")
 _COLUMN_FORMATS = ("", "int32", "int64", "float", "double", "byte", "date", "date-time", "password")
 

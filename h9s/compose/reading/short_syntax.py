@@ -6,13 +6,15 @@ import ipaddress
 import re
 from typing import Any
 
+from h9s.api.patterns import possessive
 from h9s.api.suggestions import suggestion
 from h9s.compose.project import Model
 
-_QUOTED = r"""'[^']*+'|"(?>(?:[^"\\]|\\.)*)"|\\."""
+_IN_DOUBLE_QUOTES = possessive(r'[^"\\]|\\.')
+_QUOTED = rf"""'[^']*+'|"{_IN_DOUBLE_QUOTES}"|\\."""
 _PIECE = re.compile(_QUOTED, re.DOTALL)
-_WORD = re.compile(rf"""(?>(?:{_QUOTED}|[^\s'"\\])+)""", re.DOTALL | re.ASCII)
-_COMMAND = re.compile(rf"""(?>(?:{_QUOTED}|[^'"\\])*)""", re.DOTALL)
+_WORD = re.compile(possessive(rf"""{_QUOTED}|[^\s'"\\]""", least=1), re.DOTALL | re.ASCII)
+_COMMAND = re.compile(possessive(rf"""{_QUOTED}|[^'"\\]"""), re.DOTALL)
 _ESCAPES = {"n": "\n", "t": "\t"}
 _PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
 _CONSISTENCIES = ("cached", "delegated", "consistent")
