@@ -24,6 +24,7 @@ _PREFIX, _SUFFIX = "journal-", ".log"
 _MARK = b"H9SSYNCED"
 #: In a mark at the beginning of a segment, after `_MARK`: the size of the previous segment. Elsewhere 0.
 _PREVIOUS_SIZE = struct.Struct("<Q")
+_ZEROS = bytes(1 << 16)
 
 
 class TornTail(NamedTuple):
@@ -114,7 +115,13 @@ def _is_unfinished(data: bytes, identity: str) -> bool:
     header = len(records.encode_header(identity))
     if records.is_record(data, 0) or records.is_record(data, header):
         return False
-    return len(data.rstrip(b"\0")) <= header + _MAX_HARD_STATE_BYTES
+    return _is_unwritten(data, header + _MAX_HARD_STATE_BYTES)
+
+
+def _is_unwritten(data: bytes, offset: int) -> bool:
+    """Whether there are only zeros from `offset` on. That is most of a new segment, so it has to be fast."""
+    starts = range(offset, len(data), len(_ZEROS))
+    return all(data.startswith(_ZEROS[: len(data) - start], start) for start in starts)
 
 
 def _replay_segment(found: Replayed, data: bytes, *, identity: str, name: str, is_last: bool) -> None:
@@ -131,6 +138,8 @@ def _replay_segment(found: Replayed, data: bytes, *, identity: str, name: str, i
         elif record.kind == records.BASE:
             found.entries = [Entry(NO_OP, record.index, record.term)]
     found.segments.append(Segment(name, end, last_index))
+    if _is_unwritten(data, end):
+        return
     mark = _next_mark(data, end)
     if mark:
         kind = JournalTailDamagedError if is_last else JournalCorruptError
@@ -138,10 +147,9 @@ def _replay_segment(found: Replayed, data: bytes, *, identity: str, name: str, i
             f"journal segment {name}: offset {end}: the record is damaged; "
             f"all before offset {mark} had been synced"
         )
-    if len(data.rstrip(b"\0")) > end:
-        if not is_last:
-            raise JournalCorruptError(f"journal segment {name}: offset {end}: the record is damaged")
-        found.torn = TornTail(name, end, len(data) - end)
+    if not is_last:
+        raise JournalCorruptError(f"journal segment {name}: offset {end}: the record is damaged")
+    found.torn = TornTail(name, end, len(data) - end)
 
 
 def _check_mark(found: Replayed, mark: records.Record) -> None:

@@ -120,7 +120,7 @@ class Replica:
         self.events.clear()
 
     def _open(self) -> None:
-        self.journal = Journal(self.disk, identity="test/r1")
+        self.journal = Journal(self.disk, identity="test/r1", segment_bytes=1 << 20)
         self.membership = membership_of(self._members, incarnation=self._incarnation)
         self.membership.reset_to_snapshot(0, None, self.journal)
         self.transport = EngineTransport(send=self._send, membership=self.membership)

@@ -360,6 +360,17 @@ def test_damage_to_the_last_write_looks_like_an_incomplete_write():
     assert len(torn) == 1
 
 
+@pytest.mark.parametrize("zeros", [0, 65_535, 65_536, 200_000])
+def test_one_byte_anywhere_in_the_reserved_space_is_an_incomplete_write(zeros):
+    disk = SimDisk(random.Random(0))
+    filled(disk, entries=6, segment_bytes=200_000)
+    (name,) = disk.names()
+    disk._files[name].durable += bytes(zeros) + b"x"
+    torn: list[TornTail] = []
+    assert len(Journal(disk, identity=IDENTITY, on_torn_tail=torn.append)) == 6
+    assert len(torn) == 1
+
+
 def test_damage_to_a_marked_last_write_is_recognized():
     disk = SimDisk(random.Random(0))
     filled(disk, entries=6, segment_bytes=1 << 16).mark_synced()
