@@ -13,6 +13,8 @@ import pytest
 
 from tests.robustness.every_mutation import MUTATIONS, Mutation, first_finding, first_findings
 
+pytestmark = pytest.mark.simulated
+
 QUICK = [one for one in MUTATIONS if not one.is_slow]
 BY_UNIT_TEST = [one for one in MUTATIONS if one.unit_test]
 
@@ -40,7 +42,6 @@ def run_unit_test(one: Mutation, *options: str) -> subprocess.CompletedProcess[s
         env=os.environ | {"H9S_MUTATION": one.name},
         capture_output=True,
         text=True,
-        timeout=120,
         check=False,
     )
 

@@ -93,10 +93,22 @@ def test_without_arguments_tests_have_no_root_no_engine_and_another_home(tmp_pat
         assert not Path(home).exists()
 
 
+def test_only_a_run_with_the_properties_in_its_background_leaves_them_out(tmp_path: Path):
+    def selections(*arguments: str) -> list[str]:
+        _, calls = run_test_script(tmp_path / arguments[0], *arguments)
+        return sorted(call.partition(" -q ")[2] for call in calls if " tests/unit " in call)
+
+    assert selections("unit") == ["tests/unit -m not slow -n auto"]
+    assert selections("--all") == [
+        "tests/unit -m not (hypothesis or simulated) -n auto",
+        "tests/unit tests/robustness -m (hypothesis or simulated) -n auto",
+    ]
+
+
 @pytest.mark.parametrize(
     ("arguments", "expected"),
     [
-        ("--all", "lint types contracts unit sim robustness integration e2e web kubernetes lab"),
+        ("--all", "lint types contracts unit sim robustness integration e2e kubernetes lab web properties"),
         ("--quick", "lint types contracts unit sim robustness integration"),
         ("--slow", "slow soak"),
         ("--all lab", "lab"),

@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from h9s.kubelet.docker.request_coalescer import RequestCoalescer
+from h9s.testing.virtual_loop import run_virtual
 
 
 class Loader:
@@ -77,7 +78,7 @@ def test_every_batch_begins_after_its_requests_and_one_runs_at_a_time(moves):
         for task in tasks:
             assert task.cancelled() or task.exception() is None
 
-    asyncio.run(play())
+    run_virtual(play)
 
 
 async def test_requests_that_arrive_while_a_batch_runs_share_the_next():
