@@ -34,6 +34,7 @@ from h9s.clock import Clock, thread_seconds
 from h9s.errors import H9sError, UsageError
 from h9s.exposition import CONTENT_TYPE
 from h9s.periods import until_next
+from h9s.time_limit import time_limit
 
 REGISTRY = CollectorRegistry()
 ProcessCollector(registry=REGISTRY)
@@ -129,12 +130,16 @@ def _with_more(plain: _Wsgi, loop: asyncio.AbstractEventLoop, more: More) -> _Ws
     slowly holds only its compressed form. `?states=false` leaves `more` out, `?states=only` the rest."""
     turn = threading.Lock()
 
+    async def compute(is_from_here: bool) -> list[bytearray]:
+        async with time_limit(_SCRAPE_PATIENCE):
+            return await more(is_from_here)
+
     def compressed(environ: dict[str, Any], *, with_own: bool) -> bytes:
         if not turn.acquire(timeout=_SCRAPE_PATIENCE):
             raise TimeoutError
         try:
-            computing = more(is_local(environ["REMOTE_ADDR"], environ["SERVER_ADDR"]))
-            future = asyncio.run_coroutine_threadsafe(asyncio.wait_for(computing, _SCRAPE_PATIENCE), loop)
+            computing = compute(is_local(environ["REMOTE_ADDR"], environ["SERVER_ADDR"]))
+            future = asyncio.run_coroutine_threadsafe(computing, loop)
             pieces = future.result(timeout=_SCRAPE_PATIENCE + _PATIENCE)
             body = io.BytesIO()
             with gzip.GzipFile(fileobj=body, mode="wb", compresslevel=1) as file:

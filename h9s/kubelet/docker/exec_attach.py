@@ -237,7 +237,8 @@ class DockerExec(HijackedSession):
         """The engine cannot kill a command. The howbelet can, on the engine's machine and as root."""
         try:
             # A command that has not started yet could not be killed, and would run later.
-            await asyncio.wait_for(self.started(), _LONGEST_START_SECONDS)
+            async with time_limit(_LONGEST_START_SECONDS):
+                await self.started()
         except TimeoutError:
             return
         await self._inspect()

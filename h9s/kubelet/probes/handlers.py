@@ -110,10 +110,12 @@ async def run_command(
             output = await _output(session, timeout_seconds)
             code = await session.exit_code()
         finally:
-            if code is None:
-                # The command has timed out. If it stayed, every probe would add another one.
-                await _kill(session)
-            await session.close()
+            try:
+                if code is None:
+                    # The command has timed out. If it stayed, every probe would add another one.
+                    await _kill(session)
+            finally:
+                await session.close()
     except (GoneError, RuntimeUnavailableError):
         raise
     except RuntimeFailureError as error:

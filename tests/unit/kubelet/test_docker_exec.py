@@ -65,6 +65,19 @@ async def test_any_other_exit_code_is_the_commands_own():
     assert await exit_code({"ExitCode": 3, "Pid": 7}) == 3
 
 
+async def test_a_cancellation_is_not_lost_when_the_command_to_be_killed_has_just_started():
+    class Engine:
+        async def call(self, *_request, **_options):
+            if not killing.cancelling():
+                killing.cancel()
+            return {"ExitCode": 0, "Pid": 0}
+
+    session = DockerExec(Engine(), "exec", "box", ExecOptions(["true"]), None, None)  # type: ignore[arg-type]
+    killing = asyncio.create_task(session.kill())
+    await asyncio.wait([killing])
+    assert killing.cancelled()
+
+
 async def test_that_a_program_has_no_terminal_any_more_does_not_hide_what_it_said():
     engine = ScriptedEngine(RuntimeFailureError("exec process is not started"), running=[])
     options = ExecOptions(["missing"], tty=True)
