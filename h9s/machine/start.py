@@ -135,8 +135,8 @@ def _install(request: StartRequest) -> None:
             # A firewall that h9s may not change is a likely cause.
             try:
                 _open_firewalls(identity, settings, layout)
-            except H9sError as error:
-                click.echo(f"warning: the firewall was not checked: {error.message}", err=True)
+            except (H9sError, OSError) as error:
+                click.echo(f"warning: the firewall was not checked: {error}", err=True)
             raise
         _open_firewalls(identity, settings, layout)
         if is_new and identity.role == SERVER:
