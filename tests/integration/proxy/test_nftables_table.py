@@ -115,7 +115,7 @@ changes = st.builds(
 
 
 @given(st.lists(changes, min_size=1, max_size=8))
-@settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=40, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 def test_incremental_changes_lead_to_the_same_table_as_a_full_ruleset(namespace, history):
     nftables, batches = namespace.call(Nftables), namespace.call(BatchSocket)
     one_by_one, at_once = DesiredTable("one-by-one"), DesiredTable("at-once")

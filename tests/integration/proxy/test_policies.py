@@ -341,7 +341,7 @@ def alone() -> Iterator[NetworkNamespace]:
 
 
 @given(st.lists(st.tuples(objects, st.booleans()), min_size=1, max_size=15))
-@settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=40, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 def test_incremental_changes_lead_to_the_same_table_as_a_full_ruleset(alone, history):
     nftables = alone.call(Nftables)
     world, state = World(), PolicyState([NODE])

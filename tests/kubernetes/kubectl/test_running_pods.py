@@ -116,8 +116,8 @@ def test_top(kubectl):
     assert name in kubectl("top pod -A -l app=web --sort-by=memory")
     # As with the pod: a node is left out until its howbelet has measured it in time.
     row = re.compile(r"(n\d) +\d+m +\d+% +[1-9]\d*Mi")
-    until(lambda: sorted(row.findall(kubectl("top node --no-headers"))) == ["n1", "n2"])
-    assert "n2" not in kubectl("top node n1")
+    until(lambda: sorted(row.findall(kubectl.run("top node --no-headers").stdout)) == ["n1", "n2"])
+    until(lambda: row.findall(kubectl.run("top node n1 --no-headers").stdout) == ["n1"])
     until(
         lambda: re.search(rf"{name} +\d+m +\d+m +\d+Mi +\d+Mi +\d+[sm]", kubectl("get podusages -l app=web"))
     )

@@ -55,7 +55,7 @@ def test_a_block_gives_back_its_revisions(script, compress):
 
 
 @given(histories, ranges, st.sampled_from((1, 700, 100_000)), st.sampled_from((0, 3, 1000)), st.data())
-@settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=60, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 def test_a_read_at_an_old_revision_equals_a_replay(
     tmp_path, monkeypatch, script, keys, block_bytes, near, data
 ):
