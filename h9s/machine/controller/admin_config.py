@@ -33,7 +33,8 @@ class AdminConfigUpdater:
             try:
                 status = await self._client.cluster_status()
                 members = sorted(replica.api_address for replica in status.replicas if replica.api_address)
-                if status.leader_id:
+                # A replica that joins hears of the leader before it has the list of members.
+                if status.leader_id and members:
                     self.update(members)
                 self._fault = ""
             except UsageError as error:

@@ -67,8 +67,9 @@ class ClusterWatch:
             except H9sError as error:
                 logger.debug("cannot ask for the servers: %s", error.message)
             else:
-                others = [each.peer_address for each in replicas if each.id != self._node_name]
-                self._servers = [address.rpartition(":")[0].strip("[]") for address in others]
+                # A replica that joins has no list yet.
                 if replicas:
+                    others = [each.peer_address for each in replicas if each.id != self._node_name]
+                    self._servers = [address.rpartition(":")[0].strip("[]") for address in others]
                     self._knows_servers.set()
             await asyncio.sleep(_REPLICAS_SECONDS)

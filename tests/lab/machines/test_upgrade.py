@@ -44,6 +44,11 @@ def install_release(lab: BareLaboratory, scratch: Path) -> None:
     if archive.returncode != 0:
         pytest.skip(f"this copy has no commit {RELEASED}: {archive.stderr.decode().strip()}")
     subprocess.run(["tar", "--extract", f"--directory={scratch}"], input=archive.stdout, check=True)
+    # The release now and then empties the list of servers of one that joins, which ends `--install` before
+    # there is anything to upgrade. It gets the one condition that mends this.
+    updater = scratch / "h9s/machine/controller/admin_config.py"
+    before, after = updater.read_text().split("if status.leader_id:")
+    updater.write_text(f"{before}if status.leader_id and members:{after}")
     with lock_laboratories():
         wheel = provide_wheels(lab.layout, source=scratch, folder="released")
     install(lab, lab.topology.hosts, wheel)

@@ -46,3 +46,19 @@ async def test_a_full_disk_does_not_end_the_machine_controller(tmp_path, monkeyp
     assert not task.done()
     task.cancel()
     assert [record.message.endswith("No space left on device") for record in caplog.records] == [True]
+
+
+async def test_a_replica_that_knows_no_members_yet_leaves_the_file_as_it_is(tmp_path):
+    path = tmp_path / "howbectl.yaml"
+    CONFIG.save(path)
+    asked = asyncio.Event()
+
+    async def cluster_status():
+        asked.set()
+        return SimpleNamespace(leader_id="m1", replicas=[])
+
+    client: Any = SimpleNamespace(config=SimpleNamespace(ca=b"old\n"), cluster_status=cluster_status)
+    task = asyncio.create_task(AdminConfigUpdater(client, path).run())
+    await asked.wait()
+    task.cancel()
+    assert ClientConfig.load(path).servers == CONFIG.servers
