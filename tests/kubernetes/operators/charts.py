@@ -10,12 +10,26 @@ from tests.kubernetes import tools
 from tests.kubernetes.operators.image import NODE_PINS, PYTHON_PINS
 
 _MODULE = NODE_PINS.parent
+_LIVENESS_PROBE = "          livenessProbe:\n"
+_STARTUP_PROBE = (
+    "          startupProbe: {tcpSocket: {port: 8080}, periodSeconds: 1, failureThreshold: 140}\n"
+)
 
 
-def dask_chart() -> Path:
-    """The chart of Dask's operator, as its wheel has it."""
+def dask_chart(folder: Path) -> Path:
+    """A copy in `folder` of the chart in Dask's wheel, with a startup probe.
+
+    The chart's liveness probe allows 20 s for the start, and no value changes that. Beside the other
+    operators the start takes about as long. Python ignores the SIGTERM while it imports, so the operator
+    would work for the 30 s of its grace period and be killed in the middle of a later test.
+    """
     packages = tools.python_packages(PYTHON_PINS)
-    return packages / "dask_kubernetes/operator/deployment/helm/dask-kubernetes-operator"
+    chart = folder / "dask"
+    shutil.copytree(packages / "dask_kubernetes/operator/deployment/helm/dask-kubernetes-operator", chart)
+    deployment = chart / "templates/deployment.yaml"
+    head, tail = deployment.read_text().split(_LIVENESS_PROBE)
+    deployment.write_text(head + _STARTUP_PROBE + _LIVENESS_PROBE + tail)
+    return chart
 
 
 def pepr_chart() -> Path:

@@ -96,7 +96,7 @@ def after_the_kill(cluster, working) -> Iterator[dict[str, Future[None]]]:
 
     def go_on(name, check):
         check(working)
-        assert containers(working, name) == before[name]
+        assert containers(working, name) == before[name], working(f"describe {PODS[name]}")
 
     def keep_primary_then_fail_over():
         go_on("patroni", check_that_patroni_never_promoted)
@@ -126,7 +126,8 @@ def start_kopf(kubectl, helm):
 
 def start_dask(kubectl, helm):
     name, _, tag = IMAGE.rpartition(":")
-    helm(f"install dask {shlex.quote(str(dask_chart()))} --set image.name={name},image.tag={tag}")
+    chart = shlex.quote(str(dask_chart(kubectl.home)))
+    helm(f"install dask {chart} --set image.name={name},image.tag={tag}")
     kubectl("apply -f -", (HERE / "dask.yaml").read_text())
     wait(kubectl, "deploy/sums-scheduler", "create", "condition=Available")
     until(lambda: kubectl.field("deploy -l dask.org/component=worker", ".items[*].status.readyReplicas"))
