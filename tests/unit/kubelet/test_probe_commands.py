@@ -12,6 +12,7 @@ from h9s.kubelet.probes.handlers import Target, run_probe
 from h9s.kubelet.probes.http import ProbeError
 from h9s.kubelet.runtime import ExecOptions, ExecOutput, RuntimeUnavailableError
 from h9s.testing.virtual_loop import run_virtual
+from h9s.time_limit import time_limit
 
 FOREVER = 10_000.0
 
@@ -21,6 +22,7 @@ class SlowRuntime:
 
     def __init__(self, *, making: float = 0, starting: float = 0, running: float = 0, telling: float = 0):
         self.making, self.starting, self.running, self.telling = making, starting, running, telling
+        self.killing = 0.0
         self.exit = 0
         self.is_killed = self.is_closed = False
 
@@ -40,16 +42,21 @@ class SlowRuntime:
         return self.exit
 
     async def kill(self) -> None:
+        await asyncio.sleep(self.killing)
         self.is_killed = True
 
     async def close(self) -> None:
         self.is_closed = True
 
 
-def probe(runtime: SlowRuntime) -> None:
+async def probing(runtime: SlowRuntime) -> None:
     target = Target(core_pb2.Container(name="main"), "id-0", "10.0.0.2")
     wanted = probes_pb2.Probe(exec=probes_pb2.ExecAction(command=["true"]))
-    run_virtual(lambda: run_probe(runtime, target, wanted, timeout_seconds=1.0))  # type: ignore[arg-type]
+    await run_probe(runtime, target, wanted, timeout_seconds=1.0)  # type: ignore[arg-type]
+
+
+def probe(runtime: SlowRuntime) -> None:
+    run_virtual(lambda: probing(runtime))
 
 
 @pytest.mark.parametrize("slow", ["making", "starting", "telling"])
@@ -85,3 +92,16 @@ def test_an_error_has_the_exit_code_and_the_output():
     with pytest.raises(ProbeError, match="exit code 3: said"):
         probe(runtime)
     assert not runtime.is_killed
+
+
+def test_a_probe_that_is_cancelled_while_it_kills_its_command_ends_and_closes_the_session():
+    runtime = SlowRuntime(running=FOREVER)
+    runtime.killing = FOREVER
+
+    async def cancel_while_killing():
+        async with time_limit(5.0):
+            await probing(runtime)
+
+    with pytest.raises(TimeoutError):
+        run_virtual(cancel_while_killing)
+    assert (runtime.is_killed, runtime.is_closed) == (False, True)
