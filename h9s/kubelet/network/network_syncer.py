@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import logging
 import socket
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
@@ -89,8 +89,9 @@ class NetworkSyncer:
         self._changed = asyncio.Event()
         self._applied: tuple[IPv4Network, ClusterRanges] | None = None
         self._peers: list[Peer] | None = None
-        #: The annotations that the Node should have; "": it should not have this one.
-        self._annotations: dict[str, str] = {}
+        #: The Node with the annotations that it should have, unless it has them. It keeps the version for
+        #: which they were chosen, so that it cannot undo a later change, such as the removal of a key.
+        self._unpublished: core_pb2.Node | None = None
         self._must_publish = asyncio.Event()
 
     async def run(self) -> NoReturn:
@@ -141,7 +142,8 @@ class NetworkSyncer:
             key = await asyncio.to_thread(self._keys.follow, node.metadata.annotations.get(WIREGUARD_KEY, ""))
         self._set_range(*found, port=node.status.daemon_endpoints.kubelet_endpoint.port)
         sources = self._sources(peers) if spec.transport in ("", DIRECT) else ""
-        self._annotations = {WIREGUARD_KEY: key, SOURCE_ADDRESSES: sources}
+        wanted = _annotated(node, {WIREGUARD_KEY: key, SOURCE_ADDRESSES: sources})
+        self._unpublished = wanted if wanted != node else None
         self._must_publish.set()
 
     def _sources(self, peers: Iterable[Peer]) -> str:
@@ -161,18 +163,9 @@ class NetworkSyncer:
         while True:
             await self._must_publish.wait()
             self._must_publish.clear()
-            if (found := self.nodes.get("", self._node_name)) is None:
-                continue
-            node = core_pb2.Node()
-            node.CopyFrom(found)
-            for name, value in self._annotations.items():
-                if value:
-                    node.metadata.annotations[name] = value
-                else:
-                    node.metadata.annotations.pop(name, None)
             try:
-                if node != found:
-                    await self._client.update(node)
+                if self._unpublished is not None:
+                    await self._client.update(self._unpublished)
             except (ConflictError, NotFoundError):
                 # The informer brings that change, and with it the next attempt.
                 continue
@@ -195,6 +188,18 @@ class NetworkSyncer:
         if (peers := self._file.load_peers()) is not None:
             self._network.set_peers(peers)
         self._set_range(known.own[-1], known.ranges)
+
+
+def _annotated(node: core_pb2.Node, annotations: Mapping[str, str]) -> core_pb2.Node:
+    """A copy with these annotations, and without those whose value is empty."""
+    copy = core_pb2.Node()
+    copy.CopyFrom(node)
+    for name, value in annotations.items():
+        if value:
+            copy.metadata.annotations[name] = value
+        else:
+            copy.metadata.annotations.pop(name, None)
+    return copy
 
 
 def ranges_of(spec: network_pb2.ClusterNetworkSpec) -> ClusterRanges:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import threading
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from ipaddress import IPv4Address, IPv4Network
@@ -14,10 +15,11 @@ import pytest
 from h9s._pb import core_pb2, meta_pb2, network_pb2
 from h9s.api.node_addresses import SOURCE_ADDRESSES, WIREGUARD_KEY
 from h9s.client import Client
+from h9s.client.informer import Informer
 from h9s.kubelet.network.network_file import NetworkFile
 from h9s.kubelet.network.network_syncer import NetworkSyncer
 from h9s.kubelet.network.peer_routes import NodeRange, Peer
-from h9s.kubelet.network.tunnel_keys import public_key
+from h9s.kubelet.network.tunnel_keys import TunnelKeys, public_key
 from h9s.kubelet.node.cluster_network import ClusterNetworkWatch
 from tests.integration.apiserver.serving import serving
 from tests.integration.kubelet.drivers import until
@@ -25,6 +27,9 @@ from tests.integration.kubelet.drivers import until
 
 class FakeNetwork:
     """Keeps what it is told."""
+
+    #: What its syncer has seen.
+    nodes: Informer[core_pb2.Node]
 
     def __init__(self) -> None:
         self.range: NodeRange | None = None
@@ -72,6 +77,7 @@ async def following(
         away_seconds=away_seconds,
         source_towards=lambda peer: IPv4Address("203.0.113.1" if peer.packed[0] == 203 else "192.0.2.1"),
     )
+    network.nodes = follower.nodes
     tasks = [asyncio.create_task(one.run()) for one in (cluster, follower)]
     try:
         yield network
@@ -189,6 +195,38 @@ async def test_a_node_publishes_its_key_renews_a_removed_one_and_needs_no_apiser
     async with following(client, tmp_path):
         await set_transport(client, "direct")
         await until(is_withdrawn)
+
+
+async def test_a_key_that_is_removed_while_the_node_decides_is_not_published_again(
+    client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    is_deciding, may_go_on = threading.Event(), threading.Event()
+    follow = TunnelKeys.follow
+
+    def follow_slowly(keys: TunnelKeys, published: str) -> str:
+        if published:
+            is_deciding.set()
+            may_go_on.wait(60)
+        return follow(keys, published)
+
+    async def decides() -> bool:
+        return is_deciding.is_set()
+
+    async def has_seen_removal() -> bool:
+        seen = network.nodes.get("", "n1")
+        return seen is not None and WIREGUARD_KEY not in seen.metadata.annotations
+
+    monkeypatch.setattr(TunnelKeys, "follow", follow_slowly)
+    async with following(client, tmp_path) as network:
+        await register(client, "n1", "192.0.2.1")
+        await set_transport(client, "wireguard")
+        await until(decides)
+        own = await client.get(core_pb2.Node, "n1")
+        first = own.metadata.annotations.pop(WIREGUARD_KEY)
+        await client.update(own)
+        await until(has_seen_removal)
+        may_go_on.set()
+        assert await until(lambda: annotation(client, WIREGUARD_KEY)) != first
 
 
 async def test_a_node_says_from_which_other_addresses_it_sends(client: Client, tmp_path: Path) -> None:
