@@ -2,40 +2,65 @@
 
 If `runc exec` is frozen half way, it keeps a lock that unpausing needs. The container then stays frozen, and
 the engine answers nothing about it any more.
+
+The engine's own idea of whether a container is paused can be wrong just after a change: it sets that flag
+with each request, and again when containerd's event about the request arrives, which may be seconds and
+several requests later. So a refusal that contradicts a recent change is not believed at once.
 """
 
 from __future__ import annotations
 
 import asyncio
-from typing import Any
+from collections.abc import Awaitable, Callable
+from typing import Any, Literal, NamedTuple, TypeVar
 from weakref import WeakValueDictionary
 
+from h9s.clock import Clock
 from h9s.kubelet.docker.client import DockerClient, says_not_running
 from h9s.kubelet.runtime import GoneError, RuntimeFailureError
 
 _ROUNDS, _ROUND_SECONDS = 600, 0.05
 #: A command that was only created may be about to start, or may have been given up by a cancelled probe.
 _ROUNDS_FOR_CREATED = 40
+#: How late an event may be. Each command that ends with its output still open holds up the others for 2 s.
+_DOUBT_SECONDS = 10.0
+
+_T = TypeVar("_T")
+_Action = Literal["pause", "unpause"]
+#: The refusals that cannot be true after an action.
+_CONTRADICTIONS: dict[_Action, tuple[str, ...]] = {
+    "pause": ("is not paused",),
+    "unpause": ("is already paused", "is paused"),
+}
+
+
+class _Change(NamedTuple):
+    action: _Action
+    #: From then on, the engine is believed.
+    settled_at: float
 
 
 class Pauses:
     """Of the containers of one engine."""
 
-    def __init__(self, engine: DockerClient) -> None:
+    def __init__(self, engine: DockerClient, *, clock: Clock) -> None:
         self._engine = engine
+        self._clock = clock
+        self._changes: dict[str, _Change] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
-    def lock(self, container_id: str) -> asyncio.Lock:
-        """To be held while the engine is asked to start a command in the container."""
-        return self._locks.setdefault(container_id, asyncio.Lock())
+    async def start_command(self, container_id: str, start: Callable[[], Awaitable[_T]]) -> _T:
+        """Call `start`, which asks the engine to start a command in the container, between two pauses."""
+        async with self._lock(container_id):
+            return await self._insist(container_id, start)
 
     async def pause(self, container_id: str) -> None:
         """As `Runtime.pause_container`."""
-        async with self.lock(container_id):
+        async with self._lock(container_id):
             for number in range(_ROUNDS):
                 commands = await self._unstarted_commands(container_id)
                 if not any(each["Running"] or number < _ROUNDS_FOR_CREATED for each in commands):
-                    await self._call("pause", container_id, unless="is already paused")
+                    await self._change("pause", container_id, unless="is already paused")
                     return
                 await asyncio.sleep(_ROUND_SECONDS)
         raise RuntimeFailureError(
@@ -44,7 +69,10 @@ class Pauses:
 
     async def unpause(self, container_id: str) -> None:
         """As `Runtime.unpause_container`."""
-        await self._call("unpause", container_id, unless="is not paused")
+        await self._change("unpause", container_id, unless="is not paused")
+
+    def _lock(self, container_id: str) -> asyncio.Lock:
+        return self._locks.setdefault(container_id, asyncio.Lock())
 
     async def _unstarted_commands(self, container_id: str) -> list[dict[str, Any]]:
         """The engine answers a request to start a command before the command has a process."""
@@ -59,9 +87,31 @@ class Pauses:
                 found.append(command)
         return found
 
-    async def _call(self, action: str, container_id: str, *, unless: str) -> None:
+    async def _change(self, action: _Action, container_id: str, *, unless: str) -> None:
+        if self._recent(container_id) == action:
+            # An engine with a stale flag would pass the request on, and containerd would refuse it.
+            return
+        path = f"/containers/{container_id}/{action}"
         try:
-            await self._engine.call(action, "POST", f"/containers/{container_id}/{action}")
+            await self._insist(container_id, lambda: self._engine.call(action, "POST", path))
         except RuntimeFailureError as error:
             if not (says_not_running(error) or unless in error.message):
                 raise
+        else:
+            self._changes = {each: change for each, change in self._changes.items() if self._recent(each)}
+            self._changes[container_id] = _Change(action, self._clock.monotonic() + _DOUBT_SECONDS)
+
+    async def _insist(self, container_id: str, request: Callable[[], Awaitable[_T]]) -> _T:
+        """Repeat a request for as long as its refusal contradicts a recent change."""
+        while True:
+            try:
+                return await request()
+            except RuntimeFailureError as error:
+                action = self._recent(container_id)
+                if not (action and any(text in error.message for text in _CONTRADICTIONS[action])):
+                    raise
+            await asyncio.sleep(_ROUND_SECONDS)
+
+    def _recent(self, container_id: str) -> _Action | None:
+        change = self._changes.get(container_id)
+        return change.action if change and self._clock.monotonic() < change.settled_at else None

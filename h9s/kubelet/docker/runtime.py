@@ -89,7 +89,7 @@ class DockerRuntime:
         #: Known after `prepare`.
         self.pods_cgroup: PodsCgroup | None = None
         self._engine = engine
-        self._pauses = Pauses(engine)
+        self._pauses = Pauses(engine, clock=clock)
         self._network = network
         self._control_groups = CgroupReader()
         self._owner = owner
@@ -309,8 +309,9 @@ class DockerRuntime:
         return read_log(self._engine, self._cache, container_id, options)
 
     async def exec(self, container_id: str, options: ExecOptions) -> ExecSession:
-        async with self._pauses.lock(container_id):
-            return await DockerExec.start(self._engine, container_id, options)
+        return await self._pauses.start_command(
+            container_id, lambda: DockerExec.start(self._engine, container_id, options)
+        )
 
     async def attach(self, container_id: str, options: AttachOptions) -> ExecSession:
         inspection = await self._cache.get_or_inspect(container_id)

@@ -297,7 +297,8 @@ async def test_a_command_that_is_ended_leaves_nothing_behind(bench, runtime, scr
         await session.started()
         async with aclosing(session.output()) as output:
             assert b"begun" in (await anext(output)).data
-        assert await processes(f"sleep {seconds}")
+        # The shell prints before its child has become `sleep`.
+        await until(lambda: processes(f"sleep {seconds}"))
         await session.kill()
         assert not await processes(f"sleep {seconds}")
     finally:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from h9s.kubelet.pods.observed import State
 from h9s.kubelet.runtime import ExecOptions, Mount, Runtime
-from tests.integration.kubelet.drivers import Bench, until
+from tests.integration.kubelet.drivers import CLOCK, Bench, until
 
 COUNTER = "(while :; do echo >> {0}/count; done) & wait"
 
@@ -54,3 +56,21 @@ async def test_a_command_that_has_just_been_started_does_not_keep_a_container_pa
         assert not [piece async for piece in session.output()]
         assert await session.exit_code() == 0
         await session.close()
+
+
+@pytest.mark.parametrize("driver", [pytest.param("docker", marks=pytest.mark.docker)], indirect=True)
+async def test_pauses_in_quick_succession_hold_while_the_engines_events_are_late(
+    bench: Bench, runtime: Runtime
+):
+    container_id = await bench.run("sleep", "1000")
+    # The engine waits 2 s for the end of this output, and the container's later events wait with it.
+    session = await runtime.exec(container_id, ExecOptions(["sh", "-c", "sleep 1000 &"]))
+    try:
+        end = CLOCK.monotonic() + 3
+        while CLOCK.monotonic() < end:
+            # After a change that did not happen, containerd refuses the next one.
+            await runtime.pause_container(container_id)
+            await runtime.unpause_container(container_id)
+    finally:
+        await session.close()
+    assert await bench.exec(container_id, "true") == (b"", b"", 0)

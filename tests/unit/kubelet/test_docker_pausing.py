@@ -1,0 +1,91 @@
+"""Pauses on an engine whose flag says the opposite of the truth for a while, as after a late event."""
+
+from __future__ import annotations
+
+import pytest
+
+from h9s.kubelet.docker.pausing import Pauses
+from h9s.kubelet.runtime import RuntimeFailureError
+
+
+class LateEngine:
+    """One container. Also the clock: each refusal takes a second."""
+
+    def __init__(self):
+        self.is_frozen = False
+        #: For this many requests, the flag is wrong.
+        self.stale = 0
+        self.refusals = 0
+
+    def monotonic(self):
+        return self.refusals
+
+    async def call(self, operation, *_request):
+        if operation == "inspect":
+            return {}
+        flag = self.is_frozen != (self.stale > 0)
+        self.stale -= 1
+        if flag != (operation == "unpause"):
+            self.refusals += 1
+            state = {"pause": "already paused", "unpause": "not paused", "exec": "paused"}[operation]
+            raise RuntimeFailureError(f"Container box is {state}")
+        if flag != self.is_frozen:
+            raise RuntimeFailureError(f"containerd refuses to {operation}")
+        self.is_frozen = operation == "pause"
+        return "done"
+
+
+@pytest.fixture
+def engine():
+    return LateEngine()
+
+
+@pytest.fixture
+async def pauses(engine):
+    """Has just paused the container."""
+    pauses = Pauses(engine, clock=engine)
+    await pauses.pause("box")
+    return pauses
+
+
+async def test_a_container_is_thawed_although_the_engine_calls_it_not_paused(engine, pauses):
+    engine.stale = 2
+    await pauses.unpause("box")
+    assert not engine.is_frozen
+
+
+async def test_a_container_is_frozen_although_the_engine_calls_it_already_paused(engine, pauses):
+    await pauses.unpause("box")
+    engine.stale = 2
+    await pauses.pause("box")
+    assert engine.is_frozen
+
+
+async def test_a_command_starts_in_a_thawed_container_that_the_engine_calls_paused(engine, pauses):
+    await pauses.unpause("box")
+    engine.stale = 2
+    assert await pauses.start_command("box", lambda: engine.call("exec")) == "done"
+
+
+async def test_a_change_may_be_asked_for_twice_while_the_flag_is_wrong(engine, pauses):
+    engine.stale = 1
+    await pauses.pause("box")
+    await pauses.unpause("box")
+    engine.stale = 1
+    await pauses.unpause("box")
+    assert not engine.is_frozen
+
+
+async def test_a_command_in_a_frozen_container_is_refused_at_once(engine, pauses):
+    with pytest.raises(RuntimeFailureError, match="is paused"):
+        await pauses.start_command("box", lambda: engine.call("exec"))
+    assert engine.refusals == 1
+
+
+async def test_the_engine_is_believed_in_the_end_if_somebody_else_has_paused(engine, pauses):
+    await pauses.unpause("box")
+    engine.is_frozen = True
+    with pytest.raises(RuntimeFailureError, match="is paused"):
+        await pauses.start_command("box", lambda: engine.call("exec"))
+    await pauses.unpause("box")
+    assert not engine.is_frozen
