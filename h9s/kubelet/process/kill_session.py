@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import signal
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import NamedTuple
 
@@ -28,10 +28,13 @@ def kill_session(leader: int, *, is_meant: Callable[[int], bool]) -> bool:
     `leader`: the process that the session is named after; it may have ended. `is_meant`: whether a process
     may be killed. Raises PermissionError.
     """
+    killed: set[int] = set()
     for number in range(_ROUNDS):
-        members = [pid for pid in session_members(leader) if is_meant(pid)]
+        members = [pid for pid in session_members(leader, killed) if is_meant(pid)]
         if not members:
             return True
+        # One with a session of its own may start a child before it is killed, and leave an orphan there.
+        killed.update(members)
         # First kill the leader's descendants, so that it can still reap them: a container's main process
         # often does not.
         others = [pid for pid in members if pid != leader]
@@ -44,12 +47,13 @@ def kill_session(leader: int, *, is_meant: Callable[[int], bool]) -> bool:
     return False
 
 
-def session_members(leader: int) -> list[int]:
-    """The running processes of the session, and their descendants in other sessions."""
+def session_members(leader: int, other_sessions: Collection[int] = ()) -> list[int]:
+    """The running processes of these sessions, and their descendants in other sessions."""
     processes = {
         int(name): found for name in os.listdir("/proc") if name.isdecimal() and (found := _read(name))
     }
-    members = {pid for pid, process in processes.items() if leader in (pid, process.session)}
+    sessions = {leader, *other_sessions}
+    members = {pid for pid, process in processes.items() if pid == leader or process.session in sessions}
     while more := {pid for pid, process in processes.items() if process.parent in members} - members:
         members |= more
     return sorted(members)

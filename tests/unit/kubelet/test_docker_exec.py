@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from h9s.kubelet.docker import exec_attach
 from h9s.kubelet.docker.exec_attach import DockerAttach, DockerExec
 from h9s.kubelet.runtime import ExecOptions, GoneError, RuntimeFailureError, RuntimeUnavailableError
 from tests.loose_errors import LooseErrors
@@ -102,3 +103,34 @@ async def test_the_stream_may_break_just_as_its_reader_is_cancelled():
     await asyncio.wait(readers)
     assert readers.pop().cancelled()
     assert await loose.collect() == []
+
+
+class LateEngine:
+    """Says that the command runs, for the first questions."""
+
+    def __init__(self, answers: int) -> None:
+        self.answers = answers
+
+    async def call(self, *_request):
+        self.answers -= 1
+        return {"Pid": 7, "Running": self.answers >= 0, "ExitCode": None}
+
+
+async def kill(monkeypatch, *, is_here, answers):
+    monkeypatch.setattr(exec_attach, "_is_in", lambda *_: is_here)
+    monkeypatch.setattr(exec_attach, "kill_session", lambda *_, **__: True)
+    engine = LateEngine(answers)
+    await DockerExec(engine, "exec", "box", ExecOptions(["true"]), None, None).kill()  # type: ignore[arg-type]
+
+
+async def test_a_command_that_was_killed_here_has_ended_whatever_the_engine_says(monkeypatch):
+    assert await kill(monkeypatch, is_here=True, answers=1000) is None
+
+
+async def test_a_command_that_has_just_ended_is_not_taken_for_one_on_another_machine(monkeypatch):
+    assert await kill(monkeypatch, is_here=False, answers=3) is None
+
+
+async def test_a_command_on_another_machine_cannot_be_killed(monkeypatch):
+    with pytest.raises(RuntimeFailureError, match="still runs"):
+        await kill(monkeypatch, is_here=False, answers=1000)
