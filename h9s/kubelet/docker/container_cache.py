@@ -25,7 +25,7 @@ from h9s.time_limit import time_limit
 
 logger = logging.getLogger(__name__)
 
-_RUNNING = "running"
+_RUNNING = ("running", "paused")
 #: How long listing all pods waits for a container that is being started.
 _START_SECONDS = 5.0
 #: Requests the containers of all pods.
@@ -56,8 +56,8 @@ class InspectedContainer:
 
     @property
     def is_running(self) -> bool:
-        """Whether it was running at that time."""
-        return self.status == _RUNNING
+        """Whether it was running at that time, if only paused."""
+        return self.status in _RUNNING
 
 
 class ContainerCache:

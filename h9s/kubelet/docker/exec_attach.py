@@ -244,27 +244,29 @@ class DockerExec(HijackedSession):
         await self._inspect()
         if not self._process_id:
             return
-        is_here = _is_in(self._process_id, self._container_id)
         try:
             is_gone = await asyncio.to_thread(
                 kill_session, self._process_id, is_meant=lambda pid: _is_in(pid, self._container_id)
             )
         except PermissionError:
             is_gone = False
-        if not is_gone or (not is_here and await self._is_running_elsewhere()):
+        if not is_gone or await self._is_running_elsewhere():
             raise RuntimeFailureError(
                 "the command still runs: to kill it, the howbelet must run as root on the engine's machine"
             )
 
     async def _is_running_elsewhere(self) -> bool:
-        """Whether it still runs, although this machine has no such process. The engine learns of an end
-        a moment later."""
-        for _ in range(round(_ENDING_SECONDS / _START_LOOK_SECONDS)):
-            inspected = await self._inspect()
-            if inspected is None or not inspected["Running"]:
-                return False
-            await asyncio.sleep(_START_LOOK_SECONDS)
-        return True
+        """Whether it still runs, in a container on another machine. The engine's word is not enough: it may
+        learn of an end seconds later."""
+        inspected = await self._inspect()
+        if inspected is None or not inspected["Running"]:
+            return False
+        try:
+            container = await self._engine.call("inspect", "GET", f"/containers/{self._container_id}/json")
+        except GoneError:
+            return False
+        main = int(container["State"]["Pid"])
+        return bool(main) and not _is_in(main, self._container_id)
 
 
 def _is_in(pid: int, container_id: str) -> bool:

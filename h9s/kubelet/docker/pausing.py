@@ -52,7 +52,7 @@ class Pauses:
     async def start_command(self, container_id: str, start: Callable[[], Awaitable[_T]]) -> _T:
         """Call `start`, which asks the engine to start a command in the container, between two pauses."""
         async with self._lock(container_id):
-            return await self._insist(container_id, start)
+            return await self._insist(container_id, self._changes.get(container_id), start)
 
     async def pause(self, container_id: str) -> None:
         """As `Runtime.pause_container`."""
@@ -76,7 +76,7 @@ class Pauses:
 
     async def _unstarted_commands(self, container_id: str) -> list[dict[str, Any]]:
         """The engine answers a request to start a command before the command has a process."""
-        container = await self._engine.call("inspect", "GET", f"/containers/{container_id}/json")
+        container = await self._inspect(container_id)
         found = []
         for exec_id in container.get("ExecIDs") or ():
             try:
@@ -88,30 +88,38 @@ class Pauses:
         return found
 
     async def _change(self, action: _Action, container_id: str, *, unless: str) -> None:
-        if self._recent(container_id) == action:
+        if self._recent(self._changes.get(container_id)) == action:
             # An engine with a stale flag would pass the request on, and containerd would refuse it.
             return
         path = f"/containers/{container_id}/{action}"
+        # If the answer is lost, nobody knows which change was the last.
+        before = self._changes.pop(container_id, None)
         try:
-            await self._insist(container_id, lambda: self._engine.call(action, "POST", path))
+            await self._insist(container_id, before, lambda: self._engine.call(action, "POST", path))
         except RuntimeFailureError as error:
             if not (says_not_running(error) or unless in error.message):
                 raise
         else:
-            self._changes = {each: change for each, change in self._changes.items() if self._recent(each)}
+            self._changes = {each: last for each, last in self._changes.items() if self._recent(last)}
             self._changes[container_id] = _Change(action, self._clock.monotonic() + _DOUBT_SECONDS)
 
-    async def _insist(self, container_id: str, request: Callable[[], Awaitable[_T]]) -> _T:
-        """Repeat a request for as long as its refusal contradicts a recent change."""
+    async def _insist(
+        self, container_id: str, last: _Change | None, request: Callable[[], Awaitable[_T]]
+    ) -> _T:
+        """Repeat a request while its refusal contradicts a recent change, and the container runs."""
         while True:
             try:
                 return await request()
             except RuntimeFailureError as error:
-                action = self._recent(container_id)
+                action = self._recent(last)
                 if not (action and any(text in error.message for text in _CONTRADICTIONS[action])):
+                    raise
+                if not (await self._inspect(container_id))["State"]["Running"]:
                     raise
             await asyncio.sleep(_ROUND_SECONDS)
 
-    def _recent(self, container_id: str) -> _Action | None:
-        change = self._changes.get(container_id)
+    async def _inspect(self, container_id: str) -> Any:
+        return await self._engine.call("inspect", "GET", f"/containers/{container_id}/json")
+
+    def _recent(self, change: _Change | None) -> _Action | None:
         return change.action if change and self._clock.monotonic() < change.settled_at else None

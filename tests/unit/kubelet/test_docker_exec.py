@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import nullcontext
 
 import pytest
 
@@ -105,32 +106,14 @@ async def test_the_stream_may_break_just_as_its_reader_is_cancelled():
     assert await loose.collect() == []
 
 
-class LateEngine:
-    """Says that the command runs, for the first questions."""
+@pytest.mark.parametrize(("main", "is_elsewhere"), [(5, False), (0, False), (6, True)])
+async def test_only_a_command_on_another_machine_is_said_to_outlive_its_kill(monkeypatch, main, is_elsewhere):
+    class LateEngine:
+        async def call(self, operation, *_request):
+            return {"State": {"Pid": main}} if operation == "inspect" else {"Pid": 7, "Running": True}
 
-    def __init__(self, answers: int) -> None:
-        self.answers = answers
-
-    async def call(self, *_request):
-        self.answers -= 1
-        return {"Pid": 7, "Running": self.answers >= 0, "ExitCode": None}
-
-
-async def kill(monkeypatch, *, is_here, answers):
-    monkeypatch.setattr(exec_attach, "_is_in", lambda *_: is_here)
+    monkeypatch.setattr(exec_attach, "_is_in", lambda pid, _container: pid == 5)
     monkeypatch.setattr(exec_attach, "kill_session", lambda *_, **__: True)
-    engine = LateEngine(answers)
-    await DockerExec(engine, "exec", "box", ExecOptions(["true"]), None, None).kill()  # type: ignore[arg-type]
-
-
-async def test_a_command_that_was_killed_here_has_ended_whatever_the_engine_says(monkeypatch):
-    assert await kill(monkeypatch, is_here=True, answers=1000) is None
-
-
-async def test_a_command_that_has_just_ended_is_not_taken_for_one_on_another_machine(monkeypatch):
-    assert await kill(monkeypatch, is_here=False, answers=3) is None
-
-
-async def test_a_command_on_another_machine_cannot_be_killed(monkeypatch):
-    with pytest.raises(RuntimeFailureError, match="still runs"):
-        await kill(monkeypatch, is_here=False, answers=1000)
+    session = DockerExec(LateEngine(), "exec", "box", ExecOptions(["true"]), None, None)  # type: ignore[arg-type]
+    with pytest.raises(RuntimeFailureError, match="still runs") if is_elsewhere else nullcontext():
+        await session.kill()

@@ -5,14 +5,16 @@ from __future__ import annotations
 import pytest
 
 from h9s.kubelet.docker.pausing import Pauses
-from h9s.kubelet.runtime import RuntimeFailureError
+from h9s.kubelet.runtime import RuntimeFailureError, RuntimeUnavailableError
 
 
 class LateEngine:
     """One container. Also the clock: each refusal takes a second."""
 
     def __init__(self):
+        self.is_running = True
         self.is_frozen = False
+        self.loses_answers = False
         #: For this many requests, the flag is wrong.
         self.stale = 0
         self.refusals = 0
@@ -22,7 +24,7 @@ class LateEngine:
 
     async def call(self, operation, *_request):
         if operation == "inspect":
-            return {}
+            return {"State": {"Running": self.is_running}}
         flag = self.is_frozen != (self.stale > 0)
         self.stale -= 1
         if flag != (operation == "unpause"):
@@ -32,6 +34,8 @@ class LateEngine:
         if flag != self.is_frozen:
             raise RuntimeFailureError(f"containerd refuses to {operation}")
         self.is_frozen = operation == "pause"
+        if self.loses_answers:
+            raise RuntimeUnavailableError("no answer")
         return "done"
 
 
@@ -89,3 +93,19 @@ async def test_the_engine_is_believed_in_the_end_if_somebody_else_has_paused(eng
         await pauses.start_command("box", lambda: engine.call("exec"))
     await pauses.unpause("box")
     assert not engine.is_frozen
+
+
+async def test_a_container_is_thawed_after_a_pause_whose_answer_was_lost(engine, pauses):
+    await pauses.unpause("box")
+    engine.loses_answers = True
+    with pytest.raises(RuntimeUnavailableError):
+        await pauses.pause("box")
+    engine.loses_answers = False
+    await pauses.unpause("box")
+    assert not engine.is_frozen
+
+
+async def test_the_thaw_does_not_wait_for_a_container_that_has_ended(engine, pauses):
+    engine.is_running = engine.is_frozen = False
+    await pauses.unpause("box")
+    assert engine.refusals == 1

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 
 import pytest
 
 from h9s.kubelet.pods.observed import State
 from h9s.kubelet.runtime import ExecOptions, Mount, Runtime
-from tests.integration.kubelet.drivers import CLOCK, Bench, until
+from tests.integration.kubelet.drivers import CLOCK, Bench, Driver, until
 
 COUNTER = "(while :; do echo >> {0}/count; done) & wait"
 
@@ -74,3 +75,27 @@ async def test_pauses_in_quick_succession_hold_while_the_engines_events_are_late
     finally:
         await session.close()
     assert await bench.exec(container_id, "true") == (b"", b"", 0)
+
+
+async def test_another_howbelet_finds_a_container_paused_already_or_not_paused(
+    bench: Bench, runtime: Runtime, driver: Driver
+):
+    container_id = await bench.run("sleep", "1000")
+    async with driver.opened(keep=True) as other:
+        await other.unpause_container(container_id)
+        await runtime.pause_container(container_id)
+        await other.pause_container(container_id)
+        await runtime.unpause_container(container_id)
+    assert await bench.exec(container_id, "true") == (b"", b"", 0)
+
+
+async def test_following_a_log_outlasts_a_pause(bench: Bench, runtime: Runtime):
+    container_id = await bench.run("sh", "-c", "trap 'echo two; exit' TERM; echo one; sleep 1000 & wait")
+    await until(lambda: bench.output(container_id))
+    await runtime.pause_container(container_id)
+    await bench.look(container_id)
+    following = asyncio.create_task(bench.output(container_id, follow=True))
+    ended, _ = await asyncio.wait([following], timeout=0.5)
+    await runtime.unpause_container(container_id)
+    await runtime.terminate_container(container_id)
+    assert (await following, ended) == (b"one\ntwo\n", set())
