@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
+import re
 from pathlib import Path
 
 import pytest
@@ -112,8 +112,17 @@ async def test_a_killed_ingress_is_started_again_and_leads_to_the_pods_that_ther
             return "" if status == 200 else f"{status} {body}"
 
         await until(missing, "an answer through the ingress")
+        async with client_of(cluster) as client:
+            pods = await pods_of(client, "app=web")
+        wanted = {pod.status.pod_ip for pod in pods if not pod.metadata.HasField("deletion_timestamp")}
+
+        async def unsaved() -> str:
+            text = (data_dir / "haproxy/current/haproxy.cfg").read_text()
+            saved = set(re.findall(r"^ +server \S+ (\S+):8080\b", text, re.MULTILINE))
+            return "" if saved == wanted else f"{saved}, not {wanted}"
+
+        await until(unsaved, "the new pods in the configuration on disk")
         before = running_haproxies(data_dir)
-        await asyncio.sleep(1)  # as long as endpoints may take to be on disk
         cluster.kill("ingress", "r1", "r2", "r3")
         async with constant_load(port, HOST) as (failures, answers):
             await answers.renew()

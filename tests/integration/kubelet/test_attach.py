@@ -14,7 +14,7 @@ import pytest
 from h9s._pb import api_pb2, core_pb2
 from h9s.errors import NotFoundError, UnsupportedError
 from tests.integration.kubelet.conftest import BOTH
-from tests.integration.kubelet.drivers import IMAGE
+from tests.integration.kubelet.drivers import IMAGE, until
 from tests.integration.kubelet.live import make_pod, outcome
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -69,6 +69,11 @@ async def test_output_from_now_on_and_the_exit_code(live):
     script = "echo before; until [ -e go ]; do echo waiting; sleep 0.05; done; echo after; exit 3"
     pod = make_pod("job", shell(script), restart_policy="Never")
     await live.run(pod)
+
+    async def waits():
+        return b"waiting" in await live.logs("job")
+
+    await until(waits)
     joined = await live.client.attach(api_pb2.ExecRequest.Start(namespace="default", pod="job"))
     # Who hears it now hears it to its end.
     answer = await joined.read()

@@ -28,6 +28,8 @@ NETWORK = new_network(
     ),
     source=Path("test"),
 )
+#: The DNS starts only once the node is Ready, which takes its time on a busy machine.
+PATIENT = ("--dns-patience", "90")
 SERVICE = """
 apiVersion: v1
 kind: Service
@@ -75,7 +77,7 @@ async def resolver(live):
 
 @pytest.mark.alone
 async def test_a_pod_finds_a_service_by_its_name_as_soon_as_there_is_one(tmp_path):
-    async with living("process", tmp_path, network=NETWORK) as live, answering(live):
+    async with living("process", tmp_path, network=NETWORK, options=PATIENT) as live, answering(live):
         await live.run(sleeper())
         text = await resolver(live)
         assert text.startswith("nameserver 127.78.0.10\nsearch default.svc.cluster.local svc.cluster.local ")
@@ -100,7 +102,7 @@ async def test_a_pod_finds_a_service_by_its_name_as_soon_as_there_is_one(tmp_pat
 
 @pytest.mark.docker
 async def test_on_docker_the_pods_resolver_is_the_clusters(tmp_path):
-    async with living("docker", tmp_path, network=NETWORK) as live, answering(live):
+    async with living("docker", tmp_path, network=NETWORK, options=PATIENT) as live, answering(live):
         await live.run(sleeper())
         text = await resolver(live)
         assert text.startswith("nameserver 127.78.0.10\nsearch default.svc.cluster.local svc.cluster.local ")

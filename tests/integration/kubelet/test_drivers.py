@@ -271,7 +271,11 @@ async def test_a_command_ends_with_its_container_also_where_processes_are_shared
     session = await runtime.exec(container_id, ExecOptions(command, tty=tty))
     try:
         async with aclosing(session.output()) as output:
-            assert b"begun" in (await anext(output)).data
+            line = b""
+            # A terminal writes the end of a line by itself.
+            while not line.endswith(b"\n"):
+                line += (await anext(output)).data
+            assert b"begun" in line
             await runtime.kill_container(container_id)
             async with asyncio.timeout(60):
                 assert [piece async for piece in output] == []

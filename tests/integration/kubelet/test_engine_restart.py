@@ -20,7 +20,9 @@ def server() -> core_pb2.Container:
     """Answers at port 9000. One failed probe would restart it."""
     script = "trap 'exit 0' TERM; while true; do echo here | nc -l -p 9000; done"
     container = core_pb2.Container(name="main", image=IMAGE, command=["sh", "-c", script])
-    container.liveness_probe.CopyFrom(probes_pb2.Probe(period_seconds=1, failure_threshold=1))
+    container.liveness_probe.CopyFrom(
+        probes_pb2.Probe(period_seconds=1, timeout_seconds=10, failure_threshold=1)
+    )
     container.liveness_probe.exec.command.append("true")
     return container
 

@@ -12,6 +12,7 @@ from h9s._pb import core_pb2, meta_pb2, services_pb2
 from h9s.api.manifests import codec
 from h9s.client import BatchingClient
 from h9s.controllers.manager import ControllerManager, Settings
+from h9s.kubelet.containers.service_lister import ServicesFile
 from tests.integration.kubelet.drivers import IMAGE, until
 from tests.integration.kubelet.live import Live, living, make_pod
 
@@ -99,6 +100,13 @@ async def test_variables_of_services_are_there(tmp_path):
         )
         made.spec.ports.add(port=6379)
         stored = await live.client.create(made)
+
+        async def is_known():
+            saved = ServicesFile(live.folder / "data" / "services").load() or ()
+            return any(each.metadata.name == "redis-leader" for each in saved)
+
+        # As in Kubernetes, Services and pods reach a node in no particular order.
+        await until(is_known)
         await live.run(
             make_pod("web", core_pb2.Container(name="main", image=IMAGE, command=["sleep", "1000"]))
         )

@@ -39,7 +39,10 @@ async def is_serving(live: Live) -> bool:
 async def test_a_restart_leaves_pods_alone_and_a_shutdown_ends_them(tmp_path):
     engine = docker.APIClient()
     async with living("docker", tmp_path) as live:
-        pod = await live.run(make_pod("web", sleeper()))
+        pod = make_pod("web", sleeper())
+        # On a busy machine, one second may not be enough to end with 0.
+        pod.spec.termination_grace_period_seconds = 20
+        pod = await live.run(pod)
         container_id = pod.status.container_statuses[0].container_id.removeprefix("docker://")
         started_at = engine.inspect_container(container_id)["State"]["StartedAt"]
         assert await live.stop() == 0

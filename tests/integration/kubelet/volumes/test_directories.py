@@ -19,6 +19,7 @@ from tests.integration.kubelet.volumes.steps import (
     sh,
     shell,
     until_event,
+    until_shell,
 )
 
 pytestmark = [
@@ -67,7 +68,7 @@ async def test_an_empty_directory_survives_its_container(live):
     await live.until_pod(
         "phoenix", lambda pod: pods.is_ready(pod) and pod.status.container_statuses[0].restart_count == 1
     )
-    assert await sh(live, "phoenix", "cat /data/starts") == "again\nagain\n"
+    await until_shell(live, "phoenix", "cat /data/starts", "again\nagain\n")
 
 
 async def test_an_empty_directory_in_memory_is_as_large_as_it_says(live):
