@@ -112,6 +112,8 @@ _LONGEST_START_SECONDS = 5.0
 #: the engine may take to notice that end.
 _CODES_OF_ENDING = (126, 137)
 _ENDING_SECONDS = 1.0
+#: For how many polls the engine may be unaware that a process has exited. Its events can be seconds late.
+_POLLS_FOR_LATE_EXIT = 15
 
 
 class DockerExec(HijackedSession):
@@ -131,6 +133,7 @@ class DockerExec(HijackedSession):
         self._container_id = container_id
         #: The pid on the engine's machine, once it is known; the engine forgets it when the process ends.
         self._process_id = 0
+        self._is_exit_missed = False
 
     @classmethod
     async def start(cls, engine: DockerClient, container_id: str, options: ExecOptions) -> DockerExec:
@@ -168,21 +171,41 @@ class DockerExec(HijackedSession):
                 return
 
     async def _wait_for_end(self) -> None:
-        """If a process shares another container's PID namespace, the engine loses track of its stream when
-        the process's own container ends."""
+        """The engine can lose track of a command, so the process is watched too, if it is on this machine.
+
+        It loses the stream of a process that shares another container's PID namespace when the process's own
+        container ends. And containerd can miss an exit: a command that ends during a pause stays on its list,
+        and takes the exit of a later one that gets the same pid.
+        """
         is_within_reach = False
-        while True:
+        polls_since_exit = 0
+        while polls_since_exit < _POLLS_FOR_LATE_EXIT:
             await asyncio.sleep(POLL_SECONDS)
             try:
                 inspected = await self._inspect()
+                if inspected is None or (not inspected["Running"] and inspected["ExitCode"] is not None):
+                    return
+                if not (pid := int(inspected["Pid"])):
+                    continue
+                if _is_in(pid, self._container_id):
+                    is_within_reach = True
+                elif _is_in(await self._main_process(), self._container_id):
+                    is_within_reach = True
+                    # A privileged process may only have left its control group.
+                    polls_since_exit += not _exists(pid)
+                elif is_within_reach:
+                    return
             except RuntimeUnavailableError:
                 continue
-            if inspected is None or (not inspected["Running"] and inspected["ExitCode"] is not None):
-                return
-            is_there = _is_in(int(inspected["Pid"]), str(inspected["ContainerID"]))
-            if is_within_reach and not is_there:
-                return
-            is_within_reach = is_there
+        self._is_exit_missed = True
+
+    async def _main_process(self) -> int:
+        """The pid of its container's own program; 0 if the engine knows that this has ended."""
+        try:
+            container = await self._engine.call("inspect", "GET", f"/containers/{self._container_id}/json")
+        except GoneError:
+            return 0
+        return int(container["State"]["Pid"])
 
     async def _inspect(self) -> dict[str, Any] | None:
         """None where the engine does not know the command any more, as after the end of its container."""
@@ -208,6 +231,8 @@ class DockerExec(HijackedSession):
     async def exit_code(self) -> int:
         inspected = await self._inspect()
         known = None if inspected is None else inspected["ExitCode"]
+        if known is None and self._is_exit_missed:
+            raise RuntimeFailureError("the command has ended, but the Docker Engine has missed its exit code")
         code = UNKNOWN_EXIT_CODE if known is None else int(known)
         if code in _CODES_OF_ENDING:
             is_ending = await self._is_ending()
@@ -261,12 +286,12 @@ class DockerExec(HijackedSession):
         inspected = await self._inspect()
         if inspected is None or not inspected["Running"]:
             return False
-        try:
-            container = await self._engine.call("inspect", "GET", f"/containers/{self._container_id}/json")
-        except GoneError:
-            return False
-        main = int(container["State"]["Pid"])
+        main = await self._main_process()
         return bool(main) and not _is_in(main, self._container_id)
+
+
+def _exists(pid: int) -> bool:
+    return Path(f"/proc/{pid}").exists()
 
 
 def _is_in(pid: int, container_id: str) -> bool:

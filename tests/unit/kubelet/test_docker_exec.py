@@ -117,3 +117,59 @@ async def test_only_a_command_on_another_machine_is_said_to_outlive_its_kill(mon
     session = DockerExec(LateEngine(), "exec", "box", ExecOptions(["true"]), None, None)  # type: ignore[arg-type]
     with pytest.raises(RuntimeFailureError, match="still runs") if is_elsewhere else nullcontext():
         await session.kill()
+
+
+MAIN, COMMAND = 5, 7
+
+
+class UnawareEngine:
+    """Says that the command runs, and keeps its stream open, until it has been asked `polls` times."""
+
+    def __init__(self, polls):
+        self.polls = polls
+
+    async def call(self, operation, *_request):
+        if operation == "inspect":
+            return {"State": {"Pid": MAIN, "Running": True}}
+        self.polls -= 1
+        is_running = self.polls >= 0
+        return {"Pid": COMMAND, "Running": is_running, "ExitCode": None if is_running else 3}
+
+    async def frames(self):
+        await asyncio.Event().wait()
+        yield
+
+
+async def run_to_its_end(monkeypatch, *, polls, in_container, elsewhere=()):
+    """`in_container`: the pids in the container at each poll; the last ones stay."""
+    engine = UnawareEngine(polls)
+
+    def is_in(pid, _container):
+        return pid in in_container[min(polls - engine.polls, len(in_container)) - 1]
+
+    monkeypatch.setattr(exec_attach, "POLL_SECONDS", 0)
+    monkeypatch.setattr(exec_attach, "_LAST_OUTPUT_SECONDS", 0)
+    monkeypatch.setattr(exec_attach, "_is_in", is_in)
+    monkeypatch.setattr(exec_attach, "_exists", lambda pid: pid in elsewhere)
+    session = DockerExec(engine, "exec", "box", ExecOptions(["true"]), None, engine)  # type: ignore[arg-type]
+    assert [piece async for piece in session.output()] == []
+    return await session.exit_code()
+
+
+@pytest.mark.parametrize("in_container", [[{MAIN}], [{MAIN, COMMAND}, {MAIN}]], ids=["short", "long"])
+async def test_an_exit_that_the_engine_has_missed_is_an_error(monkeypatch, in_container):
+    with pytest.raises(RuntimeFailureError, match="missed its exit code"):
+        await run_to_its_end(monkeypatch, polls=100, in_container=in_container)
+
+
+async def test_an_engine_that_is_only_late_gives_the_exit_code(monkeypatch):
+    assert await run_to_its_end(monkeypatch, polls=10, in_container=[{MAIN, COMMAND}, {MAIN}]) == 3
+
+
+async def test_a_command_that_leaves_its_control_group_has_not_ended(monkeypatch):
+    in_container = [{MAIN, COMMAND}, {MAIN}]
+    assert await run_to_its_end(monkeypatch, polls=100, in_container=in_container, elsewhere=[COMMAND]) == 3
+
+
+async def test_only_the_engine_knows_of_a_command_on_another_machine(monkeypatch):
+    assert await run_to_its_end(monkeypatch, polls=100, in_container=[set()]) == 3
