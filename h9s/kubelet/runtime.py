@@ -280,7 +280,7 @@ class ExecSession(Protocol):
 
     async def exit_code(self) -> int:
         """Its exit code, after the end of `output`. Raises GoneError if its container ended before it
-        could start, and RuntimeFailureError if the runtime has lost the code."""
+        could start, and RuntimeUnavailableError if the runtime has lost the code."""
         ...
 
     async def kill(self) -> None:

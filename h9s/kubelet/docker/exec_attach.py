@@ -191,8 +191,9 @@ class DockerExec(HijackedSession):
                     is_within_reach = True
                 elif _is_in(await self._main_process(), self._container_id):
                     is_within_reach = True
-                    # A privileged process may only have left its control group.
-                    polls_since_exit += not _exists(pid)
+                    # A privileged process may only have left its cgroup. A free pid may be taken again.
+                    if polls_since_exit or not _exists(pid):
+                        polls_since_exit += 1
                 elif is_within_reach:
                     return
             except RuntimeUnavailableError:
@@ -232,7 +233,7 @@ class DockerExec(HijackedSession):
         inspected = await self._inspect()
         known = None if inspected is None else inspected["ExitCode"]
         if known is None and self._is_exit_missed:
-            raise RuntimeFailureError("the command has ended, but the Docker Engine has missed its exit code")
+            raise RuntimeUnavailableError("the command has ended, but the Docker Engine missed its exit code")
         code = UNKNOWN_EXIT_CODE if known is None else int(known)
         if code in _CODES_OF_ENDING:
             is_ending = await self._is_ending()

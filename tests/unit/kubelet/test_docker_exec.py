@@ -140,7 +140,7 @@ class UnawareEngine:
         yield
 
 
-async def run_to_its_end(monkeypatch, *, polls, in_container, elsewhere=()):
+async def run_to_its_end(monkeypatch, *, polls, in_container, exists=lambda _pid: False):
     """`in_container`: the pids in the container at each poll; the last ones stay."""
     engine = UnawareEngine(polls)
 
@@ -150,7 +150,7 @@ async def run_to_its_end(monkeypatch, *, polls, in_container, elsewhere=()):
     monkeypatch.setattr(exec_attach, "POLL_SECONDS", 0)
     monkeypatch.setattr(exec_attach, "_LAST_OUTPUT_SECONDS", 0)
     monkeypatch.setattr(exec_attach, "_is_in", is_in)
-    monkeypatch.setattr(exec_attach, "_exists", lambda pid: pid in elsewhere)
+    monkeypatch.setattr(exec_attach, "_exists", exists)
     session = DockerExec(engine, "exec", "box", ExecOptions(["true"]), None, engine)  # type: ignore[arg-type]
     assert [piece async for piece in session.output()] == []
     return await session.exit_code()
@@ -158,7 +158,7 @@ async def run_to_its_end(monkeypatch, *, polls, in_container, elsewhere=()):
 
 @pytest.mark.parametrize("in_container", [[{MAIN}], [{MAIN, COMMAND}, {MAIN}]], ids=["short", "long"])
 async def test_an_exit_that_the_engine_has_missed_is_an_error(monkeypatch, in_container):
-    with pytest.raises(RuntimeFailureError, match="missed its exit code"):
+    with pytest.raises(RuntimeUnavailableError, match="missed its exit code"):
         await run_to_its_end(monkeypatch, polls=100, in_container=in_container)
 
 
@@ -168,7 +168,20 @@ async def test_an_engine_that_is_only_late_gives_the_exit_code(monkeypatch):
 
 async def test_a_command_that_leaves_its_control_group_has_not_ended(monkeypatch):
     in_container = [{MAIN, COMMAND}, {MAIN}]
-    assert await run_to_its_end(monkeypatch, polls=100, in_container=in_container, elsewhere=[COMMAND]) == 3
+    assert await run_to_its_end(monkeypatch, polls=100, in_container=in_container, exists=lambda _: True) == 3
+
+
+async def test_a_missed_exit_is_noticed_although_another_process_takes_the_pid(monkeypatch):
+    answers = iter([False])
+    with pytest.raises(RuntimeUnavailableError, match="missed its exit code"):
+        await run_to_its_end(
+            monkeypatch, polls=100, in_container=[{MAIN}], exists=lambda _: next(answers, True)
+        )
+
+
+async def test_a_command_ends_with_its_container_although_its_stream_stays_open(monkeypatch):
+    monkeypatch.setattr(exec_attach, "_ENDING_SECONDS", 0)
+    assert await run_to_its_end(monkeypatch, polls=100, in_container=[{MAIN, COMMAND}, set()]) == 137
 
 
 async def test_only_the_engine_knows_of_a_command_on_another_machine(monkeypatch):
