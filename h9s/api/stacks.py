@@ -5,6 +5,8 @@ Some ask the cluster for what Docker does and Kubernetes' fields cannot say. The
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from h9s._pb import core_pb2, services_pb2
 
 STACK_LABEL = "h9s.io/stack"
@@ -26,6 +28,17 @@ ALIASES = "h9s.io/aliases"
 MAX_ALIASES = 100
 #: The label of a node on a server: what Swarm calls a manager.
 SERVER_LABEL = "h9s.io/server"
+
+
+def for_container(annotation: str, container: str) -> str:
+    """The form of a pod's annotation that holds for one container alone: `web.container.h9s.io/user`."""
+    return f"{container}.container.{annotation}"
+
+
+def container_annotation(annotations: Mapping[str, str], annotation: str, container: str) -> str:
+    """What a pod's annotations say for one container: its own value, or else that of the whole pod."""
+    own = for_container(annotation, container)
+    return annotations[own] if own in annotations else annotations.get(annotation, "")
 
 
 def dependencies(pod: core_pb2.Pod) -> dict[str, str]:

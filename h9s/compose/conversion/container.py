@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import math
 import re
 
 from h9s.api import stacks
 from h9s.compose.conversion.context import Service
+from h9s.compose.conversion.health import convert_health_check
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.project import Model
 
@@ -14,8 +14,6 @@ _PULL_POLICIES = {"always": "Always", "never": "Never"}
 _GPU = "nvidia.com/gpu"
 _SECRET_KEY = re.compile(r"[a-zA-Z_][-._a-zA-Z0-9]{0,252}")
 _SWARM_TEMPLATE = re.compile(r"\{\{ *\.(?:Service|Node|Task)\.")
-#: How often a starting container is checked unless the file says otherwise, in seconds.
-_START_INTERVAL = 2
 
 
 def convert_container(service: Service) -> None:
@@ -27,17 +25,11 @@ def convert_container(service: Service) -> None:
     _environment(service)
     _user(service)
     _privileges(service)
-    _health_check(keys.section("healthcheck"), container)
+    convert_health_check(service)
     _lifecycle(service)
     _resources(service)
     container["workingDir"] = keys.take("working_dir", "")
     container |= {"stdin": keys.boolean("stdin_open"), "tty": keys.boolean("tty")}
-
-
-def has_health_check(keys: Keys) -> bool:
-    """Whether the service's file gives it a health check."""
-    check = keys.section("healthcheck")
-    return not check.boolean("disable") and (check.peek("test") or ["NONE"])[0] != "NONE"
 
 
 def _literal(text: str) -> str:
@@ -135,31 +127,6 @@ def _privileges(service: Service) -> None:
 def _may_escalate(security: Model) -> bool:
     """The API refuses to forbid it for such containers."""
     return "privileged" in security or "SYS_ADMIN" in security.get("capabilities", {}).get("add", ())
-
-
-def _health_check(keys: Keys, container: Model) -> None:
-    """As in Swarm: no traffic before the first success, and a restart after `retries` failures."""
-    test = keys.take("test")
-    if keys.boolean("disable") or (test and test[0] == "NONE"):
-        for key in keys:
-            keys.take(key)
-        return
-    if not test:
-        if list(keys):
-            keys.note("", "ignored: it needs a test, since the HEALTHCHECK of an image is not run")
-        return
-    if test[0] not in ("CMD", "CMD-SHELL") or len(test) < 2:
-        raise keys.error("test", "expected CMD or CMD-SHELL and then a command, or NONE")
-    command = test[1:] if test[0] == "CMD" else ["/bin/sh", "-c", *test[1:]]
-    interval, retries = keys.seconds("interval") or 30, keys.integer("retries") or 3
-    probe = {"exec": {"command": command}, "timeoutSeconds": keys.seconds("timeout") or 30}
-    early = keys.seconds("start_interval") or min(interval, _START_INTERVAL)
-    patience = keys.seconds("start_period") + interval * retries
-    container["startupProbe"] = probe | {
-        "periodSeconds": early,
-        "failureThreshold": math.ceil(patience / early) + 1,
-    }
-    container["livenessProbe"] = probe | {"periodSeconds": interval, "failureThreshold": retries}
 
 
 def _lifecycle(service: Service) -> None:

@@ -16,6 +16,7 @@ from h9s.compose.project import Model
 
 #: Leaves room for endings such as `-node-ports` and a hash.
 _MAX_NAME = 48
+_SWARM_KEYS = ("mode", "replicas", "placement", "restart_policy", "update_config")
 
 
 def digest(value: object) -> str:
@@ -127,6 +128,11 @@ class Service:
         if self.keys.integer("scale", replicas) != replicas:
             raise self.keys.error("scale", "it differs from deploy.replicas: keep one")
         return replicas
+
+    @property
+    def is_for_swarm(self) -> bool:
+        """Whether it has Swarm's own keys. Where the two differ, others act as under Compose."""
+        return any(key in self.deploy for key in _SWARM_KEYS)
 
     @property
     def writes_alone(self) -> bool:

@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping
 
 from h9s.api import stacks
-from h9s.compose.conversion.container import has_health_check
 from h9s.compose.conversion.context import Service, digest, label_value, metadata_of
+from h9s.compose.conversion.health import has_health_check
 from h9s.compose.project import Model
 
 _MODES = ("replicated", "global", "replicated-job", "global-job")
