@@ -21,6 +21,17 @@ STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_com
 USER = "h9s.io/user"
 #: Of a pod: the mount paths, one per line, whose volumes get the image's files while they are empty.
 FILL_FROM_IMAGE = "h9s.io/fill-from-image"
+#: Of a pod: `nofile=1024:2048,...`, the soft and hard limits of its processes; -1 is no limit.
+ULIMITS = "h9s.io/ulimits"
+#: Of a pod: devices of its machine, one per line: `/dev/sda:/dev/xvda:rwm`, or a name of CDI.
+DEVICES = "h9s.io/devices"
+#: Of a pod: further groups of its processes, with names from the image, separated by commas.
+GROUPS = "h9s.io/groups"
+#: Of a pod: `/run:size=64m,noexec`, one per line. The emptyDir that is mounted there gives way to a tmpfs
+#: with these options, which ends with the container.
+TMPFS = "h9s.io/tmpfs"
+#: Of a pod: host names, separated by commas, that stand for its machine.
+HOST_GATEWAY = "h9s.io/host-gateway"
 #: Of a Service: `true` forwards every port of its cluster IP to the same port of an endpoint.
 ALL_PORTS = "h9s.io/all-ports"
 #: Of a Service: further DNS names in its namespace, separated by commas.

@@ -1,4 +1,4 @@
-"""A service's volumes, binds, tmpfs, configs and secrets."""
+"""A service's volumes, binds, configs and secrets."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from pathlib import Path
 
 from h9s.api import stacks
 from h9s.compose import files
-from h9s.compose.conversion import volumes
+from h9s.compose.conversion import tmpfs, volumes
 from h9s.compose.conversion.context import Service, metadata_of, object_name
-from h9s.compose.conversion.keys import Keys, quantity_of
+from h9s.compose.conversion.keys import Keys
 from h9s.compose.project import Model
 from h9s.errors import InvalidError
 
@@ -34,16 +34,12 @@ def convert_mounts(service: Service) -> None:
         if kind == "volume":
             _volume(service, entry, target)
         elif kind == "tmpfs":
-            entry.section("tmpfs").accept("mode", 0o1777, 1777, "1777")
-            _mount(service, _in_memory(entry.section("tmpfs").size("size")), target, entry)
+            tmpfs.convert_entry(service, entry, target)
         elif kind != "bind":
             entry.note("", f"ignored: there are no volumes of type {kind}")
         elif tree := _bind(service, entry, target):
             _copy(service, entry, target, tree)
-    for text in keys.take("tmpfs", ()):
-        _tmpfs(service, text)
-    if size := keys.size("shm_size"):
-        _mount(service, _in_memory(size), "/dev/shm")
+    tmpfs.convert_keys(service)
     for section, folder in (("configs", "/"), ("secrets", "/run/secrets")):
         for entry in keys.entries(section):
             _file(service, section, entry, folder)
@@ -63,24 +59,6 @@ def _mount(
     data = source.get("persistentVolumeClaim", {}).get("claimName") or source.get("hostPath", {}).get("path")
     if data and not mount["readOnly"] and not _NO_DATA.match(data):
         service.written.add(data)
-
-
-def _in_memory(size: str) -> Model:
-    return {"emptyDir": {"medium": "Memory", **({"sizeLimit": size} if size else {})}}
-
-
-def _tmpfs(service: Service, text: str) -> None:
-    target, _, options = text.partition(":")
-    size = ""
-    for option in filter(None, options.split(",")):
-        if option.startswith("size="):
-            try:
-                size = quantity_of(option.removeprefix("size="))
-            except ValueError as error:
-                raise service.keys.error("tmpfs", str(error)) from error
-        elif option not in ("rw", "exec", "mode=1777"):
-            service.keys.note("tmpfs", f"the option {option} of {target} is ignored")
-    _mount(service, _in_memory(size), target)
 
 
 def _volume(service: Service, entry: Keys, target: str) -> None:
