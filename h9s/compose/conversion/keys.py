@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from h9s.api.suggestions import suggestion
+from h9s.compose.conversion.notes import Note, summarize
 from h9s.compose.project import KeyPath, Model, Places
 from h9s.durations import parse_duration
 from h9s.errors import InvalidError
@@ -31,11 +32,17 @@ _REASONS = {
     "max_attempts": "containers are restarted without a limit, with a growing delay",
     "network_mode": "the container has a network of its own, and its traffic does not pass another one",
     "rollback_config": "a rollback goes as update_config says",
+    "selinux": "with :z or :Z, paths of a machine are not labelled anew for SELinux",
     "ulimits": "containers have the limits of their machine's Docker",
     "volumes_from": "mount a named volume in both services",
     **dict.fromkeys(("ipam", "ipv4_address", "ipv6_address", "link_local_ips", "mac_address"), _ADDRESSES),
     **dict.fromkeys(("blkio_config", "pids", "pids_limit", "memswap_limit", "mem_swappiness"), _LIMITS),
     **dict.fromkeys(("uid", "gid"), "the file belongs to root, and everybody in the container may read it"),
+}
+#: Keys that a program hardly notices the lack of.
+_HARMLESS = {
+    *("annotations", "attach", "cache_from", "cache_to", "develop", "isolation", "labels", "logging"),
+    *("monitor", "rollback_config", "selinux"),
 }
 
 
@@ -48,7 +55,7 @@ class Keys:
         self._places = places
         self._taken: set[str] = set()
         self._children: dict[KeyPath, Keys] = {}
-        self._notes: list[str] = []
+        self._notes: list[Note] = []
 
     def __contains__(self, key: str) -> bool:
         return self._values.get(key) is not None
@@ -128,20 +135,27 @@ class Keys:
         """The error about a key; "": about the mapping."""
         return self._places.error(self._path_of(key), message)
 
-    def note(self, key: str, message: str) -> None:
-        """Take the key, and warn that it works otherwise than in Docker."""
+    def note(self, key: str, message: str, *, about: str = "", harmless: bool = False) -> None:
+        """Take the key, and warn that it works otherwise than in Docker. Equal messages share a line, so
+        what differs from case to case, such as a path, belongs in `about`."""
         self._taken.add(key)
-        self._notes.append(self._places.describe(self._path_of(key), message))
+        self._notes.append(Note(self._path_of(key), message, message, about, harmless))
 
-    def warnings(self) -> Iterator[str]:
-        """The notes, and one warning for each key that nobody took, here and below."""
+    def warnings(self) -> list[str]:
+        """The notes and the keys that nobody took, here and below: one line for each cause."""
+        return summarize(self._all_notes(), self._places)
+
+    def _all_notes(self) -> Iterator[Note]:
         yield from self._notes
         for key, value in self._values.items():
-            if key not in self._taken and not key.startswith("x-") and value not in (None, [], {}):
-                reason = _REASONS.get(key, "it has no counterpart in h9s")
-                yield self._places.describe(self._path_of(key), f"ignored: {reason}")
+            if key in self._taken or key.startswith("x-") or value in (None, [], {}):
+                continue
+            # `:z` on what is no path of a machine: there is nothing to label.
+            if key != "bind" or value.keys() != {"selinux"}:
+                message = f"ignored: {_REASONS.get(key, 'it has no counterpart in h9s')}"
+                yield Note(self._path_of(key), message, key, is_harmless=key in _HARMLESS)
         for child in self._children.values():
-            yield from child.warnings()
+            yield from child._all_notes()
 
     def _path_of(self, key: str) -> KeyPath:
         return (*self.path, key) if key else self.path

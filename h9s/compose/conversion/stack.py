@@ -63,7 +63,7 @@ def convert(
         workloads.add_dependencies(service, services)
         workloads.add_workload(service, awaited.get(name, set()))
     objects = [_object(manifest, origin) for manifest, origin in context.manifests.values()]
-    return Conversion(objects, [*project.warnings, *dict.fromkeys(context.top.warnings())], list(services))
+    return Conversion(objects, [*project.warnings, *context.top.warnings()], list(services))
 
 
 def _service(service: Service, image: str | None) -> Service:

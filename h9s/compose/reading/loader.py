@@ -63,7 +63,7 @@ def read_project(
         model = loader.project([str(file) for file in files], directory, variables, ())
     except InvalidError as error:
         # An empty value in the place of a variable is the likely cause.
-        refuse([*loader.unset_faults({}), error.message])
+        refuse([*loader.unset_variables({}), error.message])
         raise
     services = model["services"]
     known = {profile for service in services.values() for profile in service.get("profiles", ())}
@@ -72,7 +72,7 @@ def read_project(
         for profile in sorted(active - known - {"", "*"})
     )
     inactive = {key: services.pop(key) for key in list(services) if not loader.is_active(services[key])}
-    refuse(loader.unset_faults(inactive))
+    warnings[:0] = loader.unset_variables(inactive)
     if not services:
         hint = f" without --profile: there are {', '.join(sorted(known))}" if inactive else ""
         raise loader.places.error((), f"there is no service{hint}")
@@ -119,17 +119,16 @@ class _Loader:
         wanted = service.get("profiles")
         return not wanted or "*" in self._profiles or not self._profiles.isdisjoint(wanted)
 
-    def unset_faults(self, inactive: Mapping[str, Model]) -> list[str]:
-        """One for each variable without a value, unless only `inactive` services use it."""
-        faults: dict[str, str] = {}
+    def unset_variables(self, inactive: Mapping[str, Model]) -> list[str]:
+        """One line about all variables without a value, except those that only `inactive` services use."""
+        first, users = "", dict[str, dict[str, None]]()
         for document, part in self._used:
             for name, path in document.unset:
                 if path[: len(part)] == part and not (path[0] == "services" and {*path[1:2]} & {*inactive}):
-                    text = (
-                        f"the variable {name} is not set: set it, or write ${{{name}:-}} if it may be empty"
-                    )
-                    faults.setdefault(name, document.places.describe(path, text))
-        return list(faults.values())
+                    first = first or document.places.describe(path, "")
+                    users.setdefault(name, {})[".".join(map(str, path[:2])).removeprefix("services.")] = None
+        named = ", ".join(f"{name} ({', '.join(each)})" for name, each in users.items())
+        return [f"{first}: variables that are not set are empty: {named}"] if users else []
 
     def project(
         self, files: Sequence[str], directory: Path, variables: Mapping[str, str], parents: tuple[str, ...]

@@ -51,6 +51,7 @@ SAMPLES: dict[str, Any] = {
 }
 #: They ask for nothing, here or at all: the file's version and name, descriptions, and what always holds.
 WITHOUT_EFFECT = {
+    "services.volumes.bind.selinux",  # of a named volume
     "version",
     "name",
     "networks.attachable",

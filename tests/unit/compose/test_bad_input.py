@@ -23,7 +23,6 @@ from tests.unit.compose.projects import refusal, web, write
         ("volumes: ['/a:/a:or']", "volumes[0]: unknown option 'or', did you mean 'ro'?"),
         ("volumes: ['./a.conf:/a.conf']", "volumes[0]: a.conf does not exist"),
         ("env_file: a.env", "env_file: the file a.env does not exist"),
-        ("user: $WHO", "user: the variable WHO is not set: set it, or write ${WHO:-} if it may be empty"),
         ("user: ${WHO:?ask Ann}", "user: the variable WHO is not set: ask Ann"),
         ("user: ${WHO", "user: '${WHO' is no variable: write ${NAME} or ${NAME:-default}, and $$ for a $"),
         ("command: a 'b", "command: a quote is not closed, or it ends with a backslash"),
@@ -77,7 +76,7 @@ def test_a_wrong_file_is_named(message):
 
 
 def test_a_missing_variable_is_named_before_what_follows_from_it():
-    assert "the variable PORT is not set" in refusal(web("ports: ['80:$PORT']")).splitlines()[0]
+    assert "not set are empty: PORT (web)" in refusal(web("ports: ['80:$PORT']")).splitlines()[0]
 
 
 def test_a_broken_file_of_variables_is_named_without_its_content():

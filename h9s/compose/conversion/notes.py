@@ -1,0 +1,42 @@
+"""Makes one warning of all notes that have the same cause. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from h9s.compose.project import KeyPath, Places
+
+
+@dataclass(frozen=True)
+class Note:
+    """Something works otherwise than in Docker."""
+
+    path: KeyPath
+    message: str
+    #: Notes with the same one share a line.
+    cause: str
+    #: The value that it is about, if the message does not name it.
+    about: str = ""
+    is_harmless: bool = False
+
+
+def summarize(notes: Iterable[Note], places: Places) -> list[str]:
+    """One line for each cause, with its first place and all its services. Harmless ones come last."""
+    causes: dict[str, list[Note]] = {}
+    for note in sorted(dict.fromkeys(notes), key=lambda note: note.is_harmless):
+        causes.setdefault(note.cause, []).append(note)
+    return [_line(same, places) for same in causes.values()]
+
+
+def _line(notes: Sequence[Note], places: Places) -> str:
+    first, *others = notes
+    details: dict[str, dict[str, None]] = {}
+    for note in others:
+        is_new = note.about and (note.path[:2], note.about) != (first.path[:2], first.about)
+        if is_new or note.path[:2] != first.path[:2]:
+            owner = ".".join(map(str, note.path[:2])).removeprefix("services.")
+            details.setdefault(owner, {}).update({note.about: None} if note.about else {})
+    also = ", ".join(f"{owner} ({', '.join(about)})" if about else owner for owner, about in details.items())
+    text = ": ".join(filter(None, (first.about, first.message)))
+    return places.describe(first.path, f"{text}; also in {also}" if also else text)
