@@ -141,3 +141,9 @@ def new_controller_ref(owner: ApiObject) -> meta_pb2.OwnerReference:
         controller=True,
         block_owner_deletion=True,
     )
+
+
+def object_name(message: ApiObject) -> str:
+    """How messages name an object: `pod/web` or `deployment.apps/web`."""
+    kind = kind_of(message)
+    return f"{kind.singular}{'.' if kind.group else ''}{kind.group}/{message.metadata.name}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Iterable
 from functools import lru_cache
 
 from google.protobuf import json_format
@@ -11,11 +12,13 @@ from google.protobuf.struct_pb2 import Struct
 from h9s._pb import apps_pb2, core_pb2
 from h9s.api.defaults.pods import pod_spec_defaults
 from h9s.api.manifests import json_mapping
+from h9s.api.objects import is_controlled_by
 from h9s.errors import InvalidError
 
 #: No vowels, and no digits that look like them: no accidental words.
 _ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 _LENGTH = 10
+_REVISION = "deployment.kubernetes.io/revision"
 
 
 def template_hash(template: core_pb2.PodTemplateSpec, collision_count: int = 0) -> str:
@@ -97,3 +100,17 @@ def _template(serialized: bytes) -> core_pb2.PodTemplateSpec:
     if faults:
         raise InvalidError(f"the revision's pod template: {faults[0].path}: {faults[0].message}")
     return template
+
+
+def _revision_number(replica_set: apps_pb2.ReplicaSet) -> int:
+    """Return the revision of a ReplicaSet; 0 if it has none."""
+    text = replica_set.metadata.annotations.get(_REVISION) or ""
+    return int(text) if text.isascii() and text.isdigit() else 0
+
+
+def own_replica_sets(
+    deployment: apps_pb2.Deployment, replica_sets: Iterable[apps_pb2.ReplicaSet]
+) -> dict[int, apps_pb2.ReplicaSet]:
+    """Return the ReplicaSets of a Deployment by revision, ascending."""
+    own = [each for each in replica_sets if is_controlled_by(each, deployment) and _revision_number(each)]
+    return {_revision_number(each): each for each in sorted(own, key=_revision_number)}

@@ -9,6 +9,7 @@ import click
 
 from h9s.api.labels import Selector
 from h9s.api.managed_fields.ownership import ApplyOptions
+from h9s.api.managed_fields.steps import Step
 from h9s.cli.errors import CommandError
 from h9s.cli.options import (
     apply_options,
@@ -21,7 +22,7 @@ from h9s.cli.options import (
     strict_option,
 )
 from h9s.cli.printers.objects import print_reports
-from h9s.cli.resources.apply import Step, apply_manifests, find_prunable, plan_apply
+from h9s.cli.resources.apply import apply_manifests, find_prunable, plan_apply
 from h9s.cli.resources.manifests import kind_and_name, read_manifests
 from h9s.cli.session import Session
 from h9s.errors import UsageError

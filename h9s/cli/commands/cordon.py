@@ -9,12 +9,12 @@ import click
 from h9s._pb import core_pb2
 from h9s.api.kinds import ApiObject
 from h9s.cli.completion import complete_nodes
-from h9s.cli.concurrency import gather_bounded
 from h9s.cli.options import HowbectlCommand, command, pass_session
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.write import update_with_retry
 from h9s.cli.session import Session
 from h9s.client.served_objects import get_object
+from h9s.concurrency import gather_bounded
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s.cli.completion import complete_targets
-from h9s.cli.concurrency import gather_bounded
 from h9s.cli.describe.describer import describe
 from h9s.cli.describe.related import read_related
 from h9s.cli.history.revisions import parse_past_options, past_options, revision_at
@@ -24,6 +23,7 @@ from h9s.cli.resources.read import (
 )
 from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session
+from h9s.concurrency import gather_bounded
 from h9s.errors import ForbiddenError
 
 if TYPE_CHECKING:

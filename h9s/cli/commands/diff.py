@@ -15,6 +15,7 @@ from h9s.api.field_changes import hide_secrets
 from h9s.api.history import FREQUENT_KINDS, NOW, parse_revision_or_time
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.ownership import ApplyOptions
+from h9s.api.managed_fields.steps import Step
 from h9s.api.manifests import yaml_text
 from h9s.api.manifests.codec import to_dict
 from h9s.api.names import LAST_APPLIED
@@ -24,7 +25,7 @@ from h9s.cli.history.changes import changed_fields, difference_headline, format_
 from h9s.cli.history.revisions import revision_at, revision_since
 from h9s.cli.options import apply_options, command, filename_option, object_output_option, pass_session
 from h9s.cli.printers.objects import object_name, without_managed_fields
-from h9s.cli.resources.apply import Step, apply_manifests
+from h9s.cli.resources.apply import apply_manifests
 from h9s.cli.resources.manifests import read_manifests
 from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session

@@ -14,7 +14,6 @@ from h9s.api import pods
 from h9s.api.labels import Selector
 from h9s.api.objects import controller_of
 from h9s.cli.completion import complete_nodes
-from h9s.cli.concurrency import gather_bounded
 from h9s.cli.errors import CommandError
 from h9s.cli.options import DURATION, command, dry_run_option, pass_session, selector_option
 from h9s.cli.printers.objects import print_warning
@@ -23,6 +22,7 @@ from h9s.cli.resources.delete import wait_until_deleted
 from h9s.cli.resources.write import update_with_retry
 from h9s.cli.session import Session
 from h9s.client.served_objects import get_object
+from h9s.concurrency import gather_bounded
 from h9s.errors import (
     ConflictError,
     ForbiddenError,

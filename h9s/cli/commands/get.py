@@ -13,7 +13,6 @@ from h9s._pb import core_pb2
 from h9s.api.columns.events import event_order
 from h9s.api.kinds import ApiObject
 from h9s.cli.completion import complete_targets
-from h9s.cli.concurrency import gather_bounded
 from h9s.cli.errors import format_error
 from h9s.cli.history.revisions import parse_past_options, past_options, revision_at
 from h9s.cli.options import (
@@ -29,6 +28,7 @@ from h9s.cli.printers.table_printer import TableOptions, TablePrinter
 from h9s.cli.resources.read import Query, ReadResult, check_query, nothing_found, read_target_or_error
 from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session
+from h9s.concurrency import gather_bounded
 from h9s.errors import NotFoundError, UsageError
 
 if TYPE_CHECKING:

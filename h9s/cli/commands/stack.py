@@ -19,7 +19,9 @@ from h9s.cli.printers.objects import print_document, print_reports, print_warnin
 from h9s.cli.printers.tables import align
 from h9s.cli.session import Session
 from h9s.cli.stacks import tables
-from h9s.cli.stacks.members import (
+from h9s.cli.stacks.waiting import read_pods, wait_for_services
+from h9s.errors import ForbiddenError, UsageError
+from h9s.stacks.members import (
     WORKLOAD_KINDS,
     Stack,
     list_labelled,
@@ -28,8 +30,6 @@ from h9s.cli.stacks.members import (
     read_members,
     was_deployed,
 )
-from h9s.cli.stacks.waiting import read_pods, wait_for_services
-from h9s.errors import ForbiddenError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -130,8 +130,9 @@ def _deploy(
     howbectl stack deploy --print shop | kubectl apply -f -
     """
     from h9s import compose
-    from h9s.cli.stacks.deployment import StackDeployment, namespace_of
-    from h9s.cli.stacks.plan import verb_of
+    from h9s.cli.stacks.deployment import StackDeployment
+    from h9s.stacks.plan import verb_of
+    from h9s.stacks.writing import namespace_of
 
     project = _read_project(name, files, profiles, env_files)
     stack = _stack(session, project.name if name is None else name)

@@ -13,7 +13,6 @@ from h9s.api.jsonpath import Path, as_text
 from h9s.api.kinds import ApiObject, Kind
 from h9s.api.manifests.codec import to_dict
 from h9s.cli.completion import complete_targets
-from h9s.cli.concurrency import MAX_WATCHES, gather_bounded
 from h9s.cli.errors import CommandError
 from h9s.cli.options import DURATION, command, pass_session, selector_option
 from h9s.cli.printers.objects import object_name
@@ -28,6 +27,7 @@ from h9s.cli.resources.read import (
 )
 from h9s.cli.resources.targets import Target, parse_targets, resource_name
 from h9s.cli.session import Session
+from h9s.concurrency import MAX_WATCHES, gather_bounded
 from h9s.errors import NotFoundError, UsageError
 from h9s.time_limit import time_limit
 

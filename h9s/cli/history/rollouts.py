@@ -13,10 +13,9 @@ from typing import TypeAlias
 from h9s._pb import apps_pb2, core_pb2
 from h9s.api import conditions
 from h9s.api.objects import is_controlled_by
-from h9s.api.pod_templates import template_of_revision
+from h9s.api.pod_templates import own_replica_sets, template_of_revision
 from h9s.cli.errors import CommandError
 
-REVISION = "deployment.kubernetes.io/revision"
 CHANGE_CAUSE = "kubernetes.io/change-cause"
 RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 TEMPLATE_HASH = "pod-template-hash"
@@ -108,20 +107,6 @@ def _daemon_set_progress(daemon_set: apps_pb2.DaemonSet) -> Progress:
         text = f"{status.number_available} of {wanted} updated pods are available..."
         return Progress(waiting + text, done=False)
     return Progress(f'daemon set "{name}" successfully rolled out', done=True)
-
-
-def revision_number(replica_set: apps_pb2.ReplicaSet) -> int:
-    """Return the revision of a ReplicaSet; 0 if it has none."""
-    text = replica_set.metadata.annotations.get(REVISION) or ""
-    return int(text) if text.isascii() and text.isdigit() else 0
-
-
-def own_replica_sets(
-    deployment: apps_pb2.Deployment, replica_sets: Iterable[apps_pb2.ReplicaSet]
-) -> dict[int, apps_pb2.ReplicaSet]:
-    """Return the ReplicaSets of a Deployment by revision, ascending."""
-    own = [each for each in replica_sets if is_controlled_by(each, deployment) and revision_number(each)]
-    return {revision_number(each): each for each in sorted(own, key=revision_number)}
 
 
 def newest_replica_set(

@@ -8,17 +8,12 @@ from collections.abc import Sequence
 import click
 
 from h9s._pb import api_pb2
-from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.kinds import ApiObject
+from h9s.api.objects import object_name as object_name
 from h9s.cli.printers.tables import printable
-from h9s.cli.resources.targets import resource_name
 from h9s.cli.session import Session
 
 _DRY_RUN_REMARKS = {"none": "", "client": " (dry run)", "server": " (server dry run)"}
-
-
-def object_name(message: ApiObject) -> str:
-    """Return `pod/web` or `deployment.apps/web`."""
-    return f"{resource_name(kind_of(message))}/{message.metadata.name}"
 
 
 def key_name(key: api_pb2.ObjectKey) -> str:

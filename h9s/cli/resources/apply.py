@@ -4,11 +4,8 @@ are in no manifest any more."""
 from __future__ import annotations
 
 import asyncio
-import copy
 import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
-from enum import Enum
 from typing import TYPE_CHECKING, TypeAlias
 
 from h9s._pb import (
@@ -23,11 +20,10 @@ from h9s._pb import (
     services_pb2,
     volumes_pb2,
 )
-from h9s.api.defaults import set_defaults
 from h9s.api.kinds import ApiObject, Kind, is_unknown_kind, kind_of
 from h9s.api.managed_fields import ApplyConflictError
 from h9s.api.managed_fields.ownership import ApplyOptions, apply_document, was_applied
-from h9s.cli.concurrency import gather_bounded
+from h9s.api.managed_fields.steps import Action, Step, step_towards
 from h9s.cli.errors import CommandError
 from h9s.cli.printers.objects import object_name, print_warning
 from h9s.cli.resources.commits import commit_in_batches
@@ -35,6 +31,7 @@ from h9s.cli.resources.manifests import Manifest
 from h9s.cli.resources.write import MAX_ATTEMPTS, MAX_BACKOFF, has_changed, revision_of, written
 from h9s.client.operations import creation_order
 from h9s.client.served_objects import get_object
+from h9s.concurrency import gather_bounded
 from h9s.errors import (
     AlreadyExistsError,
     ConflictError,
@@ -81,29 +78,6 @@ PRUNED_KINDS: tuple[type[ApiObject], ...] = (
 )
 
 
-class Action(Enum):
-    """What happens to an object, in the word that the user reads."""
-
-    CREATE = "created"
-    UPDATE = "configured"
-    UNCHANGED = "unchanged"
-    PRUNE = "pruned"
-
-
-@dataclass(frozen=True)
-class Step:
-    """What to do with one object. `message` is what to send, or the current object if nothing changes.
-
-    `has_resource_version`: the manifest has a resourceVersion, which must still match. `before`: the current
-    object.
-    """
-
-    action: Action
-    message: ApiObject
-    has_resource_version: bool = False
-    before: ApiObject | None = None
-
-
 def plan(manifest: Manifest, current: ApiObject | None, options: ApplyOptions) -> Step:
     """Plan how to make an object as its manifest says; `current` is None if it does not exist.
 
@@ -116,16 +90,7 @@ def plan(manifest: Manifest, current: ApiObject | None, options: ApplyOptions) -
             f"{object_name(manifest.message)}: {error.message}\nTake these fields over with"
             " --force-conflicts, or remove them from the manifest."
         ) from error
-    if current is None:
-        return Step(Action.CREATE, wanted)
-    revision = revision_of(manifest.message)
-    if revision:
-        wanted.metadata.resource_version = revision
-    complete = copy.deepcopy(wanted)
-    set_defaults(complete)
-    if current in (wanted, complete):
-        return Step(Action.UNCHANGED, current, bool(revision), current)
-    return Step(Action.UPDATE, wanted, bool(revision), current)
+    return step_towards(wanted, current, revision_of(manifest.message))
 
 
 async def apply_manifests(

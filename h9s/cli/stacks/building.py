@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from h9s.cli.errors import CommandError
-from h9s.cli.stacks.members import Stack, plain_name
+from h9s.stacks.members import Stack, plain_name
 
 if TYPE_CHECKING:
     from h9s.compose import Build

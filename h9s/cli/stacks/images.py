@@ -16,9 +16,9 @@ from h9s.cli.errors import CommandError
 from h9s.cli.printers.objects import print_warning
 from h9s.cli.resources.images import load_and_wait
 from h9s.cli.stacks.building import BuiltImage, image_prefix, saved_image
-from h9s.cli.stacks.members import Stack
 from h9s.client.images import remove_images
 from h9s.errors import ForbiddenError
+from h9s.stacks.members import Stack
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

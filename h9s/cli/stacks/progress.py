@@ -14,7 +14,7 @@ from h9s.api.columns.pods import pod_status
 from h9s.api.stacks import MODE, dependencies
 from h9s.cli.errors import CommandError
 from h9s.cli.history import rollouts
-from h9s.cli.stacks.members import Workload, service_of
+from h9s.stacks.members import Workload, service_of
 
 #: Reasons of containers that wait although nothing is wrong.
 _STARTING = ("", "ContainerCreating", "PodInitializing")

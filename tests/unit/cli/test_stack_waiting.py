@@ -12,8 +12,8 @@ from h9s._pb.batch_pb2 import Job
 from h9s._pb.services_pb2 import Service
 from h9s.api.kinds import APPLICATIONS_LEVEL
 from h9s.cli.stacks import waiting
-from h9s.cli.stacks.members import Stack
 from h9s.client.client import Client
+from h9s.stacks.members import Stack
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.objects import pod

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from h9s._pb.services_pb2 import Service
 from h9s.api import int_or_string
 from h9s.api.services import uses_builtin_load_balancer
-from h9s.cli.stacks.members import service_of, stack_of
+from h9s.stacks.members import service_of, stack_of
 
 
 def published_ports(service: Service) -> list[str]:

@@ -17,9 +17,8 @@ from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.ownership import DEFAULT_MANAGER, was_applied
 from h9s.api.names import label_value_fault
 from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
-from h9s.cli.concurrency import gather_bounded
-from h9s.cli.errors import CommandError
-from h9s.errors import ForbiddenError, UsageError
+from h9s.concurrency import gather_bounded
+from h9s.errors import ForbiddenError, RefusedError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -90,7 +89,7 @@ async def read_members(
     return [each for each in found if was_deployed(each)]
 
 
-async def no_such_stack(client: Client, stack: Stack) -> CommandError:
+async def no_such_stack(client: Client, stack: Stack) -> RefusedError:
     """Return the error for a stack without objects. It names other namespaces that have such a stack."""
     try:
         elsewhere = await list_labelled(client, WORKLOAD_KINDS, "", stack.selector)
@@ -98,4 +97,4 @@ async def no_such_stack(client: Client, stack: Stack) -> CommandError:
         elsewhere = []
     others = sorted({each.metadata.namespace for each in elsewhere} - {stack.namespace})
     hint = f"; name its namespace with -n: {', '.join(others)}" if others else ""
-    return CommandError(f"there is no stack {stack.name} in namespace {stack.namespace}{hint}")
+    return RefusedError(f"there is no stack {stack.name} in namespace {stack.namespace}{hint}")

@@ -13,16 +13,16 @@ from h9s._pb.core_pb2 import Namespace, Pod
 from h9s._pb.networking_pb2 import NetworkPolicy
 from h9s._pb.services_pb2 import Service
 from h9s.api import conditions, pods
-from h9s.api.kinds import ApiObject
-from h9s.api.managed_fields.ownership import ApplyOptions
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.managed_fields.ownership import ApplyOptions, apply_document
+from h9s.api.managed_fields.steps import Action, Step, step_towards
+from h9s.api.manifests.codec import to_dict
+from h9s.api.objects import object_name
+from h9s.api.pod_templates import own_replica_sets
 from h9s.api.services import is_headless
-from h9s.cli.errors import CommandError
-from h9s.cli.history.rollouts import own_replica_sets
-from h9s.cli.printers.objects import object_name
-from h9s.cli.resources.apply import Action, Step, plan
-from h9s.cli.resources.manifests import Manifest
-from h9s.cli.stacks.members import Stack, Workload, service_of, stack_of
 from h9s.client import operations
+from h9s.errors import RefusedError
+from h9s.stacks.members import Stack, Workload, service_of, stack_of
 
 
 @dataclass(frozen=True)
@@ -74,14 +74,14 @@ class Present:
 
 def plan_deploy(
     stack: Stack,
-    manifests: Sequence[Manifest],
+    manifests: Sequence[ApiObject],
     present: Present,
     *,
     inactive: Collection[str],
     prune: bool,
     now: float,
 ) -> Plan:
-    """Plan a deploy. Raises CommandError if it would touch an object that is not the stack's.
+    """Plan a deploy. Raises RefusedError if it would touch an object that is not the stack's.
 
     `inactive`: services whose profiles are not chosen. They stay as they are, also with `prune`.
     """
@@ -91,9 +91,9 @@ def plan_deploy(
             _require_own(stack, current)
         if not isinstance(current, Namespace):
             steps.append(_step(manifest, current, ApplyOptions(now)))
-    named = {object_name(manifest.message) for manifest in manifests}
+    named = {object_name(manifest) for manifest in manifests}
     left = [each for each in present.members if object_name(each) not in named]
-    services = {service_of(manifest.message) for manifest in manifests}
+    services = {service_of(manifest) for manifest in manifests}
     others = {service_of(each) for each in left if isinstance(each, Workload | Service)} - services - {""}
     staying = others & set(inactive) if prune else others
     # Services that stay may need the networks of the stack.
@@ -135,19 +135,19 @@ def pods_in_use(members: Sequence[ApiObject], replica_sets: Sequence[ReplicaSet]
 def _require_own(stack: Stack, current: ApiObject) -> None:
     name = object_name(current)
     if current.metadata.HasField("deletion_timestamp"):
-        raise CommandError(f"{name} is being deleted: deploy again when it is gone")
+        raise RefusedError(f"{name} is being deleted: deploy again when it is gone")
     if not isinstance(current, Namespace) and stack_of(current) != stack.name:
         whose = f"belongs to stack {stack_of(current)}" if stack_of(current) else "is not part of a stack"
-        raise CommandError(
+        raise RefusedError(
             f"{name} exists in namespace {stack.namespace} and {whose}: delete it, or choose another"
             " namespace with -n"
         )
 
 
-def _step(manifest: Manifest, current: ApiObject | None, options: ApplyOptions) -> Step:
-    if current is not None and _needs_replacing(current, manifest.message):
-        return Step(Action.CREATE, plan(manifest, None, options).message, before=current)
-    return plan(manifest, current, options)
+def _step(manifest: ApiObject, current: ApiObject | None, options: ApplyOptions) -> Step:
+    is_replaced = current is not None and _needs_replacing(current, manifest)
+    wanted = apply_document(None if is_replaced else current, to_dict(manifest), kind_of(manifest), options)
+    return Step(Action.CREATE, wanted, before=current) if is_replaced else step_towards(wanted, current)
 
 
 def _needs_replacing(current: ApiObject, wanted: ApiObject) -> bool:

@@ -1,0 +1,125 @@
+"""Writes the objects of a stack: reads what is there, plans, and commits."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from h9s._pb import api_pb2
+from h9s._pb.apps_pb2 import ReplicaSet
+from h9s._pb.core_pb2 import Namespace, Pod
+from h9s._pb.services_pb2 import Service
+from h9s.api.kinds import APPLICATIONS_LEVEL, ApiObject
+from h9s.api.objects import object_name
+from h9s.api.stacks import STACK_LABEL
+from h9s.concurrency import gather_bounded
+from h9s.errors import AlreadyExistsError, ConflictError, ForbiddenError, NotFoundError, RefusedError
+from h9s.stacks.members import Stack, read_members
+from h9s.stacks.plan import Plan, Present, plan_deploy, pods_in_use
+from h9s.stacks.ports import claims, port_conflict
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+_MAX_ATTEMPTS = 50
+_MAX_BACKOFF = 0.03
+
+
+def namespace_of(stack: Stack) -> Namespace:
+    """Return the namespace that a deploy creates if it is missing."""
+    namespace = Namespace()
+    namespace.metadata.name = stack.namespace
+    namespace.metadata.labels[STACK_LABEL] = stack.name
+    return namespace
+
+
+@dataclass(frozen=True)
+class StackWriter:
+    """Every deploy goes through it. `inactive` and `prune`: see `plan_deploy`."""
+
+    client: Client
+    stack: Stack
+    #: Commits operations, as a dry run if told so, and returns the objects as they are stored.
+    commit: Callable[[Sequence[api_pb2.Operation], bool], Awaitable[list[ApiObject]]]
+    warn: Callable[[str], None]
+    inactive: Collection[str]
+    prune: bool = False
+
+    async def require_upgraded_cluster(self) -> None:
+        """Raise RefusedError if the cluster cannot run stacks yet."""
+        if (await self.client.cluster_status()).feature_level < APPLICATIONS_LEVEL:
+            raise RefusedError("the cluster is too old for stacks: finish the upgrade of all its servers")
+
+    async def write(self, objects: Sequence[ApiObject], *, dry_run: bool) -> Plan:
+        """Plan and commit; again if an object has changed in between, as a status often does.
+        `objects` are those of the conversion; a missing namespace is created with them."""
+        manifests = [namespace_of(self.stack), *objects]
+        for attempt in range(_MAX_ATTEMPTS):
+            planned = await self._plan(manifests)
+            try:
+                stored = await self.commit(planned.operations(), dry_run)
+            except (ConflictError, AlreadyExistsError, NotFoundError):
+                if attempt == _MAX_ATTEMPTS - 1:
+                    raise
+                await asyncio.sleep(self.client.rng.uniform(0, _MAX_BACKOFF))
+            else:
+                if dry_run:
+                    await self._check_ports(planned, stored)
+                return planned
+        raise AssertionError("unreachable: the last attempt returns or raises")
+
+    async def _plan(self, manifests: Sequence[ApiObject]) -> Plan:
+        try:
+            named = await gather_bounded(self._look_up(manifest) for manifest in manifests)
+            members = await read_members(self.client, self.stack)
+        except ForbiddenError as error:
+            if self.client.config.namespace not in ("default", self.stack.namespace):
+                error.message += f"; -n {self.client.config.namespace} deploys into your own namespace"
+            raise
+        return plan_deploy(
+            self.stack,
+            manifests,
+            Present(named, members, await self.pods_in_use(members)),
+            inactive=self.inactive,
+            prune=self.prune,
+            now=self.client.clock.wall(),
+        )
+
+    async def _look_up(self, wanted: ApiObject) -> ApiObject | None:
+        try:
+            return (await self.client.look_up(type(wanted), wanted.metadata.name, wanted.metadata.namespace))[
+                0
+            ]
+        except ForbiddenError:
+            if isinstance(wanted, Namespace):  # whoever may not read it cannot create it either
+                return wanted
+            raise
+
+    async def pods_in_use(self, members: Sequence[ApiObject]) -> list[Pod]:
+        """Return all pods of the namespace, and those that the stack's workloads would start."""
+        namespace = self.stack.namespace
+        replica_sets = await self.client.list(ReplicaSet, namespace, label_selector=self.stack.selector)
+        return [*(await self.client.list(Pod, namespace)).items, *pods_in_use(members, replica_sets.items)]
+
+    async def _check_ports(self, planned: Plan, stored: Sequence[ApiObject]) -> None:
+        """Raise RefusedError if a port that the deploy publishes anew is taken."""
+        wanted = planned.written_services(stored)
+        if not any(map(claims, wanted)):
+            return
+        try:
+            services = (await self.client.list(Service)).items
+        except ForbiddenError:
+            services = (await self.client.list(Service, self.stack.namespace)).items
+            ports = ", ".join(claim for service in wanted for claim in claims(service))
+            self.warn(f"you may not list other namespaces; if a Service there has {ports}, it keeps it")
+        touched = planned.touched()
+        others = [
+            each
+            for each in services
+            if each.metadata.namespace != self.stack.namespace or object_name(each) not in touched
+        ]
+        if conflict := port_conflict(wanted, others):
+            orphans = f"; --prune removes {', '.join(planned.orphans)}" if planned.orphans else ""
+            raise RefusedError(conflict + orphans)
