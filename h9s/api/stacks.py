@@ -32,6 +32,8 @@ GROUPS = "h9s.io/groups"
 TMPFS = "h9s.io/tmpfs"
 #: Of a pod: host names, separated by commas, that stand for its machine.
 HOST_GATEWAY = "h9s.io/host-gateway"
+#: Of a pod: addresses, separated by commas, of the servers that the cluster's DNS asks for its other names.
+DNS = "h9s.io/dns"
 #: Of a Service: `true` forwards every port of its cluster IP to the same port of an endpoint.
 ALL_PORTS = "h9s.io/all-ports"
 #: Of a Service: further DNS names in its namespace, separated by commas.

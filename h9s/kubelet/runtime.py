@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
+from h9s.api.container_extras import Extras
 from h9s.errors import H9sError
 from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.containers.security_context import Security
@@ -177,6 +178,7 @@ class ContainerConfig:
     working_dir: str = ""
     mounts: tuple[Mount, ...] = ()
     devices: ContainerDevices = ContainerDevices()
+    extras: Extras = field(default_factory=Extras)
     #: 0: no limit, nothing asked for.
     cpu_limit_millis: int = 0
     cpu_request_millis: int = 0

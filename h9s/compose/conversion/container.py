@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from h9s.api import stacks
+from h9s.compose.conversion import extras
 from h9s.compose.conversion.context import Service
 from h9s.compose.conversion.health import convert_health_check
 from h9s.compose.conversion.keys import Keys
@@ -28,6 +29,8 @@ def convert_container(service: Service) -> None:
     convert_health_check(service)
     _lifecycle(service)
     _resources(service)
+    extras.convert_ulimits(service)
+    extras.convert_devices(service)
     container["workingDir"] = keys.take("working_dir", "")
     container |= {"stdin": keys.boolean("stdin_open"), "tty": keys.boolean("tty")}
 
@@ -88,8 +91,10 @@ def _user(service: Service) -> None:
             service.pod.setdefault("securityContext", {}).setdefault("supplementalGroups", []).append(
                 int(group)
             )
+        elif re.fullmatch(r"[^\s,:]+", str(group)):
+            extras.annotate(service, stacks.GROUPS, str(group))
         else:
-            keys.note("group_add", f"{group!r} is ignored: give the group's number")
+            raise keys.error("group_add", f"{group!r} is neither the name nor the number of a group")
 
 
 def _privileges(service: Service) -> None:

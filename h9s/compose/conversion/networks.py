@@ -8,6 +8,8 @@ from collections.abc import Sequence
 from typing import TypeAlias
 
 from h9s.api import names, stacks
+from h9s.api.container_extras import host_name
+from h9s.compose.conversion import extras
 from h9s.compose.conversion.context import Service, object_name
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.project import Model
@@ -38,6 +40,7 @@ def convert_networking(services: Sequence[Service]) -> None:
         service.keys.accept("network_mode", "host", "none", "bridge", "default")
         if mode == "host":
             service.pod |= {"hostNetwork": True, "dnsPolicy": "ClusterFirstWithHostNet"}
+        extras.convert_name_servers(service)
         targets, published = _ports(service, taken)
         _name(service, targets, links.get(service.name, []))
         networks = [_network(service, name) for name in service.keys.section("networks")]
@@ -157,6 +160,11 @@ def _resolver(service: Service) -> None:
         pod["hostname"] = service.object_name
     for entry in keys.take("extra_hosts", ()):
         name, _, address = entry.partition("=")
+        if address == "host-gateway":
+            extras.annotate(
+                service, stacks.HOST_GATEWAY, extras.checked(keys, "extra_hosts", host_name, name)
+            )
+            continue
         try:
             pod.setdefault("hostAliases", []).append(
                 {"ip": str(ipaddress.ip_address(address)), "hostnames": [name.lower()]}

@@ -1,38 +1,57 @@
-"""A service's folders in memory: `tmpfs`, volumes of that type, and `shm_size`."""
+"""A service's folders in memory: `tmpfs`, volumes of that type, and `shm_size`.
+
+Each is named in an annotation, and is an emptyDir as well, for runtimes and older howbelets that ignore that.
+"""
 
 from __future__ import annotations
 
+import re
+
+from h9s.api import container_extras, quantity, stacks
 from h9s.compose.conversion.context import Service
+from h9s.compose.conversion.extras import annotate, checked
 from h9s.compose.conversion.keys import Keys, quantity_of
+
+_SHM = "/dev/shm"
 
 
 def convert_entry(service: Service, entry: Keys, target: str) -> None:
     """An entry of `volumes` with the type tmpfs."""
-    entry.section("tmpfs").accept("mode", 0o1777, 1777, "1777")
-    _mount(service, target, entry.section("tmpfs").size("size"), read_only=entry.boolean("read_only"))
+    keys = entry.section("tmpfs")
+    options = [f"size={keys.take('size')}"] if keys.size("size") else []
+    mode = keys.take("mode", 0)
+    if mode == 1777:
+        keys.note("mode", "it is read as octal, which Compose does not do: write 0o1777")
+    if mode:
+        options.append(f"mode={mode:o}" if isinstance(mode, int) and mode != 1777 else f"mode={mode}")
+    _mount(service, entry, "", target, options + ["ro"] * entry.boolean("read_only"))
 
 
 def convert_keys(service: Service) -> None:
-    """The keys `tmpfs` and `shm_size`."""
-    for text in service.keys.take("tmpfs", ()):
+    """The keys `tmpfs` and `shm_size`, after the service's volumes."""
+    keys = service.keys
+    for text in keys.take("tmpfs", ()):
         target, _, options = text.partition(":")
-        size = ""
-        for option in filter(None, options.split(",")):
-            if option.startswith("size="):
-                try:
-                    size = quantity_of(option.removeprefix("size="))
-                except ValueError as error:
-                    raise service.keys.error("tmpfs", str(error)) from error
-            elif option not in ("rw", "exec", "mode=1777"):
-                service.keys.note("tmpfs", f"the option {option} of {target} is ignored")
-        _mount(service, target, size)
-    if size := service.keys.size("shm_size"):
-        _mount(service, "/dev/shm", size)
+        _mount(service, keys, "tmpfs", target, [*filter(None, options.split(","))])
+    if not keys.size("shm_size"):
+        return
+    if any(mount["mountPath"] == _SHM for mount in service.container.get("volumeMounts", ())):
+        keys.note("shm_size", f"ignored, as in Docker: something else is mounted at {_SHM}")
+    else:
+        _mount(service, keys, "shm_size", _SHM, [f"size={keys.take('shm_size')}"])
 
 
-def _mount(service: Service, target: str, size: str, *, read_only: bool = False) -> None:
+def _mount(service: Service, keys: Keys, key: str, target: str, options: list[str]) -> None:
+    source = {"medium": "Memory"}
+    for index, option in enumerate(options):
+        if found := re.fullmatch(r"size=([^%]*)", option):
+            size = checked(keys, key, quantity_of, found[1])
+            options[index] = f"size={quantity.byte_count(size or '0')}"
+            source |= {"sizeLimit": size} if size else {}
+    tmpfs = checked(keys, key, container_extras.tmpfs, f"{target}:{','.join(options)}")
+    annotate(service, stacks.TMPFS, f"{tmpfs.path}:{tmpfs.options}".removesuffix(":"), "\n")
     volumes = service.pod.setdefault("volumes", [])
     name = f"volume-{len(volumes)}"
-    volumes.append({"name": name, "emptyDir": {"medium": "Memory", **({"sizeLimit": size} if size else {})}})
-    mount = {"name": name, "mountPath": target, "readOnly": read_only}
+    volumes.append({"name": name, "emptyDir": source})
+    mount = {"name": name, "mountPath": tmpfs.path, "readOnly": "ro" in options}
     service.container.setdefault("volumeMounts", []).append(mount)

@@ -10,6 +10,7 @@ from h9s._pb import core_pb2
 from h9s.api import pods, quantity, stacks
 from h9s.errors import InvalidError
 from h9s.kubelet.containers import etc_files
+from h9s.kubelet.containers.annotated import extras_of
 from h9s.kubelet.containers.environment import expand
 from h9s.kubelet.containers.run_options import ContainerConfigError
 from h9s.kubelet.containers.security_context import non_root_fault, security_of, sysctls_of
@@ -77,7 +78,7 @@ def container_config(
     domain: str = etc_files.NO_NAMES.domain,
 ) -> ContainerConfig:
     """The container's configuration. `env` and `mounts` are complete. Raises ContainerConfigError for an
-    invalid quantity, or if the container would run as root although it must not."""
+    invalid quantity or annotation, or if the container would run as root although it must not."""
     security = security_of(pod, container)
     image_user = security.named_user or image_user
     if fault := non_root_fault(security, image_user):
@@ -87,6 +88,7 @@ def container_config(
             f"container {container.name}: seccomp profiles of the node ({security.seccomp}) are not supported"
         )
     try:
+        extras = extras_of(pod, container)
         limits, requests = container.resources.limits, container.resources.requests
         cpu_limit = quantity.cpu_millis(limits.get("cpu") or "0")
         cpu_request = quantity.cpu_millis(requests.get("cpu") or limits.get("cpu") or "0")
@@ -105,7 +107,8 @@ def container_config(
         args=tuple(expand(word, env) for word in container.args),
         env=tuple(env.items()),
         working_dir=container.working_dir,
-        mounts=_marked_for_filling(pod, mounts),
+        mounts=_marked_for_filling(pod, container, mounts),
+        extras=extras,
         devices=devices,
         cpu_limit_millis=cpu_limit,
         cpu_request_millis=cpu_request,
@@ -128,12 +131,14 @@ def container_config(
     )
 
 
-def _marked_for_filling(pod: core_pb2.Pod, mounts: tuple[Mount, ...]) -> tuple[Mount, ...]:
+def _marked_for_filling(
+    pod: core_pb2.Pod, container: core_pb2.Container, mounts: tuple[Mount, ...]
+) -> tuple[Mount, ...]:
     """Never a read-only one: the pod may have no right to write there."""
-    paths = pod.metadata.annotations.get(stacks.FILL_FROM_IMAGE, "").splitlines()
+    paths = stacks.container_annotation(pod.metadata.annotations, stacks.FILL_FROM_IMAGE, container.name)
     return tuple(
         replace(mount, fill_from_image=True)
-        if mount.container_path in paths and not mount.read_only
+        if mount.container_path in paths.splitlines() and not mount.read_only
         else mount
         for mount in mounts
     )

@@ -1,14 +1,16 @@
 """Generates /etc/hosts and /etc/resolv.conf for pods whose runtime does not, or that need more than it
-writes. Pure, except for reading the host's files."""
+writes. Pure, except for reading the host's files and routes."""
 
 from __future__ import annotations
 
 import ipaddress
+import socket
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
 from h9s._pb import core_pb2
+from h9s.kubelet.containers import annotated
 
 HOSTS, RESOLV_CONF = "/etc/hosts", "/etc/resolv.conf"
 PATHS = (HOSTS, RESOLV_CONF)
@@ -51,17 +53,22 @@ def files(
     pod: core_pb2.Pod, *, pod_ip: str, names: ClusterNames = NO_NAMES, connected: bool = False
 ) -> dict[str, str]:
     """The generated files, by path; the runtime provides those that are missing here. `connected`: the
-    howbelet connects pods that have their own network, and has to provide both files."""
+    howbelet connects pods that have their own network, and has to provide both files. Raises OSError,
+    InvalidError."""
     found = {}
     connected = connected and not pod.spec.host_network
-    if connected or pod.spec.host_aliases or pod.spec.subdomain:
+    gateway_names = annotated.gateway_names(pod)
+    if connected or pod.spec.host_aliases or pod.spec.subdomain or gateway_names:
         machine = _read(HOSTS) if pod.spec.host_network else ""
         found[HOSTS] = hosts(pod, pod_ip=pod_ip, machine=machine, domain=names.domain)
+    if gateway_names:
+        found[HOSTS] += "\t".join([_machine_address(pod_ip), *gateway_names]) + "\n"
     if (
         pod.spec.dns_policy == "None"
         or pod.spec.HasField("dns_config")
         or (names.server and asks_cluster(pod))
         or connected
+        or annotated.name_servers(pod)
     ):
         machine = "" if pod.spec.dns_policy == "None" else machine_resolver(pod)
         found[RESOLV_CONF] = resolv_conf(pod, machine=machine, names=names)
@@ -127,6 +134,7 @@ def resolv_conf(pod: core_pb2.Pod, *, machine: str, names: ClusterNames = NO_NAM
         servers = [words[1] for words in entries if words[0] == "nameserver" and len(words) > 1]
         if not pod.spec.host_network:
             servers = [server for server in servers if not _is_loopback(server)]
+        servers = [*annotated.name_servers(pod)] or servers
         options = dict(_option(text) for words in entries if words[0] == "options" for text in words[1:])
     options |= {option.name: option.value for option in config.options}
     servers = _once([*servers, *config.nameservers])[:_MOST_SERVERS]
@@ -137,6 +145,14 @@ def resolv_conf(pod: core_pb2.Pod, *, machine: str, names: ClusterNames = NO_NAM
         texts = (f"{name}:{value}" if value else name for name, value in options.items())
         lines.append(f"options {' '.join(texts)}")
     return "\n".join(lines) + "\n"
+
+
+def _machine_address(pod_ip: str) -> str:
+    """The host's address towards the pod: that of its bridge. A node's own may be one of the loopback."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        # This only looks up the route.
+        probe.connect((pod_ip or "127.0.0.1", 9))
+        return str(probe.getsockname()[0])
 
 
 def _entries(text: str) -> list[list[str]]:

@@ -19,9 +19,10 @@ from h9s._pb import config_pb2, core_pb2, volumes_pb2
 from h9s.api import pods, token_volume
 from h9s.api.kinds import M
 from h9s.client.object_watches import ObjectReader
-from h9s.errors import H9sError, NotFoundError, UnsupportedError
+from h9s.errors import H9sError, InvalidError, NotFoundError, UnsupportedError
 from h9s.kubelet.containers import environment as env
 from h9s.kubelet.containers import etc_files
+from h9s.kubelet.containers.annotated import name_servers
 from h9s.kubelet.containers.environment import service_variables
 from h9s.kubelet.containers.etc_files import ClusterNames
 from h9s.kubelet.containers.pull_credentials import Login, logins_of
@@ -34,6 +35,7 @@ from h9s.kubelet.settings import PodEventRecorder
 from h9s.kubelet.volumes import payload, volume_manager
 from h9s.kubelet.volumes.tokens import TokenReader
 from h9s.kubelet.volumes.volume_manager import VolumeManager
+from h9s.network import own_name_servers
 
 logger = logging.getLogger(__name__)
 
@@ -272,11 +274,17 @@ class RunOptionsGenerator:
         taken = {mount.container_path for mount in mounts}
         try:
             texts = etc_files.files(pod, pod_ip=pod_ip, names=names, connected=self._connects)
+            if names.server and pod_ip and not pod.spec.host_network:
+                servers = "\n".join(name_servers(pod))
+                file = self._write(pod.metadata.uid, "name-servers", servers) if servers else None
+                own_name_servers.announce(pod_ip, file)
             return tuple(
                 Mount(str(self._write(pod.metadata.uid, path, text)), path, is_ours=True)
                 for path, text in texts.items()
                 if path not in taken
             )
+        except InvalidError as error:
+            raise ContainerConfigError(error.message) from error
         except OSError as error:
             raise VolumeError(f"cannot write the pod's /etc/hosts or /etc/resolv.conf: {error}") from error
 

@@ -10,6 +10,7 @@ from typing import Literal
 
 from h9s._pb import core_pb2, security_pb2
 from h9s.api import stacks
+from h9s.kubelet.containers import annotated
 
 
 @dataclass(frozen=True)
@@ -23,6 +24,8 @@ class Security:
     #: The container must not start as root, whatever its image says.
     non_root: bool = False
     supplemental_groups: tuple[int, ...] = ()
+    #: Further ones, with names from the image.
+    named_groups: tuple[str, ...] = ()
     privileged: bool = False
     read_only_root: bool = False
     #: Without `CAP_`; `ALL` stands for all.
@@ -49,7 +52,8 @@ def security_of(pod: core_pb2.Pod, container: core_pb2.Container) -> Security:
     return Security(
         user=_first("run_as_user", own, shared),
         group=_first("run_as_group", own, shared),
-        named_user=_named_user(pod, container),
+        named_user=annotated.value_of(pod, container, stacks.USER),
+        named_groups=annotated.groups_of(pod, container),
         non_root=bool(_first("run_as_non_root", own, shared)),
         supplemental_groups=tuple(dict.fromkeys(groups)),
         privileged=own.privileged,
@@ -86,12 +90,6 @@ def non_root_fault(security: Security, image_user: str) -> str:
 def sysctls_of(pod: core_pb2.Pod) -> tuple[tuple[str, str], ...]:
     """The pod's sysctls."""
     return tuple((sysctl.name, sysctl.value) for sysctl in pod.spec.security_context.sysctls)
-
-
-def _named_user(pod: core_pb2.Pod, container: core_pb2.Container) -> str:
-    """Not for containers that are added for debugging: their images lack that user."""
-    user = pod.metadata.annotations.get(stacks.USER, "")
-    return user if user and any(each.name == container.name for each in pod.spec.containers) else ""
 
 
 def _first(

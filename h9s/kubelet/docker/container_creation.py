@@ -36,11 +36,14 @@ class ContainerCreator:
     async def create(self, name: str, body: Mapping[str, Any], config: ContainerConfig) -> str:
         """Create the container of this request, and return its id. Raises the engine's errors."""
         host_config = dict(body["HostConfig"])
-        if limit := await self._open_files(config.sandbox_id):
-            host_config["Ulimits"] = [{"Name": "nofile", "Soft": limit[0], "Hard": limit[1]}]
+        has_own_limit = any(each.name == "nofile" for each in config.extras.ulimits)
+        if not has_own_limit and (limit := await self._open_files(config.sandbox_id)):
+            open_files = {"Name": "nofile", "Soft": limit[0], "Hard": limit[1]}
+            host_config["Ulimits"] = [*host_config.get("Ulimits", ()), open_files]
         if config.devices.gpus and await self._has_cdi_for(config.devices.gpus):
             devices = [f"{cdi.KIND}={gpu}" for gpu in config.devices.gpus]
-            host_config["DeviceRequests"] = [{"Driver": "cdi", "DeviceIDs": devices}]
+            others = [each for each in host_config["DeviceRequests"] if each["Driver"] == "cdi"]
+            host_config["DeviceRequests"] = [{"Driver": "cdi", "DeviceIDs": devices}, *others]
         if engine_answers.uses_selinux(self.info):
             await asyncio.to_thread(_label_own_mounts, config)
         log = host_config["LogConfig"]

@@ -7,6 +7,7 @@ from dataclasses import replace
 from ipaddress import IPv4Interface
 from typing import Any
 
+from h9s.api.container_extras import Extras
 from h9s.kubelet.containers.security_context import Security
 from h9s.kubelet.docker import labels
 from h9s.kubelet.oom_scores import container_score
@@ -119,8 +120,9 @@ def container_body(
         # The same limit for memory and swap together, so that the container cannot use swap.
         limit = max(config.memory_limit_bytes, _MINIMUM_MEMORY_BYTES)
         host_config["Memory"] = host_config["MemorySwap"] = limit
-    if config.mounts:
-        host_config["Mounts"] = [_mount(mount) for mount in config.mounts]
+    _add_extras(host_config, config.extras)
+    if mounts := [each for each in config.mounts if each.container_path not in host_config.get("Tmpfs", ())]:
+        host_config["Mounts"] = [_mount(mount) for mount in mounts]
     body: dict[str, Any] = {
         "Image": config.image,
         "Labels": owner.of_container(config),
@@ -165,6 +167,20 @@ def _add_devices(host_config: dict[str, Any], devices: ContainerDevices) -> None
     if devices.gpus:
         request = {"Driver": "nvidia", "DeviceIDs": list(devices.gpus), "Capabilities": [["gpu"]]}
         host_config["DeviceRequests"] = [request]
+
+
+def _add_extras(host_config: dict[str, Any], extras: Extras) -> None:
+    if extras.ulimits:
+        host_config["Ulimits"] = [{"Name": u.name, "Soft": u.soft, "Hard": u.hard} for u in extras.ulimits]
+    if extras.tmpfs:
+        host_config["Tmpfs"] = {each.path: each.options for each in extras.tmpfs}
+    for device in extras.devices:
+        if device.target:
+            file = {"PathOnHost": device.source, "PathInContainer": device.target}
+            host_config.setdefault("Devices", []).append(file | {"CgroupPermissions": device.permissions})
+        else:
+            request = {"Driver": "cdi", "DeviceIDs": [device.source]}
+            host_config.setdefault("DeviceRequests", []).append(request)
 
 
 def _mount(mount: Mount) -> dict[str, Any]:
@@ -216,8 +232,8 @@ def host_settings(security: Security) -> dict[str, Any]:
         settings["CapAdd"] = list(security.added_capabilities)
     if security.dropped_capabilities:
         settings["CapDrop"] = list(security.dropped_capabilities)
-    if security.supplemental_groups:
-        settings["GroupAdd"] = [str(group) for group in security.supplemental_groups]
+    if groups := [*map(str, security.supplemental_groups), *security.named_groups]:
+        settings["GroupAdd"] = groups
     if options := _security_options(security):
         settings["SecurityOpt"] = options
     if security.unmasked_proc:

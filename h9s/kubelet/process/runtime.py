@@ -116,6 +116,11 @@ class ProcessRuntime:
             found.append("the process runtime does not enforce cpu and memory limits")
         if container.devices.files:
             found.append("the process runtime does not keep other containers from its devices")
+        extras = container.extras
+        asked = {"ulimits": extras.ulimits, "devices": extras.devices, "dns": extras.name_servers}
+        found += [f"the process runtime ignores h9s.io/{name}" for name, value in asked.items() if value]
+        if extras.tmpfs:
+            found.append("the process runtime ignores h9s.io/tmpfs: such a folder outlives a restart")
         if sandbox.ports:
             found.append("the process runtime does not support host ports: use the pod's own address")
         if container.security != Security():

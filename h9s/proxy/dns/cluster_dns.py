@@ -13,6 +13,7 @@ import random
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import NoReturn, TypeAlias
 
@@ -20,6 +21,7 @@ from h9s._pb import network_pb2, services_pb2
 from h9s.api.stacks import has_all_ports
 from h9s.client.shared_informers import SharedInformers
 from h9s.clock import Clock
+from h9s.network import own_name_servers
 from h9s.network.local_address import ensure_local
 from h9s.proxy.dns import metrics
 from h9s.proxy.dns.records import as_headless, service_records, slice_records
@@ -37,6 +39,8 @@ _RESOLV_CONF = Path("/etc/resolv.conf")
 _SYSTEMD_RESOLV_CONF = Path("/run/systemd/resolve/resolv.conf")
 #: How often to check that the machine has the address, and to retry if listening has failed.
 _CHECK_SECONDS = 5.0
+#: For how many lists of servers that pods have named answers are cached.
+_MAX_OWN_UPSTREAMS = 32
 
 #: (namespace, name) of a service.
 _Service: TypeAlias = tuple[str, str]
@@ -81,7 +85,11 @@ class ClusterDns:
             exchange=exchange,
             behind_systemd=self._behind_systemd,
         )
-        self._resolver = Resolver(Zone(domain="cluster.local", dns_address=""), self._upstream)
+        self._new_upstream = partial(Upstream, clock=clock, rng=rng, exchange=exchange)
+        #: For pods with servers of their own, by those servers; the one that was used last is the last.
+        self._own_upstreams: dict[tuple[str, ...], Upstream] = {}
+        zone = Zone(domain="cluster.local", dns_address="")
+        self._resolver = Resolver(zone, self._upstream, self._own_upstream)
         #: Where it listens; None while it does not.
         self.address: tuple[str, int] | None = None
 
@@ -152,7 +160,8 @@ class ClusterDns:
                 group.create_task(self._update_records(), name="dns-records")
                 group.create_task(self._listen(), name="dns-sockets")
         finally:
-            await self._upstream.close()
+            for upstream in (self._upstream, *self._own_upstreams.values()):
+                await upstream.close()
         raise AssertionError("these tasks do not end")
 
     def _mark(self, namespace: str, name: str, slice_name: str = "") -> None:
@@ -190,6 +199,16 @@ class ClusterDns:
         )
         for service in self._services:
             self._mark(*service)
+
+    def _own_upstream(self, client: str) -> Upstream | None:
+        hosts = own_name_servers.servers_of(client)
+        if not hosts:
+            return None
+        known = self._own_upstreams
+        known[hosts] = known.pop(hosts, None) or self._new_upstream(lambda: [Server(host) for host in hosts])
+        if len(known) > _MAX_OWN_UPSTREAMS:
+            del known[next(iter(known))]
+        return known[hosts]
 
     def _behind_systemd(self) -> list[Server]:
         return [server for server in self._systemd_servers() if server.host != self._network.dns_address]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import dns.flags
 import dns.rcode
 import dns.rdtypes.ANY.CNAME
@@ -24,32 +26,35 @@ _MAX_WITH_ADDRESSES = 100
 
 
 class Resolver:
-    def __init__(self, zone: Zone, upstream: Upstream) -> None:
-        self._upstream = upstream
+    def __init__(
+        self, zone: Zone, upstream: Upstream, own_upstream: Callable[[str], Upstream | None] = lambda _: None
+    ) -> None:
+        """`own_upstream`: what takes the place of `upstream` for the client with that address."""
+        self._upstream_of = lambda client: own_upstream(client) or upstream
         #: The cluster's records; may be replaced.
         self.zone = zone
         #: Whether the zone is complete. Until then the answer is SERVFAIL, never "no such name".
         self.is_ready = False
 
-    def answer_now(self, query: Message) -> Message | None:
+    def answer_now(self, query: Message, client: str = "") -> Message | None:
         """The response, if it needs no query to an upstream server; else None."""
         question = query.question[0]
         name, kind = question.name, question.rdtype
         found = self.zone.lookup(name, kind)
         if found.outcome is Outcome.NOT_IN_ZONE:
-            known = self._upstream.known(_question(query, name, kind))
+            known = self._upstream_of(client).known(_question(query, name, kind))
             return None if known is None else _forwarded(query, known)
         if not self.is_ready:
             return reply_to(query, dns.rcode.SERVFAIL)
         reply, external_name = self._answer_from_zone(query, name, kind, found)
         if external_name is None:
             return reply
-        known = self._upstream.known(_question(query, external_name, kind))
+        known = self._upstream_of(client).known(_question(query, external_name, kind))
         return None if known is None else _appended(reply, known)
 
-    async def answer(self, query: Message) -> Message:
+    async def answer(self, query: Message, client: str = "") -> Message:
         """The response, if necessary from an upstream server; SERVFAIL if none answers."""
-        if (reply := self.answer_now(query)) is not None:
+        if (reply := self.answer_now(query, client)) is not None:
             return reply
         question = query.question[0]
         name, kind = question.name, question.rdtype
@@ -58,7 +63,7 @@ class Resolver:
         if found.outcome is not Outcome.NOT_IN_ZONE:
             reply, external_name = self._answer_from_zone(query, name, kind, found)
         try:
-            answer = await self._upstream.ask(_question(query, external_name or name, kind))
+            answer = await self._upstream_of(client).ask(_question(query, external_name or name, kind))
         except UpstreamError:
             return reply_to(query, dns.rcode.SERVFAIL)
         return _forwarded(query, answer) if external_name is None else _appended(reply, answer)

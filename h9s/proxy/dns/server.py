@@ -76,8 +76,8 @@ class DnsServer:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    def answer_datagram(self, wire: bytes, reply: Callable[[bytes], None]) -> None:
-        """Answer a UDP query, now or later. Only for the socket."""
+    def answer_datagram(self, wire: bytes, reply: Callable[[bytes], None], client: str = "") -> None:
+        """Answer a UDP query from the address `client`, now or later. Only for the socket."""
         if (cached := self._packet_cache.get(wire)) is not None:
             reply(cached)
             return
@@ -90,7 +90,7 @@ class DnsServer:
             return
         limit = udp_limit(query)
         try:
-            answer = self._resolver.answer_now(query)
+            answer = self._resolver.answer_now(query, client)
             if answer is not None:
                 made = to_wire(answer, limit=limit)
                 self._packet_cache.put(wire, made, answer)
@@ -104,20 +104,20 @@ class DnsServer:
         if len(self._tasks) >= _MAX_WAITING:
             reply(_failure(wire, "udp"))
             return
-        self._start(self._answer_later(query, wire, limit, reply))
+        self._start(self._answer_later(query, wire, limit, reply, client))
 
     async def _answer_later(
-        self, query: Message, wire: bytes, limit: int, reply: Callable[[bytes], None]
+        self, query: Message, wire: bytes, limit: int, reply: Callable[[bytes], None], client: str
     ) -> None:
         try:
-            reply(to_wire(await self._answer(query, "udp"), limit=limit))
+            reply(to_wire(await self._answer(query, "udp", client), limit=limit))
         except Exception:
             logger.exception(_FAILED, wire.hex())
             reply(_failure(wire, "udp"))
 
-    async def _answer(self, query: Message, protocol: str) -> Message:
+    async def _answer(self, query: Message, protocol: str, client: str) -> Message:
         started = self._clock.monotonic()
-        answer = await self._resolver.answer(query)
+        answer = await self._resolver.answer(query, client)
         metrics.SECONDS.observe(self._clock.monotonic() - started)
         metrics.QUERIES.labels(protocol, dns.rcode.to_text(answer.rcode())).inc()
         return answer
@@ -152,7 +152,8 @@ class DnsServer:
             wire = await reader.readexactly(length)
         try:
             query = read_query(wire)
-            made = to_wire(await self._answer(query, "tcp"), limit=_MAX_MESSAGE_BYTES)
+            client = (writer.get_extra_info("peername") or ("",))[0]
+            made = to_wire(await self._answer(query, "tcp", client), limit=_MAX_MESSAGE_BYTES)
         except RefusedError as error:
             _count("tcp", error)
             if not error.reply:
@@ -178,7 +179,7 @@ class DnsServer:
 class _Datagrams(asyncio.DatagramProtocol):
     """The UDP socket."""
 
-    def __init__(self, on_datagram: Callable[[bytes, Callable[[bytes], None]], None]) -> None:
+    def __init__(self, on_datagram: Callable[[bytes, Callable[[bytes], None], str], None]) -> None:
         self._on_datagram = on_datagram
         self._transport: asyncio.DatagramTransport | None = None
 
@@ -186,7 +187,7 @@ class _Datagrams(asyncio.DatagramProtocol):
         self._transport = transport  # type: ignore[assignment]  # a protocol of datagrams gets no other
 
     def datagram_received(self, data: bytes, addr: tuple[Any, ...]) -> None:
-        self._on_datagram(data, lambda made: self._send(made, addr))
+        self._on_datagram(data, lambda made: self._send(made, addr), addr[0])
 
     def error_received(self, exc: Exception) -> None:
         """The client is gone or unreachable."""

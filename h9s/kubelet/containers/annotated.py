@@ -1,0 +1,65 @@
+"""What the annotations of `h9s.api.stacks` ask for a container. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from h9s._pb import core_pb2
+from h9s.api import container_extras, stacks
+from h9s.errors import InvalidError
+
+T = TypeVar("T")
+
+
+def value_of(pod: core_pb2.Pod, container: core_pb2.Container, annotation: str) -> str:
+    """The whole pod's value is for `spec.containers` alone: the image of a helper may lack a user's name. An
+    init container may have one of its own; a container that is added for debugging has none."""
+    annotations = pod.metadata.annotations
+    if not annotations or any(each.name == container.name for each in pod.spec.ephemeral_containers):
+        return ""
+    is_main = any(each.name == container.name for each in pod.spec.containers)
+    if is_main or stacks.for_container(annotation, container.name) in annotations:
+        return stacks.container_annotation(annotations, annotation, container.name)
+    return ""
+
+
+def extras_of(pod: core_pb2.Pod, container: core_pb2.Container) -> container_extras.Extras:
+    """Raises InvalidError."""
+    return container_extras.Extras(
+        _entries(pod, container, stacks.ULIMITS, ",", container_extras.ulimit),
+        _entries(pod, container, stacks.DEVICES, "\n", container_extras.device),
+        _entries(pod, container, stacks.TMPFS, "\n", container_extras.tmpfs),
+        name_servers(pod),
+    )
+
+
+def groups_of(pod: core_pb2.Pod, container: core_pb2.Container) -> tuple[str, ...]:
+    """Names or numbers of further groups."""
+    return _entries(pod, container, stacks.GROUPS, ",", str)
+
+
+def name_servers(pod: core_pb2.Pod) -> tuple[str, ...]:
+    """The pod's own servers for names outside the cluster. Raises InvalidError."""
+    return _of_all(pod, stacks.DNS, container_extras.name_server)
+
+
+def gateway_names(pod: core_pb2.Pod) -> tuple[str, ...]:
+    """The names that stand for the pod's machine. Raises InvalidError."""
+    return _of_all(pod, stacks.HOST_GATEWAY, container_extras.host_name)
+
+
+def _of_all(pod: core_pb2.Pod, annotation: str, read: Callable[[str], str]) -> tuple[str, ...]:
+    """For what the containers share."""
+    containers = (*pod.spec.init_containers, *pod.spec.containers)
+    return tuple(dict.fromkeys(e for each in containers for e in _entries(pod, each, annotation, ",", read)))
+
+
+def _entries(
+    pod: core_pb2.Pod, container: core_pb2.Container, key: str, separator: str, read: Callable[[str], T]
+) -> tuple[T, ...]:
+    texts = (text.strip() for text in value_of(pod, container, key).split(separator))
+    try:
+        return tuple(read(text) for text in texts if text)
+    except ValueError as error:
+        raise InvalidError(f"annotation {key}: {error}") from error

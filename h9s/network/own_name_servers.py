@@ -1,0 +1,43 @@
+"""How a howbelet tells the cluster's DNS on its machine that a pod has name servers of its own.
+
+The API would be too late: a pod's first query may come before its address is in its status. So the howbelet
+makes a link, named after the address, to a file among the pod's own, which goes when the pod does.
+"""
+
+from __future__ import annotations
+
+import os
+from functools import cache
+from pathlib import Path
+
+FOLDER = Path("/run/h9s-name-servers")
+
+
+def announce(pod_ip: str, file: Path | None) -> None:
+    """`file` has the servers' addresses, one per line. None: the pod has none, whichever had its address
+    before. Raises OSError."""
+    link = _link(pod_ip)
+    if file is None:
+        link.unlink(missing_ok=True)
+    elif link.resolve() != file.resolve():
+        FOLDER.mkdir(mode=0o755, exist_ok=True)
+        link.unlink(missing_ok=True)
+        link.symlink_to(file.absolute())
+
+
+def servers_of(pod_ip: str) -> tuple[str, ...]:
+    """The addresses of the pod's own servers; for most pods, none."""
+    try:
+        return tuple(_link(pod_ip).read_text(encoding="ascii").split())
+    except FileNotFoundError:
+        return ()
+
+
+def _link(pod_ip: str) -> Path:
+    return FOLDER / f"{_network()}-{pod_ip}"
+
+
+@cache
+def _network() -> int:
+    """Clusters in different network namespaces may share /run, and have the same addresses."""
+    return os.stat("/proc/self/ns/net").st_ino
