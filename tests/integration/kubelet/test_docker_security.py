@@ -101,3 +101,26 @@ async def test_an_empty_volume_gets_the_files_and_mode_of_the_image_once(live, t
         assert await told(live, name, "stat", "-c", "%u %a", "/etc") == "0 755"
         assert ("changed" in (tmp_path / "passwd").read_text()) == (name == "filled")
         await told(live, name, "sh", "-c", "echo changed:x:9:9::/:/bin/sh >> /etc/passwd")
+
+
+async def test_annotations_give_limits_devices_groups_a_gateway_and_a_tmpfs_that_ends_with_the_container(
+    live,
+):
+    # Its first run leaves a file in both folders, and ends.
+    script = "test -e /kept/ran && exec sleep 1000; touch /kept/ran /fresh/ran"
+    container = sleeper(run_as_user=5, run_as_group=5)
+    container.command[:] = ["sh", "-c", script]
+    pod = make_pod("extras", container)
+    for name in ("kept", "fresh"):
+        pod.spec.volumes.add(name=name).empty_dir.SetInParent()
+        pod.spec.containers[0].volume_mounts.add(name=name, mount_path=f"/{name}")
+    asked = {"ulimits": "nofile=100:200", "devices": "/dev/zero:/dev/mine", "groups": "root"}
+    asked |= {"tmpfs": "/fresh", "host-gateway": "machine"}
+    pod.metadata.annotations.update({f"h9s.io/{name}": value for name, value in asked.items()})
+    await live.client.create(pod)
+    await live.until_pod(
+        "extras", lambda pod: any(each.restart_count and each.ready for each in pod.status.container_statuses)
+    )
+    shown = "ls /fresh; stat -c %a /fresh; stat -c %t:%T /dev/mine; id -G; ulimit -Sn; ulimit -Hn"
+    assert (await told(live, "extras", "sh", "-c", shown)).split("\n") == ["1777", "1:5", "5 0", "100", "200"]
+    assert not (await told(live, "extras", "grep", "machine", "/etc/hosts")).startswith("127.")

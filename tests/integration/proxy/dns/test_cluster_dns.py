@@ -17,6 +17,7 @@ import pytest
 
 from h9s._pb import meta_pb2, network_pb2
 from h9s.clock import SystemClock
+from h9s.network import own_name_servers
 from h9s.proxy.dns.cluster_dns import ClusterDns
 from tests.unit.proxy.dns.objects import endpoint, endpoint_slice, port, service
 
@@ -308,3 +309,34 @@ async def test_the_address_may_change_and_a_failure_to_listen_is_retried():
         async with asyncio.timeout(DEADLINE):
             while names.address is None or names.address[0] != "127.77.0.11":
                 await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize("tcp", [False, True])
+async def test_a_pods_own_servers_get_its_other_names_and_nobody_elses(tcp, tmp_path, monkeypatch):
+    monkeypatch.setattr(own_name_servers, "FOLDER", tmp_path / "links")
+    pod, other = "127.77.1.1", "127.77.1.2"
+    (tmp_path / "servers").write_text("192.0.2.53")
+    own_name_servers.announce(pod, tmp_path / "servers")
+
+    async def exchange(query, server, **_):
+        reply = dns.message.make_response(query)
+        reply.answer.append(dns.rrset.from_text(query.question[0].name, 60, "IN", "A", server.host))
+        return reply
+
+    async def address(name, source):
+        host, number = await listening(names)
+        how = dns.asyncquery.tcp if tcp else dns.asyncquery.udp
+        reply = await how(dns.message.make_query(name, "A"), host, DEADLINE, number, source)
+        return reply.answer[0][0].address
+
+    async with running(exchange=exchange) as names:
+        names.network_changed(None, network("192.0.2.1"))
+        names.service_changed(None, service())
+        names.mark_ready()
+        await until(names, f"web.{SVC}", [f"web.{SVC}. 5 IN A 10.96.0.7"])
+        assert await address(f"web.{SVC}", pod) == "10.96.0.7"
+        found = [await address("printer.test", source) for source in (other, pod, other, pod)]
+        assert found == ["192.0.2.1", "192.0.2.53"] * 2
+        # Another pod gets the address.
+        own_name_servers.announce(pod, None)
+        assert await address("printer.test", pod) == "192.0.2.1"
