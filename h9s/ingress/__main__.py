@@ -17,6 +17,7 @@ import click
 
 from h9s import __version__, pki
 from h9s._pb import core_pb2, meta_pb2
+from h9s.api.ingress_classes import DEFAULT_CLASS, NODE_CLASSES_PREFIX
 from h9s.client import Client
 from h9s.client.certificate_renewal import CertificateRenewal
 from h9s.client.configuration import load_checked
@@ -35,7 +36,7 @@ from h9s.ingress.haproxy import Haproxy, has_configuration
 from h9s.ingress.haproxy_config import ListenOptions
 from h9s.ingress.password_server import DIRECTORY_VARIABLE, PasswordServer
 from h9s.ingress.ports import check_ports
-from h9s.ingress.rules import DEFAULT_CLASS
+from h9s.ingress.settings import IngressSettings, request_options
 from h9s.ingress.status import StatusSyncer
 from h9s.metrics import serve_metrics
 
@@ -70,6 +71,7 @@ class Arguments:
     metrics_address: str
     access_log: bool
     acme: AcmeSettings
+    requests: IngressSettings
 
 
 @click.command()
@@ -114,11 +116,14 @@ class Arguments:
     help="Whether requests are logged to access.log in the data directory.",
 )
 @click.option("--metrics-address", default="", help="HOST:PORT for /metrics.")
+@request_options
 @acme_options
 def main(acme_email: str | None, acme_server: str | None, acme_ca_file: str | None, **options: Any) -> None:
     """Forward HTTP requests to services."""
     try:
-        arguments = Arguments(acme=given_settings(acme_email, acme_server, acme_ca_file), **options)
+        requests = IngressSettings((), options.pop("trusted_proxies"), options.pop("max_header_size") or "")
+        acme = given_settings(acme_email, acme_server, acme_ca_file)
+        arguments = Arguments(acme=acme, requests=requests, **options)
         connect = _authority(arguments)
         config = load_checked(arguments.client_config)
         program = _find(arguments.haproxy)
@@ -136,6 +141,8 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str, conne
         https_port=arguments.https_port,
         hosts=arguments.bind or ("",),
         user=_user(),
+        trusted_proxies=arguments.requests.trusted_ranges(),
+        header_bytes=arguments.requests.header_bytes(),
     )
     try:
         passwords = PasswordServer(arguments.data_dir / "passwords")
@@ -168,8 +175,14 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str, conne
         haproxy.on_fault = reporter.set_fault
         node = core_pb2.Node(metadata=meta_pb2.ObjectMeta(name=arguments.node_name))
         haproxy.on_warning = partial(recorder.record, node, "Warning", "IngressPortTaken")
+        classes = sorted({*arguments.ingress_class} - {DEFAULT_CLASS})
         status = StatusSyncer(
-            client, tracker, controller, node_name=arguments.node_name, addresses=arguments.address
+            client,
+            tracker,
+            controller,
+            node_name=arguments.node_name,
+            addresses=arguments.address,
+            announced={f"{NODE_CLASSES_PREFIX}{listen.http_port or listen.https_port}": classes},
         )
         # The outer group ends last: HAProxy needs its tasks while it finishes its requests.
         async with asyncio.TaskGroup() as outer, asyncio.TaskGroup() as group:

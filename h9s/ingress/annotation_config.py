@@ -58,23 +58,30 @@ def annotation_lines(
     ]
 
 
+def range_acls(name: str, ranges: Sequence[str]) -> tuple[list[str], list[str]]:
+    """The lines that declare ACLs, and the conditions of which one holds for a client in these ranges.
+
+    A range holds only for clients of its family, as in nginx. HAProxy alone would find IPv4 clients in ::/0,
+    and 2002:a00:1:: in 10.0.0.0/8."""
+    lines, terms = [f"acl {name}_over_ipv4 src ::ffff:0:0/96"], []
+    for acl, family, own in (
+        (f"{name}4", f"{name}_over_ipv4", [one for one in ranges if ":" not in one]),
+        (f"{name}6", f"!{name}_over_ipv4", [one for one in ranges if ":" in one]),
+    ):
+        lines += [
+            f"acl {acl} src {' '.join(own[start : start + _RANGES_PER_LINE])}"
+            for start in range(0, len(own), _RANGES_PER_LINE)
+        ]
+        terms += [f"{family} {acl}"] if own else []
+    return lines, terms
+
+
 def _source_ranges(options: BackendOptions) -> list[str]:
-    """A range holds only for clients of its family, as in nginx. HAProxy alone would find IPv4 clients in
-    ::/0, and 2002:a00:1:: in 10.0.0.0/8."""
-    lines = ["acl over_ipv4 src ::ffff:0:0/96"] if options.denied or options.allowed else []
+    lines = []
     for name, ranges, verb in (("denied", options.denied, "if"), ("allowed", options.allowed, "unless")):
-        terms = []
-        for acl, family, own in (
-            (f"{name}4", "over_ipv4", [one for one in ranges if ":" not in one]),
-            (f"{name}6", "!over_ipv4", [one for one in ranges if ":" in one]),
-        ):
-            lines += [
-                f"acl {acl} src {' '.join(own[start : start + _RANGES_PER_LINE])}"
-                for start in range(0, len(own), _RANGES_PER_LINE)
-            ]
-            terms += [f"{family} {acl}"] if own else []
-        if terms:
-            lines.append(f"{answer(403, 'This address has no access.')} {verb} {' || '.join(terms)}")
+        if ranges:
+            acls, terms = range_acls(name, ranges)
+            lines += [*acls, f"{answer(403, 'This address has no access.')} {verb} {' || '.join(terms)}"]
     return lines
 
 
@@ -123,6 +130,7 @@ def _authentication(
         f"{answer(401, 'A user name and a password are needed.')} hdr WWW-Authenticate {challenge}"
         " if { var(txn.authenticated) -m str no }",
         f"{unavailable} unless {{ var(txn.authenticated) -m str yes }}",
+        "http-request del-header Authorization",
     ]
 
 

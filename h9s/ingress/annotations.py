@@ -97,6 +97,8 @@ class Annotations:
     force_ssl_redirect: bool = False
     www_redirect: bool = False
     has_regex_paths: bool = False
+    #: For the headers of a response; 0: not set.
+    header_bytes: int = 0
     #: ingress-nginx asks for them at the whole host, not only at the paths of this Ingress.
     wants_client_certificates: bool = False
     faults: tuple[tuple[str, str], ...] = ()
@@ -117,20 +119,20 @@ def annotations_of(ingress: networking_pb2.Ingress) -> Annotations:
     if not values:
         return NO_ANNOTATIONS
     reader = _Reader(values)
-    allowed: tuple[str, ...] = reader.get("whitelist-source-range", _ranges, (), closes=True)
+    allowed: tuple[str, ...] = reader.get("whitelist-source-range", parse_ranges, (), closes=True)
     read_timeout = reader.get("proxy-read-timeout", _timeout, 0)
     send_timeout = reader.get("proxy-send-timeout", _timeout, 0)
     permanent, temporal = _redirect(reader, "permanent", 301), _redirect(reader, "temporal", 302)
     backend = BackendOptions(
-        allowed=reader.get("allowlist-source-range", _ranges, allowed, closes=True),
-        denied=reader.get("denylist-source-range", _ranges, (), closes=True),
+        allowed=reader.get("allowlist-source-range", parse_ranges, allowed, closes=True),
+        denied=reader.get("denylist-source-range", parse_ranges, (), closes=True),
         auth=_auth(reader, auth_secret_of(ingress)),
         redirect=temporal or permanent,
         app_root=reader.get("app-root", _app_root, ""),
         # Without the rewrite, clients would reach other paths of the pods.
         rewrite_target=reader.get("rewrite-target", _template, "", closes=True),
         forwarded_prefix=reader.get("x-forwarded-prefix", _template, ""),
-        max_body_bytes=reader.get("proxy-body-size", _size, 0),
+        max_body_bytes=reader.get("proxy-body-size", parse_size, 0),
         connect_timeout=reader.get("proxy-connect-timeout", _timeout, 0),
         # HAProxy has one time-out for both directions. That for reading is 60 s by default.
         idle_timeout=max(read_timeout or 60, send_timeout) if read_timeout or send_timeout else 0,
@@ -145,8 +147,11 @@ def annotations_of(ingress: networking_pb2.Ingress) -> Annotations:
         www_redirect=reader.get("from-to-www-redirect", _boolean, False),
         has_regex_paths=reader.get("use-regex", _boolean, False, closes=backend.protects)
         or f"{NGINX_PREFIX}rewrite-target" in values,
+        header_bytes=reader.get("proxy-buffer-size", parse_size, 0),
         wants_client_certificates=f"{NGINX_PREFIX}auth-tls-secret" in values,
     )
+    # Canaries do not get here.
+    reader.get("canary", _boolean, False)
     reader.report_unread()
     found = replace(found, faults=tuple(reader.faults))
     return found.closed() if reader.is_closed else found
@@ -262,7 +267,8 @@ def _boolean(text: str) -> bool:
     return _BOOLEANS[text.lower()]
 
 
-def _size(text: str) -> int:
+def parse_size(text: str) -> int:
+    """The bytes of a size as nginx writes it. Raises ValueError."""
     found = re.fullmatch(r"([0-9]{1,18})([kmg]?)", text.lower())
     if found is None:
         raise ValueError("expected a size such as 512k, 8m or 1g")
@@ -274,7 +280,8 @@ def _timeout(text: str) -> int:
     return min(int(seconds.removesuffix("s")), _MAX_TIMEOUT_SECONDS)
 
 
-def _ranges(text: str) -> tuple[str, ...]:
+def parse_ranges(text: str) -> tuple[str, ...]:
+    """The networks in a list of addresses and ranges. Raises ValueError."""
     parts = text.replace(",", " ").split()
     if not 0 < len(parts) <= _MAX_RANGES:
         raise ValueError(f"expected 1 to {_MAX_RANGES} addresses or ranges")

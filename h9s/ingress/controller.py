@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import NoReturn, Protocol
 
 from h9s.api.acme import opt_out_of
+from h9s.api.ingress_classes import announced_classes, why_unserved
 from h9s.client import Client
 from h9s.client.events import EventRecorder
 from h9s.client.object_watches import ObjectWatches
@@ -285,6 +286,7 @@ class Controller:
             names=self._class_names,
         )
         faults = [*rules.faults, *await self._read_certificates(rules), *await self._read_passwords(rules)]
+        faults += self._unmet_wishes(rules)
         await self._challenges.read()
         self.rules = rules
         self._must_configure = True
@@ -292,6 +294,18 @@ class Controller:
         metrics.ROUTES.set(sum(target is not None for target in rules.routes.values()))
         metrics.FAULTS.set(len(faults))
         self._report(faults)
+
+    def _unmet_wishes(self, rules: Rules) -> Iterator[Fault]:
+        """Ingresses that nobody serves, and those that ask for larger headers than this machine allows."""
+        classes = list(self._tracker.classes.items())
+        names = {*self._class_names, *announced_classes(self._tracker.nodes.items())}
+        for ingress in self._tracker.ingresses.items():
+            for found in why_unserved(ingress, classes, names):
+                yield Fault((ingress.metadata.namespace, ingress.metadata.name), "NotServed", found.message)
+        most = self._listen.most_header_bytes
+        message = f"proxy-buffer-size: headers are limited to {most >> 10}k; --max-header-size raises that"
+        asking = {one.ingress for one in rules.origins.values() if one.annotations.header_bytes > most}
+        yield from (Fault(key, "HeadersLimited", message) for key in sorted(asking))
 
     async def _read_certificates(self, rules: Rules) -> list[Fault]:
         """Read the certificates that the rules refer to. Returns their errors."""

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib.resources import files
 
-from h9s.ingress import access_log
+from h9s.ingress import access_log, forwarding
 from h9s.ingress.annotation_config import annotation_lines, answer, route_id, with_lua
 from h9s.ingress.annotations import BackendOptions
 from h9s.ingress.backends import Backend, ServerSlots, server_name
@@ -27,6 +27,7 @@ from h9s.ingress.certificate_list import (
 from h9s.ingress.htpasswd import PasswordSource, Users
 from h9s.ingress.lua_data import ANY_HOST, render_data, scripted_hosts
 from h9s.ingress.rules import Key, Match, Rules, Target
+from h9s.ingress.settings import DEFAULT_HEADER_BYTES, MAX_ANNOTATED_HEADER_BYTES
 
 MAIN = "haproxy.cfg"
 HOSTS, EXACT, PREFIX, CERTIFICATE_LIST = "hosts.map", "exact.map", "prefix.map", "certificates.list"
@@ -39,6 +40,10 @@ _UNAVAILABLE = "unavailable"
 _SECURE_HOSTS, _SCRIPTS, _SCRIPT_DATA = "secure.list", "scripts.lua", "data.lua"
 _SCRIPTS_TEXT = files(__package__).joinpath(_SCRIPTS).read_bytes()
 _SERVER_OPTIONS = {"h2": " proto h2", "https": " ssl verify none", "h2-tls": " ssl verify none alpn h2"}
+#: The part of a buffer that stays free for what rules add: headers, and a rewritten path with its groups.
+_REWRITE_BYTES = 12 << 10
+#: In HTTP/2, each cookie may be a header.
+_MAX_HEADERS = 256
 #: The backends that only answer.
 _FIXED_BACKENDS = {
     _UNAVAILABLE: answer(503, "The service for this request does not exist."),
@@ -50,13 +55,20 @@ _FIXED_BACKENDS = {
 
 @dataclass(frozen=True)
 class ListenOptions:
-    """Where HAProxy listens, and the user that it runs as. An empty host: all addresses; port 0: do not
-    listen."""
+    """Where HAProxy listens, the user that it runs as, and what it accepts. An empty host: all addresses;
+    port 0: do not listen; `header_bytes` 0: as the Ingresses ask."""
 
     http_port: int
     https_port: int
     hosts: tuple[str, ...] = ("",)
     user: str = ""
+    trusted_proxies: tuple[str, ...] = ()
+    header_bytes: int = 0
+
+    @property
+    def most_header_bytes(self) -> int:
+        """The largest headers that an Ingress can ask for."""
+        return self.header_bytes or MAX_ANNOTATED_HEADER_BYTES
 
 
 @dataclass(frozen=True)
@@ -98,11 +110,11 @@ def render(contents: Contents, slots: Mapping[str, ServerSlots], listen: ListenO
         CHALLENGES: _text([f"{path} {answer}" for path, answer in sorted(contents.challenges.items())]),
         MAIN: _text(
             [
-                *_global(listen, has_scripts=has_scripts),
+                *_global(listen, rules, has_scripts=has_scripts),
                 *_frontend(listen, has_challenges=bool(contents.challenges)),
                 *_indented(_routing(has_scripts=has_scripts)),
                 *_indented(_https_redirect(listen)),
-                "    http-request set-header X-Forwarded-Proto %[ssl_fc,iif(https,http)]",
+                *_indented(forwarding.header_lines()),
                 "    use_backend %[var(txn.route),field(1,|)]",
                 *_backends(contents, slots),
             ]
@@ -119,11 +131,17 @@ def render(contents: Contents, slots: Mapping[str, ServerSlots], listen: ListenO
     return found
 
 
-def _global(listen: ListenOptions, *, has_scripts: bool) -> list[str]:
+def _global(listen: ListenOptions, rules: Rules, *, has_scripts: bool) -> list[str]:
+    asked = max([DEFAULT_HEADER_BYTES, *(one.annotations.header_bytes for one in rules.origins.values())])
+    header_bytes = listen.header_bytes or min(asked, listen.most_header_bytes)
     return [
         "global",
         "    log stderr format raw local0 notice",
         "    ssl-default-bind-options ssl-min-ver TLSv1.2 no-tls-tickets",
+        # HAProxy's own form of a message takes 8 bytes more for each header.
+        f"    tune.bufsize {header_bytes + 8 * _MAX_HEADERS + _REWRITE_BYTES}",
+        f"    tune.maxrewrite {_REWRITE_BYTES}",
+        f"    tune.http.maxhdr {_MAX_HEADERS}",
         # For WebSockets. `Haproxy` ends old workers sooner if there are many.
         "    hard-stop-after 24h",
         *_indented(with_lua(f"lua-load-per-thread {_SCRIPTS}") if has_scripts else []),
@@ -162,13 +180,12 @@ def _frontend(listen: ListenOptions, *, has_challenges: bool) -> list[str]:
             lines += _indented([f".if defined({IPV6_VARIABLE})", *binds, ".endif"])
     return [
         *lines,
-        "    option forwardfor",
         *_indented(access_log.CONFIGURATION),
+        *_indented(forwarding.client_lines(listen.trusted_proxies)),
         "    http-request set-var(txn.host) req.fhdr(host),host_only,lower,rtrim(.)",
         "    http-request set-var(txn.path) path",
         # Before any redirect, authentication or rewrite.
         *([challenge] if has_challenges else []),
-        "    http-request set-header X-Forwarded-Host %[req.hdr(host)]",
         # Do not repeat requests that may have had an effect.
         "    http-request disable-l7-retry if !{ method GET HEAD OPTIONS }",
     ]
@@ -204,7 +221,13 @@ def _https_redirect(listen: ListenOptions) -> list[str]:
     port = "" if listen.https_port in (0, 443) else f":{listen.https_port}"
     when = "var(txn.route),field(3,|) -m str"
     return [
-        # A proxy in front may have ended TLS. A client that only claims so harms nobody else.
+        # A proxy in front may have ended TLS. While none is named, everybody is believed here, though pods
+        # are not told: a redirect would send the proxy's clients in circles, and a liar harms nobody else.
+        *(
+            f"http-request del-header {name} unless {forwarding.PROXIED}"
+            for name in ("X-Forwarded-Proto", "Forwarded")
+            if listen.trusted_proxies
+        ),
         "acl is_https ssl_fc",
         "acl is_https req.hdr(X-Forwarded-Proto,1) -m str -i https wss",
         "acl is_https req.hdr(Forwarded,1) -m sub -i proto=https proto=\\x22https",

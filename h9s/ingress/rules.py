@@ -14,15 +14,9 @@ from typing import NamedTuple, TypeAlias
 from urllib.parse import quote
 
 from h9s._pb import networking_pb2, services_pb2
+from h9s.api.ingress_classes import DEFAULT_CLASS, canary_annotation, class_of, our_classes
 from h9s.ingress.annotations import NO_ANNOTATIONS, Annotations, BackendOptions, annotations_of
 from h9s.ingress.path_patterns import PatternError, literal_of, pattern_of
-
-#: The controller in an IngressClass for howbe-ingress.
-CONTROLLER = "h9s.io/ingress"
-#: The class that is served even without an IngressClass object.
-DEFAULT_CLASS = "howbe"
-CLASS_ANNOTATION = "kubernetes.io/ingress.class"
-DEFAULT_CLASS_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
 
 #: HAProxy would split a longer line of a map into two; no request line is that long.
 MAX_PATH_LENGTH = 4096
@@ -88,7 +82,7 @@ class Rules:
     routes: Mapping[Match, Target | None]
     certificates: tuple[Certificate, ...]
     faults: tuple[Fault, ...]
-    #: The Ingresses that this controller serves.
+    #: The Ingresses that get this controller's addresses: those that it serves, and their canaries.
     ingresses: tuple[Key, ...]
     origins: Mapping[Match, Origin] = field(default_factory=dict)
 
@@ -98,29 +92,15 @@ class Rules:
         return {target for target in self.routes.values() if target is not None}
 
 
-def our_classes(
-    classes: Iterable[networking_pb2.IngressClass], names: Collection[str]
-) -> tuple[set[str], bool]:
-    """The names of the classes to serve, and whether to serve Ingresses without a class: not if another
-    controller's class is the default. `names`: classes to serve even without an IngressClass object."""
-    ours, default_is_foreign = set(names), False
-    foreign: set[str] = set()
-    for one in classes:
-        is_ours = one.spec.controller == CONTROLLER
-        (ours.add if is_ours else foreign.add)(one.metadata.name)
-        if one.metadata.annotations.get(DEFAULT_CLASS_ANNOTATION) == "true" and not is_ours:
-            default_is_foreign = True
-    return ours - foreign, not default_is_foreign
-
-
 def served_ingresses(
     ingresses: Iterable[networking_pb2.Ingress],
     classes: Iterable[networking_pb2.IngressClass],
     names: Collection[str],
 ) -> list[networking_pb2.Ingress]:
-    """The Ingresses that this controller serves, the oldest first. `names`: see `our_classes`."""
-    ours, classless = our_classes(classes, names)
-    return sorted((one for one in ingresses if _is_ours(one, ours, classless)), key=_age)
+    """The Ingresses of this controller's classes, the oldest first. `names`: see `our_classes`."""
+    ours = our_classes(classes, names)
+    living = (one for one in ingresses if not one.metadata.HasField("deletion_timestamp"))
+    return sorted((one for one in living if class_of(one) in ours), key=_age)
 
 
 def rules_of(
@@ -131,7 +111,8 @@ def rules_of(
     names: Collection[str] = (DEFAULT_CLASS,),
 ) -> Rules:
     """The rules of all Ingresses that this controller serves. `names`: see `our_classes`."""
-    chosen = served_ingresses(ingresses, classes, names)
+    ours = served_ingresses(ingresses, classes, names)
+    chosen = [one for one in ours if not canary_annotation(one)]
     collected = _RuleCollector(services, {_key(one): annotations_of(one) for one in chosen})
     for ingress in chosen:
         collected.add(ingress)
@@ -143,7 +124,7 @@ def rules_of(
         routes=collected.routes,
         certificates=tuple(collected.certificates),
         faults=tuple(collected.faults),
-        ingresses=tuple(_key(one) for one in chosen),
+        ingresses=tuple(_key(one) for one in ours),
         origins=collected.origins,
     )
 
@@ -304,15 +285,6 @@ def match_of(host: str, path: str, path_type: str) -> Match:
 
 def _is_challenge(path: str) -> bool:
     return _CHALLENGE.fullmatch(path.removesuffix("/")) is not None
-
-
-def _is_ours(ingress: networking_pb2.Ingress, ours: Collection[str], classless: bool) -> bool:
-    if ingress.metadata.HasField("deletion_timestamp"):
-        return False
-    if ingress.spec.HasField("ingress_class_name"):
-        return ingress.spec.ingress_class_name in ours
-    annotated = ingress.metadata.annotations.get(CLASS_ANNOTATION)
-    return annotated in ours if annotated else classless
 
 
 def _key(ingress: networking_pb2.Ingress) -> Key:

@@ -25,6 +25,17 @@ local function canonical(path)
     end))
 end
 
+-- The canonical path, but these characters stay encoded where the client has encoded them.
+local function keeping(path, characters)
+    local parts, from = {}, 1
+    for start, escape, after in path:gmatch("()(%%%x%x)()") do
+        if characters:find(decoded(escape), 1, true) then
+            parts[#parts + 1], from = canonical(path:sub(from, start - 1)) .. escape, after
+        end
+    end
+    return table.concat(parts) .. canonical(path:sub(from))
+end
+
 -- A path as the most lenient servers read it: decoded twice, without case, backslashes and ";parameters".
 local function lenient(path)
     return canonical((decoded(path):gsub("%%5[Cc]", "/"):gsub("\\", "/"):gsub(";[^/]*", ""))):lower()
@@ -99,12 +110,19 @@ end
 -- so a protected route gets the request if any reading leads to it.
 local function route_of(site, path, normal)
     local route = best_route(site, site, normal)
+    -- "%2F" may be part of an element: "/q/([^/]+)/x" is for "/q/a%2Fb/x" too. But it must not be a way around
+    -- an expression that excludes paths.
+    local whole = path:find("%%2[Ff]") and route ~= UNDECIDED and best_route(site, site, keeping(path, "/"))
+    if whole and whole.pattern and not whole.pattern:find("(?!", 1, true) then
+        if not route or (whole.length > route.length and not (route.protects or route.is_exact)) then route = whole end
+    end
     if not site.protects then return route, route == UNDECIDED end
     local loose = normal == path and not path:find("[%u%%;]") and path or lenient(path)
     if (loose .. "/"):find("/%.%.?/") or loose:find("%00", 1, true) or path:find("#", 1, true) then
         return nil, true
     end
     local others = {
+        whole,
         normal ~= path and best_route(site, site, path),
         (loose ~= normal or site.lenient) and best_route(site, site.lenient or site, loose),
     }
@@ -120,6 +138,17 @@ local function route_of(site, path, normal)
     return route, route == UNDECIDED
 end
 
+-- The spelling from which a route's groups are taken. To a pod, "%2F" is not "/", nor "%26" "&"; so they are
+-- decoded only if the regular expression does not match otherwise.
+local function spelling_for(route, path, normal)
+    if not (route.pattern and path:find("%", 1, true)) then return normal end
+    for _, characters in ipairs({ "/!$&'()*+,;=:@", "/" }) do
+        local kept = keeping(path, characters)
+        if kept == normal or matches(route, kept) then return kept end
+    end
+    return normal
+end
+
 core.register_action("route", { "http-req" }, function(txn)
     local site = data.sites[txn:get_var("txn.site")]
     if not site then return end
@@ -132,7 +161,7 @@ core.register_action("route", { "http-req" }, function(txn)
     if is_refused then
         txn:set_var("txn.refusal", 400)
     elseif route then
-        txn:set_var("txn.canonical", normal)
+        txn:set_var("txn.canonical", spelling_for(route, path, normal))
         txn:set_var("txn.route", route.value)
     end
 end)

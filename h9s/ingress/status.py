@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NoReturn
 
 from h9s._pb import core_pb2, networking_pb2
@@ -39,13 +39,17 @@ def addresses_of(node: core_pb2.Node) -> list[str]:
     return []
 
 
-def with_annotation(node: core_pb2.Node, addresses: Collection[str]) -> core_pb2.Node | None:
-    """The Node with these addresses in its annotation (none: without it); None if nothing changes."""
+def with_annotation(
+    node: core_pb2.Node, addresses: Collection[str], others: Mapping[str, Collection[str]] | None = None
+) -> core_pb2.Node | None:
+    """The Node with these addresses in its annotation, and these other lists in theirs (an empty one: without
+    it); None if nothing changes."""
     updated = core_pb2.Node()
     updated.CopyFrom(node)
-    updated.metadata.annotations.pop(ADDRESSES_ANNOTATION, None)
-    if addresses:
-        updated.metadata.annotations[ADDRESSES_ANNOTATION] = ",".join(addresses)
+    for name, values in {ADDRESSES_ANNOTATION: addresses, **(others or {})}.items():
+        updated.metadata.annotations.pop(name, None)
+        if values:
+            updated.metadata.annotations[name] = ",".join(values)
     return None if updated == node else updated
 
 
@@ -99,8 +103,11 @@ class StatusSyncer:
         *,
         node_name: str,
         addresses: Sequence[str],
+        announced: Mapping[str, Collection[str]] | None = None,
     ) -> None:
-        """`addresses`: where this machine is reached; none: at its node's addresses."""
+        """`addresses`: where this machine is reached; none: at its node's addresses. `announced`: other lists
+        for annotations of the Node."""
+        self._announced = announced
         self._client = client
         self._tracker = tracker
         self._controller = controller
@@ -163,7 +170,7 @@ class StatusSyncer:
     async def _annotate(self, node: core_pb2.Node) -> bool:
         """Write this machine's addresses into the Node's annotation, for all howbe-ingresses. Only once: a
         newer process on this machine may have other addresses. Returns False if a retry is needed."""
-        updated = with_annotation(node, self._addresses)
+        updated = with_annotation(node, self._addresses, self._announced)
         try:
             if updated is None:
                 self._changed.set()

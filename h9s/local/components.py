@@ -194,6 +194,7 @@ def _ingress(layout: Layout, settings: Settings, programs: Path) -> Component:
             f"--bind={HOST}",
             f"--http-port={http}",
             f"--https-port={https}",
+            *settings.requests.arguments(),
             *settings.acme.arguments(),
             "--metrics-address",
             f"{HOST}:{layout.ingress_metrics_port}",

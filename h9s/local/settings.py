@@ -9,6 +9,7 @@ import yaml
 
 from h9s.errors import UsageError
 from h9s.ingress.acme.settings import AcmeSettings, given_settings
+from h9s.ingress.settings import IngressSettings
 from h9s.kubelet.devices.patterns import parse_devices
 from h9s.local.layout import DEFAULT_BASE_PORT, Layout
 
@@ -35,6 +36,14 @@ class Settings:
     acme_server: str = ""
     acme_ca_file: str = ""
     devices: tuple[str, ...] = ()
+    ingress_classes: tuple[str, ...] = ()
+    trusted_proxies: tuple[str, ...] = ()
+    max_header_size: str = ""
+
+    @property
+    def requests(self) -> IngressSettings:
+        """Which requests howbe-ingress serves, and how."""
+        return IngressSettings(self.ingress_classes, self.trusted_proxies, self.max_header_size)
 
     @property
     def acme(self) -> AcmeSettings:
@@ -57,6 +66,10 @@ class RequestedSettings:
     #: Add the gateways. A cluster that has them keeps them.
     gateways: bool = False
     devices: tuple[str, ...] | None = None
+    #: For these three, "" restores the default.
+    ingress_classes: tuple[str, ...] | None = None
+    trusted_proxies: tuple[str, ...] | None = None
+    max_header_size: str | None = None
 
 
 def load_settings(state_dir: Path) -> Settings | None:
@@ -69,7 +82,12 @@ def load_settings(state_dir: Path) -> Settings | None:
     try:
         document = yaml.safe_load(path.read_text())
         stored = Settings(**document)
-        return replace(stored, devices=tuple(stored.devices))
+        return replace(
+            stored,
+            devices=tuple(stored.devices),
+            ingress_classes=tuple(stored.ingress_classes),
+            trusted_proxies=tuple(stored.trusted_proxies),
+        )
     except FileNotFoundError:
         # A kubeconfig with entries of other clusters stays when a cluster is removed.
         if state_dir.is_dir() and set(state_dir.iterdir()) - {layout.lock_file, layout.kubeconfig}:
@@ -128,6 +146,10 @@ def resolve(
             "howbe-ingress runs; stop the cluster with `h9s down` before you change --acme options"
         )
     before = replace(before, acme_email=acme.email, acme_server=acme.server, acme_ca_file=acme.ca_file)
+    requests = _requests(before, requested, has_ingress=ingress)
+    if running and before.ingress and requests != before.requests:
+        raise UsageError("howbe-ingress runs; stop the cluster with `h9s down` before you change its options")
+    before = replace(before, **asdict(requests))
     gateways = before.gateways or requested.gateways
     devices = before.devices if requested.devices is None else requested.devices
     parse_devices(devices)
@@ -144,6 +166,18 @@ def resolve(
         gateways=gateways,
         devices=devices,
     )
+
+
+def _requests(before: Settings, requested: RequestedSettings, *, has_ingress: bool) -> IngressSettings:
+    """Each option that is not given stays as before, while there is an ingress."""
+    kept = before.requests if has_ingress else IngressSettings()
+    requests = IngressSettings(
+        tuple(filter(None, requested.ingress_classes or kept.ingress_classes)),
+        tuple(filter(None, requested.trusted_proxies or kept.trusted_proxies)),
+        kept.max_header_size if requested.max_header_size is None else requested.max_header_size,
+    )
+    requests.require_ingress(has_ingress)
+    return requests
 
 
 def _acme(before: Settings, requested: RequestedSettings, *, has_ingress: bool) -> AcmeSettings:

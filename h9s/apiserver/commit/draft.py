@@ -7,14 +7,17 @@ from typing import cast
 
 from h9s._pb import api_pb2
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition
+from h9s._pb.networking_pb2 import Ingress
 from h9s.api import defaults
 from h9s.api.custom_kinds import CustomKinds
 from h9s.api.custom_resources import definitions
 from h9s.api.kinds import ADMISSION_GROUP, RBAC_GROUP, ApiObject, CustomKind, Kind, kind_of
+from h9s.api.manifests.unsupported_fields import IgnoredField
 from h9s.api.objects import encode
 from h9s.apiserver import errors
 from h9s.apiserver.admission.chain import Admission
 from h9s.apiserver.admission.custom_resources import CustomResources
+from h9s.apiserver.admission.ingress_warnings import ingress_warnings
 from h9s.apiserver.admission.role_warnings import role_warnings
 from h9s.apiserver.commit import ignored_fields
 from h9s.apiserver.commit.context import Context
@@ -44,6 +47,8 @@ class Draft:
         self.warnings: list[api_pb2.Warning] = []
         #: The roles and bindings that are written, by their operations.
         self.granting: dict[int, ApiObject] = {}
+        #: The same for Ingresses, each with the version that was warned about before.
+        self.ingresses: dict[int, tuple[Ingress, Ingress | None]] = {}
         self._has_read_definitions = False
         #: None: no webhook and no policy is configured.
         self.dynamic: AdmissionCalls | None = None
@@ -132,11 +137,21 @@ class Draft:
         later. Raises InvalidError if the request is strict."""
         if kind.group == RBAC_GROUP:
             self.granting[index] = new
-        strict = self.context.strict
-        found = ignored_fields.found_in(new, None if strict else old)
+        known = None if self.context.strict else old
+        if isinstance(new, Ingress):
+            self.ingresses[index] = new, cast("Ingress | None", known)
+        self._report(kind, new, ignored_fields.found_in(new, known), index)
+
+    def report_unserved(self, index: int) -> None:
+        """The same for the Ingress of an operation that gets no requests; after the last operation, which may
+        be its IngressClass."""
+        new, old = self.ingresses[index]
+        self._report(kind_of(new), new, ingress_warnings(new, old, self.keys), index)
+
+    def _report(self, kind: Kind, new: ApiObject, found: list[IgnoredField], index: int) -> None:
         if not found:
             return
-        if strict:
+        if self.context.strict:
             raise errors.invalid(kind, new.metadata.name, ignored_fields.faults(found))
         self.warnings += ignored_fields.warnings(found, index)
         name = self.generate_name(ignored_fields.event_prefix(new), index, 0)

@@ -118,6 +118,9 @@ def build_in_steps(operations: Sequence[api_pb2.Operation], view: View, context:
         for granting in draft.granting:
             yield
             draft.report_slips(granting)
+        for index in draft.ingresses:
+            yield
+            draft.report_unserved(index)
         prepared: Prepared = _finish(draft)
     except H9sError as error:
         if error.operation is None:

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from h9s._pb.networking_pb2 import Ingress
 from h9s.addresses import is_ip
 from h9s.api.acme import wants_certificates
+from h9s.api.ingress_classes import canary_annotation
 from h9s.client.informer import key_of
 from h9s.ingress.rules import Fault, Key
 
@@ -51,8 +52,10 @@ def demand_of(ingresses: Iterable[Ingress], served: Collection[Key], recorded: M
     this one. `recorded`: the namespaces that have got certificates, by host."""
     by_age = sorted(
         (one for one in ingresses if not one.metadata.HasField("deletion_timestamp")),
-        key=lambda one: (one.metadata.creation_timestamp.seconds, key_of(one)),
+        # A canary must not take a host from its main Ingress.
+        key=lambda one: (bool(canary_annotation(one)), one.metadata.creation_timestamp.seconds, key_of(one)),
     )
+    served = set(served) - {key_of(one) for one in by_age if canary_annotation(one)}
     holders = _holders(by_age, recorded)
     users: dict[Key, dict[Key, Ingress]] = defaultdict(dict)
     versions: dict[str, str] = {}

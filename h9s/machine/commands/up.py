@@ -11,6 +11,7 @@ import click
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
 from h9s.ingress.acme.settings import acme_options
+from h9s.ingress.settings import class_option, request_options
 from h9s.local.bring_up import bring_up
 from h9s.local.kubeconfigs.user_context import UserContext
 from h9s.local.layout import DEFAULT_BASE_PORT, Layout, context_name, default_state_dir
@@ -33,6 +34,8 @@ from h9s.local.summary import up_summary
     default=None,
     help="Whether to run howbe-ingress; needs HAProxy.  [default: as before, at first not]",
 )
+@class_option
+@request_options
 @acme_options
 @click.option(
     "--device",
@@ -59,6 +62,9 @@ def command(
     base_port: int | None,
     no_example: bool,
     ingress: bool | None,
+    ingress_classes: tuple[str, ...],
+    trusted_proxies: tuple[str, ...],
+    max_header_size: str | None,
     acme_email: str | None,
     acme_server: str | None,
     acme_ca_file: str | None,
@@ -76,6 +82,9 @@ def command(
         workers=workers,
         runtime=runtime,
         ingress=ingress,
+        ingress_classes=ingress_classes or None,
+        trusted_proxies=trusted_proxies or None,
+        max_header_size=max_header_size,
         acme_email=acme_email,
         acme_server=acme_server,
         acme_ca_file=acme_ca_file and str(Path(acme_ca_file).expanduser().absolute()),

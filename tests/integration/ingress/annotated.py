@@ -49,8 +49,11 @@ async def _echo(request):
         await asyncio.Event().wait()
     size = len(await request.read())
     pod = request.transport.get_extra_info("sockname")[0]
-    headers = {name.lower(): text for name, text in request.headers.items()}
-    return web.json_response({"url": request.raw_path, "size": size, "pod": pod, "headers": headers})
+    headers = {name.lower(): ", ".join(request.headers.getall(name)) for name in request.headers}
+    response = web.json_response({"url": request.raw_path, "size": size, "pod": pod, "headers": headers})
+    for number in range(int(request.query.get("cookies", 0))):
+        response.set_cookie(f"c{number}", "x" * 3990)
+    return response
 
 
 class World:
@@ -126,10 +129,10 @@ class World:
 
 
 @contextlib.asynccontextmanager
-async def annotated(folder, ingresses, *, hosts=("127.0.0.1",)):
+async def annotated(folder, ingresses, *, hosts=("127.0.0.1",), **listen):
     application = web.Application(client_max_size=2**24)
     application.router.add_route("*", "/{path:(?s:.*)}", _echo)
-    runner = web.AppRunner(application, handler_cancellation=True, access_log=None)
+    runner = web.AppRunner(application, handler_cancellation=True, access_log=None, max_field_size=2**20)
     await runner.setup()
     (port,) = free_ports(1)
     for host in PODS:
@@ -137,6 +140,7 @@ async def annotated(folder, ingresses, *, hosts=("127.0.0.1",)):
     connector = aiohttp.TCPConnector(force_close=True)
     async with aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar()) as session:
         world = World(folder, ingresses, port, session, hosts)
+        world.listen = replace(world.listen, **listen)
         tasks = [asyncio.create_task(one.run()) for one in (world.haproxy, world.passwords, world.log)]
         try:
             await world.configure()

@@ -47,6 +47,8 @@ INGRESSES = [
     site("beside", None, "/", "/api/own/longer/path", host="rewrite.example"),
     site("files", {"rewrite-target": "/static/$1"}, "/files(.*)"),
     site("query", {"rewrite-target": "/index.php?page=$1"}, "/(.*)"),
+    site("elements", {"rewrite-target": "/$1/of/$2"}, "/q/([^/]+)/([^/]+)$", "/@me/(.*)/(.*)"),
+    site("except", {"rewrite-target": "/$1"}, "/((?!admin/).*)"),
     site("itself", {"rewrite-target": "/"}, "/", "/old"),
     site("odd", {"rewrite-target": f"/{ODD}", "auth-realm": ODD, **AUTH}, """/['"#{}\\\\]x""", "/a"),
     site("shop"),
@@ -105,6 +107,7 @@ async def test_http_goes_to_https_where_there_is_a_certificate(world):
 async def test_redirects(world):
     assert await world.redirect("moved", "/a?b") == (301, "https://new.example/a?b")
     assert await world.redirect("away", "/old/x%0d%0ay") == (307, "/a%20b/x%0D%0Ay")
+    assert await world.redirect("away", "/old/a%2Fb") == (307, "/a%20b/a%2Fb")
     assert await world.redirect("root") == (302, "/app")
     assert await world.status("root", "/other") == 200
     assert await world.redirect("with", "/a?b") == (308, "http://www.with.example/a?b")
@@ -123,6 +126,13 @@ async def test_redirects(world):
         ("rewrite", "/API/A%20b/%7Cc,d?e=f", "/A%20b/%7Cc,d?e=f"),
         ("rewrite", "/v/x", "/x"),
         ("rewrite", "/apis", "/apis"),
+        ("rewrite", "/api/queues/%2F/q", "/queues/%2F/q"),
+        ("rewrite", "/%61pi/%2fa%2Bb%3B%40+%3F%23%25%252F%C3%BC", "/%2fa%2Bb%3B%40+%3F%23%25%252F%C3%BC"),
+        ("rewrite", "/api%2Fx", "/x"),
+        ("elements", "/q/%2F/a%2Fb", "/%2F/of/a%2Fb"),
+        ("elements", "/%40me/a%2Fb/c%2Fd", "/a%2Fb/of/c%2Fd"),
+        ("except", "/a%2Fb", "/a%2Fb"),
+        ("query", "/a%26admin%3D1", "/index.php?page=a%26admin%3D1"),
         ("rewrite", "/api/own/longer/path/x", "/api/own/longer/path/x"),
         ("files", "/files.txt", "/static/.txt"),
         ("query", "/a", "/index.php?page=a"),
@@ -143,6 +153,14 @@ async def test_a_rewrite_tells_its_prefix_and_stays_below_its_target(world):
     assert "h9s-groups" not in seen["headers"]
     for target in ("/files../secret", "/files/%2e%2e/secret", "/files/..%5Csecret", "/files.."):
         assert await world.status("files", target) == 400
+    for target in ("/files/..%2Fsecret", "/files/a%2F..%2f..%2Fsecret", "/files/..%3B/secret"):
+        assert await world.status("files", target) == 400
+    assert await world.status("except", "/admin%2Fx") == 404
+
+
+async def test_a_pod_gets_no_password_that_was_meant_for_the_ingress(world):
+    assert "authorization" not in (await world.seen("shop", "/admin", headers=signed_in()))["headers"]
+    assert "authorization" in (await world.seen("plain", headers=signed_in()))["headers"]
 
 
 async def test_text_stays_text(world):

@@ -195,6 +195,36 @@ async def test_invalid_references_are_reported_and_affect_only_their_ingress(tmp
         await world.until("sound.example", 401)
 
 
+async def test_options_act_and_what_is_not_served_is_reported(tmp_path, web):
+    def site(name, class_name, annotations):
+        (made,) = codec.load_manifests(ingress(name, f"{name}.example", "web"))
+        made.spec.ingress_class_name = class_name
+        made.metadata.annotations.update(annotations)
+        return made
+
+    async with serving() as cluster, cluster.client() as client:
+        world = Running(cluster, client, tmp_path)
+        await world.create(NODE, service("web"), endpoint_slice("web", web))
+        await client.create(site("other", "traefik", {}))
+        await client.create(site("big", "nginx", {f"{NGINX_PREFIX}proxy-buffer-size": "128k"}))
+        await world.start("--ingress-class=nginx", "--max-header-size=64k")
+        try:
+            await world.until("big.example", "web")
+
+            async def told():
+                node = await client.get(core_pb2.Node, "n1")
+                return (
+                    node.metadata.annotations.get(f"h9s.io/ingress-classes-{world.http}") == "nginx"
+                    and "limited to 64k" in (await world.events("big")).get("HeadersLimited", "")
+                    and {"NotActedOn", "NotServed"} <= (await world.events("other")).keys()
+                )
+
+            await until(told)
+            assert "NotServed" not in await world.events("big")
+        finally:
+            await world.stop()
+
+
 def secret_of(name, host):
     made = pki.issue(CA, common_name=host, organization="x", dns_names=[host], server=True)
     secret = config_pb2.Secret(type="kubernetes.io/tls")

@@ -142,3 +142,23 @@ def test_a_path_that_is_too_long_affects_only_its_rule():
     site = ingress("site", rule("a.example", path("/" + "x" * 20_000, kind="Exact"), path("/api")))
     assert routes(site) == {"a.example/api/": WEB}
     assert faults(site) == [("site", "BadPath")]
+
+
+def test_a_canary_takes_nothing_from_the_main_ingress():
+    def site(name, to, number, age, annotations):
+        spec = {
+            "defaultBackend": path(to=to, number=number)["backend"],
+            "tls": [{"hosts": ["a.b"], "secretName": name}],
+        }
+        paths = rule("a.b", path(to=to, number=number), path(f"/{name}", to=to, number=number))
+        prefixed = {f"nginx.ingress.kubernetes.io/{key}": text for key, text in annotations.items()}
+        return ingress(name, paths, age=age, annotations=prefixed, **spec)
+
+    main = site("main", "web", 80, 0, {"canary": "false"})
+    alone = rules_of([main], (), KNOWN)
+    assert alone.routes
+    assert not alone.faults
+    for value in ("true", "True", "yes"):
+        others = {"from-to-www-redirect": "true", "auth-tls-secret": "ca", "canary-weight": "100"}
+        both = rules_of([site("canary", "other", 8080, 9, {"canary": value, **others}), main], (), KNOWN)
+        assert (both.routes, both.certificates, both.faults) == (alone.routes, alone.certificates, ())

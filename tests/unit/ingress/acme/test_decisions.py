@@ -143,3 +143,11 @@ def test_only_tokens_get_into_the_configuration():
     lease = coordination_pb2.Lease()
     lease.metadata.annotations[CHALLENGES_ANNOTATION] = f"good.{THUMBPRINT} ../x.{THUMBPRINT} %[src]\nshort.t"
     assert answers_in(lease) == {f"{PATH}good": f"good.{THUMBPRINT}"}
+
+
+def test_a_canary_neither_gets_a_certificate_nor_holds_the_host():
+    spec = {"tls": [{"hosts": ["a.example"], "secretName": "tls"}]}
+    annotations = {"nginx.ingress.kubernetes.io/canary": "true"}
+    canary = ingress("canary", rule("a.example"), age=9, namespace="next", annotations=annotations, **spec)
+    (wanted,) = demand(canary, ingress("main", rule("a.example"), **spec)).certificates
+    assert (wanted.secret, wanted.hosts) == (("default", "tls"), ("a.example",))

@@ -1,0 +1,94 @@
+"""The options about requests, which howbe-ingress, `h9s server`, `h9s agent` and `h9s up` share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+import click
+
+from h9s.api.ingress_classes import DEFAULT_CLASS
+from h9s.api.validation.fields import subdomain
+from h9s.errors import UsageError
+from h9s.ingress.annotations import parse_ranges, parse_size
+
+Command = TypeVar("Command", bound=Callable[..., Any])
+
+#: Without --max-header-size: the limit, and how far the annotation proxy-buffer-size raises it. HAProxy has
+#: one size for all its buffers, so one Ingress costs memory for the requests of all.
+DEFAULT_HEADER_BYTES, MAX_ANNOTATED_HEADER_BYTES = 32 << 10, 256 << 10
+_MIN_HEADER_BYTES, _MAX_HEADER_BYTES = 16 << 10, 512 << 10
+
+class_option = click.option(
+    "--ingress-class",
+    "ingress_classes",
+    multiple=True,
+    metavar="NAME",
+    help=f"A class to serve beside {DEFAULT_CLASS}, such as nginx, if no other controller does. Repeatable.",
+)
+
+
+def request_options(command: Command) -> Command:
+    """Add --trusted-proxy and --max-header-size to a click command."""
+    proxies = click.option(
+        "--trusted-proxy",
+        "trusted_proxies",
+        multiple=True,
+        metavar="ADDRESS[/BITS]",
+        help="A proxy in front of howbe-ingress, whose X-Forwarded headers are believed. Repeatable.",
+    )
+    size = click.option(
+        "--max-header-size",
+        metavar="SIZE",
+        help="For all headers of a request or response, 16k to 512k.  [default: 32k, or as Ingresses ask]",
+    )
+    return proxies(size(command))
+
+
+@dataclass(frozen=True)
+class IngressSettings:
+    """The options as they were given, by their names in the settings' files. Making one raises UsageError
+    unless howbe-ingress can use them."""
+
+    ingress_classes: tuple[str, ...] = ()
+    trusted_proxies: tuple[str, ...] = ()
+    max_header_size: str = ""
+
+    def __post_init__(self) -> None:
+        for name in self.ingress_classes:
+            if not name or subdomain("", name):
+                raise UsageError(f"--ingress-class: {name!r} is not the name of a class, such as nginx")
+        self.trusted_ranges()
+        self.header_bytes()
+
+    def trusted_ranges(self) -> tuple[str, ...]:
+        """The proxies, as HAProxy reads them."""
+        try:
+            return tuple(one for text in self.trusted_proxies for one in parse_ranges(text))
+        except ValueError as error:
+            raise UsageError(f"--trusted-proxy: {error}") from None
+
+    def header_bytes(self) -> int:
+        """0: not set."""
+        try:
+            size = parse_size(self.max_header_size or "0")
+        except ValueError:
+            size = 0
+        if self.max_header_size and not _MIN_HEADER_BYTES <= size <= _MAX_HEADER_BYTES:
+            raise UsageError(f"--max-header-size: {self.max_header_size!r} is not a size from 16k to 512k")
+        return size
+
+    def require_ingress(self, has_ingress: bool) -> None:
+        """Raise UsageError if an option is given where no howbe-ingress runs."""
+        if not has_ingress and (given := self.arguments()):
+            raise UsageError(f"{given[0].partition('=')[0]} needs --ingress")
+
+    def arguments(self) -> tuple[str, ...]:
+        """The options for howbe-ingress, which serves only the classes that it is given."""
+        classes = dict.fromkeys([DEFAULT_CLASS, *self.ingress_classes] if self.ingress_classes else [])
+        return (
+            *(f"--ingress-class={name}" for name in classes),
+            *(f"--trusted-proxy={text}" for text in self.trusted_proxies),
+            *([f"--max-header-size={self.max_header_size}"] if self.max_header_size else []),
+        )

@@ -1,0 +1,53 @@
+"""--ingress-class, --trusted-proxy and --max-header-size, from each command to howbe-ingress."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from h9s.errors import UsageError
+from h9s.ingress.settings import IngressSettings
+from h9s.local.components import components
+from h9s.local.layout import INGRESS, Layout
+from h9s.local.settings import RequestedSettings, load_settings, resolve, save_settings
+
+GIVEN = {"ingress_classes": ("nginx",), "trusted_proxies": ("10.0.0.0/8",), "max_header_size": "64k"}
+ARGUMENTS = (
+    "--ingress-class=howbe",
+    "--ingress-class=nginx",
+    "--trusted-proxy=10.0.0.0/8",
+    "--max-header-size=64k",
+)
+
+
+@pytest.mark.parametrize(
+    ("given", "message"),
+    [
+        ({"ingress_classes": ("a,b",)}, "--ingress-class: 'a,b' is not"),
+        ({"trusted_proxies": ("proxy.example",)}, "--trusted-proxy: 'proxy.example' is no address"),
+        ({"trusted_proxies": ("",)}, "--trusted-proxy: expected"),
+        *(({"max_header_size": size}, "from 16k to 512k") for size in ("0", "64", "1m", "large")),
+    ],
+)
+def test_bad_values_are_refused(given, message):
+    with pytest.raises(UsageError, match=message):
+        IngressSettings(**given)
+
+
+def test_a_local_cluster_keeps_them_until_they_are_changed(tmp_path):
+    def after(before, *, running=False, **options):
+        requested = RequestedSettings(**options)
+        return resolve(before, requested, cluster_id="c", runtime="process", running=running)
+
+    save_settings(after(None, ingress=True, **GIVEN), tmp_path)
+    first = after(load_settings(tmp_path), running=True, **GIVEN)
+    assert set(ARGUMENTS) < set(
+        components(Layout(tmp_path), after(first), programs=Path("bin"))[INGRESS].command
+    )
+    assert (
+        after(first, ingress_classes=("",), trusted_proxies=("",), max_header_size="").requests
+        == IngressSettings()
+    )
+    with pytest.raises(UsageError, match="h9s down"):
+        after(first, running=True, max_header_size="128k")
