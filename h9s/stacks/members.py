@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.config_pb2 import ConfigMap, Secret
-from h9s._pb.networking_pb2 import NetworkPolicy
+from h9s._pb.networking_pb2 import Ingress, NetworkPolicy
 from h9s._pb.services_pb2 import Service
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import ApiObject
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 Workload: TypeAlias = Deployment | StatefulSet | DaemonSet | Job
 WORKLOAD_KINDS: tuple[type[ApiObject], ...] = (Deployment, StatefulSet, DaemonSet, Job)
 #: All that a Compose file can become in its namespace.
-MEMBER_KINDS = (*WORKLOAD_KINDS, Service, NetworkPolicy, ConfigMap, Secret, PersistentVolumeClaim)
+MEMBER_KINDS = (*WORKLOAD_KINDS, Service, Ingress, NetworkPolicy, ConfigMap, Secret, PersistentVolumeClaim)
 
 
 @dataclass(frozen=True)

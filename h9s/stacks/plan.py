@@ -10,9 +10,10 @@ from h9s._pb.apps_pb2 import Deployment, ReplicaSet
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.core_pb2 import Namespace, Pod
-from h9s._pb.networking_pb2 import NetworkPolicy
+from h9s._pb.networking_pb2 import Ingress, NetworkPolicy
 from h9s._pb.services_pb2 import Service
 from h9s.api import conditions, pods
+from h9s.api.ingresses import secrets_of
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.managed_fields.ownership import ApplyOptions, apply_document
 from h9s.api.managed_fields.steps import Action, Step, step_towards
@@ -101,7 +102,7 @@ def plan_deploy(
     doomed = [
         each
         for each in left
-        if isinstance(each, Workload | Service | NetworkPolicy) and service_of(each) not in kept
+        if isinstance(each, Workload | Service | Ingress | NetworkPolicy) and service_of(each) not in kept
     ]
     steps += [Step(Action.PRUNE, each, before=each) for each in doomed]
     if prune or any(step.action is not Action.UNCHANGED for step in steps):
@@ -113,6 +114,7 @@ def _unused(left: Sequence[ApiObject], in_use: Sequence[Pod]) -> list[ApiObject]
     """Return the configs and secrets that no pod needs. Each content has an object of its own."""
     configs = {name for pod in in_use for name in pods.referenced_config_maps(pod)}
     secrets = {name for pod in in_use for name in pods.referenced_secrets(pod)}
+    secrets |= {name for each in left if isinstance(each, Ingress) for name in secrets_of(each)}
     return [
         each
         for each in left

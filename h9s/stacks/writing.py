@@ -9,8 +9,11 @@ from typing import TYPE_CHECKING
 
 from h9s._pb import api_pb2
 from h9s._pb.apps_pb2 import ReplicaSet
-from h9s._pb.core_pb2 import Namespace, Pod
+from h9s._pb.core_pb2 import Namespace, Node, Pod
+from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.services_pb2 import Service
+from h9s.api import conditions
+from h9s.api.components import INGRESS_CONTROLLER_READY
 from h9s.api.kinds import APPLICATIONS_LEVEL, ApiObject
 from h9s.api.objects import object_name
 from h9s.api.stacks import STACK_LABEL
@@ -67,6 +70,7 @@ class StackWriter:
             else:
                 if dry_run:
                     await self._check_ports(planned, stored)
+                    await self._check_ingresses(objects)
                 return planned
         raise AssertionError("unreachable: the last attempt returns or raises")
 
@@ -123,3 +127,18 @@ class StackWriter:
         if conflict := port_conflict(wanted, others):
             orphans = f"; --prune removes {', '.join(planned.orphans)}" if planned.orphans else ""
             raise RefusedError(conflict + orphans)
+
+    async def _check_ingresses(self, objects: Sequence[ApiObject]) -> None:
+        """Warn if nothing would serve them."""
+        if not any(isinstance(each, Ingress) for each in objects):
+            return
+        advice = "its hosts answer only where `h9s server`, `h9s agent` or `h9s up` runs with --ingress"
+        try:
+            nodes = (await self.client.list(Node)).items
+        except ForbiddenError:
+            served = (await self.client.list(Ingress, self.stack.namespace)).items
+            if not any(each.status.load_balancer.ingress for each in served):
+                self.warn(f"you may not see whether a machine serves the stack's Ingresses: {advice}")
+            return
+        if not any(conditions.is_true(node.status.conditions, INGRESS_CONTROLLER_READY) for node in nodes):
+            self.warn(f"no machine serves the stack's Ingresses: {advice}")

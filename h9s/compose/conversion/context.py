@@ -16,6 +16,7 @@ from h9s.compose.project import Model
 
 #: Leaves room for endings such as `-node-ports` and a hash.
 _MAX_NAME = 48
+_PASSWORDS = re.compile(r"traefik\..*auth.*\.users", re.IGNORECASE)
 _SWARM_KEYS = ("mode", "replicas", "placement", "restart_policy", "update_config")
 
 
@@ -41,13 +42,14 @@ def metadata_of(keys: Keys, key: str = "labels") -> Model:
     found: Model = {"labels": {}, "annotations": {}}
     given = keys.take(key, {})
     for name, value in given.items():
+        if _PASSWORDS.fullmatch(name):
+            # They go into a Secret: whoever may see pods sees their annotations.
+            continue
         if names.label_key_fault(name):
             keys.note(key, f"{name!r} is ignored: no label or annotation can have this name")
         else:
             is_label = key == "labels" and not names.label_value_fault(value or "")
             found["labels" if is_label else "annotations"][name] = value or ""
-    if any(name.startswith("traefik.") for name in given):
-        keys.note(key, "Traefik does not see these labels, as it would in Docker: write an Ingress")
     return found
 
 
@@ -113,6 +115,8 @@ class Service:
     written: set[str] = field(default_factory=set)
     #: The named volumes that it mounts and that are on one machine.
     local_volumes: set[str] = field(default_factory=set)
+    #: The ports that its Ingresses name, and whether requests get there.
+    routed_ports: dict[int, bool] = field(default_factory=dict)
 
     @property
     def object_name(self) -> str:

@@ -42,6 +42,13 @@ def convert_networking(services: Sequence[Service]) -> None:
             service.pod |= {"hostNetwork": True, "dnsPolicy": "ClusterFirstWithHostNet"}
         extras.convert_name_servers(service)
         targets, published = _ports(service, taken)
+        routed = {number: _port(number, "tcp") for number in service.routed_ports}
+        targets = [
+            *routed.values(),
+            *(each for each in targets if each["name"] not in {p["name"] for p in routed.values()}),
+        ]
+        # Requests of an Ingress have the address of a machine, which no selector can name.
+        published += (routed[number] for number, is_open in service.routed_ports.items() if is_open)
         _name(service, targets, links.get(service.name, []))
         networks = [_network(service, name) for name in service.keys.section("networks")]
         if mode in (None, "", "none") and (mode or used != {"default"} or networks[0][1]):

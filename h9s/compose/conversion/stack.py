@@ -17,8 +17,15 @@ from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.mounts import convert_mounts
 from h9s.compose.conversion.networks import convert_networking
 from h9s.compose.conversion.placement import convert_placement
+from h9s.compose.conversion.traefik.ingresses import add_ingresses
+from h9s.compose.conversion.traefik.routers import read_routers
 from h9s.compose.project import SECTIONS, Model, Project
 from h9s.errors import InvalidError
+
+_NO_TRAEFIK = (
+    "Traefik is not needed, and is left out: its labels become Ingresses, which the cluster serves on ports"
+    " 80 and 443. Routes in its own files are not converted"
+)
 
 
 @dataclass(frozen=True)
@@ -43,15 +50,18 @@ def convert(
         entries = context.top.section(section)
         for name in entries:
             entries.take(name)
+    routers, replaced = read_routers(project, context)
     services = {}
     for name in project.order:
         keys = context.entry("services", name)
-        if "provider" in keys:
-            context.top.section("services").note(name, "ignored: a provider runs only in Docker Compose")
+        if "provider" in keys or name in replaced:
+            reason = _NO_TRAEFIK if name in replaced else "ignored: a provider runs only in Docker Compose"
+            context.top.section("services").note(name, reason)
             for key in keys:
                 keys.take(key)
         else:
             services[name] = _service(Service(context, name, keys), (images or {}).get(name))
+    add_ingresses(routers, services)
     convert_networking(list(services.values()))
     volumes.keep_together(list(services.values()))
     volumes.keep_writers_apart(list(services.values()))

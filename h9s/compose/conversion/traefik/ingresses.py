@@ -1,0 +1,200 @@
+"""Turns routers into Ingresses that choose the same router for a request as Traefik does."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from h9s.api import names
+from h9s.api.ingresses import NGINX_PREFIX
+from h9s.compose.conversion.context import Service, digest, object_name
+from h9s.compose.conversion.traefik.routers import Router
+from h9s.compose.conversion.traefik.rules import Match
+from h9s.compose.project import Model
+
+_ADDRESS = re.compile(r"[0-9.]+|.*:.*")
+_NOBODY = {"denylist-source-range": "0.0.0.0/0,::/0"}
+
+
+@dataclass
+class _Route:
+    router: Router
+    match: Match
+    backend: tuple[str, int]
+    #: Why no request may pass.
+    closed: str
+    serves_http: bool
+    #: What is cut from the beginning of the path.
+    stripped: str = ""
+
+
+def add_ingresses(routers: Sequence[Router], services: Mapping[str, Service]) -> None:
+    """Add the Ingresses, and tell each service at which ports they reach it."""
+    routes = _winners(_routes([each for each in routers if not each.backend or each.backend[0] in services]))
+    rewrites = any(route.stripped or route.router.effects.added for route in routes)
+    groups: dict[tuple[str, str, str], list[_Route]] = {}
+    for route in routes:
+        # Annotations hold for a whole Ingress.
+        variant = digest([route.router.origin.path, route.router.name, route.backend, _annotations(route)])
+        groups.setdefault((route.backend[0], object_name(route.router.name), variant), []).append(route)
+    for (target, router, variant), group in groups.items():
+        service = services[target]
+        name = router if router == service.object_name else f"{service.object_name}-{router}"
+        is_taken = ("Ingress", name) in service.stack.manifests
+        _add(service, f"{name}-{variant}" if is_taken else name, group, rewrites=rewrites)
+
+
+def _routes(routers: Sequence[Router]) -> Iterator[_Route]:
+    """For each host on its own, since an Ingress with a host wins over any without."""
+    backends = {
+        m.host: each.backend for each in routers for m in each.matches if each.backend and _is_plain(m)
+    }
+    secure = {match.host for each in routers if each.has_tls for match in each.matches}
+    for router in routers:
+        effects = router.effects
+        for match in router.matches:
+            if effects.wants_https and not router.has_tls and secure and match.host in {"", *secure}:
+                # Hosts with TLS redirect by themselves.
+                continue
+            fault = _fault(router, match)
+            if fault and not effects.protects:
+                router.note(f"not served: {fault}")
+                continue
+            # An address can only reach the rules without a host.
+            hosts = (
+                [""] if _ADDRESS.fullmatch(match.host) else [match.host] if match.host else ["", *backends]
+            )
+            # Only what the stack serves need be closed in place of a rule that means less.
+            hosts = [
+                host
+                for host in dict.fromkeys(hosts)
+                if not fault or host in backends or ("" in backends and _is_plain(Match(host)))
+            ]
+            if not hosts:
+                router.note(f"not served: {fault}")
+            for host in hosts:
+                at_host, backend = (
+                    match._replace(host=host),
+                    router.backend or backends.get(host) or backends[""],
+                )
+                yield from _stripping(
+                    _Route(router, at_host, backend, fault or effects.closed, router.serves_http)
+                )
+
+
+def _is_plain(match: Match) -> bool:
+    is_host = not (names.dns_subdomain_fault(match.host) or _ADDRESS.fullmatch(match.host))
+    return not match.lacks and (is_host or not match.host)
+
+
+def _fault(router: Router, match: Match) -> str:
+    if not router.backend:
+        return "it names no single service of this stack (the dashboard is gone with Traefik)"
+    if match.lacks:
+        return f"an Ingress cannot route by {match.lacks}"
+    return "" if _is_plain(match) else f"an Ingress cannot have the host {match.host[:100]!r}"
+
+
+def _stripping(route: _Route) -> Iterator[_Route]:
+    """The route in parts, each with the first of the prefixes that its paths have."""
+    for prefix in () if route.closed else route.router.effects.stripped:
+        if route.match.path.startswith(prefix):
+            yield replace(route, stripped=prefix)
+            return
+        if route.match.covers(part := route.match._replace(path=prefix)):
+            yield replace(route, match=part, stripped=prefix)
+    yield route
+
+
+def _winners(routes: Iterator[_Route]) -> list[_Route]:
+    """Without those that Traefik never chooses: of the rest the longest path wins, there as here. HTTP and
+    HTTPS have the same routes here, and those for HTTPS count."""
+    hosts: dict[str, list[_Route]] = {}
+    lost: dict[Router, Router] = {}
+
+    def rank(route: _Route) -> tuple[bool, int, bool]:
+        return route.router.has_tls, route.router.priority, route.router.effects.protects
+
+    for route in sorted(routes, key=rank, reverse=True):
+        kept = hosts.setdefault(route.match.host, [])
+        winner = next((each for each in kept if each.match.covers(route.match)), None)
+        if winner is None:
+            kept.append(route)
+        elif winner.router.has_tls and not route.router.has_tls and winner.match == route.match:
+            is_same = (winner.backend, winner.router.effects) == (route.backend, route.router.effects)
+            winner.serves_http |= is_same and route.serves_http
+            if not is_same:
+                route.router.note("HTTP is redirected to the router for HTTPS instead", harmless=True)
+        else:
+            lost[route.router] = winner.router
+    winners = [route for kept in hosts.values() for route in kept]
+    for router, other in lost.items():
+        if other is not router and any(match.host for match in router.matches):
+            router.note(f"router {other.name} comes first, and takes its requests")
+    return winners
+
+
+def _annotations(route: _Route) -> dict[str, str]:
+    effects = route.router.effects
+    found = dict(_NOBODY if route.closed else effects.annotations)
+    if route.router.has_tls or effects.wants_https:
+        found |= {"ssl-redirect": "false"} if route.serves_http else {"force-ssl-redirect": "true"}
+    if not route.closed and (route.stripped or effects.added):
+        found["rewrite-target"] = f"{effects.added.rstrip('/')}/$1"
+    if route.stripped:
+        found["x-forwarded-prefix"] = route.stripped
+    return found
+
+
+def _path(route: _Route, *, rewrites: bool) -> tuple[str, str]:
+    """The path and its type. Traefik's prefix `/admin` also has `/admin.php`, as only a regular expression
+    does. Of these the longest as written wins, so all are written alike if one has a group for a rewrite."""
+    path, is_whole = route.match.path, route.match.is_whole_path
+    if "rewrite-target" in _annotations(route):
+        start = route.stripped.rstrip("/")
+        rest = _escaped(path.removeprefix(start).removeprefix("/"))
+        slash = "/" if not start else "/+" if path.startswith(f"{start}/") else "/?"
+        return f"{_escaped(start)}{slash}({rest}{')($)' if is_whole else '.*)'}", "ImplementationSpecific"
+    if is_whole and "+" not in path:
+        return path, "Exact"
+    if path == "/":
+        return path, "Prefix"
+    return _escaped(path) + ("($)" if is_whole else "/?(.*)" if rewrites else ""), "ImplementationSpecific"
+
+
+def _escaped(path: str) -> str:
+    return re.sub(r"[.+]", r"\\\g<0>", path)
+
+
+def _add(service: Service, name: str, routes: Sequence[_Route], *, rewrites: bool) -> None:
+    router, port, closed = routes[0].router, routes[0].backend[1], routes[0].closed
+    annotations = _annotations(routes[0])
+    service.routed_ports[port] = service.routed_ports.get(port, False) or not closed
+    if closed:
+        router.note(f"all its requests get 403, since {closed}")
+    else:
+        for kind in router.effects.ignored:
+            router.note(f"its middleware {kind} is ignored", harmless=kind == "compress")
+    if router.effects.users and not closed:
+        content = {"auth": "\n".join([*router.effects.users, ""]).encode()}
+        secret = service.stack.add_files("Secret", f"{service.object_name}-users", content, service.keys)
+        annotations |= {"auth-type": "basic", "auth-secret": secret}
+    backend = {"service": {"name": service.object_name, "port": {"number": port}}}
+    hosts: dict[str, list[Model]] = {}
+    for route in routes:
+        path, kind = _path(route, rewrites=rewrites)
+        hosts.setdefault(route.match.host, []).append({"path": path, "pathType": kind, "backend": backend})
+        if kind == "ImplementationSpecific":
+            annotations["use-regex"] = "true"
+    spec: Model = {"rules": [{"host": host, "http": {"paths": paths}} for host, paths in hosts.items()]}
+    if router.has_tls:
+        spec["tls"] = [
+            {"hosts": [host], "secretName": f"{host[:240].rstrip('.-')}-tls"} for host in hosts if host
+        ]
+        router.note(
+            "its certificate is the Secret HOST-tls, which h9s gets if it runs with --acme-email",
+            harmless=True,
+        )
+    metadata = {"annotations": {NGINX_PREFIX + key: value for key, value in annotations.items()}}
+    service.stack.add("networking.k8s.io/v1/Ingress", name, {"spec": spec}, service.keys, metadata)

@@ -1,0 +1,105 @@
+"""Reads the rule of a router, in the syntax of Traefik 2 and 3. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from typing import NamedTuple
+
+_TEXT = r"""`[^`]*`|"[^"]*\""""
+_TOKEN = re.compile(rf"\s*(&&|\|\||[!()]|\w+\s*\((?:{_TEXT}|[\s,])*\))")
+#: Without Traefik 2's `{name:pattern}`, and without what a URL would encode.
+_PATH = re.compile(r"/[\w./~@:+,=-]{0,200}", re.ASCII)
+_MAX_LENGTH = 4096
+_MAX_NESTING = 20
+_MAX_MATCHES = 100
+
+
+class Match(NamedTuple):
+    """Requests by host ("": any) and the beginning of their path, or all of it."""
+
+    host: str = ""
+    path: str = "/"
+    is_whole_path: bool = False
+    #: A condition that an Ingress cannot test. With it the rule means only some of these requests.
+    lacks: str = ""
+
+    def covers(self, other: Match) -> bool:
+        """Whether it has all requests of the other one."""
+        if self.host not in ("", other.host):
+            return False
+        if self.is_whole_path:
+            return other.is_whole_path and other.path == self.path
+        return other.path.startswith(self.path)
+
+
+def parse_rule(text: str) -> list[Match]:
+    """The alternatives of a rule. Raises ValueError."""
+    if len(text) > _MAX_LENGTH:
+        raise ValueError(f"its rule is longer than {_MAX_LENGTH} characters")
+    tokens, position = deque[str](), 0
+    while found := _TOKEN.match(text, position):
+        tokens.append(found[1])
+        position = found.end()
+    matches = _any_of(tokens, 0)
+    if tokens or text[position:].strip():
+        raise ValueError("its rule is malformed")
+    return matches
+
+
+def _took(tokens: deque[str], token: str) -> bool:
+    return bool(tokens and tokens[0] == token and tokens.popleft())
+
+
+def _any_of(tokens: deque[str], depth: int) -> list[Match]:
+    found: list[Match] = []
+    while True:
+        matches = _operand(tokens, depth)
+        while _took(tokens, "&&"):
+            others = _operand(tokens, depth)
+            matches = _limited([both for a in matches for b in others if (both := _both(a, b))])
+        found = _limited(found + matches)
+        if not _took(tokens, "||"):
+            return found
+
+
+def _limited(matches: list[Match]) -> list[Match]:
+    if len(matches) > _MAX_MATCHES:
+        raise ValueError(f"its rule has more than {_MAX_MATCHES} hosts and paths")
+    return matches
+
+
+def _operand(tokens: deque[str], depth: int) -> list[Match]:
+    if depth > _MAX_NESTING:
+        raise ValueError("its rule is nested too deeply")
+    if _took(tokens, "!"):
+        _operand(tokens, depth + 1)
+        return [Match(lacks="a negation")]
+    if _took(tokens, "("):
+        matches = _any_of(tokens, depth + 1)
+        if _took(tokens, ")"):
+            return matches
+    elif tokens and tokens[0][0].isalpha():
+        name, _, rest = tokens.popleft().partition("(")
+        return _limited([_matcher(name.strip(), text[1:-1]) for text in re.findall(_TEXT, rest)])
+    raise ValueError("its rule is malformed")
+
+
+def _matcher(name: str, value: str) -> Match:
+    if name.lower() in ("host", "hostheader"):
+        # An empty one, as from a variable that is not set, must not mean every host.
+        return Match(host=value.lower().removesuffix(".") or "``")
+    if name.lower() not in ("path", "pathprefix"):
+        return Match(lacks=name)
+    plain = _PATH.match(value)
+    if plain and plain[0] == value:
+        return Match(path=value, is_whole_path=name.lower() == "path")
+    return Match(path=plain[0] if plain else "/", lacks="a path with special characters")
+
+
+def _both(a: Match, b: Match) -> Match | None:
+    if a.host and b.host and a.host != b.host:
+        return None
+    host, lacks = a.host or b.host, a.lacks or b.lacks
+    a, b = a._replace(host=host, lacks=lacks), b._replace(host=host, lacks=lacks)
+    return b if a.covers(b) else a if b.covers(a) else None
