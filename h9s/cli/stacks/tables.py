@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 
-from h9s._pb.core_pb2 import Event, Pod
+from h9s._pb.core_pb2 import Event, Pod, PodTemplateSpec
 from h9s._pb.services_pb2 import Service
 from h9s.api.columns.column import cell_text
 from h9s.api.columns.pods import pod_ready, pod_restarts, pod_status
 from h9s.api.kinds import ApiObject
+from h9s.api.stacks import SERVICE_LABEL, for_container
 from h9s.cli.stacks.progress import mode_of, pod_problem, replicas_of, service_state
 from h9s.durations import human_duration
 from h9s.stacks.members import Workload, service_of, stack_of
@@ -39,28 +40,39 @@ def service_rows(members: Sequence[ApiObject]) -> list[list[str]]:
             ports[service_of(each)] += [f"*:{text}" for text in published_ports(each)]
     rows = [
         [
-            service_of(each),
+            name,
             mode_of(each),
             replicas_of(each),
-            each.spec.template.spec.containers[0].image,
-            ", ".join(ports[service_of(each)]),
+            image,
+            ", ".join(ports[name]),
         ]
         for each in members
         if isinstance(each, Workload)
+        for name, image in _images(each.spec.template, service_of(each)).items()
     ]
     return [["NAME", "MODE", "REPLICAS", "IMAGE", "PORTS"], *sorted(rows)]
+
+
+def _images(pod: Pod | PodTemplateSpec, service: str) -> dict[str, str]:
+    """The image of each service in the pod: those that share a network share a pod."""
+    named = {
+        name: each.image
+        for each in (*pod.spec.init_containers, *pod.spec.containers)
+        if (name := pod.metadata.annotations.get(for_container(SERVICE_LABEL, each.name)))
+    }
+    return named or {service: pod.spec.containers[0].image}
 
 
 def pod_rows(pods: Sequence[Pod], warnings: Sequence[Event], now: float) -> list[list[str]]:
     """One row for each pod, with what keeps it from being ready."""
     rows = [["NAME", "SERVICE", "IMAGE", "NODE", "READY", "STATUS", "RESTARTS", "AGE", "ERROR"]]
     for pod in sorted(pods, key=lambda pod: (service_of(pod), pod.metadata.name)):
-        problem = pod_problem(pod, warnings)
+        problem, images = pod_problem(pod, warnings), _images(pod, service_of(pod))
         rows.append(
             [
                 pod.metadata.name,
-                service_of(pod),
-                pod.spec.containers[0].image,
+                ",".join(images),
+                ",".join(images.values()),
                 pod.spec.node_name or "<none>",
                 pod_ready(pod),
                 pod_status(pod),

@@ -24,16 +24,13 @@ _ADDRESSES = "the cluster chooses the addresses of pods"
 _LIMITS = "only processor time and memory are limited"
 #: Why a key has no effect, where there is more to say than that.
 _REASONS = {
-    "devices": "offer the device with howbelet --device, and ask for it under generic_resources",
     "develop": "it is for docker compose watch",
-    "dns": "the cluster's DNS answers; upstreamDNS of the ClusterNetwork sets its servers",
     "external_links": "reach a service of another stack as SERVICE.STACK",
     "logging": "logs stay on the node, for howbectl logs",
     "max_attempts": "containers are restarted without a limit, with a growing delay",
     "network_mode": "the container has a network of its own, and its traffic does not pass another one",
     "rollback_config": "a rollback goes as update_config says",
     "selinux": "with :z or :Z, paths of a machine are not labelled anew for SELinux",
-    "ulimits": "containers have the limits of their machine's Docker",
     "volumes_from": "mount a named volume in both services",
     **dict.fromkeys(("ipam", "ipv4_address", "ipv6_address", "link_local_ips", "mac_address"), _ADDRESSES),
     **dict.fromkeys(("blkio_config", "pids", "pids_limit", "memswap_limit", "mem_swappiness"), _LIMITS),

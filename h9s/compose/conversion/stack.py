@@ -17,6 +17,7 @@ from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.mounts import convert_mounts
 from h9s.compose.conversion.networks import convert_networking
 from h9s.compose.conversion.placement import convert_placement
+from h9s.compose.conversion.shared_network import join_pods
 from h9s.compose.conversion.traefik.ingresses import add_ingresses
 from h9s.compose.conversion.traefik.routers import read_routers
 from h9s.compose.project import SECTIONS, Model, Project
@@ -36,7 +37,7 @@ class Conversion:
     objects: list[ApiObject]
     #: What works otherwise than in Docker, or not at all; also the project's own warnings.
     warnings: list[str]
-    #: The services, each after those that it depends on.
+    #: The services that have a workload, each after those that it depends on.
     order: list[str]
 
 
@@ -63,14 +64,17 @@ def convert(
             services[name] = _service(Service(context, name, keys), (images or {}).get(name))
     add_ingresses(routers, services)
     convert_networking(list(services.values()))
-    volumes.keep_together(list(services.values()))
-    volumes.keep_writers_apart(list(services.values()))
     awaited: dict[str, set[str]] = {}
     for name in services:
         for other, dependency in project.services[name].get("depends_on", {}).items():
             awaited.setdefault(other, set()).add(dependency["condition"])
-    for name, service in services.items():
+    for service in services.values():
         workloads.add_dependencies(service, services)
+    tasks = {name for name, each in services.items() if workloads.is_task(each, awaited.get(name, set()))}
+    services = join_pods(services, tasks)
+    volumes.keep_together(list(services.values()))
+    volumes.keep_writers_apart(list(services.values()))
+    for name, service in services.items():
         workloads.add_workload(service, awaited.get(name, set()))
     objects = [_object(manifest, origin) for manifest, origin in context.manifests.values()]
     return Conversion(objects, [*project.warnings, *context.top.warnings()], list(services))

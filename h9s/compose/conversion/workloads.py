@@ -38,6 +38,13 @@ def add_dependencies(service: Service, services: Mapping[str, Service]) -> None:
         service.pod["schedulingGates"] = [{"name": stacks.DEPENDS_ON}]
 
 
+def is_task(service: Service, awaited: set[str]) -> bool:
+    """Whether it becomes a Job. `awaited`: as for `add_workload`."""
+    keys, mode = service.keys, service.deploy.choice("mode", _MODES)
+    is_one_off = _restart(service)[0] == "none" and not (keys.peek("ports") or has_health_check(keys))
+    return mode.endswith("-job") or stacks.COMPLETED in awaited or (mode == "replicated" and is_one_off)
+
+
 def add_workload(service: Service, awaited: set[str]) -> None:
     """`awaited`: the conditions for which other services wait on this one."""
     keys, deploy = service.keys, service.deploy
@@ -49,7 +56,7 @@ def add_workload(service: Service, awaited: set[str]) -> None:
         if mode == "global":
             deploy.note("mode", "it runs once, not on each machine, since others wait for its end")
         mode = "replicated-job"
-    elif mode == "replicated" and restart == "none" and not (keys.peek("ports") or has_health_check(keys)):
+    elif is_task(service, awaited):
         mode = "one-off"
     metadata = metadata_of(deploy)
     metadata["annotations"][stacks.MODE] = mode
@@ -128,7 +135,9 @@ def _template(service: Service) -> Model:
     }
     # Docker gives a container neither a token nor variables such as DB_PORT=tcp://...
     spec = {"automountServiceAccountToken": False, "enableServiceLinks": False, **_filled(service.pod)}
-    return {"metadata": metadata, "spec": spec | {"containers": [_filled(service.container)]}}
+    spec.setdefault("containers", [service.container])
+    spec |= {key: [*map(_filled, spec[key])] for key in ("initContainers", "containers") if key in spec}
+    return {"metadata": metadata, "spec": spec}
 
 
 def _filled(values: Model) -> Model:

@@ -1,0 +1,149 @@
+"""`network_mode: service:NAME`: the service becomes a further container in the pod of that one, its host."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from h9s.api import stacks
+from h9s.api.suggestions import suggestion
+from h9s.compose.conversion.context import Service, label_value, metadata_of
+from h9s.compose.conversion.placement import REQUIRED
+
+_PREFIX = "service:"
+#: Docker refuses them in a container without a network of its own.
+_OF_THE_HOST = ("ports", "networks", "hostname", "dns", "extra_hosts")
+#: Of a pod, for all of its containers.
+_SHARED = ("hostPID", "hostIPC", "shareProcessNamespace", "os", "tolerations")
+
+
+def join_pods(services: Mapping[str, Service], tasks: set[str]) -> dict[str, Service]:
+    """Move services into their hosts' pods, and return those that have a pod. `tasks`: those that end; they
+    keep their own. Call it when containers, Services and dependencies are converted."""
+    hosts = {name: _host_of(service, services) for name, service in services.items()}
+    for name, host in hosts.items():
+        service = services[name]
+        if host is not service and {name, host.name} & tasks:
+            service.keys.note("network_mode", "ignored: a task cannot share a pod; use the service's name")
+            hosts[name] = service
+        elif host is not service and not service.replicas:
+            hosts[name] = service
+    owners = {name: service for name, service in services.items() if hosts[name] is service}
+    if len(owners) == len(services):
+        return owners
+    awaited = _redirect_dependencies(services, hosts)
+    for host in owners.values():
+        if guests := [each for name, each in services.items() if hosts[name] is host and each is not host]:
+            _own_annotations(host, host)
+            for guest in guests:
+                _join(guest, host)
+            # A sidecar has passed its health check when the next container starts.
+            early = [each for each in (host, *guests) if each.name in awaited]
+            host.pod["initContainers"] = [each.container | {"restartPolicy": "Always"} for each in early]
+            host.pod["containers"] = [each.container for each in (host, *guests) if each.name not in awaited]
+            host.annotations["kubectl.kubernetes.io/default-container"] = host.object_name
+    return owners
+
+
+def _host_of(service: Service, services: Mapping[str, Service]) -> Service:
+    seen = {service.name}
+    while (mode := service.keys.peek("network_mode") or "").startswith(_PREFIX):
+        name = mode.removeprefix(_PREFIX)
+        if name not in services:
+            raise service.keys.error("network_mode", f"no service {name!r} runs{suggestion(name, services)}")
+        if name in seen:
+            raise service.keys.error("network_mode", f"{name} would use its own network")
+        seen.add(name)
+        service = services[name]
+    return service
+
+
+def _redirect_dependencies(services: Mapping[str, Service], hosts: Mapping[str, Service]) -> set[str]:
+    """Let pods wait for pods. Returns the services whose health another one in their pod waits for."""
+    by_label = {label_value(name): name for name in services}
+    waits: dict[str, dict[str, str]] = {name: {} for name in services}
+    awaited = set()
+    for name, service in services.items():
+        service.pod.pop("schedulingGates", None)
+        for entry in filter(None, service.annotations.pop(stacks.DEPENDS_ON, "").split(",")):
+            label, _, condition = entry.partition("=")
+            own, other = hosts[name].name, hosts[by_label[label]].name
+            if own == other:
+                awaited |= {by_label[label]} if condition == stacks.HEALTHY else set()
+            elif own in _reached(waits, other):
+                text = "it does not wait for a service that waits for its pod"
+                service.keys.note("depends_on", text, about=by_label[label])
+            elif waits[own].get(other) != stacks.HEALTHY:
+                waits[own][other] = condition
+    for name, wanted in waits.items():
+        if entries := sorted(f"{label_value(other)}={condition}" for other, condition in wanted.items()):
+            services[name].annotations[stacks.DEPENDS_ON] = ",".join(entries)
+            services[name].pod["schedulingGates"] = [{"name": stacks.DEPENDS_ON}]
+    return awaited
+
+
+def _reached(waits: Mapping[str, Mapping[str, str]], start: str) -> set[str]:
+    found, left = set[str](), [start]
+    while left:
+        new = waits[left.pop()].keys() - found
+        found |= new
+        left += new
+    return found
+
+
+def _own_annotations(service: Service, host: Service) -> None:
+    """Let what the service's pod says hold for its container alone."""
+    own, service.annotations = service.annotations, {}
+    own[stacks.SERVICE_LABEL] = label_value(service.name)
+    if numbers := service.pod.get("securityContext", {}).pop("supplementalGroups", None):
+        own[stacks.GROUPS] = ",".join(filter(None, [*map(str, numbers), own.get(stacks.GROUPS)]))
+    for key, value in own.items():
+        is_shared = key == stacks.DEPENDS_ON or not key.startswith("h9s.io/")
+        host.annotations[key if is_shared else stacks.for_container(key, service.object_name)] = value
+
+
+def _join(guest: Service, host: Service) -> None:
+    keys, pod = guest.keys, host.pod
+    for key in _OF_THE_HOST:
+        if keys.peek(key):
+            raise keys.error(key, f"the service has the network of {host.name}: put this there")
+    keys.take("network_mode")
+    if keys.take("restart") not in ("always", "unless-stopped"):
+        keys.note("restart", "in the pod of another service, it is restarted whenever it ends")
+    if guest.is_for_swarm or "scale" in keys:
+        keys.note("network_mode", "it has the replicas and the updates of that service")
+    _own_annotations(guest, host)
+    host.labels = metadata_of(keys)["labels"] | guest.labels | host.labels
+    host.annotations = metadata_of(keys)["annotations"] | host.annotations
+    host.written |= guest.written
+    host.local_volumes |= guest.local_volumes
+    _join_volumes(guest, host)
+    for key in _SHARED:
+        pod |= {key: guest.pod[key]} if guest.pod.get(key) else {}
+    if pod["hostPID"]:
+        pod.pop("shareProcessNamespace", None)
+    for key in ("pid", "ipc"):
+        if (keys.peek(key) == "host") != (host.keys.peek(key) == "host"):
+            keys.note(key, "host holds for all services that share a network")
+    grace = "terminationGracePeriodSeconds"
+    pod[grace] = max(pod[grace], guest.pod[grace])
+    for key, part in (("securityContext", "sysctls"), ("dnsConfig", "searches"), ("dnsConfig", "options")):
+        for entry in guest.pod.get(key, {}).get(part, ()):
+            known = pod.setdefault(key, {}).setdefault(part, [])
+            known += [] if entry in known else [entry]
+    if wanted := guest.pod["affinity"].get("nodeAffinity"):
+        terms = pod["affinity"].setdefault("nodeAffinity", wanted)[REQUIRED]["nodeSelectorTerms"][0]
+        more = wanted[REQUIRED]["nodeSelectorTerms"][0]["matchExpressions"]
+        terms["matchExpressions"] += [each for each in more if each not in terms["matchExpressions"]]
+    for (kind, _), (manifest, _) in guest.stack.manifests.items():
+        if kind == "Service" and manifest["spec"].get("selector") == guest.stack.selector(guest.name):
+            manifest["spec"]["selector"] = host.stack.selector(host.name)
+
+
+def _join_volumes(guest: Service, host: Service) -> None:
+    volumes, names = host.pod.setdefault("volumes", []), {}
+    for volume in guest.pod.get("volumes", ()):
+        same = [v for v in volumes if "emptyDir" not in v and v == volume | {"name": v["name"]}]
+        names[volume["name"]] = same[0]["name"] if same else f"joined-{len(volumes)}"
+        volumes += [] if same else [volume | {"name": names[volume["name"]]}]
+    for mount in guest.container.get("volumeMounts", ()):
+        mount["name"] = names[mount["name"]]
