@@ -23,6 +23,7 @@ from h9s.api.objects import from_any
 from h9s.apiserver.auth.attributes import Attributes, MissingPermissionError
 from h9s.apiserver.auth.authentication import address_of_peer
 from h9s.apiserver.auth.authorizer import operation_attributes
+from h9s.apiserver.commit.context import AuditAnnotations
 from h9s.apiserver.commit.targets import target_of
 from h9s.apiserver.definitions import Definitions
 from h9s.apiserver.settings import AuditSettings
@@ -119,11 +120,13 @@ class AuditLog:
         caller: Identity,
         request: api_pb2.CommitRequest,
         result: _Committed | H9sError,
+        of_operations: AuditAnnotations | None = None,
         annotations: Mapping[str, str] | None = None,
     ) -> None:
         """A line for each operation of a commit; for only the one that has failed, if there is one.
 
-        `annotations`: what admission policies and webhooks add to the log.
+        `annotations`: what admission policies and webhooks add to each line; `of_operations`: what Pod
+        Security adds to some.
         """
         if self._writer is None or isinstance(result, NotLeaderError):
             return
@@ -140,15 +143,13 @@ class AuditLog:
             indexes = range(len(operations))
         if request.dry_run:
             head += b',"dryRun":true'
-        if annotations:
-            notes = itertools.islice(annotations.items(), _MAX_ANNOTATIONS)
-            head += _fields(
-                {"annotations": {key[:_MAX_LENGTH]: text[:_MAX_NOTE_LENGTH] for key, text in notes}}
-            )
+        shared = _notes(annotations) if annotations else b""
         for index in indexes:
             operation = operations[index]
             if results is None or operation.verb != _CHECK or operation.key.kind == _SECRET.kind:
-                self._writer.append(head + self._tail(operation, results[index] if results else None))
+                own = of_operations and of_operations.get(index)
+                notes = _notes({**own, **(annotations or {})}) if own else shared
+                self._writer.append(head + notes + self._tail(operation, results[index] if results else None))
 
     def _head(self, caller: Identity | None, error: H9sError | None) -> bytes:
         """The beginning of a line: when, who, and the outcome. Every write passes here, so parts that repeat
@@ -191,6 +192,11 @@ class AuditLog:
 @lru_cache(maxsize=2)
 def _time_of(second: float) -> bytes:
     return datetime.fromtimestamp(second, UTC).strftime("%Y-%m-%dT%H:%M:%S").encode()
+
+
+def _notes(annotations: Mapping[str, str]) -> bytes:
+    notes = itertools.islice(annotations.items(), _MAX_ANNOTATIONS)
+    return _fields({"annotations": {key[:_MAX_LENGTH]: text[:_MAX_NOTE_LENGTH] for key, text in notes}})
 
 
 def _who(caller: Identity) -> bytes:

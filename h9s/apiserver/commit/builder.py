@@ -78,6 +78,7 @@ class TransactionBuilder:
             self._now = Timestamp(seconds=second)
         request, calls = commit.request, commit.calls
         encryption, view = self._encryption, self._store.view()
+        commit.annotations = {}
         context = Context(
             commit.caller,
             self._now if calls is None else calls.now,
@@ -91,6 +92,7 @@ class TransactionBuilder:
             calls,
             request.dry_run,
             self._tokens,
+            commit.annotations,
         )
         prepared = yield from build_in_steps(request.operations, encryption.view(view), context)
         if isinstance(prepared, PreparedTransaction):

@@ -334,7 +334,7 @@ class Committer:
             metrics.COMMITS_OK.inc()
         if self._audit is not None:
             annotations = None if commit.calls is None else commit.calls.annotations
-            self._audit.record_commit(commit.caller, commit.request, result, annotations)
+            self._audit.record_commit(commit.caller, commit.request, result, commit.annotations, annotations)
         self._remove(commit)
         for _, on_done in commit.waiters:
             on_done(result)

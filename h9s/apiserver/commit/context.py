@@ -19,6 +19,8 @@ from h9s.errors import H9sError
 from h9s.pki import Identity
 
 CUSTOM_OBJECT_URL = "type.googleapis.com/" + CustomObject.DESCRIPTOR.full_name
+#: For the audit log, by the index of the operation.
+AuditAnnotations: TypeAlias = dict[int, dict[str, str]]
 
 
 class OperationResult(NamedTuple):
@@ -73,3 +75,5 @@ class Context(NamedTuple):
     dry_run: bool = False
     #: None: Secrets get no tokens.
     tokens: Tokens | None = None
+    #: The build adds to them. None: nobody reads them.
+    annotations: AuditAnnotations | None = None

@@ -9,6 +9,7 @@ from h9s.api import defaults, validation
 from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, CustomKind, Kind
 from h9s.api.objects import from_any
 from h9s.apiserver import errors
+from h9s.apiserver.admission.security.admission import Security
 from h9s.apiserver.commit import object_metadata
 from h9s.apiserver.commit.draft import Draft
 from h9s.apiserver.commit.extensions import Change
@@ -41,6 +42,7 @@ class Creates:
         draft.admission.allocate_addresses(new, None, index)
         draft.admission.fit_to_node(new, None)
         draft.admission.validate(new, None, index)
+        Security(draft).admit(new, None, index)
         draft.report_ignored_fields(kind, new, None, index)
         object_metadata.drop_empty_parts(kind, new)
         if draft.dynamic is not None:

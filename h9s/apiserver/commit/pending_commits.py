@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
 from h9s._pb import api_pb2
-from h9s.apiserver.commit.context import OperationResult
+from h9s.apiserver.commit.context import AuditAnnotations, OperationResult
 from h9s.apiserver.commit.deferred_calls import DeferredCalls
 from h9s.clock import Clock
 from h9s.errors import ForbiddenError, H9sError, InvalidError, TimeoutExpiredError
@@ -60,6 +60,7 @@ class PendingCommit:
     #: Of the transaction that was proposed last.
     results: Sequence[OperationResult] = ()
     warnings: Sequence[api_pb2.Warning] = ()
+    annotations: AuditAnnotations | None = None
     #: Since the request came in, the log has confirmed that it was not executed.
     is_confirmed_new: bool = False
     #: The key whose queue this commit is the first of; "": none.

@@ -10,6 +10,7 @@ from h9s.api.kinds import ADMISSION_GROUP, EXTENSIONS_LEVEL, RBAC_GROUP, ApiObje
 from h9s.api.objects import encode, from_any, object_key
 from h9s.api.validation.metadata import label_and_annotation_faults
 from h9s.apiserver import errors
+from h9s.apiserver.admission.security.admission import Security
 from h9s.apiserver.commit import object_metadata
 from h9s.apiserver.commit.draft import Draft
 from h9s.apiserver.commit.extensions import Change
@@ -18,6 +19,7 @@ from h9s.apiserver.commit.read_write_set import TrackedKey
 from h9s.errors import H9sError, InvalidError
 from h9s.pki import ROLE_NODE, ROLE_USER
 
+_UPDATE = api_pb2.Operation.UPDATE
 _UPDATE_STATUS = api_pb2.Operation.UPDATE_STATUS
 _UPDATE_OWNERS = api_pb2.Operation.UPDATE_OWNERS
 
@@ -69,6 +71,9 @@ def add_update(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
         object_metadata.count_generation(kind, new, old)
         draft.report_ignored_fields(kind, new, old, index)
         draft.admission.validate(new, old, index)
+    if not status_only or operation.with_metadata:
+        is_whole = operation.verb == _UPDATE and not operation.subresource
+        Security(draft).admit(new, old, index, is_whole=is_whole)
     object_metadata.drop_empty_parts(kind, new)
     if dynamic is not None:
         dynamic.validate(Change(index, operation, kind, new, old, key.revision))

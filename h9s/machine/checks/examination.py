@@ -32,6 +32,7 @@ from h9s.machine.checks.cluster_network import (
 )
 from h9s.machine.checks.connections import OPEN, PortAnswer, port_faults, tls_error, try_overlay, try_port
 from h9s.machine.checks.disks import disk_faults, measure_disk
+from h9s.machine.checks.editors import editor_faults, read_access
 from h9s.machine.checks.engine import ask_engine, engine_address, engine_faults
 from h9s.machine.checks.fault import Fault
 from h9s.machine.checks.firewall import examine_firewalls
@@ -213,6 +214,7 @@ async def _node_and_network(
         try:
             nodes = (await client.list(core_pb2.Node)).items
             network = await read_network(client)
+            access = await read_access(client) if files.is_server else None
         except H9sError as error:
             fault = Fault(
                 f"it cannot be read: {error.message}", "`howbectl cluster status` shows the servers"
@@ -235,6 +237,8 @@ async def _node_and_network(
         found.append(
             Check("network", f"transport {network.transport}; trusted networks: {trusted}", tuple(faults))
         )
+    if access is not None:
+        found.append(Check("editors", "none is root on the nodes", tuple(editor_faults(access, nodes))))
     return found
 
 

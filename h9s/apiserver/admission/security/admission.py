@@ -1,0 +1,209 @@
+"""Applies the policy of each namespace to the objects of one transaction. Pure."""
+
+from __future__ import annotations
+
+import itertools
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from functools import lru_cache
+from typing import Any
+
+from h9s._pb import api_pb2, apps_pb2, batch_pb2, core_pb2, networking_pb2, services_pb2
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.objects import decode
+from h9s.apiserver import errors
+from h9s.apiserver.admission.security import confinement
+from h9s.apiserver.admission.security.confinement import INGRESS, SERVICE, Confinement, claims_of
+from h9s.apiserver.admission.security.policy import (
+    CONFINED,
+    PREFIX,
+    PRIVILEGED,
+    Policy,
+    Standard,
+    overridden_labels,
+    policy_faults,
+    policy_of,
+)
+from h9s.apiserver.admission.security.standards import judged_annotations, violations
+from h9s.apiserver.commit.draft import Draft
+from h9s.apiserver.commit.object_metadata import NAMESPACE, POD
+from h9s.errors import ForbiddenError
+
+_WITH_TEMPLATE = (
+    apps_pb2.DaemonSet,
+    apps_pb2.Deployment,
+    apps_pb2.ReplicaSet,
+    apps_pb2.ReplicationController,
+    apps_pb2.StatefulSet,
+    batch_pb2.Job,
+)
+_EXPOSING = (networking_pb2.Ingress, services_pb2.Service)
+#: Of each kind, when a namespace gets stricter: the leader does nothing else meanwhile.
+_MAX_EXISTING = 200
+_MAX_WARNINGS = 20
+_MAX_FAULTS = 5
+#: A warning becomes a header.
+_MAX_WARNING_LENGTH = 4096
+
+
+class Security:
+    """Refuses, warns and notes for the audit log."""
+
+    def __init__(self, draft: Draft) -> None:
+        self._keys = draft.keys
+        self._warnings = draft.warnings
+        self._annotations = draft.context.annotations
+
+    def admit(self, new: ApiObject, old: ApiObject | None, index: int, *, is_whole: bool = True) -> None:
+        """Raises ForbiddenError, and InvalidError for the labels of a namespace. Not `is_whole`: only a
+        status, a scale or the owners are written."""
+        if isinstance(new, core_pb2.Pod):
+            if not isinstance(old, core_pb2.Pod) or _runs_differently(new, old):
+                self._admit_pod(new, index)
+        elif isinstance(new, core_pb2.Namespace):
+            self._admit_namespace(new, old, index)
+        elif isinstance(new, _EXPOSING):
+            if not isinstance(old, _EXPOSING) or new.spec != old.spec or claims_of(new) != claims_of(old):
+                self._admit_exposing(new, old, index)
+        elif is_whole and (template := _template_of(new)) is not None:
+            policy = _policy(self._keys.peek(NAMESPACE, "", new.metadata.namespace))
+            self._note(policy, template, index)
+            if policy.is_confined and (faults := confinement.pod_faults(template.spec)):
+                self._warn(index, f"would violate {CONFINED}: {_listed(faults)}")
+
+    def _admit_pod(self, pod: core_pb2.Pod, index: int) -> None:
+        policy = _policy(self._keys.read_object(NAMESPACE, "", pod.metadata.namespace, index).value)
+        if policy.enforce.level != PRIVILEGED:
+            self._audit(index, "enforce-policy", str(policy.enforce))
+        self._note(policy, pod, index)
+        if found := _verdict(policy.enforce, pod):
+            raise _forbidden(pod, found)
+        if policy.is_confined and (faults := confinement.pod_faults(pod.spec)):
+            raise _forbidden(pod, f"{CONFINED}: {_listed(faults)}")
+
+    def _note(self, policy: Policy, pod: core_pb2.Pod | core_pb2.PodTemplateSpec, index: int) -> None:
+        if found := _verdict(policy.audit, pod):
+            self._audit(index, "audit-violations", f"would violate {found}")
+        is_enforced = isinstance(pod, core_pb2.Pod) and policy.warn == policy.enforce
+        if not is_enforced and (found := _verdict(policy.warn, pod)):
+            self._warn(index, f"would violate {found}")
+
+    def _admit_exposing(
+        self, new: networking_pb2.Ingress | services_pb2.Service, old: ApiObject | None, index: int
+    ) -> None:
+        name = new.metadata.namespace
+        own = self._keys.read_object(NAMESPACE, "", name, index)
+        if not _policy(own.value).is_confined:
+            return
+        policies = self._policies()
+        if faults := _listed(Confinement(self._keys, name, policies).faults(new)):
+            raise _forbidden(new, f"{CONFINED}: {faults}")
+        if claims_of(new) - claims_of(old):
+            # Of two namespaces that claim the same at once, each writes what the other depends on.
+            own.always_write = True
+            for other in policies:
+                if policies[other].is_confined:
+                    self._keys.read_object(NAMESPACE, "", other, index)
+
+    def _policies(self) -> dict[str, Policy]:
+        found = self._keys.scan_unguarded(NAMESPACE, "")
+        return {key.rpartition("/")[2]: _policy(value) for key, value in found}
+
+    def _admit_namespace(self, new: core_pb2.Namespace, old: ApiObject | None, index: int) -> None:
+        name, before = new.metadata.name, (old or core_pb2.Namespace()).metadata
+        known = list(policy_faults(before))
+        if faults := [each for each in policy_faults(new.metadata) if each not in known]:
+            raise errors.invalid(NAMESPACE, name, faults)
+        for label in sorted({*overridden_labels(new.metadata)} - {*overridden_labels(before)}):
+            self._warn(index, f"the label {label} has no effect while the namespace has {CONFINED}=true")
+        policy, earlier = policy_of(new.metadata), policy_of(before)
+        now, then = policy.enforce, earlier.enforce
+        if now.level != PRIVILEGED and (now.level > then.level or now.version != then.version):
+            self._warn(index, *self._existing_pods(name, now))
+        if policy.is_confined and (not earlier.is_confined or policy.hosts != earlier.hosts):
+            self._warn(index, *self._existing_unconfined(name, policy))
+
+    def _existing_pods(self, namespace: str, standard: Standard) -> Iterator[str]:
+        stored = sorted(self._keys.scan_unguarded(POD, namespace))
+        if len(stored) > _MAX_EXISTING:
+            yield (
+                f"new PodSecurity enforce level only checked against the first {_MAX_EXISTING} of "
+                f"{len(stored)} existing pods"
+            )
+        names = defaultdict[str, list[str]](list)
+        for _, value in stored[:_MAX_EXISTING]:
+            pod = core_pb2.Pod.FromString(value)
+            if found := violations(standard, pod.metadata.annotations, pod.spec):
+                names[", ".join(each.reason for each in found)].append(pod.metadata.name)
+        if names:
+            yield (
+                f'existing pods in namespace "{namespace}" violate the new PodSecurity enforce level '
+                f'"{standard}"'
+            )
+        for reasons, (first, *others) in names.items():
+            more = f" (and {len(others)} other pod{'s' * (len(others) > 1)})" if others else ""
+            yield f"{first}{more}: {reasons}"
+
+    def _existing_unconfined(self, namespace: str, policy: Policy) -> Iterator[str]:
+        rules = Confinement(self._keys, namespace, self._policies() | {namespace: policy})
+        for kind in (INGRESS, SERVICE, POD):
+            stored = sorted(self._keys.scan_unguarded(kind, namespace))
+            if len(stored) > _MAX_EXISTING:
+                yield f"{CONFINED} only checked against the first {_MAX_EXISTING} existing {kind.plural}"
+            for _, value in stored[:_MAX_EXISTING]:
+                obj: Any = decode(kind, value, 0)
+                if faults := _listed(confinement.pod_faults(obj.spec) if kind is POD else rules.faults(obj)):
+                    yield f'existing {kind.singular} "{obj.metadata.name}" violates {CONFINED}: {faults}'
+
+    def _audit(self, index: int, name: str, text: str) -> None:
+        if self._annotations is not None:
+            self._annotations.setdefault(index, {})[PREFIX + name] = text
+
+    def _warn(self, index: int, *messages: str) -> None:
+        if len(messages) > _MAX_WARNINGS:
+            messages = (*messages[:_MAX_WARNINGS], f"and {len(messages) - _MAX_WARNINGS} more")
+        self._warnings += (
+            api_pb2.Warning(operation=index, message=each[:_MAX_WARNING_LENGTH]) for each in messages
+        )
+
+
+@lru_cache(maxsize=4096)
+def _policy(namespace: bytes | None) -> Policy:
+    return policy_of(core_pb2.Namespace.FromString(namespace or b"").metadata)
+
+
+def _verdict(standard: Standard, pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> str:
+    found = standard.level != PRIVILEGED and violations(standard, pod.metadata.annotations, pod.spec)
+    return f'PodSecurity "{standard}": {", ".join(map(str, found))}' if found else ""
+
+
+def _runs_differently(new: core_pb2.Pod, old: core_pb2.Pod) -> bool:
+    """Other updates pass, so that a pod from before the policy can still be bound, labelled and released."""
+    return _images(new) != _images(old) or (
+        judged_annotations(new.metadata.annotations) != judged_annotations(old.metadata.annotations)
+    )
+
+
+def _images(pod: core_pb2.Pod) -> list[str]:
+    spec = pod.spec
+    return [
+        each.image
+        for part in (spec.init_containers, spec.containers, spec.ephemeral_containers)
+        for each in part
+    ]
+
+
+def _template_of(obj: ApiObject) -> core_pb2.PodTemplateSpec | None:
+    if isinstance(obj, _WITH_TEMPLATE):
+        return obj.spec.template
+    if isinstance(obj, batch_pb2.CronJob):
+        return obj.spec.job_template.spec.template
+    return obj.template if isinstance(obj, core_pb2.PodTemplate) else None
+
+
+def _listed(faults: Iterable[str]) -> str:
+    return "; ".join(itertools.islice(faults, _MAX_FAULTS))
+
+
+def _forbidden(obj: ApiObject, what: str) -> ForbiddenError:
+    return ForbiddenError(f'{kind_of(obj).resource} "{obj.metadata.name}" is forbidden: violates {what}')

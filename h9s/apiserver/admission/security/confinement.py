@@ -1,0 +1,112 @@
+"""What a confined namespace may not have beside privileged pods: whatever takes the traffic or the files of
+others. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from functools import cached_property, lru_cache
+
+from h9s._pb import core_pb2, network_pb2, networking_pb2, services_pb2
+from h9s.api import cluster_network
+from h9s.api.ingresses import NGINX_PREFIX
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.services import uses_builtin_load_balancer
+from h9s.apiserver.admission.security.policy import INGRESS_HOSTS, Policy
+from h9s.apiserver.commit.read_write_set import ReadWriteSet
+
+INGRESS, SERVICE = kind_of(networking_pb2.Ingress), kind_of(services_pb2.Service)
+_FIRST_UNPRIVILEGED_PORT = 1024
+
+
+def pod_faults(spec: core_pb2.PodSpec) -> list[str]:
+    """What the level baseline allows, although the node does it with its own address, as root."""
+    names = (each.name for each in spec.volumes if each.HasField("nfs"))
+    return [f'volume "{name}" must not name an NFS export: use a claim' for name in names]
+
+
+def claims_of(obj: ApiObject | None) -> frozenset[str]:
+    """What only one namespace can have: the hosts of an Ingress, and the ports (`80/TCP`) that a Service may
+    have at the addresses of nodes."""
+    if isinstance(obj, services_pb2.Service):
+        is_outside = uses_builtin_load_balancer(obj.spec) or obj.spec.external_ips
+        return frozenset(f"{each.port}/{each.protocol}" for each in obj.spec.ports if is_outside)
+    if not isinstance(obj, networking_pb2.Ingress):
+        return frozenset()
+    hosts = {rule.host.lower() for rule in obj.spec.rules} - {""}
+    if obj.metadata.annotations.get(f"{NGINX_PREFIX}from-to-www-redirect", "false") != "false":
+        hosts |= {each[4:] if each.startswith("www.") else f"www.{each}" for each in hosts if "*" not in each}
+    return frozenset(hosts.union(host.lower() for tls in obj.spec.tls for host in tls.hosts))
+
+
+class Confinement:
+    """Judges the Ingresses and Services of one namespace. Its reads are not guarded."""
+
+    def __init__(self, keys: ReadWriteSet, namespace: str, policies: Mapping[str, Policy]) -> None:
+        """`policies`: those of all namespaces, by name."""
+        self._keys = keys
+        self._hosts = policies[namespace].hosts
+        self._others = {name: policy for name, policy in policies.items() if name != namespace}
+
+    def faults(self, obj: networking_pb2.Ingress | services_pb2.Service) -> Iterator[str]:
+        """What the object may not have. No other namespace is named: the caller may not know of it."""
+        if isinstance(obj, services_pb2.Service):
+            yield from self._service_faults(obj)
+            return
+        if obj.spec.HasField("default_backend"):
+            yield "spec.defaultBackend would get requests for all unknown hosts: use a rule for the path /"
+        if not all(rule.host for rule in obj.spec.rules):
+            yield "each of spec.rules must name its host"
+        if not all(tls.hosts for tls in obj.spec.tls):
+            yield "each of spec.tls must name its hosts"
+        for host in sorted(claims_of(obj)):
+            if fault := self._host_fault(host):
+                yield f'host "{host}" {fault} (see the namespace\'s annotation {INGRESS_HOSTS})'
+
+    def _host_fault(self, host: str) -> str:
+        own, wildcard = self._hosts or (), f"*.{host.partition('.')[2]}"
+        if host in own:
+            return ""
+        if wildcard not in own and (self._hosts is not None or host == wildcard):
+            return "is not set aside for this namespace"
+        taken = self._hosts_of_others
+        is_taken = host in taken or (wildcard in taken and wildcard not in own)
+        return "belongs to another namespace" if is_taken else ""
+
+    def _service_faults(self, service: services_pb2.Service) -> Iterator[str]:
+        if service.spec.external_ips:
+            yield "spec.externalIPs must not be set"
+        if not uses_builtin_load_balancer(service.spec):
+            return
+        stored = self._keys.peek(cluster_network.CLUSTER_NETWORK, "", cluster_network.NAME)
+        ranges = cluster_network.ranges_of(network_pb2.ClusterNetwork.FromString(stored)) if stored else None
+        if ranges is not None and ranges.load_balancers:
+            return
+        # Without a pool, it answers at the addresses that all namespaces share.
+        for port in service.spec.ports:
+            if port.port < _FIRST_UNPRIVILEGED_PORT or (
+                ranges is not None and port.port in ranges.node_ports
+            ):
+                yield (
+                    f"port {port.port} of the nodes is not for load balancers: use an Ingress, or a port "
+                    f"from {_FIRST_UNPRIVILEGED_PORT} on that is no node port"
+                )
+            elif f"{port.port}/{port.protocol}" in self._ports_of_others:
+                yield f"port {port.port} of the nodes belongs to another namespace"
+
+    @cached_property
+    def _hosts_of_others(self) -> set[str]:
+        values = (value for name in self._others for _, value in self._keys.scan_unguarded(INGRESS, name))
+        set_aside = (policy.hosts or () for policy in self._others.values())
+        return set[str]().union(
+            *set_aside, *(_stored_claims(networking_pb2.Ingress, each) for each in values)
+        )
+
+    @cached_property
+    def _ports_of_others(self) -> set[str]:
+        values = (value for name in self._others for _, value in self._keys.scan_unguarded(SERVICE, name))
+        return set[str]().union(*(_stored_claims(services_pb2.Service, each) for each in values))
+
+
+@lru_cache(maxsize=16_384)
+def _stored_claims(of: type[networking_pb2.Ingress | services_pb2.Service], value: bytes) -> frozenset[str]:
+    return claims_of(of.FromString(value))

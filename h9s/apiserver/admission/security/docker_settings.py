@@ -1,0 +1,86 @@
+"""Judges the annotations with which a pod asks for what Docker can and Kubernetes' fields cannot say. Pure.
+
+Each is held to what the standards allow for the nearest field. What is not understood does not pass.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator, Mapping
+
+from h9s.api import stacks
+from h9s.apiserver.admission.security.policy import BASELINE, RESTRICTED
+
+#: The highest value of each limit. Beyond Linux's defaults, the first five give what only the capabilities
+#: IPC_LOCK, SYS_NICE and SYS_RESOURCE would.
+_ULIMITS = {
+    "memlock": 8 * 2**20,
+    "msgqueue": 819_200,
+    "nice": 0,
+    "rtprio": 0,
+    "sigpending": 2**16,
+    **dict.fromkeys(
+        ("as", "core", "cpu", "data", "fsize", "locks", "nofile", "nproc", "rss", "rttime", "stack"), math.inf
+    ),
+}
+_ULIMIT = re.compile(r"([a-z]+)=(-1|[0-9]{1,20})(?::(-1|[0-9]{1,20}))?")
+_TMPFS_OPTION = re.compile(
+    r"|defaults|r[ow]|nodev|(no)?(exec|suid|atime|diratime|relatime|strictatime)|a?sync|dirsync"
+    r"|(size|mode|uid|gid|nr_inodes|nr_blocks)=[0-9]+[a-zA-Z%]{0,3}"
+)
+_MAX_SHOWN = 80
+
+
+def _devices(value: str) -> str:
+    return "must not be set" if value.strip() else ""
+
+
+def _ulimits(value: str) -> str:
+    for entry in filter(None, map(str.strip, value.split(","))):
+        found = _ULIMIT.fullmatch(entry)
+        if found is None or found[1] not in _ULIMITS:
+            return f"must not include {entry[:_MAX_SHOWN]!r}"
+        limit = _ULIMITS[found[1]]
+        if any((math.inf if each == "-1" else int(each)) > limit for each in found.groups("0")[1:]):
+            return f"must not raise {found[1]} above {limit}"
+    return ""
+
+
+def _tmpfs(value: str) -> str:
+    options = (each.strip() for line in value.splitlines() for each in line.partition(":")[2].split(","))
+    wrong = next((each for each in options if not _TMPFS_OPTION.fullmatch(each)), "")
+    return wrong and f"must not include the option {wrong[:_MAX_SHOWN]!r}"
+
+
+def _user(value: str) -> str:
+    """Only the image knows whether another name is root's: with runAsNonRoot, a howbelet starts none."""
+    is_root = value and re.fullmatch(r"root|[-+]?0*", value.partition(":")[0].strip())
+    return "must not name root or 0" if is_root else ""
+
+
+#: For each annotation: the lowest level that judges it, the reason, and what is wrong with a value.
+_RULES = {
+    stacks.DEVICES: (BASELINE, "host devices", _devices),
+    stacks.TMPFS: (BASELINE, "tmpfs options", _tmpfs),
+    stacks.ULIMITS: (BASELINE, "privileged ulimits", _ulimits),
+    stacks.USER: (RESTRICTED, "root user", _user),
+}
+
+
+def is_judged(key: str) -> bool:
+    """Whether an annotation is one of these, for the whole pod or for one container."""
+    return _general_form(key) in _RULES
+
+
+def violations(annotations: Mapping[str, str], level: int) -> Iterator[tuple[str, str]]:
+    """The reason and the detail for each kind of annotation that asks for too much."""
+    keys = sorted(filter(is_judged, annotations))
+    for name, (lowest, reason, fault_of) in _RULES.items():
+        faults = ((key, fault_of(annotations[key])) for key in keys if _general_form(key) == name)
+        if level >= lowest and (found := [f'annotation "{key}" {fault}' for key, fault in faults if fault]):
+            yield reason, "; ".join(found)
+
+
+def _general_form(key: str) -> str:
+    return key.rpartition(stacks.for_container("", ""))[2]

@@ -1,0 +1,98 @@
+"""Reads what the labels of a namespace ask for. Pure."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from h9s._pb import meta_pb2
+from h9s.api.names import dns_subdomain_fault
+from h9s.errors import FieldFault
+
+PREFIX = "pod-security.kubernetes.io/"
+#: A namespace's label: with `true`, its editors reach neither the nodes nor the traffic of others.
+CONFINED = "h9s.io/confined"
+#: A namespace's annotation: the hosts that are set aside for its Ingresses, separated by commas.
+INGRESS_HOSTS = "h9s.io/ingress-hosts"
+
+PRIVILEGED, BASELINE, RESTRICTED = range(3)
+_LEVELS = ("privileged", "baseline", "restricted")
+_LATEST = sys.maxsize
+_VERSION = re.compile(r"v1\.(0|[1-9][0-9]{0,17})")
+_MODES = ("enforce", "audit", "warn")
+
+
+class Standard(NamedTuple):
+    """A level of the Pod Security Standards, as the minor `version` of Kubernetes defines it."""
+
+    level: int = PRIVILEGED
+    version: int = _LATEST
+
+    def __str__(self) -> str:
+        return f"{_LEVELS[self.level]}:{'latest' if self.version == _LATEST else f'v1.{self.version}'}"
+
+
+class Policy(NamedTuple):
+    """All that a namespace asks for. `hosts`: None if none are set aside for it."""
+
+    enforce: Standard = Standard()
+    audit: Standard = Standard()
+    warn: Standard = Standard()
+    is_confined: bool = False
+    hosts: frozenset[str] | None = None
+
+
+def policy_of(namespace: meta_pb2.ObjectMeta) -> Policy:
+    """An invalid label, which an earlier version may have stored, enforces the most and warns of nothing."""
+    labels = namespace.labels
+
+    def standard(mode: str, invalid: int) -> Standard:
+        level = labels.get(PREFIX + mode, "privileged")
+        version = _VERSION.fullmatch(labels.get(f"{PREFIX}{mode}-version", ""))
+        return Standard(
+            _LEVELS.index(level) if level in _LEVELS else invalid, int(version[1]) if version else _LATEST
+        )
+
+    enforce, warn = standard("enforce", RESTRICTED), standard("warn", PRIVILEGED)
+    is_confined = labels.get(CONFINED, "false") != "false"
+    if is_confined:
+        # Earlier versions of the standards have gaps.
+        enforce = Standard(max(enforce.level, BASELINE))
+    if f"{PREFIX}warn" not in labels:
+        # Else a workload would be accepted without a word, and never get a pod.
+        warn = warn._replace(level=enforce.level) if f"{PREFIX}warn-version" in labels else enforce
+    return Policy(enforce, standard("audit", PRIVILEGED), warn, is_confined, _hosts(namespace))
+
+
+def _hosts(namespace: meta_pb2.ObjectMeta) -> frozenset[str] | None:
+    listed = namespace.annotations.get(INGRESS_HOSTS)
+    return None if listed is None else frozenset(listed.replace(",", " ").split())
+
+
+def policy_faults(namespace: meta_pb2.ObjectMeta) -> Iterator[FieldFault]:
+    """The labels and annotations whose values mean nothing."""
+    expected = [(CONFINED, "true|false", 'must be "true" or "false"')]
+    for mode in _MODES:
+        expected += (
+            (PREFIX + mode, "|".join(_LEVELS), f"must be one of {', '.join(_LEVELS)}"),
+            (f"{PREFIX}{mode}-version", f"latest|{_VERSION.pattern}", 'must be "latest" or "v1.x"'),
+        )
+    for label, pattern, message in expected:
+        if (value := namespace.labels.get(label)) is not None and not re.fullmatch(pattern, value):
+            yield FieldFault(f"metadata.labels[{label}]", f'Invalid value: "{value}": {message}')
+    for host in sorted(_hosts(namespace) or ()):
+        if message := dns_subdomain_fault(host.removeprefix("*.")):
+            yield FieldFault(f"metadata.annotations[{INGRESS_HOSTS}]", message)
+            break
+
+
+def overridden_labels(namespace: meta_pb2.ObjectMeta) -> list[str]:
+    """The labels that have no effect because the namespace is confined."""
+    labels = namespace.labels
+    is_lax = {
+        f"{PREFIX}enforce": labels.get(f"{PREFIX}enforce") == "privileged",
+        f"{PREFIX}enforce-version": labels.get(f"{PREFIX}enforce-version", "latest") != "latest",
+    }
+    return [label for label in is_lax if is_lax[label] and labels.get(CONFINED) == "true"]

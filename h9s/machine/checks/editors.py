@@ -1,0 +1,146 @@
+"""Finds who is root on the nodes in effect, although no binding makes them an administrator."""
+
+from __future__ import annotations
+
+import itertools
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from h9s._pb import core_pb2, rbac_pb2
+from h9s.api.pods import is_terminal
+from h9s.apiserver.admission.security.policy import BASELINE, CONFINED, PRIVILEGED, Standard, policy_of
+from h9s.apiserver.admission.security.standards import violations
+from h9s.apiserver.auth.attributes import ANY, Attributes
+from h9s.apiserver.auth.rules import Grants, Rule
+from h9s.apiserver.auth.user_info import MASTERS
+from h9s.client import Client
+from h9s.machine.checks.fault import Fault
+
+_WORKLOADS = {
+    "": ("pods", "replicationcontrollers"),
+    "apps": ("daemonsets", "deployments", "replicasets", "statefulsets"),
+    "batch": ("cronjobs", "jobs"),
+}
+_RUNNING = [
+    Attributes(verb, group, resource)
+    for group, resources in _WORKLOADS.items()
+    for resource, verb in itertools.product(resources, ("create", "update", "patch"))
+] + [Attributes(verb, "", "pods", "ephemeralcontainers") for verb in ("update", "patch")]
+_MAX_NAMED = 10
+
+
+class _Way(NamedTuple):
+    """How the editors of a namespace get to the nodes."""
+
+    how: str
+    remedy: str
+
+
+_OPEN = _Way("may run privileged pods", f"`kubectl label namespace NAME {CONFINED}=true`")
+_RELABEL = _Way("may lift the limits on pods", "bind `edit` or `admin`, which do not write namespaces")
+_OLD_PODS = _Way("may enter pods that violate the level baseline", "delete these pods")
+_PROCESSES = _Way("may run pods on nodes with the runtime `process`", "use Docker on all nodes")
+_ACCOUNT = _Way("may act as a service account with such rights", "move that account to another namespace")
+
+
+@dataclass(frozen=True)
+class Access:
+    """Who may do what, and where. `pods`: those of the namespaces that enforce a level."""
+
+    namespaces: Sequence[core_pb2.Namespace]
+    roles: Sequence[rbac_pb2.Role | rbac_pb2.ClusterRole]
+    bindings: Sequence[rbac_pb2.RoleBinding | rbac_pb2.ClusterRoleBinding]
+    pods: Sequence[core_pb2.Pod] = ()
+
+
+async def read_access(client: Client) -> Access:
+    """Raises H9sError."""
+    namespaces = (await client.list(core_pb2.Namespace)).items
+    pods: list[core_pb2.Pod] = []
+    for each in namespaces:
+        if policy_of(each.metadata).enforce.level != PRIVILEGED:
+            pods += (await client.list(core_pb2.Pod, each.metadata.name)).items
+    roles = (await client.list(rbac_pb2.Role)).items, (await client.list(rbac_pb2.ClusterRole)).items
+    local = (await client.list(rbac_pb2.RoleBinding)).items
+    everywhere = (await client.list(rbac_pb2.ClusterRoleBinding)).items
+    return Access(namespaces, [*roles[0], *roles[1]], [*local, *everywhere], pods)
+
+
+def editor_faults(access: Access, nodes: Sequence[core_pb2.Node]) -> Iterator[Fault]:
+    """A warning for each set of users, groups and service accounts that get to the nodes in the same way."""
+    grants = _grants(access)
+    admins = {
+        who for (who, where), each in grants.items() if not where and each.allows(Attributes(ANY, ANY, ANY))
+    }
+    admins.add(f"Group {MASTERS}")
+    levels = {each.metadata.name: policy_of(each.metadata).enforce.level for each in access.namespaces}
+    unsafe = {
+        pod.metadata.namespace
+        for pod in access.pods
+        if not is_terminal(pod) and violations(Standard(BASELINE), pod.metadata.annotations, pod.spec)
+    }
+    has_processes = any(
+        one.status.node_info.container_runtime_version.startswith("process://") for one in nodes
+    )
+
+    ways: dict[tuple[str, str], _Way | None] = {}
+    for (who, where), granted in grants.items():
+        if who in admins or not any(granted.allowed_names(each) != frozenset() for each in _RUNNING):
+            continue
+        for name in levels.keys() & {where} if where else levels:
+            relabels = (Attributes(verb, "", "namespaces", name=name) for verb in ("update", "patch"))
+            possible = (
+                (_OPEN, levels[name] == PRIVILEGED),
+                (_RELABEL, any(map(granted.allows, relabels))),
+                (_OLD_PODS, name in unsafe),
+                (_PROCESSES, has_processes),
+            )
+            ways[who, name] = ways.get((who, name)) or next((way for way, holds in possible if holds), None)
+    while True:
+        homes = {_home(who) for who in admins | {who for (who, _), way in ways.items() if way}}
+        further = [(who, name) for (who, name), way in ways.items() if way is None and name in homes]
+        if not further:
+            break
+        ways |= dict.fromkeys(further, _ACCOUNT)
+    yield from _faults(ways)
+
+
+def _grants(access: Access) -> dict[tuple[str, str], Grants]:
+    """By subject and namespace; "": in all."""
+    roles = {(each.metadata.namespace, each.metadata.name): each for each in access.roles}
+    rules = defaultdict[tuple[str, str], list[Rule]](list)
+    for binding in access.bindings:
+        where, reference = binding.metadata.namespace, binding.role_ref
+        role = roles.get((where if reference.kind == "Role" else "", reference.name))
+        for subject in binding.subjects:
+            home = f"{subject.namespace or where}/" if subject.kind == "ServiceAccount" else ""
+            rules[f"{subject.kind} {home}{subject.name}", where] += map(Rule.of, role.rules if role else ())
+    return {key: Grants(each) for key, each in rules.items()}
+
+
+def _home(who: str) -> str:
+    """The namespace whose pods can be this subject; "" if there is none."""
+    for prefix in ("ServiceAccount ", "User system:serviceaccount:", "Group system:serviceaccounts:"):
+        if who.startswith(prefix):
+            return who.removeprefix(prefix).replace(":", "/").partition("/")[0]
+    return ""
+
+
+def _faults(ways: Mapping[tuple[str, str], _Way | None]) -> Iterator[Fault]:
+    places = defaultdict[tuple[str, _Way], list[str]](list)
+    for (who, name), way in sorted(ways.items(), key=lambda item: item[0]):
+        if way is not None:
+            places[who, way].append(name)
+    alike = defaultdict[tuple[_Way, str], list[str]](list)
+    for (who, way), names in places.items():
+        alike[way, _some(names)].append(who if who.isprintable() else repr(who))
+    for (way, where), subjects in alike.items():
+        what = f"root on the nodes in effect: {', '.join(subjects)}, who {way.how} in {where}"
+        yield Fault(what, way.remedy, is_warning=True)
+
+
+def _some(names: Sequence[str]) -> str:
+    more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
+    return f"the namespace{'s' * (len(names) > 1)} {', '.join(names[:_MAX_NAMED])}{more}"

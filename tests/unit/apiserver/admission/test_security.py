@@ -1,0 +1,198 @@
+"""Pod Security admission and confined namespaces. The messages for Kubernetes' fields are those of 1.34."""
+
+from __future__ import annotations
+
+import pytest
+
+from h9s._pb import core_pb2, network_pb2, networking_pb2, rbac_pb2, services_pb2
+from h9s.apiserver.auth.authentication import SYSTEM
+from h9s.client import operations
+from h9s.errors import ForbiddenError, InvalidError
+from h9s.machine.checks.editors import Access, editor_faults
+from tests.unit.apiserver.support import Cluster, World, meta, namespace, pod, replica_set, virtual
+
+ENFORCE = "pod-security.kubernetes.io/enforce"
+CONFINED = {"h9s.io/confined": "true"}
+PRIVILEGED = (
+    'PodSecurity "baseline:latest": privileged (container "main" must not set '
+    "securityContext.privileged=true)"
+)
+
+
+def world_with(labels, **fields):
+    world = World("bank")
+    world.commit(operations.create(namespace("default", labels=labels, **fields)))
+    return world
+
+
+def privileged(name="web"):
+    made = pod(name)
+    made.spec.containers[0].security_context.privileged = True
+    return made
+
+
+def refusal(world, operation):
+    with pytest.raises(ForbiddenError) as raised:
+        world.commit(operation)
+    return raised.value.message
+
+
+def ingress(host, ns="default"):
+    return networking_pb2.Ingress(metadata=meta("web", ns), spec={"rules": [{"host": host}]})
+
+
+def balancer(port, ns="default", **spec):
+    spec = {"type": "LoadBalancer", "ports": [{"port": port}], **spec}
+    return services_pb2.Service(metadata=meta("web", ns), spec=spec)
+
+
+@pytest.mark.parametrize("labels", [{ENFORCE: "baseline"}, CONFINED, {ENFORCE: "privileged", **CONFINED}])
+def test_a_pod_is_refused_and_a_template_gets_a_warning(labels):
+    world = world_with(labels)
+    assert (
+        refusal(world, operations.create(privileged())) == f'pods "web" is forbidden: violates {PRIVILEGED}'
+    )
+    workload = replica_set()
+    workload.spec.template.spec.CopyFrom(privileged().spec)
+    (warning,) = world.decide(operations.create(workload)).warnings
+    assert warning.message == f"would violate {PRIVILEGED}"
+
+
+def test_a_version_has_the_rules_of_its_time():
+    world = world_with({ENFORCE: "restricted", f"{ENFORCE}-version": "v1.7"})
+    assert refusal(world, operations.create(pod())).endswith(
+        '"restricted:v1.7": runAsNonRoot != true (pod or container "main" must set '
+        "securityContext.runAsNonRoot=true)"
+    )
+
+
+@pytest.mark.parametrize(
+    "labels", [{ENFORCE: "strikt"}, {f"{ENFORCE}-version": "1.2"}, {"h9s.io/confined": "1"}]
+)
+def test_a_misspelt_label_is_refused(labels):
+    with pytest.raises(InvalidError, match="Invalid value"):
+        world_with(labels)
+
+
+def test_older_pods_are_named_and_can_be_labelled_but_get_no_other_image():
+    world = World()
+    old, _ = world.commit(operations.create(privileged("a")), operations.create(privileged("b")))
+    stricter = operations.update(namespace("default", labels={ENFORCE: "baseline"}))
+    assert [each.message for each in world.decide(stricter).warnings] == [
+        'existing pods in namespace "default" violate the new PodSecurity enforce level "baseline:latest"',
+        "a (and 1 other pod): privileged",
+    ]
+    world.commit(stricter)
+    old.metadata.labels["a"] = "b"
+    old = world.commit_one(operations.update(old))
+    old.spec.containers[0].image = "other:1"
+    assert PRIVILEGED in refusal(world, operations.update(old))
+
+
+@pytest.mark.parametrize("prefix", ["", "main.container."])
+@pytest.mark.parametrize(
+    ("name", "fine", "wrong"),
+    [
+        ("devices", "", "/dev/null:/dev/x:r"),
+        ("ulimits", "nofile=1024:2048,core=-1", "nofile=1:2,memlock=0:-1"),
+        ("tmpfs", "/run:size=64m,noexec\n/tmp", "/run:rshared"),
+        ("user", "1000:root", "root"),
+        ("user", "1000", "00:5"),
+    ],
+)
+def test_own_annotations_are_judged_on_a_running_pod_too(prefix, name, fine, wrong):
+    world = world_with({ENFORCE: "restricted", f"{ENFORCE}-version": "v1.0"})
+    key = f"{prefix}h9s.io/{name}"
+    made = pod(annotations={key: fine})
+    made.spec.security_context.run_as_non_root = True
+    made = world.commit_one(operations.create(made))
+    made.metadata.annotations[key] = wrong
+    assert f'annotation "{key}" must not' in refusal(world, operations.update(made))
+
+
+def test_an_ephemeral_container_is_judged():
+    world = world_with(CONFINED)
+    made = world.commit_one(operations.create(pod()))
+    made.spec.ephemeral_containers.add(name="main2", image="a:1", security_context={"privileged": True})
+    assert 'privileged (container "main2"' in refusal(world, operations.update(made))
+
+
+@virtual
+async def test_the_audit_log_gets_the_violations_of_each_operation():
+    cluster, recorded = Cluster(), []
+    await cluster.commit(
+        operations.create(namespace("default", labels={"pod-security.kubernetes.io/audit": "baseline"}))
+    )
+
+    class Log:
+        def record_commit(self, caller, request, result, of_operations, annotations):
+            recorded.append(of_operations)
+
+    cluster.committer._audit = Log()
+    await cluster.commit(operations.create(pod("a")), operations.create(privileged()))
+    assert recorded == [{1: {"pod-security.kubernetes.io/audit-violations": f"would violate {PRIVILEGED}"}}]
+
+
+def test_a_confined_namespace_takes_no_traffic_of_others():
+    world = world_with(CONFINED)
+    world.commit(operations.create(ingress("bank.example.com", "bank")))
+    for made, why in (
+        (ingress("bank.example.com"), "belongs to another namespace"),
+        (ingress("*.example.com"), "is not set aside"),
+        (ingress(""), "must name its host"),
+    ):
+        assert why in refusal(world, operations.create(made))
+    world.commit(operations.create(ingress("shop.example.com")))
+
+
+def test_hosts_that_are_set_aside_are_the_only_ones():
+    world = world_with(CONFINED, annotations={"h9s.io/ingress-hosts": "*.shop.example.com"})
+    assert "is not set aside" in refusal(world, operations.create(ingress("a.example.com")))
+    world.commit(operations.create(ingress("a.shop.example.com")))
+
+
+def test_of_two_claims_at_once_only_one_is_applied():
+    world = world_with(CONFINED)
+    world.commit(operations.create(namespace("shop", labels=CONFINED)))
+    first, second = (
+        world.decided(operations.create(ingress("a.example.com", ns))) for ns in ("default", "shop")
+    )
+    assert world.apply(first).failure is None
+    assert world.apply(second).failure is not None
+
+
+def test_a_confined_namespace_takes_no_addresses_or_ports_of_others():
+    world = world_with(CONFINED)
+    network = network_pb2.ClusterNetwork(metadata=meta("cluster"))
+    world.commit(operations.create(network), caller=SYSTEM)
+    world.commit(operations.create(balancer(8080, "bank")))
+    for made, why in (
+        (balancer(9000, external_ips=["203.0.113.1"]), "externalIPs"),
+        (balancer(443), "is not for load balancers"),
+        (balancer(30080), "is not for load balancers"),
+        (balancer(8080), "belongs to another namespace"),
+    ):
+        assert why in refusal(world, operations.create(made))
+    world.commit(operations.create(balancer(9000)))
+
+
+def test_doctor_names_editors_who_are_root_on_the_nodes():
+    def binding(ns, kind, name, **subject):
+        role = {"kind": "ClusterRole", "name": "edit"}
+        subjects = [{"kind": kind, "name": name, **subject}]
+        return rbac_pb2.RoleBinding(metadata=meta(name, ns), role_ref=role, subjects=subjects)
+
+    rule = {"verbs": ["create"], "api_groups": ["apps"], "resources": ["deployments"]}
+    access = Access(
+        [namespace("open"), namespace("safe", labels=CONFINED), namespace("ci", labels=CONFINED)],
+        [rbac_pb2.ClusterRole(metadata=meta("edit"), rules=[rule])],
+        [
+            binding("open", "ServiceAccount", "robot", namespace="ci"),
+            binding("safe", "User", "alice"),
+            binding("ci", "Group", "builders"),
+        ],
+    )
+    assert [fault.what.partition(": ")[2] for fault in editor_faults(access, [core_pb2.Node()])] == [
+        "Group builders, who may act as a service account with such rights in the namespace ci",
+        "ServiceAccount ci/robot, who may run privileged pods in the namespace open",
+    ]
