@@ -137,6 +137,9 @@ def _join(guest: Service, host: Service) -> None:
     for (kind, _), (manifest, _) in guest.stack.manifests.items():
         if kind == "Service" and manifest["spec"].get("selector") == guest.stack.selector(guest.name):
             manifest["spec"]["selector"] = host.stack.selector(host.name)
+    routed = [{"port": port, "protocol": "TCP"} for port, is_open in guest.routed_ports.items() if is_open]
+    if routed and (policy := host.stack.manifests.get(("NetworkPolicy", host.object_name))):
+        policy[0]["spec"]["ingress"].append({"ports": routed})
 
 
 def _join_volumes(guest: Service, host: Service) -> None:

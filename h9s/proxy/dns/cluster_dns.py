@@ -205,7 +205,8 @@ class ClusterDns:
         if not hosts:
             return None
         known = self._own_upstreams
-        known[hosts] = known.pop(hosts, None) or self._new_upstream(lambda: [Server(host) for host in hosts])
+        servers = [Server(host) for host in hosts]
+        known[hosts] = known.pop(hosts) if hosts in known else self._new_upstream(lambda: servers)
         if len(known) > _MAX_OWN_UPSTREAMS:
             del known[next(iter(known))]
         return known[hosts]

@@ -55,6 +55,15 @@ def test_pods_never_wait_for_each_other():
     assert "does not wait for a service that waits for its pod" in converted.warnings[0]
 
 
+def test_an_ingress_reaches_the_service_through_the_policy_of_its_host():
+    labels = "{traefik.enable: 'true', traefik.http.routers.a.rule: 'Host(`a.test`)',"
+    labels += " traefik.http.services.a.loadbalancer.server.port: '81'}"
+    top = "  vpn: {image: a, networks: [back]}\nnetworks: {back: }\n"
+    converted = Converted(web("network_mode: service:vpn", f"labels: {labels}", top=top))
+    rules = converted.one("NetworkPolicy", "vpn")["spec"]["ingress"]
+    assert rules[-1] == {"ports": [{"port": 81, "protocol": "TCP"}]}
+
+
 def test_a_task_keeps_its_pod_with_a_warning():
     converted = Converted(web("network_mode: service:vpn", "restart: 'no'", top="  vpn: {image: a}\n"))
     assert len(converted.all("Job")) == 1
