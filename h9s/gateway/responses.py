@@ -24,7 +24,8 @@ _CHUNK_BYTES = 128 * 1024
 WRITE_SECONDS = 60.0
 #: Some clients refuse a response with 100 headers.
 _MAX_WARNINGS = 32
-_MAX_WARNING_LENGTH = 256
+#: As in Kubernetes, each warning is cut to the first length only if all together exceed the second.
+_MAX_WARNING_LENGTH, _MAX_UNCUT_LENGTH = 256, 4096
 
 
 def respond(request: ApiRequest, document: dict[str, Any], status: int = 200) -> web.Response:
@@ -145,8 +146,10 @@ def add_warnings(response: web.StreamResponse, warnings: Sequence[str]) -> None:
     unique = list(dict.fromkeys(warnings))
     if len(unique) > _MAX_WARNINGS:
         unique[_MAX_WARNINGS:] = [f"{len(unique) - _MAX_WARNINGS} more warnings are left out"]
+    is_short = sum(len(each.encode(errors="replace")) for each in unique) <= _MAX_UNCUT_LENGTH
+    length = None if is_short else _MAX_WARNING_LENGTH
     for warning in unique:
-        text = "".join(each if each.isprintable() else " " for each in warning[:_MAX_WARNING_LENGTH])
+        text = "".join(each if each.isprintable() else " " for each in warning[:length])
         quoted = text.replace("\\", "\\\\").replace('"', '\\"')
         response.headers.add("Warning", f'299 - "{quoted}"')
 

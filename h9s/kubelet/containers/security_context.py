@@ -12,6 +12,8 @@ from h9s._pb import core_pb2, security_pb2
 from h9s.api import stacks
 from h9s.kubelet.containers import annotated
 
+_MAX_ID_DIGITS = 10
+
 
 @dataclass(frozen=True)
 class Security:
@@ -79,7 +81,8 @@ def non_root_fault(security: Security, image_user: str) -> str:
     is_number = user.isascii() and user.isdecimal()
     if not user or (is_number and not user.strip("0")):
         return "runAsNonRoot is set, and the image runs as root"
-    if not is_number:
+    # Docker looks up a number that is too large for it as a name.
+    if not is_number or len(user) > _MAX_ID_DIGITS or int(user) >= 2**31:
         return (
             f"runAsNonRoot is set, and the image names its user ({user}) without a number: "
             "it may be root. Give runAsUser"

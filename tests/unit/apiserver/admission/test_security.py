@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import pytest
+from aiohttp import web
 
 from h9s._pb import core_pb2, network_pb2, networking_pb2, rbac_pb2, services_pb2
 from h9s.apiserver.auth.authentication import SYSTEM
 from h9s.client import operations
 from h9s.errors import ForbiddenError, InvalidError
+from h9s.gateway.responses import add_warnings
+from h9s.kubelet.containers.security_context import Security, non_root_fault
 from h9s.machine.checks.editors import Access, editor_faults
 from tests.unit.apiserver.support import Cluster, World, meta, namespace, pod, replica_set, virtual
 
@@ -108,6 +111,18 @@ def test_own_annotations_are_judged_on_a_running_pod_too(prefix, name, fine, wro
     made = world.commit_one(operations.create(made))
     made.metadata.annotations[key] = wrong
     assert f'annotation "{key}" must not' in refusal(world, operations.update(made))
+
+
+@pytest.mark.parametrize("user", ["root", "0", "app", "+0", str(2**32), "9" * 30])
+def test_a_node_starts_no_user_that_may_be_root(user):
+    assert "runAsNonRoot is set" in non_root_fault(Security(non_root=True), user)
+
+
+@pytest.mark.parametrize(("count", "length"), [(1, 600), (7, 256)])
+def test_warnings_are_cut_only_if_they_are_long_together(count, length):
+    response = web.Response()
+    add_warnings(response, [str(number) * 600 for number in range(count)])
+    assert response.headers["Warning"] == f'299 - "{"0" * length}"'
 
 
 def test_an_ephemeral_container_is_judged():
