@@ -8,7 +8,7 @@ from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
 from h9s.compose.conversion.builds import Build, builds
 from h9s.compose.conversion.stack import Conversion, convert
 from h9s.compose.project import Project
-from h9s.compose.reading.loader import default_files, read_project
+from h9s.compose.reading.loader import default_files, read_pasted, read_project
 
 __all__ = [
     "SERVICE_LABEL",
@@ -19,5 +19,6 @@ __all__ = [
     "builds",
     "convert",
     "default_files",
+    "read_pasted",
     "read_project",
 ]

@@ -14,6 +14,7 @@ from typing import Any
 
 import yaml
 
+from h9s.api.manifests.pasted_text import stray_character
 from h9s.api.manifests.source_positions import Mark, MarkedDict, location
 from h9s.errors import InvalidError
 
@@ -63,6 +64,8 @@ def built_documents(
     """As `documents`, with the same limits and errors, for formats with other rules for values: `build` gets
     PyYAML's loader and the node of each document."""
     try:
+        if stray := stray_character(text, _Loader):
+            raise InvalidError(location(source, stray[0]) + stray[1])
         _check_limits(text, max_alias_bytes)
         loader = _Loader(text)
         while loader.check_node():

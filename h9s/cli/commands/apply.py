@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
@@ -23,7 +24,7 @@ from h9s.cli.options import (
 )
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.apply import apply_manifests, find_prunable, plan_apply
-from h9s.cli.resources.manifests import kind_and_name, read_manifests
+from h9s.cli.resources.manifests import ComposeFileError, kind_and_name, read_manifests
 from h9s.cli.session import Session
 from h9s.errors import UsageError
 
@@ -63,6 +64,7 @@ def COMMAND(
     Fields that a manifest does not mention stay as they are: applying a Deployment without `replicas` keeps
     what `scale` has set. Fields that were applied before, or written by `rollout undo` or `replace`, are
     removed if the manifest does not have them. With -l, only manifests with these labels are applied.
+    A Compose file is deployed as by `howbectl stack deploy --detach`.
 
     \b
     howbectl apply -f web.yaml
@@ -75,11 +77,20 @@ def COMMAND(
         raise UsageError("--prune needs -l or --all, to know which objects it may delete")
     options = ApplyOptions(session.now, field_manager, server_side, force_conflicts)
     chosen = Selector.parse(selector)
-    manifests = [
-        manifest
-        for manifest in read_manifests(filenames, session, strict=strict)
-        if chosen.matches(manifest.message.metadata.labels)
-    ]
+    try:
+        given = read_manifests(filenames, session, strict=strict)
+    except ComposeFileError as error:
+        is_plain = not (selector or prune or strict or output or dry_run == "client")
+        if not is_plain or error.sources != tuple(str(Path(each)) for each in filenames):
+            raise
+        from h9s.cli.commands.stack import COMMAND as STACK
+
+        deploy = STACK.commands["deploy"]
+        click.get_current_context().invoke(
+            deploy, name=None, files=filenames, dry_run=dry_run == "server", detach=True
+        )
+        return
+    manifests = [manifest for manifest in given if chosen.matches(manifest.message.metadata.labels)]
     if not manifests and not prune:
         raise CommandError(f"no object in these manifests has labels that match {selector}")
     for manifest in manifests:

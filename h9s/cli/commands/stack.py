@@ -71,6 +71,17 @@ def _stack(session: Session, name: str) -> Stack:
     return Stack(name, session.explicit_namespace or plain_name(name))
 
 
+async def _existing(session: Session, client: Client, name: str) -> Stack:
+    """Whoever may not look into the namespace of its name has it in their own, where `stack ls` looks."""
+    stack = _stack(session, name)
+    if not session.explicit_namespace:
+        try:
+            await read_members(client, stack, (Service,))
+        except ForbiddenError:
+            return Stack(name, session.namespace)
+    return stack
+
+
 @COMMAND.command("deploy")
 @click.argument("name", required=False, metavar="[STACK]")
 @click.option(
@@ -216,9 +227,9 @@ def _list(session: Session, quiet: bool, output: str) -> None:
 @pass_session
 def _services(session: Session, name: str, quiet: bool, output: str) -> None:
     """List the services of a stack, with their published ports."""
-    stack = _stack(session, name)
 
     async def work(client: Client) -> list[list[str]]:
+        stack = await _existing(session, client, name)
         members = await read_members(client, stack, (*WORKLOAD_KINDS, Service))
         if not members:
             raise await no_such_stack(client, stack)
@@ -233,9 +244,9 @@ def _services(session: Session, name: str, quiet: bool, output: str) -> None:
 @pass_session
 def _ps(session: Session, name: str, quiet: bool, output: str) -> None:
     """List the pods of a stack, and what keeps them from being ready."""
-    stack = _stack(session, name)
 
     async def work(client: Client) -> list[list[str]]:
+        stack = await _existing(session, client, name)
         pods, events = await read_pods(client, stack)
         if not pods and not await read_members(client, stack, WORKLOAD_KINDS):
             raise await no_such_stack(client, stack)
@@ -264,10 +275,10 @@ def _remove(session: Session, names: tuple[str, ...], volumes: bool, detach: boo
     """Remove stacks, and wait until their pods are gone. Volumes stay for the next deploy."""
     from h9s.cli.stacks.removal import remove_stack, wait_until_removed
 
-    stacks = [_stack(session, name) for name in dict.fromkeys(names)]
     custom_kinds = session.kinds.custom_kinds()
 
     async def work(client: Client) -> None:
+        stacks = [await _existing(session, client, name) for name in dict.fromkeys(names)]
         for stack in stacks:
             if not await read_members(client, stack):
                 raise await no_such_stack(client, stack)

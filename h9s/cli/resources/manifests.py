@@ -10,6 +10,7 @@ from typing import Any
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_of
 from h9s.api.manifests.codec import UnknownKind, load, to_dict, with_explicit_zeros
+from h9s.api.manifests.pasted_text import is_compose_file
 from h9s.cli.errors import CommandError
 from h9s.cli.printers.objects import print_warning
 from h9s.cli.resources.files import read_manifest_files, source_name
@@ -24,6 +25,15 @@ _REVIEWS = (
     *("TokenReview", "SelfSubjectReview", "SelfSubjectRulesReview"),
     *("SubjectAccessReview", "SelfSubjectAccessReview", "LocalSubjectAccessReview"),
 )
+
+
+class ComposeFileError(CommandError):
+    """These `sources` are Compose files, not manifests."""
+
+    def __init__(self, sources: Sequence[str]) -> None:
+        file = "-" if sources[0] == source_name("-") else sources[0]
+        super().__init__(f"{sources[0]} is a Compose file: `howbectl stack deploy -c {file}` runs it")
+        self.sources = tuple(sources)
 
 
 @dataclass(frozen=True)
@@ -58,6 +68,8 @@ def read_manifests(
     warning. `offline`: the command also works if the cluster does not answer.
     """
     files = list(read_manifest_files(paths, recursive=session.recursive))
+    if composed := [source for source, text in files if is_compose_file(text)]:
+        raise ComposeFileError(composed)
     manifests, unknown = _load(files, ())
     if any(is_custom_group(_group(each)) for each in unknown):
         if offline:

@@ -15,6 +15,7 @@ from h9s.compose.reading.document import Document, read_documents
 from h9s.compose.reading.env_files import read_env_file
 from h9s.compose.reading.long_syntax import LongSyntax
 from h9s.compose.reading.merge import merge
+from h9s.compose.reading.pasted import rewrite_pasted
 from h9s.compose.reading.short_syntax import listed
 from h9s.errors import InvalidError
 
@@ -59,8 +60,26 @@ def read_project(
     variables["COMPOSE_PROJECT_NAME"] = name or directory.name
     active = set(profiles) or {part.strip() for part in variables.get("COMPOSE_PROFILES", "").split(",")}
     loader = _Loader(active, stdin, warnings)
+    return _project(loader, [str(file) for file in files], directory, variables, name, directory.name)
+
+
+def read_pasted(text: str, *, default_name: str) -> Project:
+    """Read somebody else's file, without any file or variable of this machine. Raises InvalidError."""
+    loader = _Loader(set(), text.encode(), [], is_pasted=True)
+    return _project(loader, [_STDIN], Path("/"), {}, "", default_name)
+
+
+def _project(
+    loader: _Loader,
+    files: Sequence[str],
+    directory: Path,
+    variables: Mapping[str, str],
+    name: str,
+    default: str,
+) -> Project:
+    active, warnings = loader.profiles, loader.warnings
     try:
-        model = loader.project([str(file) for file in files], directory, variables, ())
+        model = loader.project(files, directory, variables, ())
     except InvalidError as error:
         # An empty value in the place of a variable is the likely cause.
         refuse([*loader.unset_variables({}), error.message])
@@ -77,7 +96,7 @@ def read_project(
         hint = f" without --profile: there are {', '.join(sorted(known))}" if inactive else ""
         raise loader.places.error((), f"there is no service{hint}")
     order = references.resolve(model, inactive, loader.places)
-    written = model.pop("name", directory.name)
+    written = model.pop("name", default)
     return Project(
         name or written,
         str(directory),
@@ -104,11 +123,14 @@ def _check_size(model: Model, document: Document) -> None:
 
 
 class _Loader:
-    def __init__(self, profiles: set[str], stdin: bytes, warnings: list[str]) -> None:
+    def __init__(
+        self, profiles: set[str], stdin: bytes, warnings: list[str], *, is_pasted: bool = False
+    ) -> None:
         self.places = Places()
-        self._profiles = profiles
+        self._is_pasted = is_pasted
+        self.profiles = profiles
         self._stdin = stdin
-        self._warnings = warnings
+        self.warnings = warnings
         self._files = 0
         self._inherited = 0
         #: The documents that count, each with the part of it that does.
@@ -117,7 +139,7 @@ class _Loader:
 
     def is_active(self, service: Model) -> bool:
         wanted = service.get("profiles")
-        return not wanted or "*" in self._profiles or not self._profiles.isdisjoint(wanted)
+        return not wanted or "*" in self.profiles or not self.profiles.isdisjoint(wanted)
 
     def unset_variables(self, inactive: Mapping[str, Model]) -> list[str]:
         """One line about all variables without a value, except those that only `inactive` services use."""
@@ -175,7 +197,10 @@ class _Loader:
             _check_size(document.model, document)
             try:
                 schema.check(document.model, document.places)
-                LongSyntax(directory, variables, document.places).rewrite(document.model)
+                if self._is_pasted:
+                    rewrite_pasted(document.model, dict(variables), document.places)
+                else:
+                    LongSyntax(directory, variables, document.places).rewrite(document.model)
             except InvalidError:
                 self._used += [(document, ())] if is_whole else []
                 raise
@@ -233,7 +258,7 @@ class _Loader:
                 raise document.places.error(("include", index), text)
             folder = Path(os.path.normpath(directory / long.get("project_directory", Path(files[0]).parent)))
             env_files = [directory / path for path in listed(long.get("env_file", []))]
-            own = _variables(variables, env_files, folder, self._warnings)
+            own = _variables(variables, env_files, folder, self.warnings)
             model = self.project(files, folder, own, chain)
             model.pop("name", None)
             for section, entries in model.items():
@@ -256,15 +281,13 @@ class _Loader:
                 if str(entry.get("required", True)).lower() != "false" or os.path.exists(entry["path"]):
                     raw = entry.get("format") == "raw"
                     known = {**given, **variables}
-                    found |= read_env_file(
-                        entry["path"], known, self._warnings.append, raw=raw, earlier=found
-                    )
+                    found |= read_env_file(entry["path"], known, self.warnings.append, raw=raw, earlier=found)
             if found:
                 service["file_variables"] = found
             key = "label_file"
             labels: dict[str, str] = {}
             for path in service.pop(key, ()):
-                labels |= read_env_file(path, {}, self._warnings.append, earlier=labels)
+                labels |= read_env_file(path, {}, self.warnings.append, earlier=labels)
             if labels:
                 service["labels"] = labels | service.get("labels", {})
         except InvalidError as error:

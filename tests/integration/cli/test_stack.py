@@ -213,7 +213,20 @@ def test_the_admin_of_one_namespace_runs_stacks_there(howbectl: Howbectl, run: R
     deploy(run, f"blog -n ann {ann}", SHOP)
     deploy(run, f"blog -n ann {ann}", published(7003))
     assert run(f"stack ls -q {ann}") == "blog\n"
+    assert run(f"stack services -q blog {ann}") == run("stack services -q blog -n ann") != ""
+    assert run(f"stack ps blog {ann}").startswith("NAME")
     refused = howbectl(f"stack deploy -c - blog -n ann {ann}", stdin="services: {web: {build: .}}")
     assert "you may not load images" in refused.stderr
-    run(f"stack rm -d --volumes blog -n ann {ann}")
+    run(f"stack rm -d --volumes blog {ann}")
     assert run("get deployments,services -n ann -o name") == ""
+
+
+def test_apply_deploys_a_compose_file_and_routes_go_with_their_labels(howbectl: Howbectl, run: Run) -> None:
+    labels = {"traefik.http.routers.web.rule": "Host(`a.test`)"}
+    routed = {"name": "routed", "services": {"web": {"image": "a", "expose": [80], "labels": labels}}}
+    Path("routed.yaml").write_text(json.dumps(routed))
+    applied = howbectl("apply -f routed.yaml")
+    assert "ingress.networking.k8s.io/web created" in applied.stdout
+    assert "no machine serves the stack's Ingresses" in applied.stderr
+    assert "ingress.networking.k8s.io/web pruned" in deploy(run, "routed", WEB)
+    assert "`howbectl stack deploy -c -` runs it" in howbectl("apply -f -", stdin=WEB + "\n").stderr

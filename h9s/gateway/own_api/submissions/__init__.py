@@ -11,6 +11,7 @@ from typing import Any
 
 from aiohttp import web
 
+from h9s.api.manifests.pasted_text import is_compose_file
 from h9s.api.suggestions import suggestion
 from h9s.clock import Clock
 from h9s.errors import FieldFault
@@ -18,7 +19,7 @@ from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
 from h9s.gateway.objects.changes import require_type
 from h9s.gateway.objects.options import WriteOptions, field_of
-from h9s.gateway.own_api.submissions import plans
+from h9s.gateway.own_api.submissions import plans, stacks
 from h9s.gateway.own_api.submissions.problems import ERROR, MAX_PROBLEMS, WARNING, Problem
 from h9s.gateway.own_api.submissions.reading import Manifest, Reading, read
 from h9s.gateway.own_api.submissions.transaction import Transaction
@@ -46,6 +47,9 @@ async def serve(request: ApiRequest, *, definitions: Definitions, clock: Clock) 
         raise request.unsupported_media_type(JSON, YAML)
     options, spec = WriteOptions.of(request), _spec(request, await request.document())
     request.body_may_expand |= any("&" in text and "*" in text for text in (spec.text, spec.original))
+    if spec.mode == "Apply" and await request.compute(lambda: is_compose_file(spec.text)):
+        results, found = await stacks.deploy(request, spec.text, spec.namespace, dry_run=options.dry_run)
+        return _answer(request, results, found, dry_run=options.dry_run)
     reading = await _read(request, spec.text, spec.namespace, definitions)
     planner: plans.Planner
     if spec.mode == "Edit":
@@ -63,13 +67,19 @@ async def serve(request: ApiRequest, *, definitions: Definitions, clock: Clock) 
         dict.fromkeys([*reading.problems, *transaction.problems]),
         key=lambda each: (each.severity == WARNING, each.line),
     )
-    if _has_errors(problems) and not options.dry_run:
+    return _answer(request, transaction.results, problems, dry_run=options.dry_run)
+
+
+def _answer(
+    request: ApiRequest, results: list[dict[str, Any]], problems: list[Problem], *, dry_run: bool
+) -> web.StreamResponse:
+    if _has_errors(problems) and not dry_run:
         faults = [each.fault() for each in problems if each.severity != WARNING]
         raise invalid(request.resource.group, request.resource.kind, "", faults)
-    if not options.dry_run:
+    if not dry_run:
         request.warnings += (each.fault().message for each in problems)
     status = {
-        "objects": transaction.results,
+        "objects": results,
         "problems": [each.document() for each in problems[:MAX_PROBLEMS]],
         "moreProblems": len(problems[MAX_PROBLEMS:]),
     }

@@ -33,7 +33,7 @@ from h9s.gateway.request import ApiRequest
 #: What another writer may have caused.
 _RACES = (AlreadyExistsError, ConflictError, NotFoundError)
 #: What the text is to blame for. Other errors fail the request.
-_REFUSALS = (*_RACES, AdmissionError, ForbiddenError, InvalidError, RefusedError, TooLargeError)
+REFUSALS = (*_RACES, AdmissionError, ForbiddenError, InvalidError, RefusedError, TooLargeError)
 #: A commit tells only of its first refused operation, so each one costs another dry run.
 _MAX_REFUSALS = 10
 _CONCURRENT_READS = 16
@@ -109,7 +109,7 @@ class Transaction:
                 size = current.ByteSize() if current is not None else 0
                 plan = await self._request.compute(lambda: self._planner(manifest, current), size=size)
                 step.wanted, step.problems = plan
-            except _REFUSALS as error:
+            except REFUSALS as error:
                 step.refuse(error)
         return step
 
@@ -131,7 +131,7 @@ class Transaction:
             dry_run |= any(each.severity != WARNING for step in steps for each in step.problems)
             try:
                 answer = await self._client.commit([step.operation() for step in work], dry_run=dry_run)
-            except _REFUSALS as error:
+            except REFUSALS as error:
                 if error.operation is None:
                     self.problems.append(Problem(ERROR, 0, "", error.message))
                     return False

@@ -7,6 +7,9 @@ export const isClusterDns = ({ metadata }) => metadata.namespace === "kube-syste
 /** Whether the control plane itself keeps this Service. */
 export const isBuiltIn = (service) =>
   isClusterDns(service) || (service.metadata.namespace === "default" && service.metadata.name === "kubernetes");
+/** Whether a Service lists this port only since it must list one: it forwards all. */
+export const isPlaceholder = ({ metadata }, port) =>
+  metadata.annotations?.["h9s.io/all-ports"] === "true" && port?.name === "any" && port.port === 65535;
 
 const known = new WeakMap();
 

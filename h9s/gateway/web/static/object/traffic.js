@@ -4,7 +4,7 @@ import { containersOf } from "../cluster/health/pods.js";
 import { podsSelectedBy } from "../cluster/relations.js";
 import { objectHref } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
-import { endpointsOf, isClusterDns, leadsTo, routesOf, routesTo } from "../cluster/traffic.js";
+import { endpointsOf, isClusterDns, isPlaceholder, leadsTo, routesOf, routesTo } from "../cluster/traffic.js";
 import { card, status, text } from "../components/basics.js";
 import { h, useStyles } from "../core/dom.js";
 import { count, percent } from "../core/format.js";
@@ -33,7 +33,7 @@ function waysIn(service, port) {
       .map(routeBox),
     port && outside.map((address) => box(text(`${address}:${port.port}`), "From outside")),
     port?.nodePort && box(`Port ${port.nodePort}`, "On every node"),
-    box(text(`${name}.${namespace}${port ? `:${port.port}` : ""}`), "From pods"),
+    box(text(`${name}.${namespace}${port && !isPlaceholder(service, port) ? `:${port.port}` : ""}`), "From pods"),
   ];
 }
 
@@ -41,7 +41,7 @@ function serviceBox(service, port) {
   const { clusterIP, type, sessionAffinity, internalTrafficPolicy, externalTrafficPolicy } = service.spec;
   const details = [
     type === "ExternalName" ? "A name in DNS" : clusterIP === "None" ? "Headless: clients choose" : clusterIP,
-    port && `${port.port}/${port.protocol ?? "TCP"}`,
+    port && (isPlaceholder(service, port) ? "all ports" : `${port.port}/${port.protocol ?? "TCP"}`),
     sessionAffinity === "ClientIP" && "a client keeps its endpoint",
     internalTrafficPolicy === "Local" && "pods reach only their own node",
     externalTrafficPolicy === "Local" && "outside requests stay on their node",
@@ -79,7 +79,8 @@ function destinations(service, port) {
   if (spec.type === "ExternalName") return box(text(spec.externalName), "Outside the cluster");
   if (isClusterDns(service)) return box("howbe-proxy", "On the client's own node");
   if (cluster.isForbidden("EndpointSlice")) return box("Endpoints", "You may not see them");
-  const endpoints = endpointsOf(service, port);
+  const hidden = isPlaceholder(service, port) && { port: undefined };
+  const endpoints = endpointsOf(service, port).map((each) => ({ ...each, ...hidden }));
   if (!endpoints.length) return problem("No endpoints", text(whyNoEndpoints(service, port)));
   const isEven = spec.clusterIP !== "None" && spec.internalTrafficPolicy !== "Local";
   const nameOf = (each) => each.pod?.name ?? `${each.address} ${each.port}`;

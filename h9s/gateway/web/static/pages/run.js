@@ -18,7 +18,7 @@ export default function Run() {
     const isYaml = route.params.mode === "yaml";
     const choose = (mode) => setParams({ mode: mode === "yaml" ? mode : null });
     const subtitle = isYaml
-      ? "Create or change any objects, as howbectl apply does."
+      ? "Create or change any objects, or deploy a Compose file, as howbectl apply does."
       : "Start an image, and keep it running.";
     const header = pageHeader("Run", subtitle, segmented("Input", MODES, isYaml ? "yaml" : "form", choose));
     return h("div", { class: "stack" }, header, content(isYaml));

@@ -4,7 +4,7 @@ import { matching } from "../cluster/filter.js";
 import { healthOf } from "../cluster/health.js";
 import { isHidden } from "../cluster/permissions.js";
 import { cluster, memoized } from "../cluster/state.js";
-import { endpointsOf, isBuiltIn, isClusterDns, routesOf, routesTo } from "../cluster/traffic.js";
+import { endpointsOf, isBuiltIn, isClusterDns, isPlaceholder, routesOf, routesTo } from "../cluster/traffic.js";
 import {
   age,
   card,
@@ -26,7 +26,9 @@ import { trafficOf } from "../object/traffic.js";
 const FLOWS = 8;
 
 const portsOf = (service) =>
-  (service.spec.ports ?? []).map((each) => `${each.port}${each.nodePort ? `:${each.nodePort}` : ""}`);
+  (service.spec.ports ?? []).map((each) =>
+    isPlaceholder(service, each) ? "All" : `${each.port}${each.nodePort ? `:${each.nodePort}` : ""}`,
+  );
 const addressOf = ({ spec, status }) =>
   status?.loadBalancer?.ingress?.[0]?.ip ??
   spec.externalName ??

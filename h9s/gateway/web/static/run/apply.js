@@ -80,7 +80,7 @@ export function Apply(_, signal) {
     if (applied?.namespace !== namespace()) applied = null;
     submission.follow(typed.trim() && !applied ? { text: typed, namespace: namespace() } : null);
     const undo = h("button", { type: "button", class: "link", onclick: () => onchange(replaced) }, "Bring it back");
-    const placeholder = "Type or paste YAML or JSON,\nor drop files here. At most 1 MiB.";
+    const placeholder = "Type or paste manifests or a Compose file,\nor drop files here. At most 1 MiB.";
     return h(
       "div",
       { class: "stack", ...dropTarget },

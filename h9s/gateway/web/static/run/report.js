@@ -14,6 +14,7 @@ const LONGEST_VALUE = 120;
 const VERBS = new Map([
   ["created", { icon: "plus", planned: "Will be created", done: "Created" }],
   ["changed", { icon: "edit", planned: "Will be changed", done: "Changed" }],
+  ["deleted", { icon: "minus", planned: "Will be deleted", done: "Deleted" }],
   ["unchanged", { icon: "minus", planned: "Stays as it is", done: "Unchanged" }],
 ]);
 
@@ -86,7 +87,8 @@ function problemRow(problem) {
 
 function objectRow({ verb, apiVersion, kind, namespace, name, fields = [], moreFields = 0 }, isDone) {
   const words = VERBS.get(verb);
-  const title = isDone ? objectLink({ apiVersion, kind, metadata: { namespace, name } }) : text(name);
+  const exists = isDone && verb !== "deleted";
+  const title = exists ? objectLink({ apiVersion, kind, metadata: { namespace, name } }) : text(name);
   return h(
     "li",
     { class: verb === "unchanged" ? "idle" : "info" },

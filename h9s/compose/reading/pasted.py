@@ -1,0 +1,37 @@
+"""Reads a Compose file that comes alone, from another machine: nothing of this machine goes into it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from h9s.compose.project import KeyPath, Model, Places, refuse
+from h9s.compose.reading.long_syntax import LongSyntax
+
+_REFUSAL = "it needs files of your machine, which a pasted file does not bring: use `howbectl stack deploy`"
+
+
+def rewrite_pasted(model: Model, variables: dict[str, str], places: Places) -> None:
+    """As `LongSyntax.rewrite`. Raises InvalidError for every key that would have a file read."""
+    _WithoutHome(Path("/"), variables, places).rewrite(model)
+    refuse([places.describe(path, _REFUSAL) for path in _needing_files(model)])
+
+
+class _WithoutHome(LongSyntax):
+    def path(self, text: str) -> str:
+        return super().path(text.lstrip("~"))
+
+
+def _needing_files(model: Model) -> Iterator[KeyPath]:
+    if model.get("include"):
+        yield ("include",)
+    for name, service in model.get("services", {}).items():
+        yield from (("services", name, key) for key in ("build", "env_file", "label_file") if key in service)
+        if "file" in service.get("extends", ()):
+            yield "services", name, "extends"
+        volumes = enumerate(service.get("volumes", ()))
+        yield from (("services", name, "volumes", index) for index, each in volumes if each.get("local"))
+    for section in ("configs", "secrets"):
+        yield from (
+            (section, name, "file") for name, each in model.get(section, {}).items() if "file" in each
+        )

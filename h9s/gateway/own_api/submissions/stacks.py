@@ -1,0 +1,78 @@
+"""A Submission whose text is a Compose file: deploys it as `howbectl stack deploy` does, as the user."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Sequence
+from typing import Any
+
+from h9s._pb import api_pb2
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.managed_fields.steps import Action, Step
+from h9s.api.objects import from_object
+from h9s.compose import Conversion, Project, convert, read_pasted
+from h9s.errors import InvalidError, UsageError
+from h9s.gateway.own_api.submissions.problems import ERROR, WARNING, Problem
+from h9s.gateway.own_api.submissions.transaction import REFUSALS
+from h9s.gateway.request import ApiRequest
+from h9s.stacks.members import Stack, plain_name
+from h9s.stacks.writing import StackWriter
+
+_PLACE = re.compile(r"standard input(?::([0-9]+))?:? ?(.*)", re.DOTALL)
+_VERBS = {Action.CREATE: "created", Action.UPDATE: "changed", Action.PRUNE: "deleted"}
+
+
+async def deploy(
+    request: ApiRequest, text: str, namespace: str, *, dry_run: bool
+) -> tuple[list[dict[str, Any]], list[Problem]]:
+    """What was done to each object, or would be, and the problems. After an error nothing was written."""
+    problems: list[Problem] = []
+
+    def warn(message: str) -> None:
+        problems.append(_problem(WARNING, message))
+
+    async def commit(operations: Sequence[api_pb2.Operation], is_dry: bool) -> list[ApiObject]:
+        if not operations:
+            return []
+        answer = await request.client.commit(operations, dry_run=is_dry)
+        for each in answer.warnings:
+            warn(f"{each.path} has no effect: {each.message}" if each.path else each.message)
+        return [from_object(each) for each in answer.objects if each.HasField("value")]
+
+    try:
+        stack, project, conversion = await asyncio.to_thread(_converted, text, namespace)
+        problems += (_problem(WARNING, each) for each in conversion.warnings)
+        writer = StackWriter(request.client, stack, commit, warn, project.inactive)
+        await writer.require_upgraded_cluster()
+        plan = await writer.write(conversion.objects, dry_run=True)
+        if not dry_run:
+            plan = await writer.write(conversion.objects, dry_run=False)
+    except (*REFUSALS, UsageError) as error:
+        return [], [*(_problem(ERROR, line) for line in error.message.splitlines()), *problems]
+    if plan.orphans:
+        command = "howbectl stack deploy --prune"
+        warn(f"services that the file does not have stay until `{command}`: {', '.join(plan.orphans)}")
+    return [_result(step) for step in plan.steps], list(dict.fromkeys(problems))
+
+
+def _converted(text: str, namespace: str) -> tuple[Stack, Project, Conversion]:
+    """With the default namespace, a stack gets that of its name, as from the command."""
+    chosen = "" if namespace == "default" else namespace
+    project = read_pasted(text, default_name=chosen)
+    if not project.name:
+        raise InvalidError("this Compose file needs a name for its stack: add a line such as `name: shop`")
+    stack = Stack(project.name, chosen or plain_name(project.name))
+    return stack, project, convert(project, stack=stack.name, namespace=stack.namespace)
+
+
+def _problem(severity: str, message: str) -> Problem:
+    found = _PLACE.fullmatch(message)
+    return Problem(severity, int(found[1] or 0), "", found[2]) if found else Problem(severity, 0, "", message)
+
+
+def _result(step: Step) -> dict[str, Any]:
+    kind, metadata = kind_of(step.message), step.message.metadata
+    verb = _VERBS.get(step.action, "unchanged")
+    found = {"verb": verb, "apiVersion": kind.api_version, "kind": kind.kind, "name": metadata.name}
+    return found | ({"namespace": metadata.namespace} if metadata.namespace else {})

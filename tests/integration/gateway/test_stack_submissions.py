@@ -1,0 +1,33 @@
+"""A Compose file as the text of a Submission."""
+
+from tests.integration.gateway.test_submissions import problems, verbs
+
+WEB = "name: shop\nservices:\n  web:\n    image: app\n"
+DEPLOYMENT = "/apis/apps/v1/namespaces/shop/deployments/web"
+
+
+async def test_it_is_deployed_as_a_stack(https):
+    assert await verbs(https, WEB, dry_run=True) == ["created shop", "created web", "created web"]
+    assert (await https.get(DEPLOYMENT)).status == 404
+    await verbs(https, WEB)
+    assert (await https.get(DEPLOYMENT)).json["metadata"]["labels"]["h9s.io/stack"] == "shop"
+    assert await verbs(https, WEB) == ["unchanged web"] * 2
+
+
+async def test_nothing_of_the_gateways_machine_goes_into_it(https, monkeypatch):
+    for key in (
+        "env_file: a",
+        "label_file: a",
+        "build: .",
+        "extends: {file: a, service: b}",
+        "volumes: [./a:/a]",
+        "volumes: ['~/a:/a']",
+        "volumes: ['$PWD/a:/a']",
+    ):
+        assert "it needs files of your machine" in (await problems(https, f"{WEB}    {key}"))[-1]
+    for key in ("include: [a]", "secrets: {a: {file: /a}}", "configs: {a: {file: a}}"):
+        (problem,) = await problems(https, WEB + key)
+        assert problem.startswith("Error 5 ")
+        assert "it needs files of your machine" in problem
+    monkeypatch.setenv("OWN", "value")
+    assert "not set are empty: OWN" in (await problems(https, f"{WEB}    user: a$OWN"))[0]
