@@ -98,6 +98,13 @@ class UnauthenticatedError(H9sError):
     grpc_code = "UNAUTHENTICATED"
 
 
+class TooManyFailuresError(UnauthenticatedError):
+    """The same, too often from one address. It travels as its base class, which older clients know, and
+    its message begins with `PREFIX`."""
+
+    PREFIX: ClassVar[str] = "too many failed sign-ins from this address: "
+
+
 class ForbiddenError(H9sError):
     """The caller may not do this."""
 

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import copy
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum
 from typing import Any, NamedTuple
 
+from h9s._pb.config_pb2 import Secret
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests.codec import to_dict
 from h9s.api.names import LAST_APPLIED
 
+#: The annotation of a past Secret whose values an apiserver has replaced by marks.
+VALUES_HIDDEN = "h9s.io/values-hidden"
 #: Fields that every write changes, or that follow from other fields.
 _IGNORED = frozenset(
     {
@@ -56,9 +60,12 @@ class FieldChange(NamedTuple):
         return {name: value for name, value in self._asdict().items() if value is not ABSENT}
 
 
-def field_changes(before: ApiObject, after: ApiObject) -> list[FieldChange]:
+def field_changes(before: ApiObject, after: ApiObject, *, show_secrets: bool = False) -> list[FieldChange]:
     """Return the fields that differ, in the order of the manifest."""
-    return document_changes(to_dict(before), to_dict(after))
+    old, new = to_dict(before), to_dict(after)
+    if not show_secrets:
+        hide_secrets(old, new)
+    return document_changes(old, new)
 
 
 def document_changes(before: Mapping[str, Any], after: Mapping[str, Any]) -> list[FieldChange]:
@@ -66,11 +73,34 @@ def document_changes(before: Mapping[str, Any], after: Mapping[str, Any]) -> lis
     return list(_changes("", before, after))
 
 
+def without_secret_values(
+    before: ApiObject | None, after: ApiObject | None
+) -> tuple[ApiObject | None, ApiObject | None]:
+    """Two states of an object. Those of a Secret are copies, with marks that show only which values differ.
+    That includes annotations: tools keep copies of the whole Secret in them."""
+    if not isinstance(before or after, Secret):
+        return before, after
+    old, new = (copy.deepcopy(each) if isinstance(each, Secret) else Secret() for each in (before, after))
+    marks: tuple[dict[str, Any], dict[str, Any]] = dict(old.data), dict(new.data)
+    hide_values(*marks)
+    for secret, marked in zip((old, new), marks, strict=True):
+        secret.data.update({key: mark.encode() for key, mark in marked.items()})
+        secret.ClearField("string_data")
+    marks = dict(old.metadata.annotations), dict(new.metadata.annotations)
+    hide_values(*marks)
+    for secret, marked in zip((old, new), marks, strict=True):
+        secret.metadata.annotations.update(marked)
+    return (None if before is None else old), (None if after is None else new)
+
+
 def hide_secrets(old: dict[str, Any], new: dict[str, Any]) -> None:
     """If the documents are two states of a Secret, replace their values, in place, by marks that show only
     which differ."""
-    if (new.get("apiVersion"), new.get("kind")) == ("v1", "Secret"):
-        hide_values(old.get("data", {}), new.get("data", {}))
+    if ((new or old).get("apiVersion"), (new or old).get("kind")) == ("v1", "Secret"):
+        for field in ("data", "stringData"):
+            hide_values(old.get(field, {}), new.get(field, {}))
+        # Tools keep copies of the whole Secret in annotations.
+        hide_values(*(each.get("metadata", {}).get("annotations", {}) for each in (old, new)))
 
 
 def hide_values(before: dict[str, Any], after: dict[str, Any]) -> None:

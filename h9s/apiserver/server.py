@@ -38,6 +38,7 @@ from h9s.apiserver.audit.log import AuditLog
 from h9s.apiserver.auth.authentication import Authenticator
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.auth.credentials import Credentials
+from h9s.apiserver.auth.failed_sign_ins import FailedSignIns
 from h9s.apiserver.auth.server_certificate import Pki, ServerIdentity
 from h9s.apiserver.auth.sessions import Sessions
 from h9s.apiserver.auth.tokens import Tokens
@@ -288,6 +289,7 @@ class ApiServer:
         )
         common = CommonArguments(
             authenticator=authenticator,
+            failed_sign_ins=FailedSignIns(self._clock),
             authorizer=self._authorizer,
             audit=self._audit,
             clock=self._clock,

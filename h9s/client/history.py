@@ -118,11 +118,19 @@ class History:
             request.limit = limit - revisions if limit else 0
 
     async def differences(
-        self, key: api_pb2.ObjectKey, *, from_revision: int, to_revision: int = 0
+        self,
+        key: api_pb2.ObjectKey,
+        *,
+        from_revision: int,
+        to_revision: int = 0,
+        only: history_pb2.HistoryFilter | None = None,
     ) -> AsyncIterator[ObjectChange]:
         """The objects that differ between `from_revision` and `to_revision` (0: now), by key; each with the
-        last revision in between that changed it."""
-        request = history_pb2.DiffRequest(key=key, from_revision=from_revision, to_revision=to_revision)
+        last revision in between that changed it. With `only`, a key without a kind means the kinds that the
+        caller may list."""
+        request = history_pb2.DiffRequest(
+            key=key, from_revision=from_revision, to_revision=to_revision, filter=only
+        )
         while True:
             response = await self.differences_page(request)
             for each in response.differences:

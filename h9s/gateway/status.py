@@ -137,6 +137,10 @@ def status_of(error: H9sError, resource: Resource | None = None, name: str = "")
     if isinstance(error, errors.FutureRevisionError):
         details = _cause("ResourceVersionTooLarge", "Too large resource version")
         return StatusError(504, "Timeout", f"Too large resource version: {message}", details)
+    if isinstance(error, errors.UnauthenticatedError) and message.startswith(
+        errors.TooManyFailuresError.PREFIX
+    ):
+        return StatusError(429, "TooManyRequests", message, {"retryAfterSeconds": 2})
     if isinstance(error, errors.TooManyDisruptionsError):
         refusal = "Cannot evict pod as it would violate the pod's disruption budget."
         return StatusError(429, "TooManyRequests", refusal, _cause("DisruptionBudget", message))
@@ -155,7 +159,9 @@ def status_response(error: StatusError | H9sError) -> web.Response:
     """The HTTP response for an error."""
     status = error if isinstance(error, StatusError) else status_of(error)
     body = orjson.dumps(status.document(), option=orjson.OPT_APPEND_NEWLINE)
-    return web.Response(status=status.code, body=body, content_type="application/json")
+    seconds = (status.details or {}).get("retryAfterSeconds")
+    headers = {"Retry-After": str(seconds)} if seconds else None
+    return web.Response(status=status.code, body=body, content_type="application/json", headers=headers)
 
 
 def _about_object(error: H9sError, resource: Resource, name: str) -> StatusError | None:

@@ -18,6 +18,7 @@ from h9s.client.client import Client
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.errors import AlreadyExistsError, NotFoundError, TimeoutExpiredError, UnsupportedError, UsageError
+from h9s.ingress.acme.permission import allow_acme
 from h9s.local.components import KILL_OPTION
 from h9s.local.configuration import write_configuration, write_gateways
 from h9s.local.images.engine import EngineError, engine_version, ensure_images
@@ -121,6 +122,8 @@ async def bring_up(
         _start(cluster, progress)
         async with open_client(cluster.layout, name="up") as client:
             leader_id = await _await_cluster(cluster, client, progress)
+            if settings.acme_email:
+                await allow_acme(client)
             answers = await _await_example(cluster, client, progress, first=example)
             link = await _sign_in_link(cluster.layout, client)
     return Running(cluster, choice, leader_id, answers, link)

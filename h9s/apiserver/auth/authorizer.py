@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypeVar
 
-from h9s._pb import api_pb2, cluster_pb2, core_pb2, network_pb2, rbac_pb2
+from h9s._pb import api_pb2, cluster_pb2, coordination_pb2, core_pb2, network_pb2, rbac_pb2
 from h9s.api.kinds import RBAC_GROUP, ApiObject, CustomKind, Kind, is_unknown_kind, kind_of
 from h9s.api.objects import decode, object_key
 from h9s.api.upgrades import NAMESPACE, is_upgrade_order
@@ -32,6 +32,7 @@ from h9s.apiserver.auth.authentication import SYSTEM
 from h9s.apiserver.auth.authorization import is_through_gateway
 from h9s.apiserver.auth.escalation import EVERYTHING, GRANTING, ReadObject, has_same_effect, refuse_escalation
 from h9s.apiserver.auth.methods import METHODS
+from h9s.apiserver.auth.node_leases import restrict_lease
 from h9s.apiserver.auth.role_index import RoleIndex
 from h9s.apiserver.auth.rules import Grants
 from h9s.apiserver.auth.subresources import require_within, reserved_changes
@@ -266,6 +267,11 @@ class Authorizer:
             if caller.role == ROLE_NODE:
                 restrict_image_reports(caller, new, old)
                 restrict_snapshot_reports(caller, new, old)
+            # They are one object if a precondition has failed: that is the error to report.
+            if caller.role == ROLE_NODE and isinstance(new, coordination_pb2.Lease) and new is not old:
+                servers = [replica.id for replica in self._store.status().replicas]
+                view = self._store.view()
+                restrict_lease(caller, new, old, view=view, read=read or self._read, servers=servers)
         elif isinstance(new, GRANTING) and MASTERS not in caller.groups:
             held = self.grants(caller, new.metadata.namespace if kind.namespaced else "")
             refuse_escalation(caller, held, new, old, read=read or self._read)

@@ -132,6 +132,15 @@ class ReadAccess:
                 f"revision {revision} is too old: user {read.caller.name!r} may read from {oldest} on"
             )
 
+    def hides_past_secrets(self, caller: Identity, namespace: str) -> bool:
+        """Whether the caller is a user who may not read past values of Secrets there ("": everywhere)."""
+        return caller.role == ROLE_USER and not self._authorizer.allows(caller, _secret_history(namespace))
+
+    def authorize_past_secrets(self, caller: Identity, namespace: str) -> None:
+        """Raise ForbiddenError if `hides_past_secrets`."""
+        if caller.role == ROLE_USER:
+            self._authorizer.authorize(caller, _secret_history(namespace))
+
     def record(self, read: Read, *, metadata_only: bool = False) -> None:
         """Write the read to the audit log if it can show Secrets."""
         if read.kind is _SECRET or (
@@ -140,6 +149,10 @@ class ReadAccess:
             self._audit.record(
                 read.caller, read.attributes, history=read.is_history, metadataOnly=metadata_only
             )
+
+
+def _secret_history(namespace: str) -> Attributes:
+    return Attributes("get", OWN_GROUP, "secrethistory", namespace=namespace)
 
 
 def _history_of(read: Read) -> Attributes:

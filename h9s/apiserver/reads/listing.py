@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import binascii
+from collections.abc import Callable
 from typing import NamedTuple
 
 from h9s._pb import api_pb2
@@ -96,10 +97,11 @@ async def fill_page(
     after: str,
     limit: int,
     encryption: SecretEncryption = NO_ENCRYPTION,
+    version_of: Callable[[KeyValue], KeyValue | None] | None = None,
 ) -> None:
     """Put the selected objects after the key `after` into `response`, decrypted; at most `limit` (0: all).
 
-    Sets the continue token where there is more.
+    Sets the continue token where there is more. `version_of` gives what to list in place of a stored value.
     """
     response.revision = view.revision
     remaining, size = limit or -1, 0
@@ -110,7 +112,10 @@ async def fill_page(
             # The token must not contain a key that the caller may not read.
             if not selection.covers(stored.key):
                 continue
-            item = encryption.decrypt(stored)
+            version = stored if version_of is None else version_of(stored)
+            if version is None:
+                continue
+            item = encryption.decrypt(version)
             if selection.custom is not None and is_custom_key(item.key):
                 is_selected = await selection.custom.selected(item) is not None
             else:

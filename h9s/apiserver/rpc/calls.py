@@ -16,12 +16,14 @@ from h9s._pb import api_pb2, cluster_pb2, images_pb2
 from h9s.apiserver import metrics
 from h9s.apiserver.audit.log import AuditLog
 from h9s.apiserver.auth.attributes import Attributes
+from h9s.apiserver.auth.authentication import address_of_peer
 from h9s.apiserver.auth.authorizer import Authorizer
+from h9s.apiserver.auth.failed_sign_ins import FailedSignIns
 from h9s.apiserver.errors import as_h9s_error
 from h9s.apiserver.rpc.error_mapping import abort
 from h9s.apiserver.rpc.user_streams import Validator, serve_while_valid
 from h9s.clock import Clock
-from h9s.errors import ForbiddenError, H9sError, UnauthenticatedError
+from h9s.errors import ForbiddenError, H9sError, TooManyFailuresError, UnauthenticatedError
 from h9s.pki import ROLE_USER, Identity
 
 ServicerContext = grpc.aio.ServicerContext[Any, Any]
@@ -60,6 +62,7 @@ class CommonArguments(TypedDict):
     authenticator: CallAuthenticator
     authorizer: Authorizer
     audit: AuditLog
+    failed_sign_ins: FailedSignIns
     clock: Clock
     #: In seconds, for calls without a deadline.
     request_timeout: float
@@ -72,6 +75,7 @@ class Service:
         self.authenticator = common["authenticator"]
         self.authorizer = common["authorizer"]
         self.audit = common["audit"]
+        self.failed_sign_ins = common["failed_sign_ins"]
         self.clock = common["clock"]
         self.request_timeout = common["request_timeout"]
 
@@ -129,7 +133,11 @@ def grpc_method(handler: _Handler[S, Request, Response]) -> _Served[S, Response]
             return response
         if not is_recorded and isinstance(failure, ForbiddenError | UnauthenticatedError):
             refused = caller or self.authenticator.origin(context)
-            self.audit.record_refusal(refused, failure, method=method, peer=context.peer())
+            if isinstance(failure, UnauthenticatedError):
+                source = (refused and refused.source) or address_of_peer(context.peer())
+                failure = self.failed_sign_ins.count(source, failure)
+            if not isinstance(failure, TooManyFailuresError):
+                self.audit.record_refusal(refused, failure, method=method, peer=context.peer())
         _observe_failure(method, failure, clock.monotonic() - start)
         return await abort(context, failure)
 

@@ -14,6 +14,7 @@ from h9s.api.objects import parse_key
 from h9s.apiserver.auth.authorization import forbidden
 from h9s.apiserver.reads.access import ReadAccess
 from h9s.apiserver.reads.listing import MAX_PAGE_BYTES, ContinueToken, revision_at, write_object
+from h9s.apiserver.reads.past_secrets import hide_changes
 from h9s.apiserver.reads.selection import NarrowedSelection, ObjectCache, Selection, select
 from h9s.apiserver.rpc.calls import CommonArguments, Service, ServicerContext, grpc_method
 from h9s.apiserver.secret_encryption import SecretEncryption
@@ -69,9 +70,12 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
         await self._catch_up(request.stale_ok, (request.after_revision, request.up_to_revision), context)
         if 0 < request.up_to_revision <= oldest:
             return history_pb2.RevisionsResponse(first_revision=oldest, revision=self._store.revision)
-        return await self._store.read_history(
+        response = await self._store.read_history(
             lambda past: _revisions(past, request, selection, oldest, self._encryption)
         )
+        if self._hides_secrets(request, caller):
+            hide_changes(change for each in response.revisions for change in each.changes)
+        return response
 
     @grpc_method
     async def Diff(
@@ -93,9 +97,18 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
             raise FutureRevisionError(
                 f"revision {last} does not exist yet: the latest is {self._store.revision}"
             )
-        return await self._store.read_history(
+        response = await self._store.read_history(
             lambda past: _differences(past, selection, first, last, after, self._encryption)
         )
+        if self._hides_secrets(request, caller):
+            hide_changes(each.change for each in response.differences)
+        return response
+
+    def _hides_secrets(
+        self, request: history_pb2.RevisionsRequest | history_pb2.DiffRequest, caller: Identity
+    ) -> bool:
+        namespace = request.filter.namespace if request.HasField("filter") else request.key.namespace
+        return self._access.hides_past_secrets(caller, namespace)
 
     async def _select(
         self,

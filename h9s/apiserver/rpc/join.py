@@ -26,6 +26,7 @@ from h9s.apiserver.audit.log import AuditLog
 from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
 from h9s.apiserver.auth.authentication import address_of_peer
 from h9s.apiserver.auth.authorizer import Authorizer
+from h9s.apiserver.auth.failed_sign_ins import FailedSignIns
 from h9s.apiserver.auth.server_certificate import ServerIdentity
 from h9s.apiserver.commit import object_metadata
 from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method
@@ -91,6 +92,7 @@ class JoinService(Service, cluster_pb2_grpc.JoinServicer):
             authenticator=AnonymousAuthenticator(),
             authorizer=authorizer,
             audit=audit,
+            failed_sign_ins=FailedSignIns(clock),
             clock=clock,
             request_timeout=request_timeout,
         )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
 from typing import NoReturn, Unpack
 
@@ -21,6 +21,7 @@ from h9s.apiserver.errors import not_found, require_scope
 from h9s.apiserver.reads.access import Read, ReadAccess
 from h9s.apiserver.reads.custom_objects import CustomObjectReads
 from h9s.apiserver.reads.listing import ContinueToken, PagedListViews, fill_page, revision_at, write_object
+from h9s.apiserver.reads.past_secrets import SECRET, PresentSecrets
 from h9s.apiserver.reads.permitted import PermittedReads
 from h9s.apiserver.reads.selection import ObjectCache, Selection, select, without_content
 from h9s.apiserver.reads.watch_hub import CurrentVersionFilter, WatchHub
@@ -37,7 +38,7 @@ from h9s.errors import (
     UnavailableError,
 )
 from h9s.pki import ROLE_USER, Identity
-from h9s.store.model import KeyRange
+from h9s.store.model import KeyRange, KeyValue
 from h9s.store.protocol import Store, View
 
 
@@ -90,6 +91,8 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         response = api_pb2.GetResponse(revision=view.revision)
         metadata_only = request.metadata_only or sees_only_metadata(caller, kind)
         write_object(response.object, without_content(found) if metadata_only else found)
+        if revision and not metadata_only and PresentSecrets(self._store).is_past(response.object):
+            self._access.authorize_past_secrets(caller, key.namespace)
         self._access.record(read, metadata_only=metadata_only)
         return response
 
@@ -112,8 +115,12 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
             if revision not in (0, token.revision):
                 raise InvalidError("the continue token belongs to another revision: give only one of them")
             revision, after = token
-        view = await self._view(read, await self._revision(request, revision, context), selection.keys)
-        response = await self._page(view, selection, after=after, limit=request.limit)
+        revision = await self._revision(request, revision, context)
+        view = await self._view(read, revision, selection.keys)
+        version_of: Callable[[KeyValue], KeyValue | None] | None = None
+        if revision and (secrets := self._present_secrets(read, selection)):
+            version_of = secrets.present if request.continue_token else secrets.require_present
+        response = await self._page(view, selection, after=after, limit=request.limit, version_of=version_of)
         self._access.record(read, metadata_only=selection.metadata_only)
         return response
 
@@ -138,6 +145,7 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         by_reference = needs_reference(caller, kind)
         authorize_history(caller, kind, asked=request.previous)
         current = CurrentVersionFilter(self._store.view(), selection.prefix) if by_reference else None
+        secrets = self._present_secrets(read, selection)
         self._access.record(read, metadata_only=selection.metadata_only)
         with self._hub.watch(
             selection,
@@ -157,6 +165,8 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
                 response = await watcher.next()
                 if current is not None:
                     current.apply(response)
+                if secrets is not None:
+                    secrets.filter_events(response)
 
     @grpc_method
     async def Commit(
@@ -192,11 +202,32 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         )
         await session.run(requests, context.write)
 
+    def _present_secrets(self, read: Read, selection: Selection) -> PresentSecrets | None:
+        """None if the read may show all that it finds."""
+        has_values = read.kind in (None, SECRET) and not selection.metadata_only
+        if has_values and self._access.hides_past_secrets(read.caller, read.key.namespace):
+            return PresentSecrets(self._store)
+        return None
+
     async def _page(
-        self, view: View, selection: Selection, *, after: str, limit: int
+        self,
+        view: View,
+        selection: Selection,
+        *,
+        after: str,
+        limit: int,
+        version_of: Callable[[KeyValue], KeyValue | None] | None = None,
     ) -> api_pb2.ListResponse:
         response = api_pb2.ListResponse()
-        await fill_page(response, view, selection, after=after, limit=limit, encryption=self._encryption)
+        await fill_page(
+            response,
+            view,
+            selection,
+            after=after,
+            limit=limit,
+            encryption=self._encryption,
+            version_of=version_of,
+        )
         if response.continue_token:
             self._old_views.keep(view, selection.keys)
         metrics.LISTED_OBJECTS.inc(len(response.objects))
@@ -216,7 +247,10 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         if selection is None:
             return api_pb2.ListResponse(revision=revision or self._store.revision, forbidden=True)
         view = await self._old_views.at(revision, selection.keys) if revision else self._store.view()
-        return await self._page(view, selection, after=after, limit=request.limit)
+        response = await self._page(view, selection, after=after, limit=request.limit)
+        if revision and self._access.hides_past_secrets(caller, ""):
+            PresentSecrets(self._store).hide_past(response.objects)
+        return response
 
     async def _watch_permitted(
         self, request: api_pb2.WatchRequest, caller: Identity, context: ServicerContext
@@ -226,6 +260,7 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         after = request.after_revision if request.HasField("after_revision") else self._store.revision
         await self._require_existing(after, context)
         permitted = self._permitted(caller, "watch", request.kinds)
+        secrets = PresentSecrets(self._store) if self._access.hides_past_secrets(caller, "") else None
         with self._hub.watch(
             permitted.for_watch(after),
             after_revision=after,
@@ -235,7 +270,10 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
             check=permitted.require_unchanged,
         ) as watcher:
             while True:
-                await context.write(await watcher.next())
+                response = await watcher.next()
+                if secrets is not None:
+                    secrets.filter_events(response, keep_all=True)
+                await context.write(response)
 
     def _permitted(self, caller: Identity, verb: str, keys: Sequence[api_pb2.ObjectKey]) -> PermittedReads:
         return PermittedReads(

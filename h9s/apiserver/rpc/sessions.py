@@ -57,8 +57,12 @@ class SessionsService(Service, access_pb2_grpc.SessionsServicer):
                 request.code, request.attempt, timeout=self.timeout(context)
             )
         except UnauthenticatedError as error:
-            self.audit.record(_behind(caller, request.request, Identity(name="", role="")), _SIGN_IN, error)
-            return access_pb2.SignInResponse(error=error.message)
+            answer = self.failed_sign_ins.count(request.request.source_address, error)
+            if answer is error:
+                self.audit.record(
+                    _behind(caller, request.request, Identity(name="", role="")), _SIGN_IN, error
+                )
+            return access_pb2.SignInResponse(error=answer.message)
         expires_at = Timestamp(seconds=session.expires_at)
         self.audit.record(
             _behind(caller, request.request, session.owner),

@@ -83,6 +83,7 @@ def _roles_for_people() -> Iterator[ClusterRole]:
         "system:aggregate-to-admin",
         _rule("create", "authorization.k8s.io", "localsubjectaccessreviews"),
         _rule(f"{_READ} {_WRITE}", RBAC_GROUP, "rolebindings roles"),
+        _rule("get", OWN_GROUP, "secrethistory"),
         part_of="admin",
     )
     yield _role(

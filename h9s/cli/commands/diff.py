@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from h9s._pb import api_pb2
+from h9s._pb import api_pb2, history_pb2
 from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api.field_changes import hide_secrets
 from h9s.api.history import FREQUENT_KINDS, NOW, parse_revision_or_time
@@ -21,7 +21,13 @@ from h9s.api.manifests.codec import to_dict
 from h9s.api.names import LAST_APPLIED
 from h9s.cli.completion import complete_targets
 from h9s.cli.errors import format_error
-from h9s.cli.history.changes import changed_fields, difference_headline, format_changes
+from h9s.cli.history.changes import (
+    changed_fields,
+    difference_headline,
+    format_changes,
+    require_values,
+    show_secrets_option,
+)
 from h9s.cli.history.revisions import revision_at, revision_since
 from h9s.cli.options import apply_options, command, filename_option, object_output_option, pass_session
 from h9s.cli.printers.objects import object_name, without_managed_fields
@@ -48,6 +54,7 @@ _HIDDEN_METADATA = ("resourceVersion", "generation", "uid", "creationTimestamp")
 @click.option("--to", "until", metavar="REVISION|TIME", help="Default: now.")
 @click.option("--all", "everything", is_flag=True, help="Include Leases and Events.")
 @apply_options
+@show_secrets_option
 @object_output_option("yaml", "json")
 @pass_session
 def COMMAND(
@@ -60,6 +67,7 @@ def COMMAND(
     server_side: bool,
     force_conflicts: bool,
     field_manager: str,
+    show_secrets: bool,
     output: str | None,
 ) -> None:
     """Show what `apply` would change, or what changed between two revisions or times.
@@ -67,8 +75,8 @@ def COMMAND(
     With -f: compares each manifest with the cluster. Exit code 1 means that there are differences, a higher
     one that there was an error.
 
-    With --from: compares all namespaces, or the one of -n. Shows each object with the last revision that
-    changed it.
+    With --from: compares all namespaces, or the one of -n. Shows each object that you may list with
+    the last revision that changed it.
 
     \b
     howbectl diff -f manifests/
@@ -77,7 +85,7 @@ def COMMAND(
     howbectl diff --from 2026-11-20T10:00:00Z -n shop
     """
     if filenames:
-        if targets or since or until or everything or output:
+        if targets or since or until or everything or show_secrets or output:
             raise UsageError(
                 "-f compares manifests with the cluster as it is now: leave out the other arguments"
             )
@@ -99,26 +107,35 @@ def COMMAND(
             last = (await client.cluster_status()).revision
             last = max(first, last)
         found: list[ObjectChange] = []
-        for key in _keys(wanted, session.explicit_namespace or ""):
-            async for each in client.history.differences(key, from_revision=first, to_revision=last):
+        namespace = session.explicit_namespace or ""
+        readable = None if wanted else history_pb2.HistoryFilter(namespace=namespace)
+        for key in _keys(wanted, namespace):
+            async for each in client.history.differences(
+                key, from_revision=first, to_revision=last, only=readable
+            ):
                 found.append(each)  # noqa: PERF401
         return first, last, found
 
     try:
         first, last, found = session.run(work)
     except ForbiddenError as error:
-        if wanted and session.explicit_namespace:
+        if session.explicit_namespace:
             raise
-        raise ForbiddenError(
-            f"{error.message}; name kinds and, with -n, a namespace that you may read"
-        ) from error
+        raise ForbiddenError(f"{error.message}; name with -n a namespace that you may read") from error
     shown = [each for each in found if _is_shown(each, session.explicit_namespace, wanted, everything)]
+    if show_secrets:
+        require_values(shown)
     if output:
-        click.echo(format_changes(shown, output, managed_fields=session.show_managed_fields), nl=False)
+        click.echo(
+            format_changes(
+                shown, output, managed_fields=session.show_managed_fields, show_secrets=show_secrets
+            ),
+            nl=False,
+        )
         return
     for change in shown:
         click.echo(difference_headline(change, now=session.now))
-        for field in changed_fields(change):
+        for field in changed_fields(change, show_secrets=show_secrets):
             click.echo(f"    {field}")
     click.echo(_summary(first, last, shown, len(found) - len(shown)), err=True)
 
@@ -167,7 +184,7 @@ def _is_shown(
 def _summary(first: int, last: int, shown: Sequence[ObjectChange], hidden: int) -> str:
     counts = Counter(each.verb for each in shown)
     parts = [f"{count} {verb}" for verb, count in sorted(counts.items())] or ["nothing differs"]
-    rest = f"; {hidden} more not shown (Leases and Events, other namespaces)" if hidden else ""
+    rest = f"; {hidden} more not shown (Leases and Events)" if hidden else ""
     return f"between revision {first} and {last}: {', '.join(parts)}{rest}"
 
 

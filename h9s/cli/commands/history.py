@@ -7,7 +7,13 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s.cli.completion import complete_targets
-from h9s.cli.history.changes import change_headline, changed_fields, format_changes
+from h9s.cli.history.changes import (
+    change_headline,
+    changed_fields,
+    format_changes,
+    require_values,
+    show_secrets_option,
+)
 from h9s.cli.options import command, object_output_option, pass_session
 from h9s.cli.resources.targets import parse_target, resource_name
 from h9s.cli.session import Session
@@ -21,9 +27,12 @@ if TYPE_CHECKING:
 @command("history")
 @click.argument("target", nargs=-1, required=True, metavar="KIND NAME", shell_complete=complete_targets)
 @click.option("--limit", type=click.IntRange(min=0), default=20, help="The number of changes; 0 means all.")
+@show_secrets_option
 @object_output_option("yaml", "json")
 @pass_session
-def COMMAND(session: Session, target: tuple[str, ...], limit: int, output: str | None) -> None:
+def COMMAND(
+    session: Session, target: tuple[str, ...], limit: int, show_secrets: bool, output: str | None
+) -> None:
     """Show the changes of an object, newest first: when, who and what.
 
     \b
@@ -49,12 +58,19 @@ def COMMAND(session: Session, target: tuple[str, ...], limit: int, output: str |
             f'{resource_name(wanted.kind)} "{wanted.name}" has not been changed'
             f" since the history begins, after revision {found.first_revision}"
         )
+    if show_secrets:
+        require_values(changes)
     if output:
-        click.echo(format_changes(changes, output, managed_fields=session.show_managed_fields), nl=False)
+        click.echo(
+            format_changes(
+                changes, output, managed_fields=session.show_managed_fields, show_secrets=show_secrets
+            ),
+            nl=False,
+        )
         return
     for change in changes:
         click.echo(change_headline(change, now=session.now))
-        for field in changed_fields(change):
+        for field in changed_fields(change, show_secrets=show_secrets):
             click.echo(f"  {field}")
     if len(changes) < len(found.changes):
         click.echo(f"(the newest {limit}; --limit 0 shows all)", err=True)

@@ -9,6 +9,7 @@ import click
 
 from h9s.api.field_changes import field_changes
 from h9s.cli.completion import complete_targets
+from h9s.cli.history.changes import show_secrets_option
 from h9s.cli.history.revisions import parse_past_options, revision_at
 from h9s.cli.options import command, pass_session
 from h9s.cli.printers.objects import object_name
@@ -37,9 +38,15 @@ if TYPE_CHECKING:
     help="Restore the state at this time: 10m (ago) or 2026-11-20T10:00:00Z.",
 )
 @click.option("--dry-run", is_flag=True, help="Only say what would change; the cluster checks it.")
+@show_secrets_option
 @pass_session
 def COMMAND(
-    session: Session, target: tuple[str, ...], to_revision: int | None, to_time: str | None, dry_run: bool
+    session: Session,
+    target: tuple[str, ...],
+    to_revision: int | None,
+    to_time: str | None,
+    dry_run: bool,
+    show_secrets: bool,
 ) -> None:
     """Restore a past state of an object, as a new change.
 
@@ -74,7 +81,7 @@ def COMMAND(
         done = f"unchanged (it is as at revision {revision})"
     else:
         done = f"is again as it was at revision {revision}"
-        for change in field_changes(restoration.current, restoration.wanted):
+        for change in field_changes(restoration.current, restoration.wanted, show_secrets=show_secrets):
             click.echo(f"  {change}")
     for remark in restoration.remarks:
         click.echo(remark, err=True)

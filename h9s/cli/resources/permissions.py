@@ -9,7 +9,9 @@ from h9s.cli.resources.discovery import Discovery
 URL_VERBS = ("*", "get", "post", "put", "delete", "patch", "head", "options")
 #: Resources that roles name, but that have no stored objects: their groups.
 _NOT_STORED = {
-    **dict.fromkeys(("backups", "clusterstatus", "history", "replicas", "upgrades"), "h9s.io"),
+    **dict.fromkeys(
+        ("backups", "clusterstatus", "history", "replicas", "secrethistory", "upgrades"), "h9s.io"
+    ),
     "bindings": "",
     "groups": "",
     "uids": "authentication.k8s.io",
@@ -21,7 +23,7 @@ _NOT_STORED = {
     "selfsubjectaccessreviews": "authorization.k8s.io",
     "selfsubjectrulesreviews": "authorization.k8s.io",
 }
-_IN_NAMESPACES = ("bindings", "history", "localsubjectaccessreviews")
+_IN_NAMESPACES = ("bindings", "history", "localsubjectaccessreviews", "secrethistory")
 
 
 class Resource(NamedTuple):

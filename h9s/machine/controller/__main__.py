@@ -17,6 +17,7 @@ from h9s.client.gateways import GatewayWatch
 from h9s.clock import SystemClock, system_random
 from h9s.daemon import raise_file_limit, run_daemon
 from h9s.errors import H9sError
+from h9s.ingress.acme.permission import allow_acme
 from h9s.machine.backups.schedule import ScheduledBackups
 from h9s.machine.controller.admin_config import AdminConfigUpdater
 from h9s.machine.controller.firewall_updater import FirewallUpdater
@@ -100,6 +101,8 @@ async def _serve(
             group.create_task(updater.run(), name="gateway-files")
             backups = ScheduledBackups(client, settings=settings.backups, layout=layout, clock=clock, rng=rng)
             group.create_task(backups.run(), name="backups")
+            if settings.acme.email:
+                group.create_task(allow_acme(client), name="acme")
 
 
 def _api_at(settings: MachineSettings) -> str:

@@ -212,3 +212,19 @@ def test_a_refused_lifetime_of_a_token_names_the_option(howbectl: Howbectl, run:
     run("create serviceaccount brief")
     for line in ("user token brief --duration=1m", "create token brief --duration=2000000h"):
         assert howbectl(line).stderr.startswith("error: --duration: may not")
+
+
+def test_the_history_hides_the_values_of_secrets(howbectl: Howbectl, run: Run) -> None:
+    as_sue = make_user(run, "sue", "--clusterrole=edit")
+    manifest = "{apiVersion: v1, kind: Secret, metadata: {name: s, annotations: {c: %s}}, data: {k: %s}}"
+    for value in ("b2xk", "bmV3"):
+        run("apply -n sue -f -", stdin=manifest % (value, value))
+    first = json.loads(run("history secret s -n sue -o json"))[-1]["revision"]
+    undo = f"undo secret s --to-revision {first} --dry-run"
+    reads = ("history secret s", "history secret s -o yaml", f"diff --from {first}", "diff --from 1 -o json")
+    for line in (*reads, undo):
+        assert "***" in (shown := run(f"{line} -n sue"))
+        assert not re.search("b2xk|bmV3", shown)
+        assert "bmV3" in run(f"{line} -n sue --show-secrets")
+        assert "secrethistory" in howbectl(f"{as_sue} {line} -n sue --show-secrets").stderr
+    assert "data.k: *** (before) -> *** (after)" in run(f"{as_sue} diff --from {first} -n sue")

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from h9s._pb import config_pb2
+from h9s.ingress.acme.permission import allow_acme
 from tests.integration.apiserver.serving import serving
 from tests.integration.ingress.pebble import REFUSED_HOST, running_pebble
 from tests.integration.ingress.test_ingress import NODE, Running, endpoint_slice, ingress, service
@@ -33,6 +34,7 @@ async def secure_answer(port, host, trust):
 async def test_a_host_gets_a_trusted_certificate_beside_one_that_is_refused(tmp_path):
     web = await Upstream("web").start()
     async with serving() as cluster, cluster.client() as client:
+        await allow_acme(client)
         world = Running(cluster, client, tmp_path)
         async with running_pebble(tmp_path, http_port=world.http) as pebble:
             await world.create(NODE, service("web"), endpoint_slice("web", web))

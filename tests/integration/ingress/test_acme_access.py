@@ -15,6 +15,7 @@ from h9s.client import transport
 from h9s.client.grpc_transport import GrpcTransport
 from h9s.client.retry import RequestIds
 from h9s.errors import ForbiddenError
+from h9s.ingress.acme.permission import allow_acme
 from h9s.ingress.acme.tls_secrets import write_secret
 from tests.integration.apiserver.serving import CLOCK, serving
 from tests.integration.ingress.test_ingress import ingress
@@ -49,6 +50,7 @@ def plain(name, namespace="default", **fields):
 
 async def test_a_node_writes_only_accounts_and_the_certificates_that_h9s_has_made():
     async with serving() as cluster, cluster.client() as admin, cluster.client("n1", pki.ROLE_NODE) as node:
+        await allow_acme(admin)
         for name in ("made", "own", "missing"):
             await admin.create(*codec.load_manifests(ingress(name, "a.example", "web", tls=name)))
         own = await admin.create(plain("own", type=acme.TLS_TYPE, data={"tls.crt": b"c", "tls.key": b"k"}))
@@ -80,6 +82,7 @@ async def test_a_node_writes_only_accounts_and_the_certificates_that_h9s_has_mad
 
 async def test_a_node_writes_no_certificate_that_is_left_to_others_and_nothing_beside_one():
     async with serving() as cluster, cluster.client() as admin, cluster.client("n1", pki.ROLE_NODE) as node:
+        await allow_acme(admin)
         for name, secret, annotations in (
             ("made", "made", {}),
             ("managed", "managed", {"cert-manager.io/issuer": "own"}),
@@ -116,6 +119,7 @@ async def test_a_node_writes_no_certificate_that_is_left_to_others_and_nothing_b
 
 async def test_a_repeated_commit_succeeds_and_shows_a_node_no_secret():
     async with serving() as cluster, cluster.client() as admin:
+        await allow_acme(admin)
         await admin.create(*codec.load_manifests(ingress("site", "a.example", "web", tls="made")))
         calls = GrpcTransport(cluster.config("n1", pki.ROLE_NODE))
         request_id = RequestIds(clock=CLOCK, rng=random.Random(1)).new()

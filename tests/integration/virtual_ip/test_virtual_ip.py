@@ -101,7 +101,7 @@ def hosts(switch: NetworkNamespace) -> Iterator[list[Host]]:
 
 @pytest.fixture
 def configs(switch: NetworkNamespace, tmp_path: Path) -> Iterator[list[Path]]:
-    """The client configurations of two nodes."""
+    """The client configurations of two servers: only they may hold the control plane's address."""
     apiserver = start(switch, "tests.integration.cli.memory_apiserver", str(tmp_path), SWITCH)
     try:
         assert apiserver.stdout is not None
@@ -110,7 +110,7 @@ def configs(switch: NetworkNamespace, tmp_path: Path) -> Iterator[list[Path]]:
         ca = pki.Credential.load(tmp_path / "ca.crt", tmp_path / "ca.key")
         made = []
         for name in ("n0", "n1"):
-            own = pki.issue(ca, common_name=name, organization=pki.ROLE_NODE)
+            own = pki.issue(ca, common_name=name, organization=pki.ROLE_ADMIN)
             made.append(tmp_path / f"{name}.yaml")
             replace(admin, certificate=own.certificate, key=own.key).save(made[-1])
         yield made

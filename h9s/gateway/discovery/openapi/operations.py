@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from h9s.gateway.discovery.groups import version_path
-from h9s.gateway.resources import Resource, Subresource
+from h9s.gateway.resources import OWN_RESOURCES, Resource, Subresource
 
 #: Query parameter -> its type and description.
 Parameters = dict[str, tuple[str, str]]
@@ -111,6 +111,10 @@ def operations_of(resource: Resource) -> Iterator[Operation]:
     for verb in resource.verbs:
         if verb != "watch" or "list" not in resource.verbs:
             yield _operation(resource, verb, namespaced=resource.namespaced)
+    if resource in OWN_RESOURCES and "create" in resource.verbs:
+        # Only by a PATCH does kubectl learn that the server checks fields. Without one it lists all
+        # CustomResourceDefinitions, which most users may not.
+        yield _operation(resource, "patch", namespaced=resource.namespaced)
     if resource.namespaced and "list" in resource.verbs:
         everywhere = _operation(resource, "list", namespaced=False)
         yield everywhere._replace(id=f"{everywhere.id}ForAllNamespaces")

@@ -6,8 +6,7 @@ import copy
 import json
 from typing import Any, cast
 
-from h9s._pb.config_pb2 import Secret
-from h9s.api.field_changes import ABSENT, FieldChange, document_changes, hide_secrets, hide_values
+from h9s.api.field_changes import ABSENT, FieldChange, document_changes, hide_secrets
 from h9s.api.kinds import ApiObject, CustomKind, kind_of
 from h9s.api.kubernetes.times import format_micro_time
 from h9s.api.manifests.codec import to_dict
@@ -64,9 +63,6 @@ def changed_fields(
         return {}
     old, new = _compared(before, with_status), _compared(after, with_status)
     hide_secrets(old, new)
-    if isinstance(after, Secret):
-        # Other tools keep copies of the whole Secret in annotations of their own.
-        hide_values(old["metadata"]["annotations"], new["metadata"]["annotations"])
     changes = document_changes(old, new)
     found = {
         "fields": [_field(each) for each in changes[:MAX_FIELDS]],

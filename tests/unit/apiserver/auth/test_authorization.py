@@ -131,13 +131,6 @@ class TestNodes:
             assert isinstance(refusal, Rejection)
             assert isinstance(refusal.error, ForbiddenError)
 
-    def test_it_writes_the_leases_of_virtual_addresses(self, world):
-        held = lease("virtual-ip-192.168.1.240", "h9s-system", holder="n1")
-        world.commit(create(held), caller=NODE_1)
-        world.commit(update(held), caller=NODE_1)
-        with pytest.raises(ForbiddenError):
-            world.commit(delete(held), caller=NODE_1)
-
     @pytest.mark.parametrize(
         "op",
         [

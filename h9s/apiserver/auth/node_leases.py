@@ -1,0 +1,73 @@
+"""What a node may write into the Leases of virtual addresses, upgrades and ACME. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from h9s._pb.coordination_pb2 import Lease
+from h9s._pb.network_pb2 import ClusterNetwork
+from h9s.api import acme, cluster_network
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.upgrades import NAMESPACE, UPGRADE
+from h9s.api.virtual_ips import LEASE_PREFIX, VIRTUAL_IP_LABEL, holder_lease
+from h9s.apiserver.auth.acme import require_acme
+from h9s.apiserver.auth.authorization import forbidden
+from h9s.apiserver.auth.escalation import ReadObject
+from h9s.pki import Identity
+from h9s.store.protocol import View
+
+_LEASE = kind_of(Lease)
+_MAX_UPGRADE_SECONDS = 60
+
+
+def restrict_lease(
+    node: Identity,
+    new: Lease,
+    old: ApiObject | None,
+    *,
+    view: View,
+    read: ReadObject,
+    servers: Collection[str],
+) -> None:
+    """Raise ForbiddenError unless a machine has a reason for this write. `read` sees the earlier operations
+    of the transaction. `servers`: the ids of the replicas."""
+    before = old if isinstance(old, Lease) else Lease()
+    name, holder, former = new.metadata.name, new.spec.holder_identity, before.spec.holder_identity
+    if new.metadata.namespace != NAMESPACE:
+        raise forbidden(node, f"write leases outside {NAMESPACE}")
+    if _rest_of(new) != _rest_of(before):
+        raise forbidden(node, f"change the labels, owners or finalizers of lease {name!r}")
+    if name in (acme.ORDER_LEASE, acme.CHALLENGE_LEASE):
+        require_acme(node, view)
+    elif holder not in ("", node.name):
+        raise forbidden(node, f"write lease {name!r} for {holder!r}")
+    elif name == UPGRADE:
+        if new.spec.lease_duration_seconds > _MAX_UPGRADE_SECONDS:
+            raise forbidden(node, f"hold lease {name!r} for more than {_MAX_UPGRADE_SECONDS} s at a time")
+        ends = before.spec.renew_time.seconds + before.spec.lease_duration_seconds
+        if former not in ("", node.name) and (not holder or new.spec.renew_time.seconds < ends):
+            raise forbidden(node, f"take lease {name!r} from {former!r}")
+    elif name.startswith(holder_lease("")):
+        # Whoever takes an address over ends the Lease of its holder.
+        if name != holder_lease(node.name) and (holder or old is None):
+            raise forbidden(node, f"hold lease {name!r} of another machine")
+    else:
+        if former not in ("", node.name):
+            theirs = read(_LEASE, NAMESPACE, holder_lease(former))
+            if not holder or (isinstance(theirs, Lease) and theirs.spec.holder_identity):
+                raise forbidden(node, f"take lease {name!r} from {former!r}")
+        address = name.removeprefix(LEASE_PREFIX)
+        if former != node.name and node.name not in servers and not _is_in_a_pool(address, view):
+            raise forbidden(node, f"hold {address!r}: it is no server, and no load balancer pool has that")
+
+
+def _rest_of(lease: Lease) -> tuple[object, ...]:
+    metadata = lease.metadata
+    labels = {key: value for key, value in metadata.labels.items() if key != VIRTUAL_IP_LABEL}
+    return labels, list(metadata.owner_references), list(metadata.finalizers)
+
+
+def _is_in_a_pool(address: str, view: View) -> bool:
+    found = view.get(cluster_network.KEY)
+    pools = cluster_network.ranges_of(ClusterNetwork.FromString(found.value)).load_balancers if found else ()
+    return any(cluster_network.number_of(address) in pool for pool in pools)
