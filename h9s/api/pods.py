@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
 
 from h9s._pb import core_pb2
-from h9s.api import components, conditions, quantity
+from h9s.api import components, conditions, quantity, stacks
 from h9s.api.quantity import ResourceList, parse_resource_list
 from h9s.errors import InvalidError
 
@@ -77,6 +77,16 @@ def is_on_lost_node(pod: core_pb2.Pod) -> bool:
     ready = conditions.get(pod.status.conditions, "Ready")
     is_marked = ready is not None and ready.reason in ("NodeNotReady", components.NODE_SHUTDOWN)
     return is_marked or (pod.status.reason == NODE_LOST and not is_terminal(pod))
+
+
+def is_reached_unready(pod: core_pb2.Pod) -> bool:
+    """Whether Services reach it even if it is not ready. Unlike with publishNotReadyAddresses, never after a
+    crash, or on a lost node."""
+    return (
+        pod.metadata.annotations.get(stacks.REACH_UNREADY) == "true"
+        and any(each.state.HasField("running") for each in pod.status.container_statuses)
+        and not is_on_lost_node(pod)
+    )
 
 
 def why_lost(pod: core_pb2.Pod) -> str:

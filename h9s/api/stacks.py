@@ -5,9 +5,9 @@ Some ask the cluster for what Docker does and Kubernetes' fields cannot say. The
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
-from h9s._pb import core_pb2, services_pb2
+from h9s._pb import core_pb2, meta_pb2, services_pb2
 
 STACK_LABEL = "h9s.io/stack"
 SERVICE_LABEL = "h9s.io/service"
@@ -34,6 +34,20 @@ TMPFS = "h9s.io/tmpfs"
 HOST_GATEWAY = "h9s.io/host-gateway"
 #: Of a pod: addresses, separated by commas, of the servers that the cluster's DNS asks for its other names.
 DNS = "h9s.io/dns"
+#: Of a pod: `on-failure` lets a container stay ended if it exits with 0 although nobody has told it to stop.
+RESTART, ON_FAILURE = "h9s.io/restart", "on-failure"
+#: The condition of a ReplicaSet and its Deployment whose message names such pods. They count as replicas.
+ENDED = "Ended"
+#: Of a pod: the container is ready only while its image's HEALTHCHECK succeeds. The value is `image`, and
+#: then what differs from the image: `image,interval=5,timeout=2,start_period=60,retries=3`, in seconds.
+#: With `,restart=1`, an unhealthy container is restarted.
+HEALTH_CHECK = "h9s.io/health-check"
+#: Of a pod: `true` lets its Services reach it as soon as it runs, ready or not.
+REACH_UNREADY = "h9s.io/reach-unready"
+#: Of a pod template: when a deploy last found that the name of its image means another image.
+NEW_IMAGE = "h9s.io/new-image-at"
+#: Of a Deployment: `on-failure` takes back an update that fails. The value then becomes `done: CAUSE`.
+ROLLBACK, ROLLED_BACK = "h9s.io/rollback", "done: "
 #: Of a Service: `true` forwards every port of its cluster IP to the same port of an endpoint.
 ALL_PORTS = "h9s.io/all-ports"
 #: Of a Service: further DNS names in its namespace, separated by commas.
@@ -52,6 +66,25 @@ def container_annotation(annotations: Mapping[str, str], annotation: str, contai
     """What a pod's annotations say for one container: its own value, or else that of the whole pod."""
     own = for_container(annotation, container)
     return annotations[own] if own in annotations else annotations.get(annotation, "")
+
+
+def may_end(pod: core_pb2.Pod, container: str) -> bool:
+    """Whether this container of the pod stays ended after a success."""
+    return container_annotation(pod.metadata.annotations, RESTART, container) == ON_FAILURE
+
+
+def ended_pods(conditions: Iterable[meta_pb2.Condition]) -> list[str]:
+    """The names of a workload's pods that have ended for good, also of those that were deleted since."""
+    return [name for each in conditions if each.type == ENDED for name in each.message.split()]
+
+
+def health_check(pod: core_pb2.Pod, container: str) -> dict[str, int] | None:
+    """The settings with which the image's health check runs; None if it does not."""
+    text = container_annotation(pod.metadata.annotations, HEALTH_CHECK, container)
+    source, *settings = text.split(",")
+    pairs = (each.partition("=") for each in settings)
+    found = {name: int(value) for name, _, value in pairs if value.isdecimal() and len(value) <= 9}
+    return found if source == "image" else None
 
 
 def dependencies(pod: core_pb2.Pod) -> dict[str, str]:

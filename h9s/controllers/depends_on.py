@@ -77,6 +77,8 @@ def _unmet(snapshot: StackSnapshot, service: str, condition: str) -> str:
         # Its old pods may be about to go.
         if _is_of(deployment, service) and not (is_current and deployment.status.updated_replicas):
             return waiting
+        if _is_of(deployment, service) and stacks.ended_pods(deployment.status.conditions):
+            return ""
     own = [pod for pod in snapshot.pods if _is_of(pod, service)]
     if condition == stacks.HEALTHY and any(map(pods.is_ready, own)):
         return ""

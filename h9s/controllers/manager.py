@@ -33,6 +33,7 @@ from h9s.controllers.node_pressure import NodePressureController
 from h9s.controllers.pod_gc import PodGarbageCollector
 from h9s.controllers.replica_set.controller import ReplicaSetController, ReplicationControllerController
 from h9s.controllers.resource_quota import ResourceQuotaController
+from h9s.controllers.rollback import RollbackController
 from h9s.controllers.root_ca import RootCaPublisher
 from h9s.controllers.service_account import ServiceAccountController
 from h9s.controllers.state_metrics.exporter import StateExporter
@@ -104,6 +105,7 @@ def _controllers(cluster: Cluster, client: Client, settings: Settings) -> Sequen
         EndpointsController(cluster, monotonic=clock.monotonic),
         LoadBalancerController(cluster),
         DependsOnController(cluster),
+        RollbackController(cluster),
         GarbageCollector(cluster),
         NodeLifecycleController(cluster, clock=clock, eviction_timeout_seconds=settings.pod_eviction_timeout),
         NodePressureController(cluster),

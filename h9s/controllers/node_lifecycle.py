@@ -86,7 +86,7 @@ def decide(snapshot: NodeSnapshot) -> Decision:
         unmarked = [
             pod
             for pod in snapshot.pods
-            if pods.is_ready(pod) and pod.metadata.uid not in snapshot.marked and not pods.is_terminal(pod)
+            if _gets_traffic(pod) and pod.metadata.uid not in snapshot.marked and not pods.is_terminal(pod)
         ]
         if unmarked:
             return _mark_not_ready(snapshot, snapshot.node, first_batch(unmarked))
@@ -185,6 +185,10 @@ def is_marked_not_ready(pod: core_pb2.Pod) -> bool:
     """Whether the pod was marked not ready because its node is not ready."""
     ready = conditions.get(pod.status.conditions, "Ready")
     return ready is not None and ready.status == "False" and ready.reason == _NODE_NOT_READY
+
+
+def _gets_traffic(pod: core_pb2.Pod) -> bool:
+    return pods.is_ready(pod) or pods.is_reached_unready(pod)
 
 
 def _mark_not_ready(snapshot: NodeSnapshot, node: core_pb2.Node, members: Sequence[core_pb2.Pod]) -> Decision:

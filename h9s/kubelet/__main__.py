@@ -420,7 +420,12 @@ async def _serve(
             clock=clock,
         )
         service = PodsServer(
-            howbelet.desired, prepared.runtime, clock=clock, is_secure=bool(config.ca), reports=reports
+            howbelet.desired,
+            prepared.runtime,
+            clock=clock,
+            is_secure=bool(config.ca),
+            reports=reports,
+            image_id=howbelet.image_id,
         )
         host = f"[{address}]" if ":" in address else address
         metrics = MetricsServer(howbelet.usage, howbelet.usage_history, is_secure=bool(config.ca))

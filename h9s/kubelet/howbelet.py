@@ -23,7 +23,7 @@ from h9s.client.events import EventRecorder
 from h9s.client.informer import Informer
 from h9s.client.object_watches import ObjectWatches
 from h9s.clock import Clock
-from h9s.errors import H9sError
+from h9s.errors import H9sError, NotFoundError
 from h9s.kubelet import metrics
 from h9s.kubelet.containers.cluster_dns import ClusterNamesWatch
 from h9s.kubelet.containers.resource_fields import Allocatable
@@ -44,6 +44,7 @@ from h9s.kubelet.node.cluster_network import ClusterNetworkWatch
 from h9s.kubelet.node.node_status import NodeStatusManager, allocatable
 from h9s.kubelet.node.usage import UsageMeter
 from h9s.kubelet.node.usage_history import UsageHistory
+from h9s.kubelet.pods import container_roles
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
 from h9s.kubelet.pods.endpoint_withdrawal import ApiEndpointWithdrawals
 from h9s.kubelet.pods.observed import ObservedPod
@@ -238,6 +239,14 @@ class Howbelet:
         self._has_compared = False
         self._sweep: asyncio.Task[None] | None = None
         self._last_answer = clock.monotonic()
+
+    async def image_id(self, uid: str, name: str) -> str:
+        """The image that this container of a pod would get if it started now. Raises H9sError."""
+        pod, worker = self.desired.get(uid), self._workers.get(uid)
+        container = None if pod is None else container_roles.find(pod, name)
+        if pod is None or worker is None or container is None:
+            raise NotFoundError(f"this node has no container {name!r} of that pod")
+        return await worker.image_id(pod, container)
 
     async def run(self, info: RuntimeInfo) -> NoReturn:
         """Run until cancelled. `info`: the properties of the prepared runtime."""

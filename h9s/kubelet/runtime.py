@@ -8,7 +8,7 @@ never reports anything of another howbelet on the same machine.
 from __future__ import annotations
 
 import socket
-from collections.abc import AsyncGenerator, AsyncIterable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
@@ -203,6 +203,8 @@ class ContainerConfig:
     grace_seconds: int = 30
     #: As signal(7) names it; "": the image's, or SIGTERM.
     stop_signal: str = ""
+    #: With these settings, the image's health check runs: see `stacks.HEALTH_CHECK`.
+    health_check: Mapping[str, int] | None = None
     #: The pod's.
     hostname: str = ""
 

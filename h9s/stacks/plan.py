@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
@@ -21,6 +22,7 @@ from h9s.api.manifests.codec import to_dict
 from h9s.api.objects import object_name
 from h9s.api.pod_templates import own_replica_sets
 from h9s.api.services import is_headless
+from h9s.api.stacks import NEW_IMAGE, ROLLBACK, ROLLED_BACK
 from h9s.client import operations
 from h9s.errors import RefusedError
 from h9s.stacks.members import Stack, Workload, service_of, stack_of
@@ -148,14 +150,28 @@ def _require_own(stack: Stack, current: ApiObject) -> None:
 
 def _step(manifest: ApiObject, current: ApiObject | None, options: ApplyOptions) -> Step:
     is_replaced = current is not None and _needs_replacing(current, manifest)
-    wanted = apply_document(None if is_replaced else current, to_dict(manifest), kind_of(manifest), options)
+    live = None if is_replaced else _without_rollback(current)
+    wanted = apply_document(live, to_dict(manifest), kind_of(manifest), options)
     return Step(Action.CREATE, wanted, before=current) if is_replaced else step_towards(wanted, current)
 
 
+def _without_rollback(current: ApiObject | None) -> ApiObject | None:
+    """No field manager owns what the cluster has restored, so an apply would keep what the file lacks."""
+    if not isinstance(current, Deployment) or not current.metadata.annotations.get(ROLLBACK, "").startswith(
+        ROLLED_BACK
+    ):
+        return current
+    blank = copy.deepcopy(current)
+    blank.spec.ClearField("template")
+    del blank.metadata.annotations[ROLLBACK]
+    return blank
+
+
 def _needs_replacing(current: ApiObject, wanted: ApiObject) -> bool:
-    """Whether no update can do it: a failed Job does not run again, and a Service keeps its address."""
-    if isinstance(current, Job):
-        return conditions.is_true(current.status.conditions, "Failed")
+    """Whether no update can do it: a Job does not run again, and a Service keeps its address."""
+    if isinstance(current, Job) and isinstance(wanted, Job):
+        before, after = (each.spec.template.metadata.annotations.get(NEW_IMAGE) for each in (current, wanted))
+        return before != after or conditions.is_true(current.status.conditions, "Failed")
     if isinstance(current, Service) and isinstance(wanted, Service):
         return is_headless(current) != is_headless(wanted)
     return False

@@ -20,6 +20,7 @@ from h9s.api.stacks import STACK_LABEL
 from h9s.concurrency import gather_bounded
 from h9s.errors import AlreadyExistsError, ConflictError, ForbiddenError, NotFoundError, RefusedError
 from h9s.stacks.members import Stack, read_members
+from h9s.stacks.new_images import with_new_images
 from h9s.stacks.plan import Plan, Present, plan_deploy, pods_in_use
 from h9s.stacks.ports import claims, port_conflict
 
@@ -58,6 +59,9 @@ class StackWriter:
     async def write(self, objects: Sequence[ApiObject], *, dry_run: bool) -> Plan:
         """Plan and commit; again if an object has changed in between, as a status often does.
         `objects` are those of the conversion; a missing namespace is created with them."""
+        objects, doubts = await with_new_images(self.client, self.stack, objects)
+        for doubt in () if dry_run else doubts:
+            self.warn(doubt)
         manifests = [namespace_of(self.stack), *objects]
         for attempt in range(_MAX_ATTEMPTS):
             planned = await self._plan(manifests)

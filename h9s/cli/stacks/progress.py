@@ -11,7 +11,7 @@ from h9s._pb.core_pb2 import ContainerStateTerminated, ContainerStatus, Event, P
 from h9s.api import conditions, pods
 from h9s.api.columns.events import event_order
 from h9s.api.columns.pods import pod_status
-from h9s.api.stacks import MODE, dependencies
+from h9s.api.stacks import MODE, ROLLBACK, ROLLED_BACK, dependencies, ended_pods
 from h9s.cli.errors import CommandError
 from h9s.cli.history import rollouts
 from h9s.stacks.members import Workload, service_of
@@ -56,16 +56,30 @@ def replicas_of(workload: Workload) -> str:
         return f"{workload.status.succeeded}/{workload.spec.completions or 1} completed"
     if isinstance(workload, DaemonSet):
         return f"{workload.status.number_ready}/{workload.status.desired_number_scheduled}"
-    return f"{workload.status.ready_replicas}/{workload.spec.replicas}"
+    ready, wanted = workload.status.ready_replicas, workload.spec.replicas
+    if ended := len(ended_pods(workload.status.conditions)):
+        return (
+            f"{ended}/{wanted} completed"
+            if ended == ready
+            else f"{ready - ended}/{wanted}, {ended} completed"
+        )
+    return f"{ready}/{wanted}"
 
 
-def service_state(workload: Workload, all_pods: Iterable[Pod], warnings: Sequence[Event]) -> ServiceState:
-    """Judge a service by its workload, the pods of its stack, and the warnings of its namespace."""
+def service_state(
+    workload: Workload, all_pods: Iterable[Pod], warnings: Sequence[Event], *, deploying: bool = False
+) -> ServiceState:
+    """Judge a service by its workload, the pods of its stack, and the warnings of its namespace. While
+    `deploying`, a rollback is a failure."""
     own = [pod for pod in all_pods if _runs_for(pod, workload)]
     own.sort(key=lambda pod: (-pod.metadata.creation_timestamp.seconds, pod.metadata.name))
     is_up, failure = _outcome(workload, own)
     problem = None
-    if not is_up:
+    rollback = workload.metadata.annotations.get(ROLLBACK, "")
+    if deploying and rollback.startswith(ROLLED_BACK):
+        is_up, failure = False, f"the update was rolled back: {rollback.removeprefix(ROLLED_BACK)}"
+        problem = Problem(failure)
+    elif not is_up:
         problems = filter(None, (pod_problem(pod, warnings) for pod in own))
         problem = next(problems, None) or _own_problem(workload, warnings, failure)
     restarts = sum(each.restart_count for pod in own for each in pod.status.container_statuses)

@@ -83,7 +83,7 @@ async def _read_states(client: Client, stack: Stack, services: Sequence[str]) ->
     if gone := [name for name in services if name not in workloads]:
         raise CommandError(f"service {gone[0]} of stack {stack.name} was deleted meanwhile")
     pods, warnings = await read_pods(client, stack)
-    return [service_state(workloads[name], pods, warnings) for name in services]
+    return [service_state(workloads[name], pods, warnings, deploying=True) for name in services]
 
 
 def _line(state: ServiceState) -> str:

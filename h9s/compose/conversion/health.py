@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import math
 
+from h9s.api import stacks
 from h9s.compose.conversion.context import Service
 from h9s.compose.conversion.keys import Keys
 
 #: How often a starting container is checked unless the file says otherwise, in seconds.
 _START_INTERVAL = 2
+_NO_LIMIT = 2**31 - 1
 
 
 def has_health_check(keys: Keys) -> bool:
@@ -17,17 +19,28 @@ def has_health_check(keys: Keys) -> bool:
     return not check.boolean("disable") and (check.peek("test") or ["NONE"])[0] != "NONE"
 
 
+def is_unchecked(keys: Keys) -> bool:
+    """Whether the service's file turns every health check off, also that of its image."""
+    check = keys.section("healthcheck")
+    return check.boolean("disable") or (check.peek("test") or [""])[0] == "NONE"
+
+
 def convert_health_check(service: Service) -> None:
-    """As in Swarm: no traffic before the first success, and a restart after `retries` failures."""
+    """In Swarm, a container gets no traffic before the first success, and is restarted after `retries`
+    failures. In Compose, the check only tells whether it is healthy."""
     keys, container = service.keys.section("healthcheck"), service.container
     test = keys.take("test")
-    if keys.boolean("disable") or (test and test[0] == "NONE"):
+    if is_unchecked(service.keys):
         for key in keys:
             keys.take(key)
         return
+    if not service.is_for_swarm:
+        service.annotations[stacks.REACH_UNREADY] = "true"
     if not test:
-        if list(keys):
-            keys.note("", "ignored: it needs a test, since the HEALTHCHECK of an image is not run")
+        settings = {key: keys.seconds(key) for key in ("interval", "timeout", "start_period")}
+        settings |= {"retries": keys.integer("retries"), "restart": int(service.is_for_swarm)}
+        given = (f"{key}={value}" for key, value in settings.items() if value)
+        service.annotations[stacks.HEALTH_CHECK] = ",".join(["image", *given])
         return
     if test[0] not in ("CMD", "CMD-SHELL") or len(test) < 2:
         raise keys.error("test", "expected CMD or CMD-SHELL and then a command, or NONE")
@@ -35,9 +48,14 @@ def convert_health_check(service: Service) -> None:
     interval, retries = keys.seconds("interval") or 30, keys.integer("retries") or 3
     probe = {"exec": {"command": command}, "timeoutSeconds": keys.seconds("timeout") or 30}
     early = keys.seconds("start_interval") or min(interval, _START_INTERVAL)
+    later = probe | {"periodSeconds": interval, "failureThreshold": retries}
+    if not service.is_for_swarm:
+        container["startupProbe"] = probe | {"periodSeconds": early, "failureThreshold": _NO_LIMIT}
+        container["readinessProbe"] = later
+        return
     patience = keys.seconds("start_period") + interval * retries
     container["startupProbe"] = probe | {
         "periodSeconds": early,
         "failureThreshold": math.ceil(patience / early) + 1,
     }
-    container["livenessProbe"] = probe | {"periodSeconds": interval, "failureThreshold": retries}
+    container["livenessProbe"] = later

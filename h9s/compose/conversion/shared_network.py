@@ -97,7 +97,7 @@ def _own_annotations(service: Service, host: Service) -> None:
     if numbers := service.pod.get("securityContext", {}).pop("supplementalGroups", None):
         own[stacks.GROUPS] = ",".join(filter(None, [*map(str, numbers), own.get(stacks.GROUPS)]))
     for key, value in own.items():
-        is_shared = key == stacks.DEPENDS_ON or not key.startswith("h9s.io/")
+        is_shared = key in (stacks.DEPENDS_ON, stacks.REACH_UNREADY) or not key.startswith("h9s.io/")
         host.annotations[key if is_shared else stacks.for_container(key, service.object_name)] = value
 
 
@@ -111,6 +111,7 @@ def _join(guest: Service, host: Service) -> None:
         keys.note("restart", "in the pod of another service, it is restarted whenever it ends")
     if guest.is_for_swarm or "scale" in keys:
         keys.note("network_mode", "it has the replicas and the updates of that service")
+    guest.annotations.pop(stacks.RESTART, None)
     _own_annotations(guest, host)
     host.labels = metadata_of(keys)["labels"] | guest.labels | host.labels
     host.annotations = metadata_of(keys)["annotations"] | host.annotations

@@ -88,6 +88,7 @@ def _service(service: Service, image: str | None) -> Service:
     )
     service.container |= {"name": object_name(service.name), "image": image or written}
     convert_container(service)
+    workloads.convert_restart(service)
     convert_mounts(service)
     convert_placement(service)
     return service

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from h9s.api import stacks
 from h9s.compose.conversion.context import Service, digest, label_value, metadata_of
-from h9s.compose.conversion.health import has_health_check
+from h9s.compose.conversion.health import has_health_check, is_unchecked
 from h9s.compose.project import Model
 
 _MODES = ("replicated", "global", "replicated-job", "global-job")
@@ -15,6 +15,8 @@ _RESTART = re.compile(r"(no|always|unless-stopped|on-failure)(?::([0-9]{1,9}))?"
 _CONDITIONS = {"no": "none", "on-failure": "on-failure"}
 #: What a Job's `backoffLimit` is where Docker has no limit.
 _NO_LIMIT = 2**31 - 1
+#: For how long Swarm watches a new task.
+_MONITOR_SECONDS = 5
 
 
 def add_dependencies(service: Service, services: Mapping[str, Service]) -> None:
@@ -29,9 +31,8 @@ def add_dependencies(service: Service, services: Mapping[str, Service]) -> None:
             entry.note("required", f"{name} is part of the stack, so the service waits for it")
         if other is None or not other.replicas:
             continue
-        if condition == stacks.HEALTHY and not has_health_check(other.keys):
-            text = f"it waits only until {name} runs: give that a healthcheck, as an image's own is not run"
-            entry.note("condition", text)
+        if condition == stacks.HEALTHY and is_unchecked(other.keys):
+            entry.note("condition", f"it waits only until {name} runs, whose health check is turned off")
         wanted.append(f"{label_value(name)}={condition}")
     if wanted:
         service.annotations[stacks.DEPENDS_ON] = ",".join(sorted(wanted))
@@ -61,19 +62,30 @@ def add_workload(service: Service, awaited: set[str]) -> None:
     metadata = metadata_of(deploy)
     metadata["annotations"][stacks.MODE] = mode
     if mode in ("replicated-job", "one-off"):
+        service.annotations.pop(stacks.RESTART, None)
+        if stacks.HEALTHY not in awaited and "healthcheck" not in keys:
+            # Nobody asks for the health of this task, and a Job that differs would run again.
+            service.annotations.pop(stacks.HEALTH_CHECK, None)
+            service.annotations.pop(stacks.REACH_UNREADY, None)
         spec = _job(service, restart, attempts)
         # A Job cannot be changed. With a new name it runs again when, and only when, it differs.
         service.stack.add(
             "batch/v1/Job", f"{service.object_name}-{digest(spec)}", {"spec": spec}, keys, metadata
         )
         return
-    if restart in ("none", "on-failure"):
+    if service.is_for_swarm and restart in ("none", "on-failure"):
         origin, key = (deploy, "restart_policy") if "restart_policy" in deploy else (keys, "restart")
         origin.note(key, "it is restarted whenever it ends; for a task, write deploy.mode: replicated-job")
+    elif restart == "none" or attempts:
+        keys.note("restart", "after a crash it is restarted all the same, and without a limit")
     spec = {"selector": {"matchLabels": service.stack.selector(service.name)}, "template": _template(service)}
     update = deploy.section("update_config")
     spec["minReadySeconds"] = update.seconds("delay")
-    if update.choice("failure_action", ("pause", "continue", "rollback")) != "pause":
+    action = update.choice("failure_action", ("pause", "continue", "rollback"))
+    if action == "rollback" and mode != "global":
+        metadata["annotations"][stacks.ROLLBACK] = stacks.ON_FAILURE
+        spec["minReadySeconds"] = max(spec["minReadySeconds"], update.seconds("monitor") or _MONITOR_SECONDS)
+    elif action != "pause":
         update.note("failure_action", "ignored: an update whose new pods do not get ready goes no further")
     if mode == "global":
         spec["updateStrategy"] = _strategy(service, is_global=True)
@@ -82,6 +94,12 @@ def add_workload(service: Service, awaited: set[str]) -> None:
         spec |= {"replicas": service.replicas, "strategy": _strategy(service, is_global=False)}
         spec["progressDeadlineSeconds"] = min(600 + spec["minReadySeconds"], _NO_LIMIT)
         service.stack.add("apps/v1/Deployment", service.object_name, {"spec": spec}, keys, metadata)
+
+
+def convert_restart(service: Service) -> None:
+    """As in Compose, a container that has done its work stays ended, unless `restart` says otherwise."""
+    if not service.is_for_swarm and _restart(service)[0] != "any":
+        service.annotations[stacks.RESTART] = stacks.ON_FAILURE
 
 
 def _restart(service: Service) -> tuple[str, int | None]:

@@ -80,7 +80,7 @@ def _endpoint(
     service: services_pb2.Service, pod: core_pb2.Pod, addresses: tuple[str, ...], zones: Mapping[str, str]
 ) -> EndpointValue:
     metadata, node_name = pod.metadata, pod.spec.node_name
-    serving = pods.is_ready(pod)
+    serving = pods.is_ready(pod) or pods.is_reached_unready(pod)
     terminating = metadata.HasField("deletion_timestamp")
     is_named = pod.spec.hostname and pod.spec.subdomain == service.metadata.name
     return EndpointValue(

@@ -16,9 +16,9 @@ from typing import Generic, TypeVar
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, apps_pb2, core_pb2, meta_pb2
-from h9s.api import conditions, names, pods
+from h9s.api import conditions, names, pods, stacks
 from h9s.api.labels import Selector
-from h9s.api.objects import new_controller_ref
+from h9s.api.objects import is_controlled_by, new_controller_ref
 from h9s.client import operations
 from h9s.controllers.adoption import adopt_and_release, claim_objects
 from h9s.controllers.decision import BATCH_SIZE, NOTHING_TO_DO, Decision, EventNote, first_batch
@@ -41,23 +41,41 @@ FAILURE = "ReplicaFailure"
 
 
 def with_observed_status(
-    replica_set: R, active: Sequence[core_pb2.Pod], *, creating: int = 0, failing: str = "", now: float
+    replica_set: R,
+    active: Sequence[core_pb2.Pod],
+    *,
+    creating: int = 0,
+    failing: str = "",
+    ended: Sequence[str] = (),
+    now: float,
 ) -> R:
     """The ReplicaSet with the status for these active pods.
 
     `creating`: how many pods the same commit creates. `failing`: why further pods could not be created.
+    `ended`: the pods that have done their work, and count as available replicas.
     """
     template_labels = dict(replica_set.spec.template.metadata.labels)
     min_ready_seconds = replica_set.spec.min_ready_seconds
     seen = copy.deepcopy(replica_set)
     status = seen.status
-    status.replicas = len(active) + creating
-    status.fully_labeled_replicas = creating + sum(
-        template_labels.items() <= dict(pod.metadata.labels).items() for pod in active
+    status.replicas = len(active) + creating + len(ended)
+    status.fully_labeled_replicas = (
+        creating
+        + len(ended)
+        + sum(template_labels.items() <= dict(pod.metadata.labels).items() for pod in active)
     )
-    status.ready_replicas = sum(map(pods.is_ready, active))
-    status.available_replicas = sum(pods.is_available(pod, min_ready_seconds, now) for pod in active)
+    status.ready_replicas = len(ended) + sum(map(pods.is_ready, active))
+    status.available_replicas = len(ended) + sum(
+        pods.is_available(pod, min_ready_seconds, now) for pod in active
+    )
     status.observed_generation = replica_set.metadata.generation
+    if ended:
+        condition = meta_pb2.Condition(
+            type=stacks.ENDED, status="True", reason="PodsCompleted", message=" ".join(ended)
+        )
+        conditions.set_condition(status.conditions, condition, Timestamp(seconds=int(now)))
+    else:
+        conditions.remove(status.conditions, stacks.ENDED)
     if failing:
         condition = meta_pb2.Condition(type=FAILURE, status="True", reason="FailedCreate", message=failing)
         conditions.set_condition(status.conditions, condition, Timestamp(seconds=int(now)))
@@ -107,7 +125,8 @@ def decide(snapshot: ReplicaSetSnapshot[R]) -> Decision:
     held = [pod for pod in claimed.held if pods.is_active(pod)]
     if claimed.adopt or claimed.release:
         return _commit(snapshot, held, [*held, *claimed.adopt], adopt_and_release(replica_set, claimed))
-    missing = replica_set.spec.replicas - len(held)
+    ended = _ended(snapshot, held)
+    missing = replica_set.spec.replicas - len(held) - len(ended)
     if missing and not replica_set.metadata.HasField("deletion_timestamp"):
         if missing < 0:
             return _delete(snapshot, held, min(-missing, BATCH_SIZE))
@@ -115,7 +134,27 @@ def decide(snapshot: ReplicaSetSnapshot[R]) -> Decision:
             # After a refusal try only one pod: the next ones would probably be refused too.
             most = 1 if conditions.is_true(replica_set.status.conditions, FAILURE) else BATCH_SIZE
             return _create(snapshot, held, min(missing, most))
-    return _commit(snapshot, held, held, ())
+    surplus = first_batch([pod for pod in _completed(snapshot) if pod.metadata.name not in ended])
+    return _commit(snapshot, held, held, tuple(map(operations.delete, surplus)))
+
+
+def _completed(snapshot: ReplicaSetSnapshot[R]) -> list[core_pb2.Pod]:
+    return [
+        pod
+        for pod in snapshot.pods
+        if pod.status.phase == pods.SUCCEEDED
+        and not pod.metadata.HasField("deletion_timestamp")
+        and is_controlled_by(pod, snapshot.replica_set)
+        and all(stacks.may_end(pod, each.name) for each in pod.spec.containers)
+    ]
+
+
+def _ended(snapshot: ReplicaSetSnapshot[R], active: Sequence[core_pb2.Pod]) -> list[str]:
+    """The pods that are not replaced since they have done their work. The status remembers them, so that a
+    drain or the removal of their node does not run them again. They go first when there are too many."""
+    known = stacks.ended_pods(snapshot.replica_set.status.conditions)
+    found = sorted({*known, *(pod.metadata.name for pod in _completed(snapshot))})
+    return found[: max(snapshot.replica_set.spec.replicas - len(active), 0)]
 
 
 def _create(snapshot: ReplicaSetSnapshot[R], held: list[core_pb2.Pod], count: int) -> Decision:
@@ -167,9 +206,10 @@ def _commit(
     """
     replica_set, now = snapshot.replica_set, snapshot.now
     requeue_after = seconds_until_next_available(before, replica_set.spec.min_ready_seconds, now)
-    seen = with_observed_status(replica_set, after, creating=creating, failing=failing, now=now)
+    ended = _ended(snapshot, before)
+    seen = with_observed_status(replica_set, after, creating=creating, failing=failing, ended=ended, now=now)
     if changes and seen == replica_set:
-        seen = with_observed_status(replica_set, before, now=now)
+        seen = with_observed_status(replica_set, before, ended=ended, now=now)
         if seen != replica_set:
             changes, event_notes = (), ()
     if seen != replica_set:

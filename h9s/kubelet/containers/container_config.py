@@ -126,6 +126,7 @@ def container_config(
         tty=container.tty,
         spec_hash=spec_hash(container),
         grace_seconds=grace_seconds(pod),
+        health_check=stacks.health_check(pod, container.name),
         stop_signal=container.lifecycle.stop_signal,
         hostname=etc_files.hostname(pod, domain=domain),
     )

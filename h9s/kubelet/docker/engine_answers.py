@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from ipaddress import IPv4Address, IPv4Interface
 from typing import Any
 
-from h9s.kubelet.docker import cdi, labels, legacy_sandboxes
+from h9s.kubelet.docker import cdi, health, labels, legacy_sandboxes
 from h9s.kubelet.network.nftables_rules import EVERY_ADDRESS, HostPort
 from h9s.kubelet.pods.observed import (
     CANNOT_RUN,
@@ -110,6 +110,8 @@ def observed_container(inspected: Mapping[str, Any]) -> ObservedContainer:
     }
     if where is State.EXITED:
         common.update(_end(state, created_at))
+    else:
+        common["health"], common["health_message"] = health.verdict(inspected)
     started_at = seconds(state["StartedAt"])
     return ObservedContainer(**common, started_at=started_at)
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from h9s.api.container_extras import Extras
 from h9s.kubelet.containers.security_context import Security
-from h9s.kubelet.docker import labels
+from h9s.kubelet.docker import health, labels
 from h9s.kubelet.oom_scores import container_score
 from h9s.kubelet.runtime import (
     ContainerConfig,
@@ -130,8 +130,7 @@ def container_body(
         "OpenStdin": config.stdin,
         "StdinOnce": config.stdin_once,
         "Tty": config.tty,
-        # Pods have their own probes, so the image's health check is disabled.
-        "Healthcheck": {"Test": ["NONE"]},
+        "Healthcheck": health.request(config.health_check),
         "HostConfig": host_config,
     }
     if config.command:

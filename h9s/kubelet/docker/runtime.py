@@ -57,7 +57,7 @@ from h9s.network.namespaces import namespace_of
 logger = logging.getLogger(__name__)
 
 #: The relevant events; the engine also reports every exec. "died" and "remove" are Podman's names.
-_EVENTS = ("start", "die", "died", "oom", "destroy", "remove")
+_EVENTS = ("start", "die", "died", "oom", "destroy", "remove", "health_status")
 _RECONNECT_SECONDS = 0.5
 
 

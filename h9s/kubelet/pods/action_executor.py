@@ -220,6 +220,11 @@ class ActionExecutor:
         self._recorder.record(pod, "Normal", "Pulled", f"Image {container.image} {how}")
         return image
 
+    async def image_id(self, pod: core_pb2.Pod, container: core_pb2.Container) -> str:
+        """The image that the container would get if it started now. Pulls as its policy says."""
+        logins, _ = await self._run_options.pull_logins(pod)
+        return (await self._get_image(container, logins)).id
+
     async def _get_image(self, container: core_pb2.Container, logins: Sequence[Login]) -> Image:
         has_command = bool(container.command)
         if self._resolve_image is not None and (loaded := await self._resolve_image(container.image)):

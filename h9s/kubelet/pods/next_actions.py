@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from h9s._pb import core_pb2
-from h9s.api import pods
+from h9s.api import pods, stacks
 from h9s.api.objects import controller_of
 from h9s.kubelet.containers.container_config import grace_seconds, spec_hash
 from h9s.kubelet.pods import container_roles, node_shutdown
@@ -56,6 +56,10 @@ def compute_pod_actions(
     if node_shutdown.was_terminated(pod):
         return _after_the_restart(pod, observed, sync_state, now)
     if is_finished(pod, sync_state, now):
+        may_end = any(stacks.may_end(pod, each.name) for each in pod.spec.containers)
+        if may_end and not observed.running and not pods.is_terminal(pod):
+            # Until the API knows the end, only the sandbox tells that nobody has stopped the pod.
+            return PodActions(wake_at=now + _HELD_BACK_SECONDS)
         return _after_the_end(pod, observed, sync_state, now, why="the pod is over")
     if sync_state.is_restoring:
         return _during_a_restore(pod, observed, sync_state, now)
@@ -303,7 +307,7 @@ class _ActionComputer:
         elif is_outdated(container, running) and restart_policy(self.pod, container) != "Never":
             why = "its spec changed"
         else:
-            why, is_crash = readiness.stop_reason(container, running, self.sync_state), True
+            why, is_crash = readiness.stop_reason(self.pod, container, running, self.sync_state), True
             asked = readiness.probe_grace(container, running, self.sync_state)
             grace = grace if asked is None else asked
         if not why:

@@ -18,6 +18,9 @@ CANNOT_RUN = "ContainerCannotRun"
 #: It vanished without leaving an exit code.
 STATUS_UNKNOWN = "ContainerStatusUnknown"
 
+#: The verdicts of an image's health check.
+STARTING, HEALTHY, UNHEALTHY = "starting", "healthy", "unhealthy"
+
 #: The exit code after SIGKILL; also reported if the real one is unknown.
 EXIT_KILLED = 137
 
@@ -80,6 +83,11 @@ class ObservedContainer:
     #: While EXITED: Completed, Error, OOMKilled, ContainerCannotRun or ContainerStatusUnknown.
     reason: str = ""
     message: str = ""
+    #: While EXITED: it, or its sandbox, was told to stop. So exit code 0 does not mean that its work is done.
+    was_stopped: bool = False
+    #: While RUNNING: what its image's health check says, if that runs; and why it is unhealthy.
+    health: str = ""
+    health_message: str = ""
 
 
 @dataclass(frozen=True)

@@ -24,7 +24,7 @@ from h9s.kubelet.pods.desired_pods import DesiredPods
 from h9s.kubelet.pods.endpoint_withdrawal import LONGEST_SECONDS, EndpointWithdrawals
 from h9s.kubelet.pods.next_actions import compute_pod_actions
 from h9s.kubelet.pods.node_shutdown import remaining_grace
-from h9s.kubelet.pods.observed import ObservedPod, PodIdentity
+from h9s.kubelet.pods.observed import UNHEALTHY, ObservedPod, PodIdentity
 from h9s.kubelet.pods.port_conflicts import PortConflicts
 from h9s.kubelet.pods.restart_policy import update_ending
 from h9s.kubelet.pods.stopping import teardown
@@ -153,6 +153,10 @@ class PodWorker:
         if not self._claims and (pod := self._desired.get(self.uid)) is not None:
             self._claims = claims_of(pod)
         return self._claims
+
+    async def image_id(self, pod: core_pb2.Pod, container: core_pb2.Container) -> str:
+        """See `ActionExecutor.image_id`."""
+        return await self._executor.image_id(pod, container)
 
     async def next_round(self) -> None:
         """Wait until a reconciliation that begins after this call has ended, or the worker has."""
@@ -317,7 +321,13 @@ class PodWorker:
         self._announce_waits(pod, pod_actions)
 
     def _announce_waits(self, pod: core_pb2.Pod, pod_actions: PodActions) -> None:
-        """Record an event for each back-off, once per run of the container."""
+        """Record an event for each back-off and failed health check, once per run of the container."""
+        for run in self.observed.running:
+            if run.health == UNHEALTHY and (key := (run.name, run.attempt, UNHEALTHY)) not in self._announced:
+                self._announced.add(key)
+                self._recorder.record(
+                    pod, "Warning", "Unhealthy", f"Health check failed: {run.health_message}"
+                )
         for name, why in pod_actions.waiting.items():
             last = self._sync_state.of(name).last
             key = (name, last.attempt if last is not None else -1, why.reason)

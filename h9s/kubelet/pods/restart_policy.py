@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from h9s._pb import core_pb2
-from h9s.api import pods
+from h9s.api import pods, stacks
 from h9s.kubelet.containers.container_config import spec_hash
 from h9s.kubelet.pods import container_roles
 from h9s.kubelet.pods.observed import ObservedContainer, State
@@ -28,6 +28,8 @@ def restart_policy(pod: core_pb2.Pod, container: core_pb2.Container) -> str:
     policy = container.restart_policy or pod.spec.restart_policy or "Always"
     if policy == "Always" and container_roles.is_regular_init_container(pod, container.name):
         return "OnFailure"
+    if policy == "Always" and not container.restart_policy and stacks.may_end(pod, container.name):
+        return "OnFailure"
     return policy
 
 
@@ -39,7 +41,7 @@ def may_restart(pod: core_pb2.Pod, container: core_pb2.Container, last: Observed
         case "Never":
             return False
         case "OnFailure":
-            return last.exit_code != 0 or _has_new_work(pod, container, last)
+            return last.exit_code != 0 or last.was_stopped or _has_new_work(pod, container, last)
     return True
 
 

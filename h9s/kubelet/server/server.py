@@ -7,10 +7,11 @@ callers here must be an apiserver or an administrator of the same cluster.
 from __future__ import annotations
 
 import asyncio
+import gzip
 import logging
 import os
 import socket
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import aclosing
 
 import grpc
@@ -64,10 +65,12 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         clock: Clock,
         is_secure: bool,
         reports: NodeReports | None = None,
+        image_id: Callable[[str, str], Awaitable[str]] | None = None,
     ) -> None:
         """`is_secure`: the port has TLS, and callers need a client certificate."""
         self._desired = desired
         self._reports = reports
+        self._image_id = image_id
         self._runtime = runtime
         self._clock = clock
         self._is_secure = is_secure
@@ -153,7 +156,10 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         response = api_pb2.InspectNodeResponse()
         try:
             self._authorize(context)
-            if request.path and self._reports is not None:
+            if request.path.startswith("image-id/") and self._image_id is not None:
+                uid, _, container = request.path.removeprefix("image-id/").partition("/")
+                response.gzipped_body = gzip.compress((await self._image_id(uid, container)).encode())
+            elif request.path and self._reports is not None:
                 response.gzipped_body = await self._reports.gzipped(request.path)
         except H9sError as error:
             await abort(context, error)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import conditions, pods
+from h9s.api import conditions, pods, stacks
 from h9s.api.components import NODE_SHUTDOWN
 from h9s.kubelet.pods import container_roles, node_shutdown
 from h9s.kubelet.pods.actions import Waiting
@@ -152,7 +152,8 @@ def _containers_ready(
         reason = "PodCompleted" if phase == pods.SUCCEEDED else "PodFailed"
         return meta_pb2.Condition(type="ContainersReady", status="False", reason=reason)
     peers_on_this_host = [status for status in preparing if container_roles.is_sidecar(pod, status.name)]
-    unready = [status.name for status in (*peers_on_this_host, *working) if not status.ready]
+    needed = [each for each in working if not (has_succeeded(each) and stacks.may_end(pod, each.name))]
+    unready = [status.name for status in (*peers_on_this_host, *(needed or working)) if not status.ready]
     if not unready:
         return meta_pb2.Condition(type="ContainersReady", status="True")
     return meta_pb2.Condition(

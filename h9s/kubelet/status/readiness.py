@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from h9s._pb import core_pb2
-from h9s.kubelet.pods.observed import ObservedContainer, State
+from h9s.api import stacks
+from h9s.kubelet.pods.observed import STARTING, UNHEALTHY, ObservedContainer, State
 from h9s.kubelet.pods.sync_state import ContainerHealth, HookKind, HookState, PodSyncState, ProbeResult
 
 _HEALTHY_SO_FAR = ContainerHealth()
@@ -29,8 +30,8 @@ def has_started(container: core_pb2.Container, run: ObservedContainer, sync_stat
 
 
 def is_ready(container: core_pb2.Container, run: ObservedContainer, sync_state: PodSyncState) -> bool:
-    """Whether it has started, and its readiness probe succeeds."""
-    if not has_started(container, run, sync_state):
+    """Whether it has started, and its readiness probe and its image's health check succeed."""
+    if not has_started(container, run, sync_state) or run.health in (STARTING, UNHEALTHY):
         return False
     return (
         not container.HasField("readiness_probe")
@@ -38,7 +39,9 @@ def is_ready(container: core_pb2.Container, run: ObservedContainer, sync_state: 
     )
 
 
-def stop_reason(container: core_pb2.Container, run: ObservedContainer, sync_state: PodSyncState) -> str:
+def stop_reason(
+    pod: core_pb2.Pod, container: core_pb2.Container, run: ObservedContainer, sync_state: PodSyncState
+) -> str:
     """Why the container has to be stopped; "" if it does not have to."""
     health = health_of(run, sync_state)
     if sync_state.hooks.get((run.id, HookKind.POST_START)) is HookState.FAILED:
@@ -47,6 +50,8 @@ def stop_reason(container: core_pb2.Container, run: ObservedContainer, sync_stat
         return "its startup probe failed"
     if container.HasField("liveness_probe") and health.liveness is ProbeResult.FAILURE:
         return "its liveness probe failed"
+    if run.health == UNHEALTHY and (stacks.health_check(pod, container.name) or {}).get("restart"):
+        return "its image's health check failed"
     return ""
 
 

@@ -13,6 +13,12 @@ from h9s.compose.conversion.placement import REQUIRED
 from h9s.kubelet.containers.environment import expand
 from tests.unit.compose.projects import Converted, read, web, write
 
+AS_IN_COMPOSE = {
+    "h9s.io/restart": "on-failure",
+    "h9s.io/health-check": "image",
+    "h9s.io/reach-unready": "true",
+}
+
 
 def test_a_plain_service_gets_nothing_that_docker_would_not_give_it():
     found = Converted(web())
@@ -31,7 +37,9 @@ def test_a_service_answers_on_all_ports_under_all_of_its_names():
         "h9s.io/all-ports": "true",
         "h9s.io/aliases": "db.internal,my_db,pg,shop_my_db,store",
     }
-    assert found.template()["metadata"]["annotations"] == {"h9s.io/depends-on": "My_db=service_started"}
+    assert found.template()["metadata"]["annotations"] == AS_IN_COMPOSE | {
+        "h9s.io/depends-on": "My_db=service_started"
+    }
 
 
 def test_ports_are_published_no_further_than_asked():
@@ -85,7 +93,9 @@ def test_an_empty_entrypoint_makes_the_command_the_program():
 
 def test_users_by_number_and_by_name():
     assert Converted(web("user: '7:8'")).container["securityContext"] == {"runAsUser": 7, "runAsGroup": 8}
-    assert Converted(web("user: www:8")).template()["metadata"]["annotations"] == {"h9s.io/user": "www:8"}
+    assert Converted(web("user: www:8")).template()["metadata"]["annotations"] == AS_IN_COMPOSE | {
+        "h9s.io/user": "www:8"
+    }
 
 
 @pytest.mark.parametrize("changed", ["a.env", "config", "secret", "site/a/index.html"])
@@ -139,7 +149,7 @@ def test_a_service_with_a_volume_never_runs_twice_on_it():
     found = Converted(web("volumes: ['data:/a', 'data:/b:nocopy', /c]", top="volumes: {data: }"))
     assert found.one("Deployment")["spec"]["strategy"] == {"type": "Recreate"}
     assert all("tolerationSeconds" not in each for each in found.template()["spec"]["tolerations"])
-    assert found.template()["metadata"]["annotations"] == {"h9s.io/fill-from-image": "/a\n/c"}
+    assert found.template()["metadata"]["annotations"] == AS_IN_COMPOSE | {"h9s.io/fill-from-image": "/a\n/c"}
     assert found.volume_at("/a") == found.volume_at("/b")
 
 
@@ -217,9 +227,36 @@ def test_an_nfs_volume_moves_with_its_pod():
     assert "tolerations" not in found.template()["spec"]
 
 
+def test_a_health_check_kills_nothing_without_the_keys_of_swarm():
+    container = Converted(web("healthcheck: {test: a, interval: 5s}")).container
+    assert "livenessProbe" not in container
+    assert container["startupProbe"]["failureThreshold"] == 2**31 - 1
+    assert container["readinessProbe"]["periodSeconds"] == 5
+
+
+@pytest.mark.parametrize(
+    ("line", "annotation", "wanted"),
+    [
+        ("healthcheck: {interval: 1m, retries: 2}", "health-check", "image,interval=60,retries=2"),
+        ("healthcheck: {disable: true}", "health-check", None),
+        ("healthcheck: {test: [NONE]}", "health-check", None),
+        ("deploy: {replicas: 1}", "health-check", "image,restart=1"),
+        ("deploy: {replicas: 1}", "reach-unready", None),
+        ("deploy: {replicas: 1}", "restart", None),
+        ("restart: always", "restart", None),
+        ("restart: on-failure", "restart", "on-failure"),
+    ],
+)
+def test_what_the_node_is_told_about_health_and_ending(line, annotation, wanted):
+    assert Converted(web(line)).template()["metadata"]["annotations"].get(f"h9s.io/{annotation}") == wanted
+
+
 def test_a_health_check_is_patient_at_the_start():
     container = Converted(
-        web("healthcheck: {test: a || b, interval: 10s, retries: 2, start_period: 1m}")
+        web(
+            "healthcheck: {test: a || b, interval: 10s, retries: 2, start_period: 1m}",
+            "deploy: {replicas: 1}",
+        )
     ).container
     start, later = container["startupProbe"], container["livenessProbe"]
     assert start["exec"] == later["exec"] == {"command": ["/bin/sh", "-c", "a || b"]}

@@ -361,3 +361,29 @@ def test_a_settled_replica_set_never_deletes_what_it_has_just_created(events, se
         world.run_pods(rng, eager=True)
     assert len(seen) <= 1
     assert len(active(world)) == status(world).ready_replicas == status(world).replicas
+
+
+def test_a_pod_that_has_done_its_work_is_not_replaced_even_when_it_is_deleted() -> None:
+    world, wanted = World(), replica_set(replicas=1)
+    wanted.spec.template.metadata.annotations["h9s.io/restart"] = "on-failure"
+    world.put(wanted)
+
+    def end(phase: str) -> core_pb2.Pod:
+        settle(world)
+        (pod,) = map(copy.deepcopy, filter(pods.is_active, world.all(core_pb2.Pod)))
+        pod.status.phase = phase
+        world.commit([operations.update_status(pod)])
+        settle(world)
+        return pod
+
+    end("Failed")
+    world.commit([operations.delete(end("Succeeded"), grace_period_seconds=0)])
+    settle(world)
+    assert not any(map(pods.is_active, world.all(core_pb2.Pod)))
+    assert snapshot_of(world).replica_set.status.available_replicas == 1
+    for replicas in (0, 1):
+        scaled = copy.deepcopy(snapshot_of(world).replica_set)
+        scaled.spec.replicas = replicas
+        world.commit([operations.update(scaled)])
+        settle(world)
+        assert sum(map(pods.is_active, world.all(core_pb2.Pod))) == replicas

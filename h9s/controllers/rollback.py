@@ -1,0 +1,90 @@
+"""Takes back the update of a Deployment that asks for it, as Swarm's `failure_action: rollback` does.
+
+Only an update that is under way can fail, so `minReadySeconds` says for how long new pods are watched.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Iterable, Sequence
+from typing import ClassVar
+
+from h9s._pb import apps_pb2, core_pb2
+from h9s.api import conditions, pods, stacks
+from h9s.api.objects import controller_of, is_controlled_by
+from h9s.api.pod_templates import TEMPLATE_HASH_LABEL
+from h9s.client import operations
+from h9s.client.informer import Key, key_of
+from h9s.controllers.cluster import Cluster
+from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
+from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
+from h9s.controllers.deployment import revisions, status
+
+#: Reasons of containers that cannot start.
+_STUCK = ("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerError")
+
+
+def decide(
+    deployment: apps_pb2.Deployment, replica_sets: Sequence[apps_pb2.ReplicaSet], own: Iterable[core_pb2.Pod]
+) -> Decision:
+    """Restore the template of the revision before. The annotation changes too, so this happens once."""
+    new = revisions.find_new(deployment, replica_sets)
+    old = [each for each in replica_sets if each is not new]
+    progress = conditions.get(deployment.status.conditions, status.PROGRESSING)
+    if new is None or not old or progress is None or f'"{new.metadata.name}"' not in progress.message:
+        return NOTHING_TO_DO
+    if progress.reason == status.NEW_REPLICA_SET_AVAILABLE:
+        return NOTHING_TO_DO
+    cause = next((fault for pod in own if is_controlled_by(pod, new) for fault in _faults(pod)), "")
+    if not cause and progress.reason != status.PROGRESS_DEADLINE_EXCEEDED:
+        return NOTHING_TO_DO
+    cause = cause or "its pods did not get ready in time"
+    changed = copy.deepcopy(deployment)
+    changed.spec.template.CopyFrom(max(old, key=revisions.revision_of).spec.template)
+    changed.spec.template.metadata.labels.pop(TEMPLATE_HASH_LABEL, None)
+    changed.metadata.annotations[stacks.ROLLBACK] = stacks.ROLLED_BACK + cause
+    return Decision((operations.update(changed),), (EventNote(deployment, "Warning", "RolledBack", cause),))
+
+
+def _faults(pod: core_pb2.Pod) -> Iterable[str]:
+    for each in pod.status.container_statuses if pods.is_active(pod) else ():
+        if each.state.waiting.reason in _STUCK:
+            yield each.state.waiting.message or each.state.waiting.reason
+        elif each.last_state.HasField("terminated"):
+            yield f"container {each.name} exited with code {each.last_state.terminated.exit_code}"
+
+
+def _keys(deployment: apps_pb2.Deployment | None) -> Iterable[Key]:
+    if deployment is None or deployment.metadata.annotations.get(stacks.ROLLBACK) != stacks.ON_FAILURE:
+        return ()
+    return (key_of(deployment),)
+
+
+class RollbackController(Controller[Key]):
+    """Keys are those of Deployments."""
+
+    name: ClassVar[str] = "rollback"
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+
+    def watches(self) -> Sequence[Watch[Key]]:
+        return (
+            Watch(self._cluster.deployments, keys_of_old_and_new(_keys)),
+            Watch(self._cluster.pods, keys_of_old_and_new(self._keys_of_pod)),
+        )
+
+    async def decide(self, key: Key) -> Decision:
+        cluster = self._cluster
+        deployment = cluster.deployments.get(*key)
+        if deployment is None or not _keys(deployment):
+            return NOTHING_TO_DO
+        replica_sets = list(cluster.replica_sets_by_controller.get(deployment.metadata.uid))
+        own = (pod for each in replica_sets for pod in cluster.pods_by_controller.get(each.metadata.uid))
+        return decide(deployment, replica_sets, own)
+
+    def _keys_of_pod(self, pod: core_pb2.Pod) -> Iterable[Key]:
+        owner, namespace = controller_of(pod), pod.metadata.namespace
+        replica_set = self._cluster.replica_sets.get(namespace, owner.name) if owner else None
+        owner = controller_of(replica_set) if replica_set else None
+        return _keys(self._cluster.deployments.get(namespace, owner.name)) if owner else ()
