@@ -24,6 +24,8 @@ from h9s.errors import InvalidError
 _VALUE = possessive(r"[^\\,=]|\\[\\,=]")
 #: Possessive quantifiers (`*+`) never backtrack, so that no text takes an apiserver long.
 _TERM = re.compile(rf"\s*+([A-Za-z0-9._-]++)\s*+(==|=|!=)\s*+({_VALUE})(,|\Z)")
+#: Terms that Kubernetes skips: empty ones, and those with neither field nor value.
+_EMPTY = re.compile(r"(?:==|=|!=)?(?:,++|\Z)")
 _ESCAPED = re.compile(r"\\(.)")
 _NOT_CONTENT = ("apiVersion", "kind", "metadata")
 #: By kind: Kubernetes' selectors that are not paths of the stored version, and the paths that they mean.
@@ -67,6 +69,9 @@ class FieldSelector:
         position = 0
         more = bool(text.strip())
         while more:
+            if empty := _EMPTY.match(text, position):
+                position, more = empty.end(), empty.end() < len(text)
+                continue
             match = _TERM.match(text, position)
             if not match:
                 raise InvalidError(f"field selector {text!r}: cannot understand {text[position:].strip()!r}")

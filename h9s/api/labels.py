@@ -1,6 +1,6 @@
 """Label selectors of queries, watches and objects.
 
-The text form is kubectl's: `a=b,c!=d,e in (f,g),h notin (i),j,!k`. All requirements must hold.
+The text form is kubectl's: `a=b,c!=d,e in (f,g),h notin (i),j,!k,l>1`. All requirements must hold.
 """
 
 from __future__ import annotations
@@ -24,12 +24,19 @@ class Operator(Enum):
     DOES_NOT_EXIST = "DoesNotExist"
 
 
+class Comparison(Enum):
+    """Of a label that is a number. Only the text form has them."""
+
+    GREATER = ">"
+    LESS = "<"
+
+
 @dataclass(frozen=True)
 class Requirement:
     """One condition on one label. `values` is sorted and without duplicates."""
 
     key: str
-    operator: Operator
+    operator: Operator | Comparison
     values: tuple[str, ...] = ()
 
     def matches(self, labels: Mapping[str, str]) -> bool:
@@ -38,6 +45,11 @@ class Requirement:
             return self.key in labels and labels[self.key] in self.values
         if self.operator is Operator.NOT_IN:
             return self.key not in labels or labels[self.key] not in self.values
+        if isinstance(self.operator, Comparison):
+            if (number := _number(labels.get(self.key, ""))) is None:
+                return False
+            limit = int(self.values[0])
+            return number > limit if self.operator is Comparison.GREATER else number < limit
         return (self.key in labels) is (self.operator is Operator.EXISTS)
 
     def __str__(self) -> str:
@@ -45,6 +57,8 @@ class Requirement:
             return self.key
         if self.operator is Operator.DOES_NOT_EXIST:
             return f"!{self.key}"
+        if isinstance(self.operator, Comparison):
+            return f"{self.key}{self.operator.value}{self.values[0]}"
         negated = self.operator is Operator.NOT_IN
         if len(self.values) == 1:
             return f"{self.key}{'!=' if negated else '='}{self.values[0]}"
@@ -55,9 +69,9 @@ class Requirement:
 _REQUIREMENT = re.compile(
     r"\s*+(?:"
     r"!\s*+(?P<absent>[^\s=!,()]++)"
-    r"|(?P<key>[^\s=!,()]++)(?:"
+    r"|(?P<key>[^\s=!,()<>]++)(?:"
     r"\s++(?P<set_operator>in|notin)\s*+\((?P<values>[^()]*+)\)"
-    r"|\s*+(?P<operator>==|=|!=)\s*+(?P<value>[^\s=!,()]*+)"
+    r"|\s*+(?P<operator>==|=|!=|<|>)\s*+(?P<value>[^\s=!,()]*+)"
     r")?)\s*+(?P<end>,|\Z)"
 )
 
@@ -113,6 +127,11 @@ class Selector:
         return ",".join(map(str, self.requirements))
 
 
+def _number(text: str) -> int | None:
+    is_number = text.isascii() and text.isdigit() and len(text) < 64 and int(text) < 2**63
+    return int(text) if is_number else None
+
+
 def _ordered(values: Iterable[str]) -> tuple[str, ...]:
     return tuple(sorted(set(values)))
 
@@ -124,6 +143,10 @@ def _parsed(match: re.Match[str], text: str) -> Requirement:
     elif match["set_operator"]:
         operator = Operator.IN if match["set_operator"] == "in" else Operator.NOT_IN
         requirement = Requirement(key, operator, _ordered(v.strip() for v in match["values"].split(",")))
+    elif match["operator"] in ("<", ">"):
+        if _number(match["value"]) is None:
+            raise InvalidError(f"label selector {text!r}: {match['operator']} needs an integer")
+        requirement = Requirement(key, Comparison(match["operator"]), (match["value"],))
     elif match["operator"]:
         operator = Operator.NOT_IN if match["operator"] == "!=" else Operator.IN
         requirement = Requirement(key, operator, (match["value"],))
