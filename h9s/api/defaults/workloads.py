@@ -65,9 +65,16 @@ def stateful_set(stateful_set: apps_pb2.StatefulSet) -> None:
         spec.revision_history_limit = _HISTORY
     spec.pod_management_policy = spec.pod_management_policy or "OrderedReady"
     strategy = spec.update_strategy
-    strategy.type = strategy.type or "RollingUpdate"
-    if strategy.type == "RollingUpdate" and not strategy.rolling_update.HasField("partition"):
-        strategy.rolling_update.partition = 0
+    if not strategy.type:
+        strategy.type = "RollingUpdate"
+        strategy.rolling_update.SetInParent()
+    # Who names only the type gets no rollingUpdate, which would be in the way of a change to OnDelete.
+    rolling = strategy.rolling_update
+    if strategy.type == "RollingUpdate" and strategy.HasField("rolling_update"):
+        rolling.partition = rolling.partition
+    # Earlier versions have stored this default for them all. It means nothing, and nobody would remove it.
+    elif strategy.type == "OnDelete" and not rolling.partition and not rolling.HasField("max_unavailable"):
+        strategy.ClearField("rolling_update")
     retention = spec.persistent_volume_claim_retention_policy
     retention.when_deleted = retention.when_deleted or "Retain"
     retention.when_scaled = retention.when_scaled or "Retain"

@@ -5,6 +5,7 @@ import copy
 import pytest
 from hypothesis import HealthCheck, given, settings
 
+from h9s._pb import apps_pb2
 from h9s.api.defaults import default_pull_policy, set_defaults
 from tests.unit.api.messages import any_objects
 from tests.unit.api.sample_objects import DEPLOYMENT, POD, complete, deployment, load, pod, replica_set
@@ -270,3 +271,21 @@ def test_string_data_of_a_secret_becomes_data():
     assert secret.type == "Opaque"
     assert dict(secret.data) == {"a": b"x", "b": b"y"}
     assert not secret.string_data
+
+
+@pytest.mark.parametrize(
+    ("given", "stored"),
+    [
+        ({}, {"type": "RollingUpdate", "rolling_update": {"partition": 0}}),
+        ({"type": "RollingUpdate"}, {"type": "RollingUpdate"}),
+        (
+            {"type": "RollingUpdate", "rolling_update": {}},
+            {"type": "RollingUpdate", "rolling_update": {"partition": 0}},
+        ),
+        ({"type": "OnDelete", "rolling_update": {"partition": 0}}, {"type": "OnDelete"}),
+    ],
+)
+def test_no_default_keeps_a_stateful_set_from_changing_to_on_delete(given, stored):
+    made = apps_pb2.StatefulSet(spec={"update_strategy": given})
+    set_defaults(made)
+    assert made.spec.update_strategy == type(made.spec.update_strategy)(**stored)
