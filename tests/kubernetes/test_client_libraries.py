@@ -174,6 +174,24 @@ async def test_five_libraries_work_through_the_loss_of_leader_and_gateways(
     )
 
 
+async def test_five_libraries_get_large_amounts(programs, client, namespace):
+    pod = core_pb2.Pod(metadata=meta_pb2.ObjectMeta(name="loud", namespace=namespace))
+    pod.spec.CopyFrom((await client.get(apps_pb2.Deployment, "kr8s", namespace)).spec.template.spec)
+    pod.spec.node_selector.clear()
+    pod.spec.containers[0].command[2] = (
+        "mkdir -p /www; printf '%0999d\\n' $(seq 2000) | tee /www/index.html; exec httpd -f -p 8080 -h /www"
+    )
+    await client.create(pod)
+
+    async def is_ready():
+        return pods.is_ready(await client.get(core_pb2.Pod, "loud", namespace))
+
+    await until(is_ready)
+    for program in programs:
+        program.send("large")
+    assert [await program.lines(1) for program in programs] == [["done"]] * len(LIBRARIES)
+
+
 async def test_a_watch_may_take_each_event_from_another_gateway(cluster, client, namespace, kubeconfig):
     async with AsyncExitStack() as stack:
         listers = []

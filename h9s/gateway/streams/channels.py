@@ -146,9 +146,9 @@ class WebSocketChannels(Multiplexer):
         self.channels = {number: Channel(self, number) for number in range(count)}
 
     async def send(self, number: int, data: bytes) -> None:
-        if self._socket.is_base64:
-            number, data = number + ord("0"), base64.b64encode(data)
-        await self._socket.write(bytes([number]) + data)
+        await self._socket.write(
+            data, prefix=bytes([number + ord("0") if self._socket.is_base64 else number])
+        )
 
     async def ping(self) -> None:
         await self._socket.response.ping()

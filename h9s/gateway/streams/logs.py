@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
@@ -65,13 +64,10 @@ class _Log:
 async def _serve_websocket(http: web.BaseRequest, log: _Log) -> web.StreamResponse:
     socket = await WebSocket.accept(http, _WEBSOCKET_PROTOCOLS)
 
-    async def write(data: bytes) -> None:
-        await socket.write(base64.b64encode(data) if socket.is_base64 else data)
-
     try:
         # An empty message tells the client that the connection is ready.
-        await write(b"")
-        await until_first_ends(log.copy_to(write), discard(socket))
+        await socket.write(b"")
+        await until_first_ends(log.copy_to(socket.write), discard(socket))
     except H9sError as error:
         await socket.close(error.message, WSCloseCode.INTERNAL_ERROR)
     except (ProtocolError, ConnectionError) as error:

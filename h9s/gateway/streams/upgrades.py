@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import sys
 from collections.abc import Awaitable, Mapping, Sequence
 
@@ -19,6 +20,8 @@ CLOSE_SECONDS = 300.0
 TOKEN_PROTOCOL = "base64url.bearer.authorization.k8s.io."
 #: As in Kubernetes: some clients send a whole file as one message.
 _MAX_MESSAGE_BYTES = 32 * 1024 * 1024
+#: The most data in one message to a client, as in Kubernetes. httpx-ws (kr8s) closes above 64 KiB.
+_PIECE_BYTES = 32 * 1024
 #: What fits in a close frame.
 _MAX_REASON_BYTES = 123
 _SPDY_PROTOCOL_HEADER = "X-Stream-Protocol-Version"
@@ -87,6 +90,7 @@ class WebSocket:
         #: "" if the client named none.
         self.protocol = response.ws_protocol or ""
         self.is_base64 = "base64." in self.protocol
+        self._writing = asyncio.Lock()
 
     @classmethod
     async def accept(cls, http: web.BaseRequest, protocols: Sequence[str]) -> WebSocket:
@@ -116,10 +120,20 @@ class WebSocket:
                 return message.data.encode() if message.type is WSMsgType.TEXT else bytes(message.data)
         return b""
 
-    async def write(self, data: bytes) -> None:
-        """Raises ConnectionError."""
+    async def write(self, data: bytes, *, prefix: bytes = b"") -> None:
+        """Send at least one message; each begins with `prefix`, and has its data in the protocol's encoding.
+        Raises ConnectionError."""
         kind = WSMsgType.TEXT if self.is_base64 else WSMsgType.BINARY
-        await _shielded(self.response.send_frame(data, kind))
+
+        async def send() -> None:
+            # A tunneled SPDY frame must stay whole, whoever else writes and whoever is cancelled.
+            async with self._writing:
+                for start in range(0, len(data) or 1, _PIECE_BYTES):
+                    piece = data[start : start + _PIECE_BYTES]
+                    message = prefix + (base64.b64encode(piece) if self.is_base64 else piece)
+                    await self.response.send_frame(message, kind)
+
+        await _shielded(send())
 
     async def close(self, cause: str = "", code: int = WSCloseCode.PROTOCOL_ERROR) -> None:
         """Close normally, or with `code` if there is a `cause`."""

@@ -5,6 +5,7 @@ name. They read commands, one per line, and print `done` after each:
 
     objects   create, read, change, list and delete a ConfigMap; scale the Deployment
     streams   read the pod's log, run a command in it, and fetch a page through a forwarded port
+    large     the same as `streams` with 2 MB each, from the pod `loud`
     watch N   print the next N events of the watched ConfigMaps, however often the watch breaks
 """
 
@@ -20,6 +21,8 @@ NAMESPACE, NAME = sys.argv[1:]
 WATCHED = "watched=yes"
 COMMAND = ["sh", "-c", "echo out; echo err >&2; exit 3"]
 PORT = 8080
+LARGE_COMMAND = ["cat", "/www/index.html"]
+LARGE = "".join(f"{number:0999}\n" for number in range(1, 2001))
 REQUEST = b"GET / HTTP/1.0\r\n\r\n"
 JSON_PATCH = [{"op": "add", "path": "/data/patched", "value": "3"}]
 #: After the update, the two patches and the apply.
@@ -35,6 +38,8 @@ class Work(Protocol):
     async def objects(self) -> None: ...
 
     async def streams(self) -> None: ...
+
+    async def large(self) -> None: ...
 
     def watch(self, version: str | None) -> AsyncGenerator[tuple[str, Any, Any], None]:
         """Type, name and resourceVersion of each event."""

@@ -57,6 +57,19 @@ async function streams() {
   assert.match(await text(page.end()), /^HTTP.*page\n$/s);
 }
 
+async function large() {
+  const expected = Array.from({ length: 2000 }, (_, index) => `${String(index + 1).padStart(999, "0")}\n`).join("");
+  const [log, out, request, page] = Array.from({ length: 4 }, () => new PassThrough());
+  await new k8s.Log(config).log(namespace, "loud", "main", log);
+  assert.ok((await text(log)) === expected);
+  await new k8s.Exec(config).exec(namespace, "loud", "main", ["cat", "/www/index.html"], out, null, null, false);
+  assert.ok((await text(out)) === expected);
+  const socket = await new k8s.PortForward(config).portForward(namespace, "loud", [8080], page, null, request);
+  request.write("GET / HTTP/1.0\r\n\r\n");
+  await once(socket, "close");
+  assert.ok((await text(page.end())).endsWith(expected));
+}
+
 async function watch(left) {
   while (left > 0) {
     const { promise: ended, resolve } = Promise.withResolvers();
@@ -81,7 +94,7 @@ async function watch(left) {
 async function main() {
   for await (const line of createInterface({ input: process.stdin })) {
     const [command, count] = line.split(" ");
-    await { objects, streams, watch }[command](Number(count));
+    await { objects, streams, large, watch }[command](Number(count));
     console.log("done");
   }
 }

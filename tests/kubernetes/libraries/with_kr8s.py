@@ -12,6 +12,8 @@ from h9s.local.ports import find_base_port
 from tests.kubernetes.libraries.commands import (
     COMMAND,
     JSON_PATCH,
+    LARGE,
+    LARGE_COMMAND,
     NAME,
     NAMESPACE,
     PORT,
@@ -53,6 +55,16 @@ class Work:
             with closing(writer):
                 writer.write(REQUEST)
                 assert (await reader.read()).endswith(b"page\n")
+
+    async def large(self):
+        pod = await Pod.get("loud", namespace=NAMESPACE)
+        assert [line async for line in pod.logs()] == LARGE.split()
+        assert (await pod.exec(LARGE_COMMAND)).stdout.decode() == LARGE
+        async with pod.portforward(PORT, local_port=find_base_port(workers=0, rng=system_random())) as port:
+            reader, writer = await asyncio.open_connection("127.0.0.1", port)
+            with closing(writer):
+                writer.write(REQUEST)
+                assert (await reader.read()).decode().endswith(LARGE)
 
     async def watch(self, version):
         async for kind, changed in self.api.watch("configmaps", NAMESPACE, WATCHED, since=version):

@@ -11,6 +11,8 @@ from tests.kubernetes.libraries.commands import (
     COMMAND,
     FINAL_DATA,
     JSON_PATCH,
+    LARGE,
+    LARGE_COMMAND,
     NAME,
     NAMESPACE,
     PORT,
@@ -67,6 +69,20 @@ class Work:
         connection.sendall(REQUEST)
         assert connection.makefile("rb").read().endswith(b"page\n")
         assert forward.error(PORT) is None
+
+    async def large(self):
+        core = self.core
+        assert core.read_namespaced_pod_log("loud", NAMESPACE) == LARGE
+        options = {"command": LARGE_COMMAND, "stdout": True, "_preload_content": False}
+        run = stream.stream(core.connect_get_namespaced_pod_exec, "loud", NAMESPACE, **options)
+        run.run_forever()
+        assert run.read_stdout() == LARGE
+        forward = stream.portforward(
+            core.connect_get_namespaced_pod_portforward, "loud", NAMESPACE, ports=str(PORT)
+        )
+        connection = forward.socket(PORT)
+        connection.sendall(REQUEST)
+        assert connection.makefile("rb").read().decode().endswith(LARGE)
 
     async def watch(self, version):
         options = {"label_selector": WATCHED, "resource_version": version}

@@ -11,6 +11,8 @@ from tests.kubernetes.libraries.commands import (
     COMMAND,
     FINAL_DATA,
     JSON_PATCH,
+    LARGE,
+    LARGE_COMMAND,
     NAME,
     NAMESPACE,
     PORT,
@@ -53,6 +55,11 @@ class Work:
         run = self.websockets.connect_get_namespaced_pod_exec
         assert await run("web", NAMESPACE, command=COMMAND, stdout=True) == "out\n"
         assert await self.core.connect_get_namespaced_pod_proxy(f"web:{PORT}", NAMESPACE) == "page\n"
+
+    async def large(self):
+        assert await self.core.read_namespaced_pod_log("loud", NAMESPACE) == LARGE
+        run = self.websockets.connect_get_namespaced_pod_exec
+        assert await run("loud", NAMESPACE, command=LARGE_COMMAND, stdout=True) == LARGE
 
     async def watch(self, version):
         options = {"label_selector": WATCHED, "resource_version": version}

@@ -15,6 +15,8 @@ from tests.kubernetes.libraries.commands import (
     COMMAND,
     FINAL_DATA,
     JSON_PATCH,
+    LARGE,
+    LARGE_COMMAND,
     NAME,
     NAMESPACE,
     config_map,
@@ -56,17 +58,21 @@ class Work:
         assert (run.stdout, run.stderr, run.exit_code) == ("out\n", "err\n", 3)
         assert self.exec(command=["cat"], stdin="in", stdout=True).stdout == "in"
 
-    def exec(self, **options):
+    def exec(self, pod="web", **options):
         """Run a command in the pod, and wait until the threads of its WebSocket have ended.
 
         httpx2 closes the socket while one of them may still read from it. The next connection gets the same
         file descriptor, and would lose bytes of its TLS handshake to that thread, whatever the server is.
         """
         before = set(threading.enumerate())
-        result = self.client.exec("web", **options)
+        result = self.client.exec(pod, **options)
         for thread in set(threading.enumerate()) - before:
             thread.join()
         return result
+
+    async def large(self):
+        assert "".join(self.client.log("loud")) == LARGE
+        assert self.exec("loud", command=LARGE_COMMAND, stdout=True).stdout == LARGE
 
     async def watch(self, version):
         for kind, changed in self.client.watch(
