@@ -7,15 +7,19 @@ complete, and the finalizer can be removed when the list is empty.
 from __future__ import annotations
 
 import copy
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any, ClassVar
 
-from h9s._pb import core_pb2
-from h9s.api.kinds import KINDS, ApiObject, Kind, is_too_new
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb import core_pb2, meta_pb2
+from h9s.api import conditions
+from h9s.api.kinds import KINDS, ApiObject, Kind, is_too_new, kind_of
 from h9s.client import Client, operations
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
-from h9s.controllers.decision import NOTHING_TO_DO, Decision, first_batch
+from h9s.controllers.decision import NOTHING_TO_DO, Decision, first_batch, format_names
 from h9s.errors import InvalidError
 
 FINALIZER = "kubernetes"
@@ -23,13 +27,22 @@ FINALIZER = "kubernetes"
 _RETRY_SECONDS = 1.0
 
 
-def decide(namespace: core_pb2.Namespace, content: Sequence[ApiObject]) -> Decision:
+def decide(namespace: core_pb2.Namespace, content: Sequence[ApiObject], *, now: float) -> Decision:
     """The next step for a namespace that is being deleted. `content`: all objects in it."""
     remaining = [obj for obj in content if not obj.metadata.HasField("deletion_timestamp")]
     if remaining:
         batch = first_batch(remaining)
         deletions = tuple(operations.delete(obj) for obj in batch)
         return Decision(deletions, requeue_after=0.0 if len(remaining) > len(batch) else _RETRY_SECONDS)
+    # One that goes now need not say any more that it is empty.
+    is_going = not content and FINALIZER in namespace.spec.finalizers
+    if not is_going and (content or namespace.status.conditions):
+        updated, time = copy.deepcopy(namespace), Timestamp(seconds=int(now))
+        changes = [
+            conditions.set_condition(updated.status.conditions, each, time) for each in _conditions(content)
+        ]
+        if any(changes):
+            return Decision((operations.update_status(updated),), requeue_after=_RETRY_SECONDS)
     if content:
         return Decision(requeue_after=_RETRY_SECONDS)
     if FINALIZER not in namespace.spec.finalizers:
@@ -37,6 +50,34 @@ def decide(namespace: core_pb2.Namespace, content: Sequence[ApiObject]) -> Decis
     changed = copy.deepcopy(namespace)
     changed.spec.finalizers.remove(FINALIZER)
     return Decision((operations.update(changed),))
+
+
+def _conditions(content: Sequence[ApiObject]) -> list[meta_pb2.Condition]:
+    """What holds a namespace, in Kubernetes' words, which scripts look for."""
+    kinds = Counter(f"{kind.plural}.{kind.group}" for kind in map(kind_of, content))
+    finalizers = Counter(name for obj in content for name in obj.metadata.finalizers)
+    left = format_names(
+        [f"{name} has {count} resource instances" for name, count in sorted(kinds.items())], limit=50
+    )
+    held = format_names(
+        [f"{name} in {count} resource instances" for name, count in sorted(finalizers.items())], limit=50
+    )
+    return [
+        meta_pb2.Condition(
+            type="NamespaceContentRemaining",
+            status=str(bool(left)),
+            reason="SomeResourcesRemain" if left else "ContentRemoved",
+            message=f"Some resources are remaining: {left}" if left else "All content successfully removed",
+        ),
+        meta_pb2.Condition(
+            type="NamespaceFinalizersRemaining",
+            status=str(bool(held)),
+            reason="SomeFinalizersRemain" if held else "ContentHasNoFinalizers",
+            message=f"Some content in the namespace has finalizers remaining: {held}"
+            if held
+            else "All content-preserving finalizers finished",
+        ),
+    ]
 
 
 class NamespaceController(Controller[str]):
@@ -65,7 +106,7 @@ class NamespaceController(Controller[str]):
         for kind in KINDS:
             if kind.namespaced:
                 content += await self._list(kind, key)
-        return decide(namespace, content)
+        return decide(namespace, content, now=self._client.clock.wall())
 
     async def _list(self, kind: Kind, namespace: str) -> Sequence[ApiObject]:
         try:

@@ -37,7 +37,7 @@ def test_objects_of_every_kind_are_deleted_before_their_namespace():
         found = world.get(core_pb2.Namespace, "shop", "")
         if found is None:
             break
-        decision = controller.decide(found, content(world))
+        decision = controller.decide(found, content(world), now=1)
         if decision.operations:
             world.commit(*decision.operations)
     assert world.get(core_pb2.Namespace, "shop", "") is None

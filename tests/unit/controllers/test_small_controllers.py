@@ -34,18 +34,26 @@ def make_pod(name: str, *, created: int = 0, going: bool = False) -> core_pb2.Po
 
 
 def test_the_content_of_a_namespace_is_deleted_first():
-    decision = namespace.decide(make_namespace(), [make_pod("a"), make_pod("b", going=True)])
+    decision = namespace.decide(make_namespace(), [make_pod("a"), make_pod("b", going=True)], now=NOW)
     assert deleted(decision) == ["a"]
     assert decision.requeue_after == 1.0
 
 
 def test_a_namespace_waits_for_what_is_still_going():
-    decision = namespace.decide(make_namespace(), [make_pod("b", going=True)])
+    held = make_pod("b", going=True)
+    held.metadata.finalizers.append("example.org/hold")
+    (operation,) = namespace.decide(make_namespace(), [held], now=NOW).operations
+    told = core_pb2.Namespace.FromString(operation.object.value)
+    assert [(each.type, each.status, each.message.partition(": ")[2]) for each in told.status.conditions] == [
+        ("NamespaceContentRemaining", "True", "pods. has 1 resource instances"),
+        ("NamespaceFinalizersRemaining", "True", "example.org/hold in 1 resource instances"),
+    ]
+    decision = namespace.decide(told, [held], now=NOW)
     assert decision == Decision(requeue_after=1.0)
 
 
 def test_an_empty_namespace_loses_its_finalizer():
-    (operation,) = namespace.decide(make_namespace(), []).operations
+    (operation,) = namespace.decide(make_namespace(), [], now=NOW).operations
     assert operation.verb == Op.UPDATE
     assert not core_pb2.Namespace.FromString(operation.object.value).spec.finalizers
 
@@ -53,20 +61,20 @@ def test_an_empty_namespace_loses_its_finalizer():
 def test_a_namespace_without_the_finalizer_is_left_to_others():
     found = make_namespace()
     del found.spec.finalizers[:]
-    assert namespace.decide(found, []) == Decision()
+    assert namespace.decide(found, [], now=NOW) == Decision()
 
 
 def test_commits_about_large_pods_stay_within_what_a_commit_may_take():
     large = [make_pod(str(i)) for i in range(BATCH_SIZE)]
     for pod in large:
         pod.metadata.annotations["event_notes"] = "x" * 20_000
-    decision = namespace.decide(make_namespace(), large)
+    decision = namespace.decide(make_namespace(), large, now=NOW)
     assert 10 < len(deleted(decision)) < 1_500_000 // 20_000
     assert decision.requeue_after == 0.0
 
 
 def test_a_large_namespace_is_emptied_in_several_commits():
-    decision = namespace.decide(make_namespace(), [make_pod(str(i)) for i in range(BATCH_SIZE + 1)])
+    decision = namespace.decide(make_namespace(), [make_pod(str(i)) for i in range(BATCH_SIZE + 1)], now=NOW)
     assert len(deleted(decision)) == BATCH_SIZE
     assert decision.requeue_after == 0.0
 
