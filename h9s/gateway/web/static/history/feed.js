@@ -11,6 +11,9 @@ const RETRY_MS = 2000;
 // A list that has grown beyond this by itself starts again.
 const MAX_NEW = 2000;
 
+// The Raft page writes its counter twenty times a second: that is routine, like a Lease.
+const isCounter = ({ kind, name }) => kind === "ConfigMap" && /^raft-counter-[a-z0-9]{5}$/.test(name);
+
 export class Feed {
   /** Null until the first page is there. It is replaced, never changed. */
   items = null;
@@ -24,8 +27,11 @@ export class Feed {
 
   /** Follows the revisions that `fields` select, until `signal` aborts. */
   constructor(namespace, fields, signal, limit = 100) {
-    const read = (from, token) =>
-      listPage("revisions", namespace, { ...fields, from }, { limit, continue: token, signal });
+    const hidesCounter = fields.all === false && !fields.kind;
+    const read = async (from, token) => {
+      const page = await listPage("revisions", namespace, { ...fields, from }, { limit, continue: token, signal });
+      return hidesCounter ? { ...page, items: page.items.filter((item) => !item.changes.every(isCounter)) } : page;
+    };
     this.#run(read, signal);
   }
 
