@@ -13,6 +13,8 @@ import zlib
 _POSITIONS = 10**8
 #: Behind every object of a revision.
 _END = _POSITIONS - 1
+#: A number up to this far beyond the latest revision is a plain revision that has not come yet.
+_AHEAD = 10**5
 
 
 def of_object(revision: int, namespace: str, name: str) -> int:
@@ -26,8 +28,15 @@ def of_collection(revision: int) -> int:
 
 
 def normalized(version: int) -> int:
-    """A positive number as a REST resourceVersion. One that is too small to be that is a plain revision."""
+    """A positive number as a REST resourceVersion. One that is too small to be that is a plain revision.
+    A larger one may be too: see `is_plain_revision`."""
     return version if version >= _POSITIONS else of_collection(version)
+
+
+def is_plain_revision(number: int, *, latest: int) -> bool:
+    """Whether a number is a plain revision in a cluster that is at `latest`, which a restore takes beyond
+    any fixed size. As a REST resourceVersion, such a number would be of a revision that is long compacted."""
+    return number < max(_POSITIONS, latest + _AHEAD)
 
 
 def revision_of(version: int) -> int:

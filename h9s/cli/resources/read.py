@@ -16,7 +16,7 @@ from h9s.api.labels import Selector
 from h9s.cli.resources.targets import Target
 from h9s.client.served_objects import as_served, get_object, is_undefined
 from h9s.concurrency import gather_bounded
-from h9s.errors import CompactedError, InvalidError, NotFoundError, UsageError
+from h9s.errors import CompactedError, FutureRevisionError, InvalidError, NotFoundError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -131,15 +131,14 @@ async def watch_query(
     if target.name:
         query = replace(query, field_selector=f"metadata.name={target.name}")
     stored, served = split_fields(cls, query.field_selector)
-    seen = _versions(found.objects)
+    seen = _by_identity(found.objects)
     revision = found.revision
     while True:
         if not revision:
             listed = await read_target(client, Target(cls), replace(query, revision=0))
-            revision, before, seen = listed.revision, seen, _versions(listed.objects)
-            for message in listed.objects:
-                if before.get(_identity(message)) != message.metadata.resource_version:
-                    changed(message, "MODIFIED" if _identity(message) in before else "ADDED")
+            revision, before, seen = listed.revision, seen, _by_identity(listed.objects)
+            for message, event_type in _differences(before, seen):
+                changed(message, event_type)
         changes = client.watch(
             cls,
             namespace,
@@ -154,16 +153,30 @@ async def watch_query(
                     for event, message in zip(batch.events, messages, strict=True):
                         was_in = seen.pop(_identity(message), None) is not None
                         if event.type.name != "DELETED" and (not served or served.matches(message)):
-                            seen[_identity(message)] = message.metadata.resource_version
+                            seen[_identity(message)] = message
                             changed(message, "MODIFIED" if was_in else "ADDED")
                         elif was_in or not served:
                             changed(message, "DELETED")
-        except CompactedError:
+        except (CompactedError, FutureRevisionError):
             revision = 0
 
 
-def _versions(objects: Sequence[ApiObject]) -> dict[str, str]:
-    return {_identity(message): message.metadata.resource_version for message in objects}
+def _by_identity(objects: Sequence[ApiObject]) -> dict[str, ApiObject]:
+    return {_identity(message): message for message in objects}
+
+
+def _differences(before: dict[str, ApiObject], after: dict[str, ApiObject]) -> list[tuple[ApiObject, str]]:
+    """The events that lead from one list to another. An object with another uid is another object."""
+    kept = {
+        key for key in before.keys() & after.keys() if before[key].metadata.uid == after[key].metadata.uid
+    }
+    events = [(message, "DELETED") for key, message in before.items() if key not in kept]
+    for key, message in after.items():
+        if key not in kept:
+            events.append((message, "ADDED"))
+        elif before[key].metadata.resource_version != message.metadata.resource_version:
+            events.append((message, "MODIFIED"))
+    return events
 
 
 def _identity(message: ApiObject) -> str:
@@ -187,7 +200,7 @@ async def watch_object(
                     for event in batch.events:
                         left = [] if event.type is EventType.DELETED else [event.object]
                         yield next(iter(await as_served(client, cls, left)), None)
-        except CompactedError:
+        except (CompactedError, FutureRevisionError):
             continue
         except InvalidError as error:
             if is_undefined(cls, error):
@@ -215,5 +228,5 @@ async def watch_selected(
                         else:
                             current[event.object.metadata.name] = event.object
                     yield list(current.values())
-        except CompactedError:
+        except (CompactedError, FutureRevisionError):
             continue

@@ -5,16 +5,17 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
+from dataclasses import replace
 
 from aiohttp import web
 
 from h9s._pb import api_pb2
 from h9s.api import resource_versions
 from h9s.clock import Clock
-from h9s.errors import FutureRevisionError
+from h9s.errors import CompactedError, FutureRevisionError
 from h9s.gateway.custom.conversion import convert
 from h9s.gateway.objects.cache import SerializationCache
-from h9s.gateway.objects.options import ListOptions, key_of, requested_version
+from h9s.gateway.objects.options import ListOptions, key_of, parse_version, requested_version
 from h9s.gateway.objects.rendering import Renderer, rendered, time_sliced
 from h9s.gateway.objects.subresources import scale_of
 from h9s.gateway.request import ApiRequest
@@ -43,7 +44,16 @@ class Reads:
     async def list(self, request: ApiRequest) -> web.StreamResponse:
         """A collection, or one page of it."""
         renderer, options = Renderer(request, self._clock), ListOptions.of(request)
+        try:
+            return await self._list(request, renderer, options)
+        except CompactedError:
+            if not options.exact or not (version := await version_if_plain(request, options)):
+                raise
+            return await self._list(request, renderer, replace(options, version=version))
 
+    async def _list(
+        self, request: ApiRequest, renderer: Renderer, options: ListOptions
+    ) -> web.StreamResponse:
         async def items_of(page: api_pb2.ListResponse) -> list[bytes]:
             objects = time_sliced(page.objects, self._clock)
             entries = (self._cache.get(request.resource, stored) async for stored in objects)
@@ -113,6 +123,20 @@ async def list_pages(request: ApiRequest, options: ListOptions) -> AsyncGenerato
         await asyncio.gather(fetching, return_exceptions=True)
 
 
+async def version_if_plain(request: ApiRequest, options: ListOptions) -> int:
+    """For a request whose resourceVersion seems compacted: the REST resourceVersion that it stands for if it
+    is a large plain revision, else 0. Only such a request pays for asking where the cluster is."""
+    number = parse_version(request.query.get("resourceVersion", ""))
+    if not number or number != options.version:
+        return 0
+    wanted = api_pb2.ListRequest(key=key_of(request), field_selector=options.field_selector, limit=1)
+    latest = (await request.client.stored.page(wanted)).revision
+    is_plain = resource_versions.is_plain_revision(number, latest=latest)
+    return resource_versions.of_collection(number) if is_plain else 0
+
+
 def _require_reached(version: int, revision: int) -> None:
+    if resource_versions.is_plain_revision(version, latest=revision):
+        version = resource_versions.of_collection(version)
     if version > (current := resource_versions.of_collection(revision)):
         raise FutureRevisionError(f"{version}, current: {current}")

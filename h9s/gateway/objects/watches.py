@@ -35,7 +35,7 @@ from h9s.gateway.encoding import protobuf
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
 from h9s.gateway.objects.cache import SerializationCache, SerializedObject
 from h9s.gateway.objects.options import ListOptions, key_of
-from h9s.gateway.objects.reads import list_pages
+from h9s.gateway.objects.reads import list_pages, version_if_plain
 from h9s.gateway.objects.rendering import Renderer, rendered, time_sliced
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.resources import Resource
@@ -235,6 +235,27 @@ class _Watch:
 
     async def _changes(self) -> AsyncGenerator[list[_Event], None]:
         """Until the watch's time is over."""
+        async with aclosing(self._follow()) as batches:
+            try:
+                first = await anext(batches, None)
+            except CompactedError:
+                is_as_requested = self._version == self._options.version
+                if not is_as_requested or not (
+                    version := await version_if_plain(self._request, self._options)
+                ):
+                    raise
+                self._version = version
+            else:
+                if first is not None:
+                    yield first
+                async for batch in batches:
+                    yield batch
+                return
+        async with aclosing(self._follow()) as batches:
+            async for batch in batches:
+                yield batch
+
+    async def _follow(self) -> AsyncGenerator[list[_Event], None]:
         wanted = api_pb2.WatchRequest(
             key=key_of(self._request),
             label_selector=self._options.label_selector,

@@ -14,6 +14,7 @@ from h9s.gateway.encoding import protobuf
 from h9s.gateway.negotiation import PROTOBUF
 from h9s.gateway.objects import cache, reads, watches
 from h9s.gateway.resources import RESOURCES
+from h9s.store.backup import with_revision_gap
 from tests.integration.apiserver.serving import serving
 from tests.integration.gateway.objects import (
     MAPS,
@@ -206,3 +207,35 @@ async def test_without_a_certificate_there_are_only_health_and_version(apiserver
         unready = await nobody.get("/readyz")
         assert (unready.status, (await nobody.get("/livez")).status) == (500, 200)
         assert b"[-]apiservers failed: there is no leader" in unready.body
+
+
+async def test_both_forms_of_a_version_work_after_a_restore(apiserver, https):
+    before, store = version_of(await created(https, MAPS, config_map("a"))), apiserver.store
+    store._machine.restore(with_revision_gap(store.capture(), seed=bytes(16)))
+    rest, plain = version_of(await created(https, MAPS, config_map("b"))), store.revision
+    await created(https, MAPS, config_map("c"))
+    exact = f"{MAPS}?resourceVersionMatch=Exact&resourceVersion="
+    for version in (rest, plain, f"{plain}99999999"):
+        listed = (await https.get(f"{exact}{version}")).json
+        assert [each["metadata"]["name"] for each in listed["items"]] == ["a", "b"]
+        (event,) = await watched(https, 1, resourceVersion=version)
+        assert event["object"]["metadata"]["name"] == "c"
+    assert (await https.get(f"{exact}{before}")).status == 410
+    assert (await https.get(f"{MAPS}?resourceVersion={plain + 1000}")).status == 504
+
+
+@pytest.mark.parametrize(
+    ("query", "names"),
+    [
+        ({"fieldSelector": "metadata.name=a,"}, "a"),
+        ({"fieldSelector": ",metadata.name=a,,metadata.namespace=default"}, "a"),
+        ({"fieldSelector": "=,"}, "abc"),
+        ({"labelSelector": "n>5"}, "b"),
+        ({"labelSelector": "n > 04 , n < 10"}, "a"),
+    ],
+)
+async def test_selectors_that_kubernetes_accepts(https, query, names):
+    for name, value in zip("abc", ("5", "10", "x"), strict=True):
+        await created(https, MAPS, {**config_map(name), "metadata": {"name": name, "labels": {"n": value}}})
+    listed = (await https.get(MAPS, params=query)).json
+    assert [each["metadata"]["name"] for each in listed["items"]] == list(names)

@@ -218,6 +218,20 @@ def test_a_watch_lists_again_after_compaction(cluster: FakeCluster, howbectl: Ho
     assert howbectl("get pods -w -o name").lines == ["pod/web", "pod/late"]
 
 
+def test_a_watch_tells_the_deletions_that_it_has_missed(cluster: FakeCluster, howbectl: Howbectl) -> None:
+    cluster.put(pod("web"))
+
+    def compact() -> None:
+        cluster.remove(cluster.stored(type(pod()), "web"))
+        cluster.objects.compact()
+        for server in ("a:1", "b:1", "c:1"):
+            cluster.break_connections(server)
+
+    cluster.while_watched(compact, *[lambda: None] * 30, interrupt)
+    lines = howbectl("get pods -w --output-watch-events --no-headers").lines
+    assert [line.split()[:2] for line in lines] == [["ADDED", "web"], ["DELETED", "web"]]
+
+
 def test_events_are_sorted_by_time(cluster: FakeCluster, howbectl: Howbectl) -> None:
     for name, seconds_ago in (("a", 5), ("b", 50), ("c", 5)):
         cluster.put(event(name, seconds_ago=seconds_ago))

@@ -26,9 +26,12 @@ export function listHref(resource, params) {
   return page ? href(`/${page}`, params) : href("/resources", { ...params, resource: resource.name });
 }
 
+/** The parameters of a list at a revision. The resourceVersion is text: it has too many digits for a number. */
+export const exactlyAt = (revision) => ({ resourceVersion: `${revision}99999999`, resourceVersionMatch: "Exact" });
+
 /** The list's items, with their kind, at the revision `at` if that is given. Throws ApiError. */
 export async function listObjects(resource, namespace, { at, signal, ...parameters }) {
-  const version = at && { resourceVersion: at, resourceVersionMatch: "Exact" };
+  const version = at && exactlyAt(at);
   const list = await request(apiPath(resource, namespace), { query: { ...parameters, ...version }, signal });
   const items = (list.items ?? []).map((item) => ({ ...item, apiVersion: resource.apiVersion, kind: resource.kind }));
   return { items, isCut: Boolean(list.metadata?.continue) };

@@ -17,6 +17,7 @@ import { CodeView } from "../run/code.js";
 import { Editor } from "../run/editor.js";
 import { checkStatus, failure, report, submitButton } from "../run/report.js";
 import { Submission } from "../run/submission.js";
+import { exactlyAt } from "./locate.js";
 
 const PAUSE_MS = 150;
 const RETRY_MS = 3000;
@@ -129,7 +130,7 @@ function Edit({ uid }, signal) {
 
 /** Null if it is gone. Only a list can be read at a revision, and it does not fail for a missing object. */
 async function load({ metadata: { namespace, name } }, resource, byList, signal) {
-  const past = cluster.isPast && { resourceVersion: cluster.revision, resourceVersionMatch: "Exact" };
+  const past = cluster.isPast && exactlyAt(cluster.revision);
   const query = byList ? { fieldSelector: fieldSelector({ "metadata.name": name }), ...past } : {};
   const read = async (response) => JSON.parse(await response.text(), exactly);
   const answer = await request(apiPath(resource, namespace, byList ? null : name), { query, signal, read });
