@@ -36,8 +36,8 @@ from h9s._pb import config_pb2, log_pb2
 from h9s.api.kinds import kind_of
 from h9s.api.objects import collection_prefix
 from h9s.clock import Clock
+from h9s.durable_files import replace_file
 from h9s.errors import InternalError, RefusedError, UnavailableError, UsageError
-from h9s.pki import write_private
 from h9s.store.model import Change, KeyValue
 from h9s.store.protocol import View
 
@@ -93,8 +93,8 @@ def new_key(*, clock: Clock, rng: random.Random) -> SecretKey:
 
 
 def save_keys(path: Path, keys: Sequence[SecretKey]) -> None:
-    """Write the file, readable by its owner only."""
-    write_private(path, format_keys(keys))
+    """Write the file in one step, so that a power loss leaves the old keys. A new one is private."""
+    replace_file(path, format_keys(keys))
 
 
 def format_keys(keys: Sequence[SecretKey]) -> bytes:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import struct
 import threading
 import zlib
@@ -151,6 +152,8 @@ class CheckpointFile:
                 for obj in objects:
                     content = to_any(obj).SerializeToString(deterministic=True)
                     file.write(_HEADER.pack(len(content), zlib.crc32(content)) + content)
+                file.flush()
+                os.fsync(file.fileno())
             temporary.replace(self._path)
 
     def load(self) -> list[ApiObject]:

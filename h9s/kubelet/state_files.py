@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 import logging
-import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
+
+from h9s.durable_files import replace_file
 
 logger = logging.getLogger(__name__)
 
@@ -17,13 +18,7 @@ T = TypeVar("T")
 def save_state(path: Path, content: object) -> None:
     """Replace the file, which only its owner may read; after a power loss it has the old or the new content.
     Blocks. Raises OSError."""
-    temporary = path.with_suffix(".new")
-    temporary.touch(mode=0o600)
-    with temporary.open("w", encoding="utf-8") as file:
-        json.dump(content, file)
-        file.flush()
-        os.fsync(file.fileno())
-    temporary.replace(path)
+    replace_file(path, json.dumps(content).encode())
 
 
 def load_state(path: Path, parse: Callable[[Any], T]) -> T | None:

@@ -21,6 +21,7 @@ from h9s.api.services import ServicesByPod
 from h9s.client.client import Client
 from h9s.client.informer import Index
 from h9s.client.shared_informers import SharedInformers
+from h9s.durable_files import replace_file
 from h9s.errors import H9sError, UnavailableError
 from h9s.time_limit import time_limit
 
@@ -115,9 +116,7 @@ class ServicesFile:
         """Replace the saved Services. Waits for another thread that is saving; raises OSError."""
         with self._lock:
             response = api_pb2.ListResponse(objects=[api_pb2.Object(value=to_any(each)) for each in objects])
-            temporary = self._path.with_suffix(".new")
-            temporary.write_bytes(response.SerializeToString())
-            temporary.replace(self._path)
+            replace_file(self._path, response.SerializeToString())
 
     def load(self) -> list[ApiObject] | None:
         """None if there is no readable file."""

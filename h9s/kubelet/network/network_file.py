@@ -57,9 +57,7 @@ class NetworkFile:
             "services": str(ranges.services),
             "overlay": ranges.overlay_number,
         }
-        fresh = self._path.with_suffix(".new")
-        fresh.write_text(json.dumps(content), encoding="ascii")
-        fresh.replace(self._path)
+        save_state(self._path, content)
 
     def load_peers(self) -> list[Peer] | None:
         """None if they were never stored, or if the file is damaged."""

@@ -14,6 +14,7 @@ from h9s._pb import network_pb2
 from h9s.api.cluster_network import NAME
 from h9s.client.client import Client
 from h9s.client.informer import Informer
+from h9s.durable_files import replace_file
 from h9s.errors import H9sError
 
 logger = logging.getLogger(__name__)
@@ -77,10 +78,8 @@ class ClusterNetworkWatch:
             return None
 
     def _save(self, spec: network_pb2.ClusterNetworkSpec) -> None:
-        temporary = self._file.with_suffix(".new")
         try:
             self._file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-            temporary.write_bytes(spec.SerializeToString(deterministic=True))
-            temporary.replace(self._file)
+            replace_file(self._file, spec.SerializeToString(deterministic=True))
         except OSError as error:
             logger.warning("cannot save the ClusterNetwork: %s", error)

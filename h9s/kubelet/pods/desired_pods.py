@@ -14,6 +14,7 @@ from pathlib import Path
 from google.protobuf.message import DecodeError
 
 from h9s._pb import core_pb2, meta_pb2
+from h9s.durable_files import replace_file
 
 logger = logging.getLogger(__name__)
 
@@ -59,7 +60,7 @@ class PodCheckpoint:
             except DecodeError as error:
                 logger.warning("ignoring %s, which is damaged: %s", path, error)
                 continue
-            # After a power loss, a file may be empty.
+            # Earlier versions did not sync: after a power loss, their file may be empty.
             if pod.metadata.uid:
                 found.append(pod)
         return found
@@ -69,15 +70,11 @@ class PodCheckpoint:
 
     def _write(self, uid: str, content: bytes) -> None:
         """Replace the file in one step: even after a power loss it has either the old or the new version."""
-        target = self._file(uid)
-        temporary = target.with_suffix(".new")
         try:
-            temporary.write_bytes(content)
-            temporary.replace(target)
+            replace_file(self._file(uid), content)
         except OSError as error:
             # A full disk must not prevent this node from running its pods.
             logger.warning("cannot save pod %s: %s", uid, error)
-            temporary.unlink(missing_ok=True)
             self._saved.pop(uid, None)
 
     def _delete(self, uid: str) -> None:

@@ -14,9 +14,9 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from h9s.config import ClientConfig
+from h9s.durable_files import replace_file
 from h9s.errors import UsageError
 from h9s.kubeconfig import kubeconfig_document
-from h9s.local.files import replace_file
 from h9s.local.kubeconfigs import entries, files
 from h9s.local.kubeconfigs.entries import CURRENT
 from h9s.local.kubeconfigs.text import Document

@@ -15,7 +15,7 @@ from h9s.apiserver.settings import Settings
 from h9s.certificates import CertificateInfo
 from h9s.clock import Clock
 from h9s.config import ClientConfig
-from h9s.local.files import replace_file
+from h9s.durable_files import replace_file
 from h9s.machine.gateway_files import GatewayFiles
 from h9s.machine.joining.addresses import find_address
 from h9s.machine.layout import CONTROLLER_MANAGER, GATEWAY, HOWBELET, MACHINE_CONTROLLER, SCHEDULER, Layout

@@ -6,6 +6,7 @@ import shutil
 import sys
 from pathlib import Path
 
+from h9s.durable_files import replace_file
 from h9s.errors import RefusedError, UsageError
 from h9s.machine.checks.processes import load_supervisor
 from h9s.machine.installation import Installation
@@ -61,7 +62,7 @@ class InstalledVersions:
         before = self.running()
         self._installation.switch(name)
         if before != name:
-            self._note.write_text(f"{before}\n", encoding="utf-8")
+            replace_file(self._note, f"{before}\n".encode(), mode=0o644)
 
     def remove_old(self) -> list[str]:
         """Remove all but the running version and the one before; return their names."""

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
-from h9s.apiserver.data.data_dir import sync_folder
 from h9s.pki import write_private
 
 
@@ -16,7 +16,14 @@ def replace_file(path: Path, content: bytes, *, mode: int = 0o600) -> None:
     # A link stays one.
     path = path.resolve()
     temporary = path.with_name(f".{path.name}.new")
-    write_private(temporary, content)
-    temporary.chmod(path.stat().st_mode & 0o777 if path.exists() else mode)
-    temporary.replace(path)
-    sync_folder(path.parent)
+    try:
+        write_private(temporary, content)
+        temporary.chmod(path.stat().st_mode & 0o777 if path.exists() else mode)
+        temporary.replace(path)
+    finally:
+        temporary.unlink(missing_ok=True)
+    folder = os.open(path.parent, os.O_RDONLY)
+    try:
+        os.fsync(folder)
+    finally:
+        os.close(folder)
