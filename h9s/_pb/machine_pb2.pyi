@@ -58,6 +58,9 @@ class MachineConfiguration(_message.Message):
     POD_NETWORK_FIELD_NUMBER: _builtins.int
     INGRESS_FIELD_NUMBER: _builtins.int
     ACCESS_LOG_FIELD_NUMBER: _builtins.int
+    INGRESS_CLASSES_FIELD_NUMBER: _builtins.int
+    TRUSTED_PROXIES_FIELD_NUMBER: _builtins.int
+    MAX_HEADER_SIZE_FIELD_NUMBER: _builtins.int
     ACME_EMAIL_FIELD_NUMBER: _builtins.int
     ACME_SERVER_FIELD_NUMBER: _builtins.int
     ACME_CA_FILE_FIELD_NUMBER: _builtins.int
@@ -101,6 +104,8 @@ class MachineConfiguration(_message.Message):
     """Whether howbe-ingress runs here. Default: no."""
     access_log: _builtins.bool
     """Whether howbe-ingress logs requests. Default: yes."""
+    max_header_size: _builtins.str
+    """Its limit for all headers of a request or response, such as 64k. Default: 32k, or as Ingresses ask."""
     acme_email: _builtins.str
     """With it, howbe-ingress gets certificates from an ACME authority."""
     acme_server: _builtins.str
@@ -154,6 +159,14 @@ class MachineConfiguration(_message.Message):
         """As "key=value:effect" or "key:effect"."""
 
     @_builtins.property
+    def ingress_classes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Classes that it serves beside howbe, unless another controller has them."""
+
+    @_builtins.property
+    def trusted_proxies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Addresses or ranges of proxies in front of it, whose X-Forwarded headers it believes."""
+
+    @_builtins.property
     def network(self) -> _network_pb2.ClusterNetworkSpec:
         """Of a new cluster."""
 
@@ -179,6 +192,9 @@ class MachineConfiguration(_message.Message):
         pod_network: _builtins.str | None = ...,
         ingress: _builtins.bool | None = ...,
         access_log: _builtins.bool | None = ...,
+        ingress_classes: _abc.Iterable[_builtins.str] | None = ...,
+        trusted_proxies: _abc.Iterable[_builtins.str] | None = ...,
+        max_header_size: _builtins.str | None = ...,
         acme_email: _builtins.str | None = ...,
         acme_server: _builtins.str | None = ...,
         acme_ca_file: _builtins.str | None = ...,
@@ -203,9 +219,9 @@ class MachineConfiguration(_message.Message):
         enforce_node_allocatable: _builtins.str | None = ...,
         manage_firewall: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "system_reserved", b"system_reserved", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_max_header_size", b"_max_header_size", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "max_header_size", b"max_header_size", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "system_reserved", b"system_reserved", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "devices", b"devices", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "system_reserved", b"system_reserved", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_max_header_size", b"_max_header_size", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "devices", b"devices", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "ingress_classes", b"ingress_classes", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "max_header_size", b"max_header_size", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "system_reserved", b"system_reserved", "token_file", b"token_file", "trusted_proxies", b"trusted_proxies", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__access_log: _TypeAlias = _typing.Literal["access_log"]  # noqa: Y015
     _WhichOneofArgType__access_log: _TypeAlias = _typing.Literal["_access_log", b"_access_log"]  # noqa: Y015
@@ -247,6 +263,8 @@ class MachineConfiguration(_message.Message):
     _WhichOneofArgType__log_level: _TypeAlias = _typing.Literal["_log_level", b"_log_level"]  # noqa: Y015
     _WhichOneofReturnType__manage_firewall: _TypeAlias = _typing.Literal["manage_firewall"]  # noqa: Y015
     _WhichOneofArgType__manage_firewall: _TypeAlias = _typing.Literal["_manage_firewall", b"_manage_firewall"]  # noqa: Y015
+    _WhichOneofReturnType__max_header_size: _TypeAlias = _typing.Literal["max_header_size"]  # noqa: Y015
+    _WhichOneofArgType__max_header_size: _TypeAlias = _typing.Literal["_max_header_size", b"_max_header_size"]  # noqa: Y015
     _WhichOneofReturnType__metrics_host: _TypeAlias = _typing.Literal["metrics_host"]  # noqa: Y015
     _WhichOneofArgType__metrics_host: _TypeAlias = _typing.Literal["_metrics_host", b"_metrics_host"]  # noqa: Y015
     _WhichOneofReturnType__minimum_image_ttl_duration: _TypeAlias = _typing.Literal["minimum_image_ttl_duration"]  # noqa: Y015
@@ -307,6 +325,8 @@ class MachineConfiguration(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__log_level) -> _WhichOneofReturnType__log_level | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__manage_firewall) -> _WhichOneofReturnType__manage_firewall | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__max_header_size) -> _WhichOneofReturnType__max_header_size | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__metrics_host) -> _WhichOneofReturnType__metrics_host | None: ...
     @_typing.overload

@@ -10,6 +10,7 @@ import click
 
 from h9s._pb import machine_pb2
 from h9s.ingress.acme.settings import acme_options
+from h9s.ingress.settings import class_option, request_options
 from h9s.kubelet.eviction.policy import ENFORCEMENTS
 from h9s.kubelet.images.garbage_policy import SCOPES
 from h9s.machine.settings import POD_NETWORKS, RUNTIMES
@@ -88,6 +89,8 @@ _SHARED = (
     click.option(
         "--ingress/--no-ingress", default=None, help="Whether howbe-ingress runs here.  [default: no]"
     ),
+    class_option,
+    request_options,
     acme_options,
     click.option(
         "--access-log/--no-access-log",

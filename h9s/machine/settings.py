@@ -17,6 +17,7 @@ from h9s.api.manifests import json_mapping
 from h9s.apiserver.settings import new_network
 from h9s.errors import UsageError
 from h9s.ingress.acme.settings import AcmeSettings
+from h9s.ingress.settings import IngressSettings
 from h9s.kubelet.devices.patterns import parse_devices
 from h9s.kubelet.eviction.policy import eviction_policy
 from h9s.kubelet.images import garbage_policy
@@ -75,6 +76,7 @@ class MachineSettings:
     pod_network: str = "cluster"
     ingress: bool = False
     access_log: bool = True
+    requests: IngressSettings = field(default_factory=IngressSettings)
     acme: AcmeSettings = field(default_factory=AcmeSettings)
     manage_firewall: bool = True
     vip: str = ""
@@ -116,6 +118,7 @@ def load_settings(path: Path, options: machine_pb2.MachineConfiguration) -> Mach
     settings = _settings(configuration, folder=path.parent)
     # The file may keep the address while the ingress is off.
     settings.acme.check(has_ingress=settings.ingress or not options.acme_email)
+    _requests(options).require_ingress(settings.ingress)
     if options.acme_ca_file:
         # Only then: a file that is lost later must not keep the control plane from starting.
         settings.acme.tls_context()
@@ -144,6 +147,7 @@ def _settings(found: machine_pb2.MachineConfiguration, *, folder: Path) -> Machi
         pod_network=found.pod_network or default.pod_network,
         ingress=found.ingress,
         access_log=found.access_log if found.HasField("access_log") else default.access_log,
+        requests=_requests(found),
         acme=AcmeSettings(found.acme_email, found.acme_server, _path(folder, found.acme_ca_file)),
         manage_firewall=found.manage_firewall
         if found.HasField("manage_firewall")
@@ -164,6 +168,11 @@ def _settings(found: machine_pb2.MachineConfiguration, *, folder: Path) -> Machi
         ),
         log_level=found.log_level or default.log_level,
     )
+
+
+def _requests(found: machine_pb2.MachineConfiguration) -> IngressSettings:
+    """Raises UsageError."""
+    return IngressSettings(tuple(found.ingress_classes), tuple(found.trusted_proxies), found.max_header_size)
 
 
 def _image_gc(found: machine_pb2.MachineConfiguration) -> dict[str, int | str]:

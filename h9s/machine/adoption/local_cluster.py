@@ -87,7 +87,9 @@ class LocalClusterAdoption:
             found.base_port = self.found.base_port
         if self.found.ingress:
             found.ingress = True
-            for name in ("acme_email", "acme_server", "acme_ca_file"):
+            found.ingress_classes.extend(self.found.ingress_classes)
+            found.trusted_proxies.extend(self.found.trusted_proxies)
+            for name in ("max_header_size", "acme_email", "acme_server", "acme_ca_file"):
                 if value := getattr(self.found, name):
                     setattr(found, name, value)
         return found

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from h9s._pb import machine_pb2
 from h9s.addresses import is_ip
+from h9s.api.ingress_classes import DEFAULT_CLASS
 from h9s.apiserver.settings import Settings
 from h9s.machine.adoption.processes import (
     HOWBELET_PROGRAM,
@@ -75,7 +76,10 @@ def options_of(
             found.ingress = True
             if process.options.get("access_log") is False:
                 found.access_log = False
-            for name in ("acme_email", "acme_server", "acme_ca_file"):
+            classes = process.options.get("ingress_class", ())
+            found.ingress_classes.extend(name for name in classes if name != DEFAULT_CLASS)
+            found.trusted_proxies.extend(process.options.get("trusted_proxies", ()))
+            for name in ("max_header_size", "acme_email", "acme_server", "acme_ca_file"):
                 if value := process.options.get(name):
                     setattr(found, name, str(value))
     return found

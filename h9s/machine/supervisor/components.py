@@ -56,7 +56,8 @@ def components(
     found.append(Component(HOWBELET, "h9s.kubelet.__main__", howbelet))
     if settings.ingress:
         log = () if settings.access_log else ("--no-access-log",)
-        ingress = (*common, *settings.acme.arguments(), *log, *_metrics(INGRESS, settings))
+        options = (*settings.requests.arguments(), *settings.acme.arguments())
+        ingress = (*common, *options, *log, *_metrics(INGRESS, settings))
         found.append(Component(INGRESS, "h9s.ingress.__main__", ingress))
     return tuple(found)
 

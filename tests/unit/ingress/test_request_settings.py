@@ -11,6 +11,8 @@ from h9s.ingress.settings import IngressSettings
 from h9s.local.components import components
 from h9s.local.layout import INGRESS, Layout
 from h9s.local.settings import RequestedSettings, load_settings, resolve, save_settings
+from h9s.machine import settings as machine
+from h9s.machine.options import configuration_of
 
 GIVEN = {"ingress_classes": ("nginx",), "trusted_proxies": ("10.0.0.0/8",), "max_header_size": "64k"}
 ARGUMENTS = (
@@ -33,6 +35,17 @@ ARGUMENTS = (
 def test_bad_values_are_refused(given, message):
     with pytest.raises(UsageError, match=message):
         IngressSettings(**given)
+
+
+def test_a_machine_takes_them_from_its_file_and_its_command_line(tmp_path):
+    file = tmp_path / "config.yaml"
+    with pytest.raises(UsageError, match="--ingress-class needs --ingress"):
+        machine.load_settings(file, configuration_of(GIVEN))
+    file.write_text(
+        "ingress: true\ningressClasses: [nginx]\ntrustedProxies: [192.0.2.1]\nmaxHeaderSize: 64k\n"
+    )
+    settings = machine.load_settings(file, configuration_of({"trusted_proxies": ("10.0.0.0/8",)}))
+    assert settings.requests.arguments() == ARGUMENTS
 
 
 def test_a_local_cluster_keeps_them_until_they_are_changed(tmp_path):
