@@ -293,3 +293,16 @@ def test_the_values_of_a_secret_show_only_when_asked_for(open_page, token, api, 
         button(page, "Download").click()
     assert download.value.suggested_filename == "secret-key.yaml"
     assert yaml.safe_load(download.value.path().read_text())["data"] == {"word": value}
+
+
+def test_a_compose_file_is_deployed_and_listed_as_a_stack(page, namespace):
+    page.goto(f"#/run?mode=yaml&namespace={namespace}")
+    editor(page).fill("name: poll\nservices: {web: {image: h9s-hello, deploy: {replicas: 0}}}")
+    expect(listed(page, "Objects")).to_have_text([re.compile("Will be created")] * 2)
+    button(page, "Apply").click()
+    expect(listed(page, "Objects")).to_have_text([re.compile("Created")] * 2)
+    page.goto(f"#/workloads?namespace={namespace}")
+    expect(listed(page, "Stacks")).to_have_text([f"poll in {namespace}: 1 service · web"])
+    page.goto(f"#/services?namespace={namespace}")
+    expect(page.get_by_role("main")).to_contain_text(f"web.{namespace}")
+    expect(page.get_by_role("main")).not_to_contain_text("65535")

@@ -69,7 +69,7 @@ def _environment(service: Service) -> None:
     service.container["env"] = [{"name": name, "value": _literal(plain[name])} for name in sorted(plain)]
     for name, value in plain.items():
         if _SWARM_TEMPLATE.search(value):
-            keys.note("environment", f"{name} keeps its text: Swarm's templates are not filled in")
+            keys.note("environment", "it keeps its text: Swarm's templates are not filled in", about=name)
 
 
 def _is_id(text: object) -> bool:
@@ -117,7 +117,9 @@ def _privileges(service: Service) -> None:
             case ["apparmor", profile]:
                 security["appArmorProfile"] = {"type": "Localhost", "localhostProfile": profile}
             case _:
-                keys.note("security_opt", f"{option!r} is ignored: it has no counterpart in h9s")
+                keys.note(
+                    "security_opt", "this option is ignored: it has no counterpart in h9s", about=option
+                )
     if sysctls := keys.take("sysctls"):
         listed = [{"name": name, "value": value or ""} for name, value in sysctls.items()]
         pod.setdefault("securityContext", {})["sysctls"] = listed

@@ -46,7 +46,7 @@ def metadata_of(keys: Keys, key: str = "labels") -> Model:
             # They go into a Secret: whoever may see pods sees their annotations.
             continue
         if names.label_key_fault(name):
-            keys.note(key, f"{name!r} is ignored: no label or annotation can have this name")
+            keys.note(key, "ignored: no label or annotation can have this name", about=repr(name))
         else:
             is_label = key == "labels" and not names.label_value_fault(value or "")
             found["labels" if is_label else "annotations"][name] = value or ""

@@ -91,7 +91,7 @@ def _ports(service: Service, taken: _Published) -> tuple[list[Model], list[Model
         described = {"appProtocol": entry.take("app_protocol")} if "app_protocol" in entry else {}
         targets[target, protocol] = _port(target, protocol) | described
         if len(numbers) > 1:
-            entry.note("published", f"of this range, {numbers[0]} is used")
+            entry.note("published", "of a range, only the first port is used", about=str(numbers[0]))
         if ":" in address:
             entry.note("host_ip", "the port is not published: pods have no IPv6")
         elif on_own_machine and numbers[0]:
@@ -144,7 +144,7 @@ def _name(service: Service, targets: list[Model], links: list[str]) -> None:
         raise keys.error("", f"a service has at most {stacks.MAX_ALIASES} names")
     for alias in aliases:
         if not _ALIAS.fullmatch(alias):
-            keys.note("", f"the name {alias!r} is ignored: DNS cannot hold it")
+            keys.note("", "the name is ignored: DNS cannot hold it", about=repr(alias))
     annotations = {stacks.ALL_PORTS: "true", stacks.ALIASES: ",".join(filter(_ALIAS.fullmatch, aliases))}
     spec: Model = {"ports": targets[:_MAX_LISTED] or [_PLACEHOLDER]}
     if service.deploy.choice("endpoint_mode", ("vip", "dnsrr")) == "dnsrr":
@@ -161,7 +161,7 @@ def _resolver(service: Service) -> None:
         pod["hostname"] = hostname
         if names.dns_label_fault(hostname):
             pod["hostname"] = object_name(hostname.partition(".")[0])
-            keys.note("hostname", f"the container calls itself {pod['hostname']}")
+            keys.note("hostname", "the container calls itself by this plainer name", about=pod["hostname"])
     elif "scale" not in keys and "replicas" not in service.deploy and service.deploy.peek("mode") != "global":
         # So that its own name is its own address, at which programs such as Kafka listen.
         pod["hostname"] = service.object_name

@@ -44,8 +44,8 @@ def convert_placement(service: Service) -> None:
     paths = sorted(data for data in service.written if data.startswith("/"))
     is_placed = "constraints" in keys or service.local_volumes or service.deploy.peek("mode") == "global"
     if paths and not is_placed:
-        text = f"each machine has its own {paths[0]}, and a new pod may start on any of them"
-        service.keys.note("volumes", f"{text}: use a named volume, or a placement constraint")
+        text = "each machine has its own, and a new pod may start on any of them"
+        service.keys.note("volumes", f"{text}: use a named volume, or a placement constraint", about=paths[0])
     if service.local_volumes:
         # No other machine has its data. A replacement would only start beside it when the machine is back.
         pod["tolerations"] = [

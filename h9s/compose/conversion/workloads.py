@@ -28,7 +28,7 @@ def add_dependencies(service: Service, services: Mapping[str, Service]) -> None:
         condition = entry.take("condition")
         entry.accept("restart", False, "false")
         if not entry.take("required"):
-            entry.note("required", f"{name} is part of the stack, so the service waits for it")
+            entry.note("required", "it is part of the stack, so the service waits for it", about=name)
         if other is None or not other.replicas:
             continue
         if condition == stacks.HEALTHY and is_unchecked(other.keys):

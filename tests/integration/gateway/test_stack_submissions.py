@@ -1,5 +1,6 @@
 """A Compose file as the text of a Submission."""
 
+from tests.integration.gateway.test_history import user_with
 from tests.integration.gateway.test_submissions import problems, verbs
 
 WEB = "name: shop\nservices:\n  web:\n    image: app\n"
@@ -31,3 +32,10 @@ async def test_nothing_of_the_gateways_machine_goes_into_it(https, monkeypatch):
         assert "it needs files of your machine" in problem
     monkeypatch.setenv("OWN", "value")
     assert "not set are empty: OWN" in (await problems(https, f"{WEB}    user: a$OWN"))[0]
+
+
+async def test_it_needs_the_users_own_rights(https, client, gateway):
+    rules = [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "list"]}]
+    async with user_with("reader", https, client, gateway, rules=rules) as reader:
+        (problem,) = await problems(reader, WEB.replace("shop", "default"))
+        assert "cannot create" in problem

@@ -184,7 +184,7 @@ def test_services_that_share_a_volume_in_the_file_run_together():
         ("a:/v", "{update_config: {order: start-first}}", "Recreate", "the old pod stops first"),
         ("a:/v:ro", "{update_config: {order: start-first}}", "RollingUpdate", ""),
         ("a:/v", "{replicas: 2}", "RollingUpdate", "write to the same a"),
-        ("/srv/db:/v", "{}", "Recreate", "each machine has its own /srv/db"),
+        ("/srv/db:/v", "{}", "Recreate", "/srv/db: each machine has its own"),
         ("/srv/db:/v", "{placement: {constraints: [node.hostname == a]}}", "Recreate", ""),
         ("/etc/localtime:/v", "{}", "RollingUpdate", ""),
     ],
