@@ -269,9 +269,7 @@ class Authorizer:
                 restrict_snapshot_reports(caller, new, old)
             # They are one object if a precondition has failed: that is the error to report.
             if caller.role == ROLE_NODE and isinstance(new, coordination_pb2.Lease) and new is not old:
-                servers = [replica.id for replica in self._store.status().replicas]
-                view = self._store.view()
-                restrict_lease(caller, new, old, view=view, read=read or self._read, servers=servers)
+                restrict_lease(caller, new, old, view=self._store.view(), read=read or self._read)
         elif isinstance(new, GRANTING) and MASTERS not in caller.groups:
             held = self.grants(caller, new.metadata.namespace if kind.namespaced else "")
             refuse_escalation(caller, held, new, old, read=read or self._read)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.network_pb2 import ClusterNetwork
 from h9s.api import acme, cluster_network
@@ -21,16 +19,10 @@ _MAX_UPGRADE_SECONDS = 60
 
 
 def restrict_lease(
-    node: Identity,
-    new: Lease,
-    old: ApiObject | None,
-    *,
-    view: View,
-    read: ReadObject,
-    servers: Collection[str],
+    node: Identity, new: Lease, old: ApiObject | None, *, view: View, read: ReadObject
 ) -> None:
     """Raise ForbiddenError unless a machine has a reason for this write. `read` sees the earlier operations
-    of the transaction. `servers`: the ids of the replicas."""
+    of the transaction."""
     before = old if isinstance(old, Lease) else Lease()
     name, holder, former = new.metadata.name, new.spec.holder_identity, before.spec.holder_identity
     if new.metadata.namespace != NAMESPACE:
@@ -57,8 +49,9 @@ def restrict_lease(
             if not holder or (isinstance(theirs, Lease) and theirs.spec.holder_identity):
                 raise forbidden(node, f"take lease {name!r} from {former!r}")
         address = name.removeprefix(LEASE_PREFIX)
-        if former != node.name and node.name not in servers and not _is_in_a_pool(address, view):
-            raise forbidden(node, f"hold {address!r}: it is no server, and no load balancer pool has that")
+        # Servers hold the control plane's address as administrators.
+        if former != node.name and not _is_in_a_pool(address, view):
+            raise forbidden(node, f"hold {address!r}: no load balancer pool has that")
 
 
 def _rest_of(lease: Lease) -> tuple[object, ...]:
