@@ -72,6 +72,7 @@ async def scenario(outage: Outage) -> None:
         table = await howbectl.ok("get", "ingress", "plain", "-n", NAME, "-o", "yaml")
         return "" if f"ip: {address}" in table else table
 
+    await howbectl.ok("label", "--overwrite", "namespace", "h9s-system", "h9s.io/acme=true")
     try:
         for program, *arguments in pebble.commands:
             command = [shutil.which(program) or program, *arguments]
