@@ -178,5 +178,6 @@ def _ending(ended: ContainerStateTerminated) -> str:
 
 
 def _last_warning(uid: str, warnings: Sequence[Event]) -> str:
-    about = [event for event in warnings if event.involved_object.uid == uid]
+    # A rollback is about an earlier update.
+    about = [each for each in warnings if each.involved_object.uid == uid and each.reason != "RolledBack"]
     return max(about, key=event_order).message.strip() if about else ""
