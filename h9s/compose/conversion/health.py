@@ -49,11 +49,12 @@ def convert_health_check(service: Service) -> None:
     probe = {"exec": {"command": command}, "timeoutSeconds": keys.seconds("timeout") or 30}
     early = keys.seconds("start_interval") or min(interval, _START_INTERVAL)
     later = probe | {"periodSeconds": interval, "failureThreshold": retries}
+    # Read also where a start may take any time: that honours it, so it needs no warning.
+    patience = keys.seconds("start_period") + interval * retries
     if not service.is_for_swarm:
         container["startupProbe"] = probe | {"periodSeconds": early, "failureThreshold": _NO_LIMIT}
         container["readinessProbe"] = later
         return
-    patience = keys.seconds("start_period") + interval * retries
     container["startupProbe"] = probe | {
         "periodSeconds": early,
         "failureThreshold": math.ceil(patience / early) + 1,

@@ -228,7 +228,9 @@ def test_an_nfs_volume_moves_with_its_pod():
 
 
 def test_a_health_check_kills_nothing_without_the_keys_of_swarm():
-    container = Converted(web("healthcheck: {test: a, interval: 5s}")).container
+    found = Converted(web("healthcheck: {test: a, interval: 5s, start_period: 1m}"))
+    container = found.container
+    assert found.warnings == []
     assert "livenessProbe" not in container
     assert container["startupProbe"]["failureThreshold"] == 2**31 - 1
     assert container["readinessProbe"]["periodSeconds"] == 5
