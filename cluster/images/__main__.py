@@ -1,5 +1,5 @@
 """Makes the images that examples and published manifests run, where the Docker Engine lacks them. With
-`--tests`, the same ones under names that only tests use."""
+`--tests`, the same ones under names that only tests use, and those of the comparison with Compose."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import sys
 from collections.abc import Sequence
 
 from cluster.images.published import PUBLISHED_IMAGES, TEST_IMAGES
+from cluster.images.self_hosted import SELF_HOSTED_IMAGES
 from h9s.errors import H9sError
 from h9s.local.images.engine import ensure_images
 
@@ -21,7 +22,7 @@ def main(arguments: Sequence[str]) -> int:
         print("error: the only arguments are --list and --tests", file=sys.stderr)
         return 2
     try:
-        made = ensure_images(TEST_IMAGES if arguments else PUBLISHED_IMAGES)
+        made = ensure_images({**TEST_IMAGES, **SELF_HOSTED_IMAGES} if arguments else PUBLISHED_IMAGES)
     except H9sError as error:
         print(f"error: {error.message}", file=sys.stderr)
         return error.exit_code

@@ -45,6 +45,8 @@ class Recipe:
     left_out: tuple[str, ...] = ()
     #: What the image is instead of the public one of its name; empty: the real programs.
     stands_in: str = ""
+    #: Further lines of a Dockerfile, such as VOLUME and HEALTHCHECK.
+    instructions: Sequence[str] = ()
 
     def digest(self) -> str:
         """Changes when the recipe does."""
@@ -58,6 +60,7 @@ class Recipe:
             dict(self.users),
             self.working_dir,
             *self.left_out,
+            *self.instructions,
         ]
         return hashlib.sha256(json.dumps(described, sort_keys=True).encode()).hexdigest()[:16]
 
@@ -68,6 +71,7 @@ class Recipe:
             f"CMD {json.dumps(list(self.command))}",
             f"LABEL {RECIPE_LABEL}={self.digest()}",
             *(f"EXPOSE {port}/tcp" for port in self.ports),
+            *self.instructions,
         ]
         if self.entrypoint:
             settings.append(f"ENTRYPOINT {json.dumps(list(self.entrypoint))}")
