@@ -6,6 +6,7 @@
 
 from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
 from h9s.compose.conversion.builds import Build, builds
+from h9s.compose.conversion.folders import Deployed, Folder
 from h9s.compose.conversion.stack import Conversion, convert
 from h9s.compose.project import Project
 from h9s.compose.reading.loader import default_files, read_pasted, read_project
@@ -15,6 +16,8 @@ __all__ = [
     "STACK_LABEL",
     "Build",
     "Conversion",
+    "Deployed",
+    "Folder",
     "Project",
     "builds",
     "convert",

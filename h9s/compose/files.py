@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
+import posixpath
 import stat
+from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,6 +23,13 @@ class File(NamedTuple):
 
     content: bytes
     mode: int
+
+
+class Tree(NamedTuple):
+    """The files below a folder by their relative paths, a single file under "", and its empty folders."""
+
+    files: dict[str, File]
+    empty_folders: list[str]
 
 
 def shown(path: str | Path) -> str:
@@ -50,30 +60,71 @@ def read_text(path: str | Path) -> str:
     return text_encoding.decode(read_bytes(path), shown(path))
 
 
-def read_tree(root: Path) -> dict[str, File]:
-    """The files below a folder by their relative paths; a single file under "". Nothing if `root` does not
-    exist. Raises InvalidError with the reason if they cannot be copied into one object."""
-    found: dict[str, File] = {}
-    size = entries = 0
-    waiting = [root] if os.path.lexists(root) else []
+def is_special(path: Path) -> bool:
+    """Whether it is a socket, a device or a pipe: nothing that can be copied."""
+    return os.path.exists(path) and not (os.path.isdir(path) or os.path.isfile(path))
+
+
+def is_empty(path: Path) -> bool:
+    """Whether it is missing, or a folder that is known to have nothing."""
+    try:
+        with os.scandir(path) as entries:
+            return next(entries, None) is None
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+
+
+def walk(root: Path, holes: Collection[Path] = ()) -> Iterator[tuple[str, Path, os.stat_result]]:
+    """`root` as "", and all below it but `holes` by relative name, each folder before its content. Nothing
+    if `root` does not exist. Raises InvalidError."""
+    waiting = [("", root)] if os.path.exists(root) else []
     try:
         while waiting:
-            path = waiting.pop()
+            name, path = waiting.pop()
             # Only the link that the user named is followed: others may lead to files that are not meant.
-            status = path.stat() if path == root else path.lstat()
+            status = path.lstat() if name else path.stat()
+            yield name, path, status
             if stat.S_ISDIR(status.st_mode):
-                children = list(path.iterdir())
-                entries += len(children)
-                if entries > _MAX_COPIED_FILES:
-                    raise InvalidError(f"it has more than {_MAX_COPIED_FILES} files")
-                waiting += children
-            elif not stat.S_ISREG(status.st_mode):
-                raise InvalidError(f"{shown(path)} is a link or a special file")
-            elif (size := size + status.st_size) > MAX_BYTES:
-                raise InvalidError("it is larger than 1 MiB")
-            else:
-                name = "/".join(path.relative_to(root).parts)
-                found[name] = File(read_bytes(path), status.st_mode & 0o777)
+                children = sorted(os.listdir(path), reverse=True)
+                waiting += [(posixpath.join(name, c), path / c) for c in children if path / c not in holes]
     except OSError as error:
-        raise InvalidError(f"cannot read {shown(error.filename)}: {error.strerror}") from error
-    return dict(sorted(found.items()))
+        raise unreadable(error) from error
+
+
+def unreadable(error: OSError) -> InvalidError:
+    """The error about a file of the user."""
+    return InvalidError(f"cannot read {shown(error.filename or 'a file')}: {error.strerror or error}")
+
+
+def fingerprint(root: Path, holes: Collection[Path] = ()) -> str:
+    """Changes with the names and contents below `root`; for a file above 1 MiB, with its size and time.
+    "" if it is missing or empty. Raises InvalidError."""
+    found = hashlib.sha256()
+    for name, path, status in walk(root, holes):
+        facts: object = stat.S_IFMT(status.st_mode)
+        if stat.S_ISLNK(status.st_mode):
+            facts = os.readlink(path)
+        elif stat.S_ISREG(status.st_mode):
+            is_large = status.st_size > MAX_BYTES
+            content = int(status.st_mtime) if is_large else hashlib.sha256(read_bytes(path)).hexdigest()
+            facts = status.st_size, status.st_mode & 0o111, content
+        found.update(ascii((name, facts)).encode())
+    return "" if is_empty(root) else found.hexdigest()[:16]
+
+
+def read_tree(root: Path, holes: Collection[Path] = ()) -> Tree | None:
+    """What `walk` finds; None if that does not fit into one object. Raises InvalidError."""
+    found: dict[str, File] = {}
+    empty: set[str] = set()
+    size = 0
+    for count, (name, path, status) in enumerate(walk(root, holes)):
+        empty.discard(posixpath.dirname(name))
+        if stat.S_ISDIR(status.st_mode):
+            empty.add(name)
+        elif stat.S_ISREG(status.st_mode) and (size := size + status.st_size) <= MAX_BYTES:
+            found[name] = File(read_bytes(path), status.st_mode & 0o777)
+        else:
+            return None
+        if count > _MAX_COPIED_FILES:
+            return None
+    return Tree(dict(sorted(found.items())), sorted(empty - {""}))

@@ -54,6 +54,8 @@ class Project:
     inactive: list[str]
     places: Places = field(default_factory=Places)
     warnings: list[str] = field(default_factory=list)
+    #: Of large read-only folders, so that each is read once however often the project is converted.
+    fingerprints: dict[object, str] = field(default_factory=dict, compare=False)
 
     @property
     def services(self) -> dict[str, Model]:

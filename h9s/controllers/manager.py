@@ -41,6 +41,7 @@ from h9s.controllers.stateful_set.controller import StatefulSetController
 from h9s.controllers.storage.claims import ClaimController
 from h9s.controllers.storage.classes import StorageClassController
 from h9s.controllers.storage.ephemeral import EphemeralVolumeController
+from h9s.controllers.storage.image_volumes import ImageVolumeController
 from h9s.controllers.storage.moved_claims import MovedClaimController
 from h9s.controllers.storage.restores import RestoreController
 from h9s.controllers.storage.snapshots import SnapshotController
@@ -105,6 +106,7 @@ def _controllers(cluster: Cluster, client: Client, settings: Settings) -> Sequen
         EndpointsController(cluster, monotonic=clock.monotonic),
         LoadBalancerController(cluster),
         DependsOnController(cluster),
+        ImageVolumeController(cluster),
         RollbackController(cluster),
         GarbageCollector(cluster),
         NodeLifecycleController(cluster, clock=clock, eviction_timeout_seconds=settings.pod_eviction_timeout),

@@ -425,6 +425,7 @@ async def _serve(
             clock=clock,
             is_secure=bool(config.ca),
             reports=reports,
+            claim_users=howbelet.claim_users,
             image_id=howbelet.image_id,
         )
         host = f"[{address}]" if ":" in address else address

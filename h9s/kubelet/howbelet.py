@@ -221,13 +221,13 @@ class Howbelet:
             )
             self._node.reporters.append(self._evictions.conditions)
         self._log_links = LogLinks(runtime, log_dir=settings.log_dir, data_dir=data_dir)
-        self._claim_users = ClaimUsers(
+        self.claim_users = ClaimUsers(
             runtime, data_dir / "paused", workers=self._workers.values, find=self.desired.get
         )
         self._snapshots: SnapshotManager | None = None
         if directory:
             store = SnapshotStore(Path(directory))
-            jobs = Jobs(client, store, self._claim_users, node_name=settings.node_name, clock=clock)
+            jobs = Jobs(client, store, self.claim_users, node_name=settings.node_name, clock=clock)
             self._snapshots = SnapshotManager(client, store, jobs, node_name=settings.node_name)
         #: The usage of the node's containers.
         self.usage = UsageMeter(runtime, self._observed, node_name=settings.node_name, clock=clock)
@@ -282,8 +282,8 @@ class Howbelet:
                 group.create_task(self._local_paths.run(), name="directories of volumes")
             group.create_task(self._network.run(), name="the cluster's network")
             group.create_task(self._names.run(), name="the cluster's names")
-            await self._claim_users.recover()
-            group.create_task(self._claim_users.run(), name="frozen containers")
+            await self.claim_users.recover()
+            group.create_task(self.claim_users.run(), name="frozen containers")
             await self._load_desired_pods(group)
             # From now on, workers may run.
             self._group = group
@@ -444,7 +444,7 @@ class Howbelet:
             settings=self._settings.worker,
             resolve_image=self.loaded_images.resolve,
             on_observed=self._log_links.follow,
-            holds=self._claim_users.holds,
+            holds=self.claim_users.holds,
             admit=self._evictions.admit if self._evictions is not None else lambda *_: None,
         )
         if self._is_shutting_down:

@@ -92,13 +92,14 @@ class RuntimeInfo:
 class Image:
     """A local image. `pulled`: it was just pulled. `warning`: what the user should know about it, "" if
     nothing. `user`: the user of its programs, "" for root. `is_loaded`: it is a LoadedImage of the
-    cluster."""
+    cluster. `volumes`: the paths of its VOLUMEs."""
 
     id: str
     user: str = ""
     pulled: bool = False
     warning: str = ""
     is_loaded: bool = False
+    volumes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -237,6 +238,8 @@ class ExecOptions:
     tty: bool = False
     columns: int = 0
     rows: int = 0
+    #: `command` is the arguments of `stack_volumes.ARCHIVE`. Not a probe's or hook's choice: it acts as root.
+    is_archive: bool = False
 
 
 @dataclass(frozen=True)

@@ -16,6 +16,7 @@ from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.ownership import DEFAULT_MANAGER, was_applied
 from h9s.api.names import label_value_fault
+from h9s.api.stack_volumes import UNNAMED
 from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
 from h9s.concurrency import gather_bounded
 from h9s.errors import ForbiddenError, RefusedError, UsageError
@@ -69,6 +70,8 @@ def service_of(message: ApiObject) -> str:
 def was_deployed(message: ApiObject) -> bool:
     """Whether an object is from a deploy, or from applying what `--print` wrote. Others may have the label
     too: `howbectl expose` copies it."""
+    if isinstance(message, PersistentVolumeClaim) and UNNAMED in message.metadata.annotations:
+        return True
     return was_applied(message, DEFAULT_MANAGER) or was_applied(message, "kubectl")
 
 

@@ -13,7 +13,8 @@ from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.core_pb2 import Namespace, Pod
 from h9s._pb.networking_pb2 import Ingress, NetworkPolicy
 from h9s._pb.services_pb2 import Service
-from h9s.api import conditions, pods
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api import conditions, pods, storage
 from h9s.api.ingresses import secrets_of
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.managed_fields.ownership import ApplyOptions, apply_document
@@ -22,6 +23,7 @@ from h9s.api.manifests.codec import to_dict
 from h9s.api.objects import object_name
 from h9s.api.pod_templates import own_replica_sets
 from h9s.api.services import is_headless
+from h9s.api.stack_volumes import CONTENT, IS_COPY
 from h9s.api.stacks import NEW_IMAGE, ROLLBACK, ROLLED_BACK
 from h9s.client import operations
 from h9s.errors import RefusedError
@@ -113,11 +115,17 @@ def plan_deploy(
 
 
 def _unused(left: Sequence[ApiObject], in_use: Sequence[Pod]) -> list[ApiObject]:
-    """Return the configs and secrets that no pod needs. Each content has an object of its own."""
+    """Return the configs, secrets and copies of folders that no pod needs. Each content has its own."""
     configs = {name for pod in in_use for name in pods.referenced_config_maps(pod)}
     secrets = {name for pod in in_use for name in pods.referenced_secrets(pod)}
     secrets |= {name for each in left if isinstance(each, Ingress) for name in secrets_of(each)}
-    return [
+    claims = {name for pod in in_use for name in storage.claim_names(pod)}
+    copies = [
+        each
+        for each in left
+        if isinstance(each, PersistentVolumeClaim) and IS_COPY in each.metadata.annotations
+    ]
+    return [each for each in copies if each.metadata.name not in claims] + [
         each
         for each in left
         if (isinstance(each, ConfigMap) and each.metadata.name not in configs)
@@ -140,6 +148,13 @@ def _require_own(stack: Stack, current: ApiObject) -> None:
     name = object_name(current)
     if current.metadata.HasField("deletion_timestamp"):
         raise RefusedError(f"{name} is being deleted: deploy again when it is gone")
+    if (
+        isinstance(current, PersistentVolumeClaim)
+        and CONTENT in current.metadata.annotations
+        and not stack_of(current)
+    ):
+        # `volume push` has made it for a stack to come.
+        return
     if not isinstance(current, Namespace) and stack_of(current) != stack.name:
         whose = f"belongs to stack {stack_of(current)}" if stack_of(current) else "is not part of a stack"
         raise RefusedError(

@@ -19,6 +19,7 @@ from h9s.api.objects import object_name
 from h9s.api.stacks import STACK_LABEL
 from h9s.concurrency import gather_bounded
 from h9s.errors import AlreadyExistsError, ConflictError, ForbiddenError, NotFoundError, RefusedError
+from h9s.stacks import data
 from h9s.stacks.members import Stack, read_members
 from h9s.stacks.new_images import with_new_images
 from h9s.stacks.plan import Plan, Present, plan_deploy, pods_in_use
@@ -50,6 +51,10 @@ class StackWriter:
     warn: Callable[[str], None]
     inactive: Collection[str]
     prune: bool = False
+    #: Services may lose volumes.
+    unmounts: bool = False
+    #: The caller takes care of `data.unkept_pods`.
+    carries: bool = False
 
     async def require_upgraded_cluster(self) -> None:
         """Raise RefusedError if the cluster cannot run stacks yet."""
@@ -86,10 +91,17 @@ class StackWriter:
             if self.client.config.namespace not in ("default", self.stack.namespace):
                 error.message += f"; -n {self.client.config.namespace} deploys into your own namespace"
             raise
+        in_use = await self.pods_in_use(members)
+        if not self.unmounts:
+            data.require_data_kept(members, manifests)
+            if not self.carries and data.unkept_pods(members, manifests, in_use):
+                raise RefusedError(
+                    "its pods may have unnamed volumes, which only `howbectl stack deploy` carries over"
+                )
         return plan_deploy(
             self.stack,
             manifests,
-            Present(named, members, await self.pods_in_use(members)),
+            Present(named, members, in_use),
             inactive=self.inactive,
             prune=self.prune,
             now=self.client.clock.wall(),

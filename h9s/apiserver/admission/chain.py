@@ -22,7 +22,7 @@ from h9s.api.kinds import APPLICATIONS_LEVEL, EXTENSIONS_LEVEL, ApiObject, Kind,
 from h9s.api.objects import decode, encode
 from h9s.api.quantity import ResourceList
 from h9s.api.quotas import count_resource, counted_custom_kinds, counted_kinds
-from h9s.apiserver.admission import limit_ranges, quotas, service_accounts, transport
+from h9s.apiserver.admission import image_volumes, limit_ranges, quotas, service_accounts, transport
 from h9s.apiserver.admission.addresses import Addresses
 from h9s.apiserver.admission.quotas import RESOURCE_QUOTA
 from h9s.apiserver.admission.service_accounts import SERVICE_ACCOUNT
@@ -85,6 +85,7 @@ class Admission:
         service_accounts.set_account(new, account)
         if self._cluster_level() >= EXTENSIONS_LEVEL:
             service_accounts.mount_token(new, account)
+        image_volumes.add_claim(new, self._keys)
         ranges = self._limit_ranges(namespace, index)
         return bool(ranges) and limit_ranges.set_resource_defaults(new, ranges)
 

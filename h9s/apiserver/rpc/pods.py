@@ -13,6 +13,7 @@ from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
 from h9s.api import pods
 from h9s.api.node_addresses import address_of
 from h9s.api.objects import object_key
+from h9s.api.stack_volumes import ARCHIVE
 from h9s.apiserver.admission.dynamic.dispatcher import DynamicAdmission
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorization import authorize_pod_access
@@ -76,7 +77,8 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         pod = _pod(view, first.start.namespace, first.start.pod)
         first.start.container = choose_container(pod, first.start.container)
         await self._admit(caller, "exec", first.start)
-        require_running(pod, first.start.container)
+        is_archive = first.start.command[:1] == [ARCHIVE]
+        (require_started if is_archive else require_running)(pod, first.start.container)
         if first.start.dry_run:
             _node(view, pod)
             return

@@ -108,6 +108,9 @@ async def _existing(session: Session, client: Client, name: str) -> Stack:
     help="Values for ${VARIABLES}, instead of .env.",
 )
 @click.option("--prune", "--remove-orphans", is_flag=True, help="Remove services that the files do not have.")
+@click.option(
+    "--unmount-volumes", is_flag=True, help="Let services lose volumes that the files no longer give them."
+)
 @click.option("--build/--no-build", default=True, help="--no-build runs each service's `image` as it is.")
 @click.option("--print", "only_print", is_flag=True, help="Print the manifests; needs no cluster.")
 @click.option(
@@ -124,6 +127,7 @@ def _deploy(
     profiles: tuple[str, ...],
     env_files: tuple[str, ...],
     prune: bool,
+    unmount_volumes: bool,
     build: bool,
     only_print: bool,
     dry_run: bool,
@@ -142,18 +146,23 @@ def _deploy(
     """
     from h9s import compose
     from h9s.cli.stacks.deployment import StackDeployment
+    from h9s.cli.stacks.volumes import StackVolumes
+    from h9s.compose.files import is_empty, shown
     from h9s.stacks.plan import verb_of
     from h9s.stacks.writing import namespace_of
 
     project = _read_project(name, files, profiles, env_files)
     stack = _stack(session, project.name if name is None else name)
-    conversion = compose.convert(project, stack=stack.name, namespace=stack.namespace)
     builds = compose.builds(project, stack=stack.name) if build else []
-    for warning in conversion.warnings:
-        print_warning(warning)
     if only_print:
         from h9s.api.manifests.codec import to_yaml
 
+        conversion = compose.convert(project, stack=stack.name, namespace=stack.namespace)
+        for warning in conversion.warnings:
+            print_warning(warning)
+        if filled := [each for each in conversion.folders if not is_empty(each.path)]:
+            pairs = ", ".join(f"{each.claim} {shown(each.path)}" for each in filled)
+            print_warning(f"--print moves no files: first run `howbectl volume push` for {pairs}")
         for each in builds:
             print_warning(f"--print builds nothing: service {each.service} needs the image {each.image}")
         own = [] if session.explicit_namespace else [namespace_of(stack)]
@@ -161,7 +170,12 @@ def _deploy(
         return
 
     async def work(client: Client) -> None:
-        deployment = StackDeployment(client, stack, project, builds, prune=prune, quiet=quiet)
+        volumes = await StackVolumes.read(client, stack, timeout=timeout, quiet=quiet)
+        deployment = StackDeployment(client, stack, project, builds, prune, quiet, volumes, unmount_volumes)
+        conversion = deployment.conversion({})
+        for warning in conversion.warnings:
+            print_warning(warning)
+        volumes.warn_of_changes(conversion)
         done = await (deployment.check() if dry_run else deployment.run())
         if not quiet:
             reports = [(step.message, verb_of(step)) for step in done.steps]
@@ -174,6 +188,7 @@ def _deploy(
             await wait_for_services(
                 client, stack, conversion.order, timeout=timeout, has_changed=done.has_changes, quiet=quiet
             )
+            await volumes.tell_of_unnamed()
 
     session.run(work)
 

@@ -1,25 +1,31 @@
-"""`howbectl volume`: snapshots, restores and copies of volumes.
+"""`howbectl volume`: snapshots, restores and copies of volumes, and their files.
 
-Each command creates an object and waits for its end. The cluster does the work, also if howbectl is gone.
+Each command but `push` and `pull` creates an object and waits for its end. The cluster does the work, also
+if howbectl is gone.
 """
 
 from __future__ import annotations
 
 import time
 from contextlib import aclosing, suppress
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
 from h9s._pb import meta_pb2
+from h9s._pb.core_pb2 import Pod, PodSpec
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec, ClaimSnapshot, ClaimSnapshotSpec
-from h9s.api import snapshots
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api import snapshots, stack_volumes, storage
 from h9s.api.columns.snapshots import size_of
 from h9s.api.kinds import is_unknown_kind
+from h9s.api.suggestions import suggestion
 from h9s.cli.commands import delete, get
 from h9s.cli.completion import complete_nodes
 from h9s.cli.errors import CommandError
-from h9s.cli.options import group, pass_session
+from h9s.cli.options import DURATION, group, pass_session
+from h9s.cli.printers.objects import print_warning
 from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
 from h9s.client.served_objects import get_object
@@ -35,7 +41,7 @@ _LONGEST_PREFIX = 200
 
 @group("volume")
 def COMMAND() -> None:
-    """Save, restore and copy the volumes of the local-path provisioner. A volume is named by its claim."""
+    """Save, restore and copy volumes, and move files in and out. A volume is named by its claim."""
 
 
 @COMMAND.command("snapshot")
@@ -103,6 +109,87 @@ def copy(session: Session, source: str, new_claim: str, node: str) -> None:
         spec.source_claim_name = _claim_name(source)
     done = session.run(lambda client: _carry_out(client, _restore_order(session, spec)))
     click.echo(f"persistentvolumeclaim/{spec.claim_name} created on {done.status.node_name}")
+
+
+_timeout_option = click.option(
+    "--timeout",
+    type=DURATION,
+    default=300.0,
+    metavar="DURATION",
+    help="How long to wait for a node; default 5m.",
+)
+_quiet_option = click.option("-q", "--quiet", is_flag=True, help="Show no progress.")
+
+
+@COMMAND.command("push")
+@click.argument("claim")
+@click.argument("folder", type=click.Path(exists=True, resolve_path=True, path_type=Path))
+@click.option("--node", default="", shell_complete=complete_nodes, help="The node of a new volume.")
+@_timeout_option
+@_quiet_option
+@pass_session
+def push(session: Session, claim: str, folder: Path, node: str, timeout: float, quiet: bool) -> None:
+    """Copy the content of FOLDER into a claim, with owners and modes. Its pods stop meanwhile.
+
+    Files of the same names are replaced, and others stay. A claim that does not exist is created, and a stack
+    with a volume of that name takes it: that is how an installation moves to h9s. For the claim of a single
+    file, FOLDER is that file.
+    """
+    from h9s.cli.resources.transfers import Transfer
+    from h9s.cli.stacks.volumes import on_node
+
+    name, namespace, is_file = _claim_name(claim), session.namespace, folder.is_file()
+
+    async def work(client: Client) -> None:
+        claims = {
+            each.metadata.name: each for each in (await client.list(PersistentVolumeClaim, namespace)).items
+        }
+        placement = on_node(node) if node else PodSpec()
+        if name in claims and is_file != (stack_volumes.IS_FILE in claims[name].metadata.annotations):
+            raise CommandError(f"claim {name} holds a {'folder' if is_file else 'single file'}")
+        if name not in claims:
+            annotations = {stack_volumes.CONTENT: stack_volumes.PENDING}
+            annotations |= {stack_volumes.IS_FILE: "true"} if is_file else {}
+            metadata = meta_pb2.ObjectMeta(name=name, namespace=namespace, annotations=annotations)
+            await client.create(stack_volumes.new_claim(metadata))
+            click.echo(f"persistentvolumeclaim/{name} created{suggestion(name, claims)}")
+            # Beside the one pushed before, since a service may need both.
+            pushed = [n for n, each in claims.items() if stack_volumes.CONTENT in each.metadata.annotations]
+            for other in () if node else pushed[:1]:
+                placement.volumes.add().persistent_volume_claim.claim_name = other
+        await Transfer(client, namespace, name, timeout, quiet, placement).push(folder)
+
+    session.run(work)
+
+
+@COMMAND.command("pull")
+@click.argument("claim")
+@click.argument("folder", type=click.Path(resolve_path=True, path_type=Path))
+@click.option("--overwrite", is_flag=True, help="Write into a FOLDER that has files, and replace those.")
+@_timeout_option
+@_quiet_option
+@pass_session
+def pull(session: Session, claim: str, folder: Path, overwrite: bool, timeout: float, quiet: bool) -> None:
+    """Copy the content of a claim into FOLDER; as root, with its owners. Its pods go on."""
+    from h9s.cli.resources.transfers import Transfer
+    from h9s.compose.files import is_empty
+
+    name, namespace = _claim_name(claim), session.namespace
+    if not (overwrite or is_empty(folder)):
+        raise CommandError(f"{folder} is not empty: add --overwrite to replace files of the same names")
+
+    async def work(client: Client) -> None:
+        found = await get_object(client, PersistentVolumeClaim, name, namespace)
+        running = (
+            each for each in (await client.list(Pod, namespace)).items if each.status.phase == "Running"
+        )
+        if users := [each.metadata.name for each in running if name in storage.claim_names(each)]:
+            advice = "for the files of a database, pull a `howbectl volume copy`"
+            print_warning(f"{', '.join(users)} may change files while they are read: {advice}")
+        transfer = Transfer(client, namespace, name, timeout, quiet)
+        await transfer.pull(folder, is_file=stack_volumes.IS_FILE in found.metadata.annotations)
+
+    session.run(work)
 
 
 @COMMAND.command("ls")

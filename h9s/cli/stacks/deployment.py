@@ -14,7 +14,8 @@ from h9s.cli.printers.objects import print_warning
 from h9s.cli.resources.commits import commit_in_batches
 from h9s.cli.stacks import images
 from h9s.cli.stacks.building import BuiltImage, build_image
-from h9s.compose import Build, Project, convert
+from h9s.cli.stacks.volumes import StackVolumes
+from h9s.compose import Build, Conversion, Project, convert
 from h9s.errors import H9sError
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, read_members
 from h9s.stacks.plan import Plan
@@ -34,29 +35,40 @@ class StackDeployment:
     builds: Sequence[Build]
     prune: bool
     quiet: bool
+    volumes: StackVolumes
+    #: Services may lose volumes.
+    unmounts: bool
 
     async def check(self) -> Plan:
         """Return what a deploy would do, with the cluster's consent. Changes and builds nothing."""
         await self._writer.require_upgraded_cluster()
         if self.builds:
             await images.require_permission_to_load(self.client, self.builds[0].service)
-        return await self._writer.write(self._manifests({}), dry_run=True)
+        return await self._writer.write(self.conversion({}).objects, dry_run=True)
 
     async def run(self) -> Plan:
-        """Deploy the stack, and return what was done. If this raises, the stack is as it was."""
+        """Deploy the stack, and return what was done. If this raises, the stack is as it was, but
+        for new claims, and as `StackVolumes.carry` says."""
         await self.check()
         built = [await build_image(each, self.stack, quiet=self.quiet) for each in self.builds]
         missing = await images.missing_images(self.client, self.stack, built) if built else []
-        manifests = self._manifests(self._images_of_services(built))
+        conversion = self.conversion(self._images_of_services(built))
+        manifests = conversion.objects
+        carried = [] if self.unmounts else await self.volumes.to_carry(manifests)
         if built:  # somebody may have taken a port meanwhile
             await self._writer.write(manifests, dry_run=True)
         try:
             await images.load_images(self.client, missing, quiet=self.quiet)
+            for each in carried:
+                await self.volumes.carry(each)
+            await self.volumes.push(conversion)
             done = await self._writer.write(manifests, dry_run=False)
         except H9sError:
             if missing:
                 await self._remove_unused_images()
             raise
+        for each in carried:
+            await self.volumes.release(each)
         if done.has_changes or self.prune:
             await self._remove_unused_images()
         return done
@@ -81,14 +93,24 @@ class StackDeployment:
                 self.client, self.stack, await self._writer.pods_in_use(members)
             )
 
-    def _manifests(self, built: Mapping[str, str]) -> list[ApiObject]:
-        stack = self.stack
-        return convert(self.project, stack=stack.name, namespace=stack.namespace, images=built).objects
+    def conversion(self, built: Mapping[str, str]) -> Conversion:
+        """What the project becomes in this cluster. `built`: images by service."""
+        stack, deployed = self.stack, self.volumes.deployed
+        return convert(
+            self.project, stack=stack.name, namespace=stack.namespace, images=built, deployed=deployed
+        )
 
     @property
     def _writer(self) -> StackWriter:
         return StackWriter(
-            self.client, self.stack, self._commit, print_warning, self.project.inactive, prune=self.prune
+            self.client,
+            self.stack,
+            self._commit,
+            print_warning,
+            self.project.inactive,
+            prune=self.prune,
+            unmounts=self.unmounts,
+            carries=True,
         )
 
     async def _commit(self, operations: Sequence[api_pb2.Operation], dry_run: bool) -> list[ApiObject]:

@@ -12,12 +12,14 @@ from h9s._pb.services_pb2 import Endpoints
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.kinds import KINDS, ApiObject, Kind
 from h9s.api.pods import is_on_lost_node
+from h9s.api.stack_volumes import IS_COPY
 from h9s.api.token_volume import ROOT_CA_CONFIG_MAP
 from h9s.cli.errors import CommandError
 from h9s.cli.printers.objects import object_name, print_warning
 from h9s.cli.resources.commits import commit_in_batches
 from h9s.cli.resources.delete import wait_until_deleted
 from h9s.cli.resources.read import watch_selected
+from h9s.cli.resources.transfers import helpers_of
 from h9s.cli.stacks.images import remove_unused_images
 from h9s.client import operations
 from h9s.concurrency import gather_bounded
@@ -46,9 +48,15 @@ async def remove_stack(
     """Delete the objects of a stack in one transaction; its claims only if `volumes`. Its namespace goes
     too if the stack has created it and nothing else is in it. Its built images go as well."""
     members = await read_members(client, stack)
-    kept = [] if volumes else [each for each in members if isinstance(each, PersistentVolumeClaim)]
+    data = [
+        c for c in members if isinstance(c, PersistentVolumeClaim) and IS_COPY not in c.metadata.annotations
+    ]
+    kept = [] if volumes else data
     doomed = [each for each in members if each not in kept]
     doomed += await _own_volumes(client, stack, doomed)
+    # A howbectl that was killed may have left one, which would hold its claim.
+    claims = [each.metadata.name for each in doomed if isinstance(each, PersistentVolumeClaim)]
+    doomed += await helpers_of(client, stack.namespace, claims) if claims else []
     if not kept and (namespace := await _unused_namespace(client, stack, doomed, custom_kinds)):
         doomed.append(namespace)
     deletions = [operations.delete(each, propagation_policy="Background") for each in doomed]

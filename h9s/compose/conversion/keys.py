@@ -31,7 +31,6 @@ _REASONS = {
     "network_mode": "the container has a network of its own, and its traffic does not pass another one",
     "rollback_config": "a rollback goes as update_config says",
     "selinux": "with :z or :Z, paths of a machine are not labelled anew for SELinux",
-    "volumes_from": "mount a named volume in both services",
     **dict.fromkeys(("ipam", "ipv4_address", "ipv6_address", "link_local_ips", "mac_address"), _ADDRESSES),
     **dict.fromkeys(("blkio_config", "pids", "pids_limit", "memswap_limit", "mem_swappiness"), _LIMITS),
     **dict.fromkeys(("uid", "gid"), "the file belongs to root, and everybody in the container may read it"),

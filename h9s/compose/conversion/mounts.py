@@ -4,110 +4,188 @@ from __future__ import annotations
 
 import os
 import posixpath
-import re
 from pathlib import Path
 
-from h9s.api import stacks
+from h9s.api import stack_volumes, stacks
 from h9s.compose import files
 from h9s.compose.conversion import tmpfs, volumes
 from h9s.compose.conversion.context import Service, metadata_of, object_name
+from h9s.compose.conversion.folders import Folder, Folders
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.project import Model
 from h9s.errors import InvalidError
 
 _PROPAGATIONS = {"rslave": "HostToContainer", "slave": "HostToContainer"}
-#: They only keep an empty folder in a repository.
-_PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore"}
 #: Where a copy is in its volume. Mounted as a subPath, it has none of the volume's own links.
 _COPY = "copy"
-#: Paths that people mount without `:ro`, although nothing is kept there.
-_NO_DATA = re.compile(r"/(?:dev|proc|sys|run|var/run|etc/localtime|etc/timezone)(?:/|$)")
 
 
-def convert_mounts(service: Service) -> None:
+def convert_mounts(service: Service, folders: Folders) -> None:
     """Add the volumes to the pod, and their objects to the stack."""
     keys = service.keys
-    for entry in keys.entries("volumes"):
+    for entry, owner, read_only in _entries(service, service.name, read_only=False).values():
         target, kind = posixpath.join("/", entry.take("target")), entry.take("type")
         # It only ever had an effect on macOS.
         entry.take("consistency")
         if kind == "volume":
-            _volume(service, entry, target)
+            _volume(service, entry, owner, target, read_only=read_only)
         elif kind == "tmpfs":
             tmpfs.convert_entry(service, entry, target)
-        elif kind != "bind":
-            entry.note("", f"ignored: there are no volumes of type {kind}")
-        elif tree := _bind(service, entry, target):
-            _copy(service, entry, target, tree)
+        elif kind == "bind":
+            _bind(service, entry, target, folders, read_only=read_only)
+        else:
+            entry.note("", "ignored: there are no volumes of this type", about=kind)
     tmpfs.convert_keys(service)
     for section, folder in (("configs", "/"), ("secrets", "/run/secrets")):
         for entry in keys.entries(section):
             _file(service, section, entry, folder)
 
 
-def _mount(
-    service: Service, source: Model, target: str, entry: Keys | None = None, **options: object
-) -> None:
+def _entries(service: Service, owner: str, *, read_only: bool) -> dict[str, tuple[Keys, str, bool]]:
+    """The volumes of the service `owner` by target, also through `volumes_from`; each with the service that
+    has it first, and whether it is read-only. Lends the unnamed ones of other services on the way."""
+    keys, found = service.stack.entry("services", owner), {}
+    for text in keys.take("volumes_from", ()):
+        other, _, mode = text.partition(":")
+        if other == "container":
+            keys.note("volumes_from", "ignored: it is no service of this stack", about=text)
+            continue
+        is_limited = read_only or mode == "ro"
+        theirs = _entries(service, other, read_only=is_limited)
+        found |= {target: each for target, each in theirs.items() if each[0].peek("type") != "tmpfs"}
+        if claim := volumes.unnamed_claim(service.stack, other):
+            _add_volume(service, volumes.unnamed_volume(service, claim))
+            lent = service.annotations.get(stack_volumes.VOLUMES_FROM, "").splitlines()
+            line = f"{claim}/{object_name(other)}{':ro' * is_limited}"
+            service.annotations[stack_volumes.VOLUMES_FROM] = "\n".join(dict.fromkeys([*lent, line]))
+        else:
+            keys.note("volumes_from", "its unnamed volumes are not shared, only the others", about=other)
+    for entry in keys.entries("volumes"):
+        found[posixpath.normpath(entry.peek("target"))] = (
+            entry,
+            owner,
+            entry.boolean("read_only") or read_only,
+        )
+    return found
+
+
+def _add_volume(service: Service, source: Model) -> str:
     """Mounts of the same claim or path share one volume; an emptyDir is always a new one."""
     known = service.pod.setdefault("volumes", [])
     same = [v["name"] for v in known if "emptyDir" not in source and v == {"name": v["name"], **source}]
-    name = same[0] if same else f"volume-{len(known)}"
+    name: str = same[0] if same else f"volume-{len(known)}"
     if not same:
         known.append({"name": name, **source})
-    mount = {"name": name, "mountPath": target, "readOnly": bool(entry and entry.boolean("read_only"))}
+    return name
+
+
+def _mount(service: Service, source: Model, target: str, *, read_only: bool, **options: object) -> None:
+    mount = {"name": _add_volume(service, source), "mountPath": target, "readOnly": read_only}
     service.container.setdefault("volumeMounts", []).append(mount | options)
-    data = source.get("persistentVolumeClaim", {}).get("claimName") or source.get("hostPath", {}).get("path")
-    if data and not mount["readOnly"] and not _NO_DATA.match(data):
-        service.written.add(data)
+    claim, path = (
+        source.get("persistentVolumeClaim", {}).get("claimName"),
+        source.get("hostPath", {}).get("path"),
+    )
+    if not read_only and (claim or stack_volumes.may_hold_data(path)):
+        service.written.add(claim or path)
 
 
-def _volume(service: Service, entry: Keys, target: str) -> None:
+def _volume(service: Service, entry: Keys, owner: str, target: str, *, read_only: bool) -> None:
     name, options = entry.take("source"), entry.section("volume")
-    source, can_fill = volumes.named_volume(service, name) if name else ({"emptyDir": {}}, True)
     sub_path = options.take("subpath", "")
-    _mount(service, source, target, entry, subPath=sub_path)
-    if not options.boolean("nocopy") and can_fill and not sub_path:
+    can_fill = not sub_path
+    if name:
+        source, is_local = volumes.named_volume(service, name)
+        can_fill &= is_local
+    elif claim := volumes.unnamed_claim(service.stack, owner):
+        source = volumes.unnamed_volume(service, claim)
+        sub_path = stack_volumes.folder_in_claim(object_name(owner), target)
+    else:
+        source = {"emptyDir": {}}
+        entry.note("", "as in Swarm, each new pod starts with an empty one: name it to keep it", about=target)
+    _mount(service, source, target, read_only=read_only, subPath=sub_path)
+    if not options.boolean("nocopy") and can_fill:
         paths = [*service.annotations.get(stacks.FILL_FROM_IMAGE, "").splitlines(), target]
         service.annotations[stacks.FILL_FROM_IMAGE] = "\n".join(paths)
 
 
-def _bind(service: Service, entry: Keys, target: str) -> dict[str, files.File]:
-    """Mount a path of the node or a claim; or return the files, if they are to be copied."""
+def _bind(service: Service, entry: Keys, target: str, folders: Folders, *, read_only: bool) -> None:
     source, options = entry.take("source"), entry.section("bind")
-    shown = files.shown(source)
     must_exist = "create_host_path" in options and not options.boolean("create_host_path")
     options.accept("propagation", "private", "rprivate", *_PROPAGATIONS)
     host_path = {"path": source}
     if entry.take("local"):
-        try:
-            tree = files.read_tree(Path(source))
-        except InvalidError as error:
-            advice = f"put it at {source} on a node, and choose that node with a placement constraint"
-            entry.note("", f"{shown} is not copied ({error.message}): {advice}")
-            # With a type it is not created empty on a machine that lacks it.
-            host_path["type"] = (
-                "Directory" if os.path.isdir(source) else "File" if os.path.isfile(source) else ""
-            )
-        else:
-            if tree.keys() - _PLACEHOLDERS:
-                return tree
-            if not os.path.exists(source) and (
-                must_exist or entry.boolean("read_only") or _is_file_name(source, target)
-            ):
-                raise entry.error("", f"{shown} does not exist")
-            claim, name = volumes.folder_volume(service, source, in_home=entry.peek("local") == "home")
-            entry.note(
-                "", f"{shown} has no files: the volume {name} takes its place, on a machine of the cluster"
-            )
-            _mount(service, claim, target, entry)
-            return {}
+        path = Path(source)
+        if (
+            folders.is_new(path)
+            and not os.path.exists(path)
+            and (must_exist or _is_file_name(source, target))
+        ):
+            raise entry.error("", f"{files.shown(source)} does not exist")
+        if _local(service, entry, target, folders, read_only=read_only):
+            return
+        advice = "put it at that path on a node, and choose that node with a placement constraint"
+        if folders.stays_on_node(path):
+            advice = "the service keeps this path of its machine, as it was deployed"
+        entry.note("", f"it is not copied: {advice}", about=source)
+        # With a type it is not created empty on a machine that lacks it.
+        kind = "Directory" if os.path.isdir(source) else "File" if os.path.isfile(source) else ""
+        host_path["type"] = kind
     elif must_exist:
         options.note("create_host_path", "ignored: a missing path is created as a folder")
     if source.endswith("/docker.sock"):
         entry.note("", "this Docker knows only the containers of the pod's machine, and nothing of services")
     propagation = _PROPAGATIONS.get(options.peek("propagation"), "")
-    _mount(service, {"hostPath": host_path}, target, entry, mountPropagation=propagation)
-    return {}
+    _mount(service, {"hostPath": host_path}, target, read_only=read_only, mountPropagation=propagation)
+
+
+def _local(service: Service, entry: Keys, target: str, folders: Folders, *, read_only: bool) -> bool:
+    """Mount a folder or file of the user from a claim or a copy. False if it has to be on the node."""
+    path = Path(entry.peek("source"))
+    shown, is_global = files.shown(path), service.deploy.peek("mode") == "global"
+    if folders.stays_on_node(path) or files.is_special(path):
+        return False
+    outer, inner = folders.holding(path), folders.below(path)
+    if outer is not None:
+        _mount_folder(service, outer, folders, target, path, read_only=read_only)
+        text = "a volume on one machine of the cluster takes its place, and starts with its content"
+        entry.note("", text, about=f"{shown} is in {outer.claim}", harmless=True)
+    else:
+        try:
+            tree = files.read_tree(path, [each.path for each in inner])
+            if tree is None and is_global:
+                return False
+            if tree is None:
+                copy = folders.copy(path, {"local": entry.peek("local")})
+                _mount_folder(service, copy, folders, target, path, read_only=True)
+                text = "it is copied into a volume, so the service runs only on that machine"
+                entry.note("", text, about=shown)
+            else:
+                _copy(service, entry, target, tree, read_only=read_only)
+        except InvalidError as error:
+            raise entry.error("", error.message) from error
+    for folder in inner:
+        if outer is not None and folders.is_earlier(outer) and folders.is_earlier(folder):
+            text = "it stays a volume apart from the folder around it, as it was deployed"
+            entry.note("", text, about=files.shown(folder.path))
+        else:
+            inside = posixpath.join(target, folder.path.relative_to(path))
+            if inside not in {
+                posixpath.normpath(each["target"]) for each in service.keys.peek("volumes") or ()
+            }:
+                _mount_folder(service, folder, folders, inside, folder.path, read_only=read_only)
+    return True
+
+
+def _mount_folder(
+    service: Service, folder: Folder, folders: Folders, target: str, path: Path, *, read_only: bool
+) -> None:
+    folders.used[folder.claim] = folder
+    marks = {stack_volumes.IS_COPY: folder.is_copy, stack_volumes.IS_FILE: folder.is_file}
+    annotations = {stack_volumes.FOLDER: folder.name} | {key: "true" for key, is_so in marks.items() if is_so}
+    source = volumes.folder_volume(service, folder.claim, {} if folders.is_earlier(folder) else annotations)
+    part = stack_volumes.FILE if folder.is_file else "/".join(path.relative_to(folder.path).parts)
+    _mount(service, source, target, read_only=read_only, subPath=part)
 
 
 def _is_file_name(source: str, target: str) -> bool:
@@ -116,25 +194,36 @@ def _is_file_name(source: str, target: str) -> bool:
     return ending not in ("", ".d") and ending == Path(target).suffix
 
 
-def _copy(service: Service, entry: Keys, target: str, tree: dict[str, files.File]) -> None:
-    source = entry.take("source")
-    if not entry.boolean("read_only"):
-        entry.note("", f"the container gets a copy of {files.shown(source)}, which it cannot change")
+def _copy(service: Service, entry: Keys, target: str, content: files.Tree, *, read_only: bool) -> None:
+    source, tree = entry.take("source"), content.files
+    if not os.path.exists(source):
+        entry.note("", "it does not exist, so the container gets an empty folder", about=files.shown(source))
+    elif not read_only:
+        entry.note("", "a global service gets a copy, which it cannot change", about=files.shown(source))
     elif not Path(source).is_relative_to(service.stack.directory):
-        entry.note("", f"{files.shown(source)} is outside of the project, and is copied into a Secret")
+        entry.note("", "it is outside of the project, and is copied into a Secret", about=files.shown(source))
     private = [name for name, file in tree.items() if not file.mode & 0o004]
     user = (service.keys.peek("user") or "root").partition(":")[0]
     if private and user not in ("0", "root"):
         path = files.shown(Path(source, private[0]))
-        entry.note("", f"the copy of {path} belongs to root, and its mode lets no other user read it")
+        entry.note("", "its copy belongs to root, and its mode lets no other user read it", about=path)
     items = [
         {"key": f"file-{index}", "path": posixpath.join(_COPY, name).rstrip("/"), "mode": file.mode}
         for index, (name, file) in enumerate(tree.items())
     ]
     contents = {f"file-{index}": file.content for index, file in enumerate(tree.values())}
-    # A Secret, since the files may be keys.
-    name = service.stack.add_files("Secret", f"{service.object_name}-files", contents, service.keys)
-    _mount(service, {"secret": {"secretName": name, "items": items}}, target, subPath=_COPY, readOnly=True)
+    if tree:
+        # A Secret, since the files may be keys.
+        name = service.stack.add_files("Secret", f"{service.object_name}-files", contents, service.keys)
+        _mount(
+            service, {"secret": {"secretName": name, "items": items}}, target, subPath=_COPY, read_only=True
+        )
+    # A Secret holds no empty folder, but the howbelet makes mount points in it.
+    taken = {posixpath.normpath(each["target"]) for each in service.keys.peek("volumes") or ()}
+    empty = [path for name in content.empty_folders if (path := posixpath.join(target, name)) not in taken]
+    for path in empty if tree else [target, *empty]:
+        if path not in {each["mountPath"] for each in service.container.get("volumeMounts", ())}:
+            _mount(service, {"emptyDir": {}}, path, read_only=True)
 
 
 def _file(service: Service, section: str, entry: Keys, folder: str) -> None:
@@ -145,7 +234,7 @@ def _file(service: Service, section: str, entry: Keys, folder: str) -> None:
     key = definition.take("name", source)
     name = object_name(key)
     if definition.boolean("external"):
-        definition.note("external", f"pods wait until the {kind} {name} exists, with the key {key}")
+        definition.note("external", f"pods wait until its {kind} exists", about=f"{name} with the key {key}")
     else:
         key = source
         name = service.stack.add_files(
@@ -163,7 +252,7 @@ def _file(service: Service, section: str, entry: Keys, folder: str) -> None:
         else {"secret": {"secretName": name, "items": items}}
     )
     target = posixpath.join(folder, entry.take("target", source))
-    _mount(service, volume, target, subPath=_COPY, readOnly=True)
+    _mount(service, volume, target, subPath=_COPY, read_only=True)
 
 
 def _content(definition: Keys) -> bytes:

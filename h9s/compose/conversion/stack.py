@@ -13,6 +13,7 @@ from h9s.compose.conversion import volumes, workloads
 from h9s.compose.conversion.builds import build_of
 from h9s.compose.conversion.container import convert_container
 from h9s.compose.conversion.context import Service, Stack, object_name
+from h9s.compose.conversion.folders import Deployed, Folder, Folders
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.mounts import convert_mounts
 from h9s.compose.conversion.networks import convert_networking
@@ -39,10 +40,17 @@ class Conversion:
     warnings: list[str]
     #: The services that have a workload, each after those that it depends on.
     order: list[str]
+    #: The claims that start with files of the project.
+    folders: list[Folder]
 
 
 def convert(
-    project: Project, *, stack: str, namespace: str, images: Mapping[str, str] | None = None
+    project: Project,
+    *,
+    stack: str,
+    namespace: str,
+    images: Mapping[str, str] | None = None,
+    deployed: Deployed | None = None,
 ) -> Conversion:
     """`images`: by service, the image to run in place of the one in the file. Raises InvalidError."""
     context = Stack(stack, namespace, project.directory, Keys(project.model, (), project.places))
@@ -51,6 +59,7 @@ def convert(
         entries = context.top.section(section)
         for name in entries:
             entries.take(name)
+    folders = Folders(project, deployed or Deployed())
     routers, replaced = read_routers(project, context)
     services = {}
     for name in project.order:
@@ -61,7 +70,7 @@ def convert(
             for key in keys:
                 keys.take(key)
         else:
-            services[name] = _service(Service(context, name, keys), (images or {}).get(name))
+            services[name] = _service(Service(context, name, keys), (images or {}).get(name), folders)
     add_ingresses(routers, services)
     convert_networking(list(services.values()))
     awaited: dict[str, set[str]] = {}
@@ -77,10 +86,12 @@ def convert(
     for name, service in services.items():
         workloads.add_workload(service, awaited.get(name, set()))
     objects = [_object(manifest, origin) for manifest, origin in context.manifests.values()]
-    return Conversion(objects, [*project.warnings, *context.top.warnings()], list(services))
+    return Conversion(
+        objects, [*project.warnings, *context.top.warnings()], list(services), list(folders.used.values())
+    )
 
 
-def _service(service: Service, image: str | None) -> Service:
+def _service(service: Service, image: str | None, folders: Folders) -> Service:
     keys = service.keys
     keys.take("profiles")
     written = (
@@ -89,7 +100,7 @@ def _service(service: Service, image: str | None) -> Service:
     service.container |= {"name": object_name(service.name), "image": image or written}
     convert_container(service)
     workloads.convert_restart(service)
-    convert_mounts(service)
+    convert_mounts(service, folders)
     convert_placement(service)
     return service
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import posixpath
 from collections import Counter
 from collections.abc import Sequence
 
+from h9s.api.stack_volumes import FOLDER
 from h9s.compose.conversion.context import Service, Stack, digest, metadata_of, object_name
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.placement import REQUIRED, on_machine_of
@@ -29,7 +29,7 @@ def named_volume(service: Service, source: str) -> tuple[Model, bool]:
     options = keys.peek("driver_opts") or {}
     flags = [flag for flag in str(options.get("o", "")).split(",") if flag]
     if keys.boolean("external"):
-        keys.note("external", f"pods wait until the PersistentVolumeClaim {name} exists")
+        keys.note("external", "pods wait until its PersistentVolumeClaim exists", about=name)
         return _claim(name), False
     if options.get("type") in ("nfs", "nfs4"):
         _nfs(stack, name, keys, flags)
@@ -44,17 +44,35 @@ def named_volume(service: Service, source: str) -> tuple[Model, bool]:
         return {"hostPath": {"path": path, "type": "Directory"}}, True
     if service.deploy.peek("mode") == "global":
         path = f"{_PER_MACHINE}/{stack.namespace}/{name}"
-        keys.note("", f"the global service {service.name} has it on each machine, in {path}")
+        keys.note("", "a global service has it on each machine", about=path)
         return {"hostPath": {"path": path, "type": "DirectoryOrCreate"}}, True
     return _local(service, name, keys, metadata_of(keys)), True
 
 
-def folder_volume(service: Service, folder: str, *, in_home: bool) -> tuple[Model, str]:
-    """The source and name of the claim that stands for an empty folder of the user."""
-    # Not by the absolute path: the next deploy may come from another folder, or another user.
-    start, prefix = (posixpath.expanduser("~"), "home-") if in_home else (service.stack.directory, "folder-")
-    name = object_name(prefix + posixpath.relpath(folder, start).replace("..", "up"))
-    return _local(service, name, Keys({}, ("volumes", folder), Places()), None), name
+def folder_volume(service: Service, claim: str, annotations: dict[str, str]) -> Model:
+    """The source of the volume that stands for a folder of the user."""
+    return _local(
+        service,
+        claim,
+        Keys({}, ("volumes", annotations.get(FOLDER, claim)), Places()),
+        {"annotations": annotations},
+    )
+
+
+def unnamed_claim(stack: Stack, name: str) -> str:
+    """The claim for the unnamed volumes of a service's pod; "" if, as in Swarm, they end with the pod."""
+    service, seen = Service(stack, name, stack.entry("services", name)), {name}
+    while (host := (service.keys.peek("network_mode") or "").removeprefix("service:")) not in seen:
+        if host not in stack.top.section("services") or host == service.keys.peek("network_mode"):
+            break
+        service = Service(stack, host, stack.entry("services", host))
+        seen.add(host)
+    return "" if service.is_for_swarm or service.replicas > 1 else f"{service.object_name}-volumes"
+
+
+def unnamed_volume(service: Service, claim: str) -> Model:
+    """The source of the volume for `unnamed_claim`."""
+    return _local(service, claim, Keys({}, ("volumes", f"(unnamed) {claim}"), Places()), None)
 
 
 def keep_together(services: Sequence[Service]) -> None:
@@ -84,7 +102,7 @@ def keep_writers_apart(services: Sequence[Service]) -> None:
             if service.written & service.local_volumes:
                 shared = ", ".join(sorted(service.written & service.local_volumes))
                 service.keys.note(
-                    "volumes", f"all replicas run on one machine, and write to the same {shared}"
+                    "volumes", "all replicas run on one machine, and write to the same volume", about=shared
                 )
             continue
         for data in sorted(service.written):

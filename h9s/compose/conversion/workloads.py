@@ -6,8 +6,10 @@ import re
 from collections.abc import Mapping
 
 from h9s.api import stacks
+from h9s.api.stack_volumes import IMAGE_VOLUMES
 from h9s.compose.conversion.context import Service, digest, label_value, metadata_of
 from h9s.compose.conversion.health import has_health_check, is_unchecked
+from h9s.compose.conversion.volumes import unnamed_claim
 from h9s.compose.project import Model
 
 _MODES = ("replicated", "global", "replicated-job", "global-job")
@@ -61,6 +63,10 @@ def add_workload(service: Service, awaited: set[str]) -> None:
         mode = "one-off"
     metadata = metadata_of(deploy)
     metadata["annotations"][stacks.MODE] = mode
+    claim = unnamed_claim(service.stack, service.name)
+    # A task that only prepares something should not wait for the machine of its last run.
+    if claim and (mode != "replicated-job" or ("PersistentVolumeClaim", claim) in service.stack.manifests):
+        metadata["annotations"][IMAGE_VOLUMES] = claim
     if mode in ("replicated-job", "one-off"):
         service.annotations.pop(stacks.RESTART, None)
         if stacks.HEALTHY not in awaited and "healthcheck" not in keys:

@@ -42,12 +42,22 @@ def _add_implied(service: Model, model: Model) -> None:
     wanted = service.pop("depends_on", {})
     for link in service.get("links", ()):
         wanted.setdefault(link.partition(":")[0], {"condition": STARTED, "required": True})
+    for other in _lenders(service):
+        wanted.setdefault(other, {"condition": STARTED, "required": True})
     if kept := {name: one for name, one in wanted.items() if one["required"] or name in model["services"]}:
         service["depends_on"] = kept
     if not service.get("networks") and not service.get("network_mode"):
         service["networks"] = {"default": None}
     if "default" in service.get("networks", ()):
         model["networks"].setdefault("default", {})
+
+
+def _lenders(service: Model) -> list[str]:
+    return [
+        text.partition(":")[0]
+        for text in service.get("volumes_from", ())
+        if not text.startswith("container:")
+    ]
 
 
 def _references(service: Model) -> Iterator[tuple[str, str, str]]:

@@ -32,7 +32,7 @@ from h9s.kubelet.containers.service_lister import ServiceReader
 from h9s.kubelet.devices.manager import DeviceManager, Grant
 from h9s.kubelet.runtime import Mount
 from h9s.kubelet.settings import PodEventRecorder
-from h9s.kubelet.volumes import payload, volume_manager
+from h9s.kubelet.volumes import payload, unnamed, volume_manager
 from h9s.kubelet.volumes.tokens import TokenReader
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from h9s.network import own_name_servers
@@ -118,6 +118,10 @@ class RunOptionsGenerator:
             pod, container = _without_token(pod, container)
         async with self._locks[pod.metadata.uid]:
             volume_paths = await self._prepare(pod, no_token)
+            if any(unnamed.lenders(pod, container.name)):
+                # Not those of an NFS server, which could keep a thread forever.
+                places = {name: each.path for name, each in volume_paths.items() if each.export is None}
+                container = await asyncio.to_thread(unnamed.with_lent_volumes, pod, container, places)
             found = env.environment(
                 pod,
                 container,

@@ -8,6 +8,7 @@ pull fails. After a failure, the registry is not asked again for a while.
 from __future__ import annotations
 
 import asyncio
+import posixpath
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import aclosing
@@ -128,7 +129,8 @@ class Images:
         if not isinstance(inspected, dict):
             raise RuntimeFailureError(f"the engine's answer for image {image} is not an image")
         config = inspected.get("Config") or {}
-        return Image(str(inspected["Id"]), user=str(config.get("User") or ""))
+        volumes = tuple(posixpath.normpath(posixpath.join("/", path)) for path in config.get("Volumes") or ())
+        return Image(str(inspected["Id"]), user=str(config.get("User") or ""), volumes=volumes)
 
     async def _pull(self, image: str, logins: tuple[Login, ...], *, patience: float) -> None:
         """Pull the image, or wait for a pull in progress. Raises RuntimeFailureError with the reason."""

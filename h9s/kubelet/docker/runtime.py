@@ -16,6 +16,7 @@ from h9s.clock import Clock
 from h9s.kubelet import oom_scores
 from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.docker import cgroup_stats, engine_answers, engine_requests, labels, legacy_sandboxes
+from h9s.kubelet.docker.archive_command import DockerArchive
 from h9s.kubelet.docker.cgroups import CgroupReader
 from h9s.kubelet.docker.client import DockerClient, says_not_running
 from h9s.kubelet.docker.container_cache import ContainerCache
@@ -309,6 +310,8 @@ class DockerRuntime:
         return read_log(self._engine, self._cache, container_id, options)
 
     async def exec(self, container_id: str, options: ExecOptions) -> ExecSession:
+        if options.is_archive:
+            return DockerArchive(self._engine, container_id, *options.command)
         return await self._pauses.start_command(
             container_id, lambda: DockerExec.start(self._engine, container_id, options)
         )

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any, TypeAlias
 
 from h9s._pb import core_pb2
+from h9s.api.stacks import STACK_LABEL
 from h9s.clock import Clock
 from h9s.kubelet import metrics
 from h9s.kubelet.containers.container_config import container_config, sandbox_config, spec_hash
@@ -47,6 +48,7 @@ from h9s.kubelet.runtime import (
 )
 from h9s.kubelet.settings import PodEventRecorder, WorkerSettings
 from h9s.kubelet.status.termination_messages import TerminationMessages
+from h9s.kubelet.volumes import unnamed
 
 #: How long to wait for an image before other news of the pod is handled, and until the pod is reconciled in
 #: any case; seconds.
@@ -189,7 +191,8 @@ class ActionExecutor:
         except RuntimeFailureError as error:
             failed_at, reason, message = self._clock.wall(), error.waiting_reason, error.message
             text = f"{reason}: {message}" if error.event_reason == "Failed" else message
-            self._recorder.record(pod, "Warning", error.event_reason, text)
+            is_planned = isinstance(error, unnamed.NeedsClaimError)
+            self._recorder.record(pod, "Normal" if is_planned else "Warning", error.event_reason, text)
             return lambda sync_state: after_failure(
                 sync_state,
                 action.name,
@@ -253,7 +256,11 @@ class ActionExecutor:
     async def _create_container(
         self, pod: core_pb2.Pod, container: core_pb2.Container, action: RunContainer, image: Image
     ) -> str:
-        options = await self._run_options.generate(pod, container, pod_ip=action.sandbox.address)
+        pod, mounting = unnamed.with_image_volumes(pod, container, image.volumes)
+        if STACK_LABEL in pod.metadata.labels and (paths := unnamed.without_volume(mounting, image.volumes)):
+            text = f"what container {container.name} writes to {', '.join(paths)} ends with it: name a volume"
+            self._recorder.record(pod, "Warning", "VolumeNotKept", text)
+        options = await self._run_options.generate(pod, mounting, pod_ip=action.sandbox.address)
         for warning in options.warnings:
             self._recorder.record(pod, "Warning", warning.reason, warning.message)
         config = container_config(

@@ -8,6 +8,7 @@ from typing import TypeAlias
 
 from h9s._pb import core_pb2
 from h9s.api import storage
+from h9s.api.stack_volumes import STOPPED, TRANSFER, is_helper
 
 #: (namespace, name).
 ClaimKey: TypeAlias = tuple[str, str]
@@ -22,10 +23,15 @@ class Hold(enum.Enum):
 
 
 def claims_of(pod: core_pb2.Pod) -> frozenset[ClaimKey]:
-    """The claims that the pod uses."""
+    """The claims that the pod uses. One that only carries files in or out is never held."""
+    if is_helper(pod):
+        return frozenset()
     return frozenset((pod.metadata.namespace, name) for name in storage.claim_names(pod))
 
 
-def hold_on(claims: Iterable[ClaimKey], holds: Mapping[ClaimKey, Hold]) -> Hold | None:
+def hold_on(
+    pod: core_pb2.Pod | None, claims: Iterable[ClaimKey], holds: Mapping[ClaimKey, Hold]
+) -> Hold | None:
     """The hold of a pod with these claims. A namespace has at most one at a time."""
-    return next((holds[claim] for claim in claims if claim in holds), None)
+    asked = Hold.STOPPED if pod is not None and pod.metadata.annotations.get(TRANSFER) == STOPPED else None
+    return next((holds[claim] for claim in claims if claim in holds), asked)

@@ -214,7 +214,7 @@ class PodWorker:
         self._on_observed(self.observed)
         now = self._clock.wall()
         pod = self._desired.get(self.uid)
-        hold = hold_on(self.claims, self._holds)
+        hold = hold_on(pod, self.claims, self._holds)
         if hold is Hold.FROZEN:
             self._probe_manager.follow(pod or core_pb2.Pod(), {})
             return SyncResult()

@@ -22,22 +22,26 @@ DEADLINE_EXCEEDED = "DeadlineExceeded"
 
 
 def restart_policy(pod: core_pb2.Pod, container: core_pb2.Container) -> str:
-    """Always, OnFailure or Never."""
+    """Always, OnFailure or Never, as the spec has it. With Always, it starts again after a stop."""
     if container_roles.is_ephemeral(pod, container.name):
         return "Never"
     policy = container.restart_policy or pod.spec.restart_policy or "Always"
     if policy == "Always" and container_roles.is_regular_init_container(pod, container.name):
         return "OnFailure"
-    if policy == "Always" and not container.restart_policy and stacks.may_end(pod, container.name):
-        return "OnFailure"
     return policy
+
+
+def _policy_after_exit(pod: core_pb2.Pod, container: core_pb2.Container) -> str:
+    policy = restart_policy(pod, container)
+    may_end = policy == "Always" and not container.restart_policy and stacks.may_end(pod, container.name)
+    return "OnFailure" if may_end else policy
 
 
 def may_restart(pod: core_pb2.Pod, container: core_pb2.Container, last: ObservedContainer) -> bool:
     """Whether the container may run again after `last`, which has ended."""
     if any(_applies(rule.exit_codes, last.exit_code) for rule in container.restart_policy_rules):
         return True
-    match restart_policy(pod, container):
+    match _policy_after_exit(pod, container):
         case "Never":
             return False
         case "OnFailure":

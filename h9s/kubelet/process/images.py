@@ -7,6 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from h9s.api.image_names import SANDBOX_REPOSITORY
+from h9s.api.stack_volumes import LIST, PACK
 from h9s.kubelet.runtime import ImagePullError
 
 #: An interpreter as light as it gets: no site packages, no environment, no user paths.
@@ -32,7 +34,18 @@ PROGRAMS: Mapping[str, Program] = {
 
 def find(image: str) -> Program | None:
     """The program for an image, whatever its registry and tag."""
+    if image.partition(":")[0] == SANDBOX_REPOSITORY:
+        return Program(entrypoint=(*PYTHON, "-c", "import signal; signal.pause()"))
     return PROGRAMS.get(image.partition("@")[0].rpartition("/")[2].partition(":")[0])
+
+
+def archive_command(verb: str, path: str = "") -> tuple[str, ...]:
+    """What does the work of `stack_volumes.ARCHIVE`. Without images, there are no VOLUMEs to list."""
+    if verb == LIST:
+        return ("true",)
+    if verb == PACK:
+        return "tar", "--create", f"--directory={Path(path).parent}", "--", Path(path).name
+    return "sh", "-c", 'tar --extract --numeric-owner --directory="$0" && sync --file-system "$0"/*', path
 
 
 def command_line(image: str, command: Sequence[str], arguments: Sequence[str]) -> tuple[str, ...]:

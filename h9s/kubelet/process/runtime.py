@@ -330,6 +330,8 @@ class ProcessRuntime:
                 yield piece
 
     async def exec(self, container_id: str, options: ExecOptions) -> ExecSession:
+        if options.is_archive:
+            options = replace(options, command=images.archive_command(*options.command))
         directory = self._directory(container_id)
         started = read_json(directory / "start.json")
         if started is None or (directory / "exit.json").exists():

@@ -12,14 +12,14 @@ import logging
 import os
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from contextlib import aclosing
+from contextlib import AsyncExitStack, aclosing
 
 import grpc
 import grpc.aio
 from prometheus_client import generate_latest
 
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
-from h9s.api import pods
+from h9s.api import pods, stack_volumes, storage
 from h9s.client.grpc_transport import SERVER_OPTIONS
 from h9s.clock import Clock
 from h9s.config import ClientConfig
@@ -45,6 +45,7 @@ from h9s.kubelet.runtime import (
 )
 from h9s.kubelet.server.calls import Context, abort, require_replica
 from h9s.kubelet.server.streaming import drain_requests, relay, relay_exec
+from h9s.kubelet.snapshots.claim_users import ClaimUsers
 from h9s.kubelet.stats.reports import NodeReports
 from h9s.metrics import REGISTRY
 
@@ -65,11 +66,13 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         clock: Clock,
         is_secure: bool,
         reports: NodeReports | None = None,
+        claim_users: ClaimUsers | None = None,
         image_id: Callable[[str, str], Awaitable[str]] | None = None,
     ) -> None:
         """`is_secure`: the port has TLS, and callers need a client certificate."""
         self._desired = desired
         self._reports = reports
+        self._claim_users = claim_users
         self._image_id = image_id
         self._runtime = runtime
         self._clock = clock
@@ -100,11 +103,44 @@ class PodsServer(api_pb2_grpc.PodsServicer):
             first = await anext(aiter(requests), None)
             if first is None or not first.start.command:
                 raise InvalidError("the first message of an exec must have start, with a command")
+            if first.start.command[0] == stack_volumes.ARCHIVE:
+                await self._archive(first.start, requests, context)
+                return
             session = await self._start(first.start)
         except H9sError as error:
             await drain_requests(requests)
             await abort(context, error)
         await _relay_exec(session, requests, context, keep_open=first.start.keep_open)
+
+    async def _archive(
+        self, start: api_pb2.ExecRequest.Start, requests: AsyncIterator[api_pb2.ExecRequest], context: Context
+    ) -> None:
+        """It reads and writes as root. So it takes a pod that is marked for it, not just the right to exec.
+        The pods that use a claim are stopped while it is written."""
+        pod = self._pod(start.namespace, start.pod)
+        is_stopped = pod.metadata.annotations.get(stack_volumes.TRANSFER) == stack_volumes.STOPPED
+        runs = await self._runs(start.namespace, start.pod, start.container)
+        if not runs:
+            raise InvalidError(f"no container {start.container!r} of pod {start.pod!r} is on this node")
+        options = ExecOptions(command=list(start.command[1:]), stdin=start.stdin, is_archive=True)
+        async with AsyncExitStack() as held:
+            match options.command:
+                case [stack_volumes.LIST]:
+                    pass
+                case [stack_volumes.PACK, _] if is_stopped or stack_volumes.is_helper(pod):
+                    if is_stopped and runs[-1].state is State.RUNNING:
+                        raise RefusedError(f"pod {start.pod!r} has not stopped yet")
+                case [stack_volumes.UNPACK, _] if stack_volumes.is_helper(pod):
+                    claim = start.namespace, next(storage.claim_names(pod), "")
+                    if self._claim_users is not None:
+                        await held.enter_async_context(self._claim_users.stopped(claim))
+                case _:
+                    raise RefusedError(f"pod {start.pod!r} is not meant for this transfer of files")
+            await _relay_exec(
+                await self._runtime.exec(runs[-1].id, options), requests, context, keep_open=False
+            )
+        if start.keep_open:
+            await asyncio.Event().wait()
 
     async def Attach(  # type: ignore[override]  # grpc.aio also takes coroutines that write
         self, requests: AsyncIterator[api_pb2.ExecRequest], context: Context

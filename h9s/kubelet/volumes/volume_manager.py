@@ -28,7 +28,7 @@ from h9s.kubelet.containers.environment import Referenced, expand, names_in
 from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.containers.run_options import ContainerConfigError, PodWarning, VolumeError
 from h9s.kubelet.runtime import Mount
-from h9s.kubelet.volumes import linux_mounts, payload, sub_paths
+from h9s.kubelet.volumes import linux_mounts, payload, sub_paths, unnamed
 from h9s.kubelet.volumes.atomic_writer import write_payload
 from h9s.kubelet.volumes.claims import claimed_path
 from h9s.kubelet.volumes.empty_dirs import EmptyDirs
@@ -376,6 +376,7 @@ def _make_mount_points(outer: Mount, mounts: Sequence[Mount], container: core_pb
 def used_volumes(pod: core_pb2.Pod) -> list[volumes_pb2.Volume]:
     """The volumes that a container mounts; the others are not created."""
     names = {mount.name for container in pods.all_containers(pod) for mount in container.volume_mounts}
+    names |= {name for each in pods.all_containers(pod) for name, *_ in unnamed.lenders(pod, each.name)}
     return [volume for volume in pod.spec.volumes if volume.name in names]
 
 

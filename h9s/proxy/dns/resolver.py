@@ -30,7 +30,7 @@ class Resolver:
         self, zone: Zone, upstream: Upstream, own_upstream: Callable[[str], Upstream | None] = lambda _: None
     ) -> None:
         """`own_upstream`: what takes the place of `upstream` for the client with that address."""
-        self._upstream_of = lambda client: own_upstream(client) or upstream
+        self._upstream_of: Callable[[str], Upstream] = lambda client: own_upstream(client) or upstream
         #: The cluster's records; may be replaced.
         self.zone = zone
         #: Whether the zone is complete. Until then the answer is SERVFAIL, never "no such name".

@@ -13,7 +13,8 @@ from typing import Any
 import pytest
 
 from h9s._pb import api_pb2
-from h9s.cli.commands.cp import FileSpec, _extract, _SkippedError, _wait_for_both, parse_file_spec
+from h9s.cli.archives import _extract, _SkippedError, _wait_for_both
+from h9s.cli.commands.cp import FileSpec, parse_file_spec
 from h9s.errors import UnavailableError, UsageError
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster

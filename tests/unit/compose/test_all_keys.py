@@ -24,7 +24,7 @@ BASE: dict[str, Any] = {
             "deploy": {"replicas": 2},
             "healthcheck": {"test": "a"},
             "networks": {NAME: {}},
-            "volumes": [{"type": "volume", "target": "/v"}],
+            "volumes": [{"type": "volume", "source": "own", "target": "/v"}],
             "configs": [{"source": NAME}],
             "secrets": [{"source": NAME}],
             "ports": [{"target": 1, "published": "1"}],
@@ -32,7 +32,7 @@ BASE: dict[str, Any] = {
         "other": {"image": "a", "volumes": [f"{NAME}:/v"]},
     },
     "networks": {NAME: {}},
-    "volumes": {NAME: {}},
+    "volumes": {NAME: {}, "own": {"driver_opts": {"type": "nfs", "o": "addr=a", "device": ":/a"}}},
     "configs": {NAME: {"environment": "A"}},
     "secrets": {NAME: {"environment": "A"}},
 }

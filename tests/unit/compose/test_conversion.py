@@ -120,21 +120,6 @@ def test_environment_overrides_env_file():
     assert found.all("Secret")[0]["data"] == {"B": base64.b64encode(b"file").decode()}
 
 
-def test_binds_of_the_project_are_copied_become_a_volume_or_are_named():
-    write({"bin/check": "#!/bin/sh", "big/file": b"x" * 2**21, "data/.gitkeep": "", "linked/a": ""})
-    Path("bin/check").chmod(0o755)
-    Path("linked/b").symlink_to("../bin/check")
-    found = Converted(web("volumes: [./bin:/bin, ./big:/big, ./data:/data, ./linked:/linked, /etc/a:/a]"))
-    assert found.volume_at("/bin")["secret"]["items"] == [
-        {"key": "file-0", "mode": 0o755, "path": "copy/check"}
-    ]
-    assert found.volume_at("/big")["hostPath"] == {"path": str(Path("big").absolute()), "type": "Directory"}
-    assert found.volume_at("/data")["persistentVolumeClaim"] == {"claimName": "folder-data"}
-    assert found.volume_at("/a")["hostPath"]["path"] == "/etc/a"
-    causes = ["a copy of bin", "larger than 1 MiB", "the volume folder-data", "linked/b is a link"]
-    assert all(cause in warning for cause, warning in zip(causes, found.warnings, strict=True))
-
-
 @pytest.mark.parametrize(
     ("user", "mode", "count"), [("1000", 0o600, 1), ("1000", 0o644, 0), ("0:0", 0o600, 0)]
 )
@@ -142,7 +127,7 @@ def test_a_copy_that_the_user_cannot_read_is_named(user, mode, count):
     write({"key": "a"})
     Path("key").chmod(mode)
     warnings = Converted(web(f"user: '{user}'", "volumes: ['./key:/key:ro']")).warnings
-    assert ["the copy of key belongs to root" in each for each in warnings] == [True] * count
+    assert ["key: its copy belongs to root" in each for each in warnings] == [True] * count
 
 
 def test_a_service_with_a_volume_never_runs_twice_on_it():
@@ -183,7 +168,7 @@ def test_services_that_share_a_volume_in_the_file_run_together():
     [
         ("a:/v", "{update_config: {order: start-first}}", "Recreate", "the old pod stops first"),
         ("a:/v:ro", "{update_config: {order: start-first}}", "RollingUpdate", ""),
-        ("a:/v", "{replicas: 2}", "RollingUpdate", "write to the same a"),
+        ("a:/v", "{replicas: 2}", "RollingUpdate", "a: all replicas run on one machine"),
         ("/srv/db:/v", "{}", "Recreate", "/srv/db: each machine has its own"),
         ("/srv/db:/v", "{placement: {constraints: [node.hostname == a]}}", "Recreate", ""),
         ("/etc/localtime:/v", "{}", "RollingUpdate", ""),
@@ -277,7 +262,7 @@ def test_a_health_check_is_patient_at_the_start():
     ],
 )
 def test_kinds_of_workloads(lines, kind, mode):
-    assert Converted(web(*lines)).all(kind)[0]["metadata"]["annotations"] == {"h9s.io/mode": mode}
+    assert Converted(web(*lines)).all(kind)[0]["metadata"]["annotations"]["h9s.io/mode"] == mode
 
 
 def test_a_service_whose_end_is_awaited_runs_once_for_each_version():

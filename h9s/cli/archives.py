@@ -1,0 +1,367 @@
+"""Copies files to and from containers as tar archives, which are made and read in Python on this side.
+
+The archive of a container is not trusted: nothing is written outside the destination.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import os
+import posixpath
+import shutil
+import tarfile
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import click
+
+from h9s._pb import api_pb2
+from h9s.cli.errors import CommandError
+from h9s.errors import H9sError
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+    from h9s.client.transport import Duplex
+
+    Call = Duplex[api_pb2.ExecRequest, api_pb2.ExecResponse]
+    Feed = Callable[[Call], Awaitable[None]]
+    Extract = Callable[[tarfile.TarFile, tarfile.TarInfo], object]
+
+T = TypeVar("T")
+_CHUNKS_AHEAD = 16
+_READ_BYTES = 64 * 1024
+_WRITE_BYTES = 256 * 1024
+#: The mode of copied files: not writable by others, no special bits.
+_DEFAULT_MODE = 0o755
+#: The user who copies a file can always read and replace it.
+_OWNER_MODE = 0o600
+#: The exit codes for a program that does not exist.
+_COMMAND_NOT_FOUND = (126, 127)
+
+
+class NoProgramError(CommandError):
+    """The container does not know the command."""
+
+
+@dataclass(frozen=True)
+class RemoteContainer:
+    """The container to copy to or from."""
+
+    client: Client
+    namespace: str
+    pod: str
+    name: str
+
+    async def upload(self, source: Path, target: str, *, preserve: bool = True) -> None:
+        """Copy a file or directory into the directory `target`, or to the path `target` if it is no
+        directory. `preserve`: keep owner and permissions. Raises CommandError."""
+        # A link is copied under its own name, with the content of its target.
+        own_name = source.name
+        source = await asyncio.to_thread(source.resolve)
+        if not await asyncio.to_thread(source.exists):
+            raise CommandError(f"there is no {source}")
+        target = _normalize_path(target)
+        if (await self._run("test", "-d", target))[0] == 0:
+            target = posixpath.join(target, source.name if own_name in ("", "..") else own_name)
+        folder, name = posixpath.split(target)
+        plain = () if preserve else ("--no-same-permissions", "--no-same-owner")
+
+        def pack(archive: tarfile.TarFile) -> None:
+            archive.add(source, arcname=name)
+
+        await self.send(("tar", "-xmf", "-", *plain, "-C", folder or "."), packing(pack))
+
+    async def send(self, command: Sequence[str], feed: Feed) -> None:
+        """Run a command that reads what `feed` writes to its call. Raises CommandError."""
+        call = await self._start(*command, stdin=True)
+
+        async def write() -> None:
+            await feed(call)
+            await call.write(api_pb2.ExecRequest(stdin_eof=True))
+
+        try:
+            ending = asyncio.create_task(_wait_for_exit(call, _discard))
+            await _wait_for_both(asyncio.create_task(write()), ending)
+            code, complaint = await ending
+        finally:
+            call.cancel()
+        _raise_on_failure(code, complaint)
+
+    async def download(self, source: str, target: Path) -> None:
+        """Copy a file or directory from the container. Raises CommandError."""
+        folder, name = posixpath.split(_normalize_path(source))
+        name = name or "."
+        if await asyncio.to_thread(target.is_dir):
+            target = target / name
+        command = "tar", "-cf", "-", "-C", folder or ".", f"./{name}"
+        await self.receive(command, partial(extract_member, name=name, target=target))
+
+    async def receive(
+        self, command: Sequence[str], extract: Extract, count: Callable[[int], None] = lambda _: None
+    ) -> None:
+        """Run a command that writes an archive, and call `extract` for each member in a thread. `count`
+        gets the size of each piece. Raises CommandError."""
+        chunks: asyncio.Queue[bytes] = asyncio.Queue(_CHUNKS_AHEAD)
+        call = await self._start(*command, stdin=False)
+        try:
+            ending = asyncio.create_task(_receive(call, chunks))
+            loop = asyncio.get_running_loop()
+            unpacking = asyncio.create_task(
+                asyncio.to_thread(_unpack, _CallReader(chunks, loop, count), extract)
+            )
+            await _wait_for_both(unpacking, ending)
+            code, complaint = await ending
+        finally:
+            call.cancel()
+        _raise_on_failure(code, complaint)
+
+    async def output(self, command: Sequence[str], take: Callable[[bytes], Awaitable[None]]) -> None:
+        """Run a command, and pass its output to `take`. Raises CommandError."""
+        call = await self._start(*command, stdin=False)
+        try:
+            _raise_on_failure(*await _wait_for_exit(call, take))
+        finally:
+            call.cancel()
+
+    async def _run(self, *command: str) -> tuple[int, str]:
+        """Run a command; return its exit code and what it wrote to stderr."""
+        call = await self._start(*command, stdin=False)
+        try:
+            return await _wait_for_exit(call, _discard)
+        finally:
+            call.cancel()
+
+    async def _start(self, *command: str, stdin: bool) -> Call:
+        start = api_pb2.ExecRequest.Start(
+            namespace=self.namespace,
+            pod=self.pod,
+            container=self.name,
+            command=command,
+            stdin=stdin,
+            keep_open=stdin,
+        )
+        return await self.client.exec(start)
+
+
+def _normalize_path(text: str) -> str:
+    """Normalize a path in the container. A path that begins with '-' must not look like an option."""
+    path = posixpath.normpath(text)
+    return f"./{path}" if path.startswith("-") else path
+
+
+async def _wait_for_both(ours: asyncio.Task[None], far: asyncio.Task[tuple[int, str]]) -> None:
+    """Wait for our side and the container's. Raises CommandError if ours fails. If both fail, the
+    container's error says more."""
+    try:
+        await asyncio.wait([ours, far], return_when=asyncio.FIRST_EXCEPTION)
+        failure = ours.exception() if ours.done() else None
+        if isinstance(failure, OSError | CommandError):
+            raise CommandError(f"cannot copy: {failure}")
+        # An error of the archive or the connection is a result of what the container did. Other errors are
+        # not.
+        if failure is not None and not isinstance(failure, tarfile.TarError | H9sError):
+            raise failure
+        await asyncio.wait([far])
+        if far.exception() is None and far.result()[0] == 0:
+            try:
+                await ours
+            except tarfile.TarError as error:
+                raise CommandError(
+                    f"cannot copy: the container did not send a valid archive: {error}"
+                ) from error
+    finally:
+        for task in (ours, far):
+            task.cancel()
+        await asyncio.gather(ours, far, return_exceptions=True)
+
+
+async def _wait_for_exit(call: Call, take: Callable[[bytes], Awaitable[None]]) -> tuple[int, str]:
+    """Return the exit code and the stderr of a command; pass its output to `take`."""
+    complaint = b""
+    while (response := await call.read()) is not None:
+        match response.WhichOneof("message"):
+            case "stdout":
+                await take(response.stdout)
+            case "stderr":
+                complaint += response.stderr
+            case "exit_code":
+                return response.exit_code, complaint.decode(errors="replace").strip()
+    raise CommandError("the connection to the container broke")
+
+
+async def _discard(_: bytes) -> None:
+    pass
+
+
+def _raise_on_failure(code: int, complaint: str) -> None:
+    if code:
+        text = complaint or f"tar ended with exit code {code}"
+        if code in _COMMAND_NOT_FOUND:
+            raise NoProgramError(f"{text}; the container must have the program tar")
+        raise CommandError(text)
+
+
+def packing(add: Callable[[tarfile.TarFile], None], count: Callable[[int], None] = lambda _: None) -> Feed:
+    """The feed of the archive that `add` fills in a thread. `count` gets the size of each piece."""
+
+    async def feed(call: Call) -> None:
+        writer = _CallWriter(call, asyncio.get_running_loop(), count)
+
+        def pack() -> None:
+            with tarfile.open(fileobj=writer, mode="w|", bufsize=_WRITE_BYTES) as archive:
+                add(archive)
+
+        await asyncio.to_thread(pack)
+
+    return feed
+
+
+class _CallWriter(io.RawIOBase):
+    """Sends what a thread writes to the call. Waits if the call is slower."""
+
+    def __init__(self, call: Call, loop: asyncio.AbstractEventLoop, count: Callable[[int], None]) -> None:
+        self._count = count
+        self._call = call
+        self._loop = loop
+
+    def write(self, data: Any) -> int:
+        """Write, blocking the thread. Raises H9sError."""
+        _wait_for(self._call.write(api_pb2.ExecRequest(stdin=bytes(data))), self._loop)
+        self._count(len(data))
+        return len(data)
+
+
+class _CallReader(io.RawIOBase):
+    """Lets a thread read what the call receives. An empty chunk is the end."""
+
+    def __init__(
+        self, chunks: asyncio.Queue[bytes], loop: asyncio.AbstractEventLoop, count: Callable[[int], None]
+    ) -> None:
+        self._count = count
+        self._chunks = chunks
+        self._loop = loop
+        self._rest = b""
+        self._has_ended = False
+
+    def read(self, size: int = _READ_BYTES) -> bytes:
+        """Read, blocking the thread."""
+        while len(self._rest) < size and not self._has_ended:
+            chunk = _wait_for(self._chunks.get(), self._loop)
+            self._count(len(chunk))
+            self._rest += chunk
+            self._has_ended = not chunk
+        piece, self._rest = self._rest[:size], self._rest[size:]
+        return piece
+
+    def read_to_the_end(self) -> None:
+        """Read and discard everything. Blocks the thread."""
+        while self.read():
+            pass
+
+
+def _wait_for(work: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop) -> T:
+    return asyncio.run_coroutine_threadsafe(work, loop).result()
+
+
+async def _receive(call: Call, chunks: asyncio.Queue[bytes]) -> tuple[int, str]:
+    """As `_wait_for_exit`, but pass the output to a thread. Always ends the thread's input."""
+    try:
+        result = await _wait_for_exit(call, chunks.put)
+        await chunks.put(b"")
+    except BaseException:
+        while not chunks.empty():
+            chunks.get_nowait()
+        chunks.put_nowait(b"")
+        raise
+    return result
+
+
+def _unpack(source: _CallReader, extract: Extract) -> None:
+    """Raises OSError, and TarError after everything has been read."""
+    try:
+        with tarfile.open(fileobj=source, mode="r|", bufsize=_READ_BYTES) as archive:
+            for member in archive:
+                extract(archive, member)
+    except tarfile.TarError:
+        source.read_to_the_end()
+        raise
+    # There may be more data after the end of the archive; the call waits until it is read.
+    source.read_to_the_end()
+
+
+def extract_member(archive: tarfile.TarFile, member: tarfile.TarInfo, name: str, target: Path) -> Path | None:
+    """Extract a member below `name` to its place below `target`, and return that. Skips what would be written
+    elsewhere, with a warning."""
+    relative = _relative_path(name, member.name)
+    if relative == "." and member.issym():
+        raise CommandError(f"{name} is a link: name what it leads to, {member.linkname}")
+    if relative == "." and not member.isdir():
+        content = archive.extractfile(member)
+        if content is None:
+            raise CommandError(f"{name} is neither a file nor a directory")
+        with target.open("wb") as file:
+            shutil.copyfileobj(content, file)
+        target.chmod(member.mode & _DEFAULT_MODE)
+        return target
+    target.mkdir(parents=True, exist_ok=True)
+    if relative == ".":
+        return target
+    try:
+        _extract(archive, member, target / relative, name, target)
+    except _SkippedError as error:
+        click.echo(f"warning: left out {member.name}: {error}", err=True)
+        return None
+    return target / relative
+
+
+class _SkippedError(Exception):
+    """Why a member of the archive is not extracted."""
+
+
+def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path, name: str, root: Path) -> None:
+    """Extract one member to `path`. Raises _SkippedError if the path, or the target of a link, is not below
+    `root`.
+
+    The oldest Python that h9s supports has no filters for archives.
+    """
+    _require_below(root, path)
+    path.parent.mkdir(parents=True, exist_ok=True)
+    if member.isdir():
+        path.mkdir(exist_ok=True)
+        return
+    if member.issym():
+        if posixpath.isabs(member.linkname):
+            raise _SkippedError(f"it is a link to the absolute path {member.linkname}")
+        _require_below(root, path.parent / member.linkname)
+        path.unlink(missing_ok=True)
+        path.symlink_to(member.linkname)
+    elif member.islnk():
+        linked = root / _relative_path(name, member.linkname)
+        if not linked.is_file():
+            raise _SkippedError(f"{member.linkname} is not there")
+        _require_below(root, linked)
+        path.unlink(missing_ok=True)
+        path.hardlink_to(linked)
+    else:
+        content = archive.extractfile(member) if member.isreg() else None
+        if content is None:
+            raise _SkippedError("it is neither a file, a directory nor a link")
+        path.unlink(missing_ok=True)
+        with path.open("wb") as file:
+            shutil.copyfileobj(content, file)
+        path.chmod(member.mode & _DEFAULT_MODE | _OWNER_MODE)
+        os.utime(path, (member.mtime, member.mtime))
+
+
+def _require_below(root: Path, path: Path) -> None:
+    """Raise _SkippedError if a path leads outside `root`, also through links."""
+    if not path.resolve().is_relative_to(root.resolve()):
+        raise _SkippedError(f"it leads to {path.resolve()}, which is outside the destination")
+
+
+def _relative_path(name: str, path: str) -> str:
+    return posixpath.relpath(posixpath.normpath(path), name)

@@ -1,0 +1,228 @@
+"""Moves files between this machine and a claim, through a pod that only mounts it.
+
+So the scheduler finds a node for a new claim, any kind of volume works, and it takes no other right than to
+run a pod with that claim.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import posixpath
+import stat
+import sys
+import tarfile
+from collections.abc import AsyncIterator, Callable, Collection, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from h9s._pb.core_pb2 import Pod, PodSpec
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api import pods, stack_volumes, storage
+from h9s.api.stack_volumes import ARCHIVE, PACK, UNPACK
+from h9s.cli.archives import NoProgramError, RemoteContainer, extract_member, packing
+from h9s.cli.errors import CommandError
+from h9s.cli.printers.objects import print_warning
+from h9s.cli.printers.tables import printable
+from h9s.compose import files
+from h9s.errors import ConflictError, NotFoundError, UnavailableError
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+#: The claim is mounted in this folder, so that an archive has an entry for its owner and mode.
+PARENT = "/volume"
+_NAME = "files"
+_NOBODY = 65534
+_POLL_SECONDS = 0.1
+#: For a pod that a killed howbectl has left.
+_DEADLINE_SECONDS = 7 * 24 * 3600
+#: How often progress is shown: on a terminal, and in a log.
+_SHOW_SECONDS, _LOG_SECONDS = 0.2, 10.0
+
+
+@dataclass(frozen=True)
+class Transfer:
+    """Transfers of one claim. Methods raise CommandError."""
+
+    client: Client
+    namespace: str
+    claim: str
+    #: For how long to wait for the pod; 0: no limit.
+    timeout: float
+    quiet: bool = False
+    #: What else decides where a new claim gets its volume: further claims, an affinity, a container's needs.
+    placement: PodSpec = field(default_factory=PodSpec)
+
+    async def push(self, path: Path, holes: Collection[Path] = ()) -> None:
+        """Add a folder's content to the claim, or a single file. Of `holes`, only a mount point."""
+        total, fingerprint = await asyncio.to_thread(_survey, path, holes)
+        async with self.pod() as far:
+            with self._progress(f"pushing {files.shown(path)} to {self.claim}", total) as count:
+                feed = packing(lambda archive: _add(archive, path, holes), count)
+                await far.send((ARCHIVE, UNPACK, PARENT), feed)
+        await self._record(fingerprint)
+
+    async def pull(self, path: Path, *, is_file: bool) -> None:
+        """Write the claim's content into a folder, or its single file to `path`."""
+        name = stack_volumes.FILE if is_file else _NAME
+        source = posixpath.join(PARENT, _NAME, name) if is_file else posixpath.join(PARENT, name)
+
+        def extract(archive: tarfile.TarFile, member: tarfile.TarInfo) -> None:
+            if written := extract_member(archive, member, name, path):
+                _restore_attributes(written, member)
+
+        async with self.pod() as far:
+            with self._progress(f"pulling {self.claim} to {files.shown(path)}", 0) as count:
+                await far.receive((ARCHIVE, PACK, source), extract, count)
+        await self._record(await asyncio.to_thread(files.fingerprint, path), is_pulled=True)
+
+    @asynccontextmanager
+    async def pod(self, name: str = _NAME, sub_path: str = "") -> AsyncIterator[RemoteContainer]:
+        """A container that has the claim, or a folder of it, as `name` in `PARENT`."""
+        for other in await helpers_of(self.client, self.namespace, [self.claim]):
+            print_warning(f"an earlier transfer of {self.claim} ends now")
+            await self._delete(other)
+        pod = await self.client.create(self._manifest(name, sub_path))
+        try:
+            pod = await wait_for_pod(self.client, pod, pods.is_ready, timeout=self.timeout)
+            yield RemoteContainer(self.client, self.namespace, pod.metadata.name, _NAME)
+        except NoProgramError as error:
+            raise CommandError(f"node {pod.spec.node_name} cannot move files yet: upgrade it") from error
+        except UnavailableError as error:
+            raise CommandError(f"the transfer of {self.claim} broke: {error.message}") from error
+        finally:
+            await self._delete(pod)
+
+    async def _delete(self, pod: Pod) -> None:
+        with suppress(NotFoundError):
+            await self.client.delete(Pod, pod.metadata.name, self.namespace, grace_period_seconds=0)
+
+    def _manifest(self, name: str, sub_path: str) -> Pod:
+        pod = Pod(spec=self.placement)
+        pod.metadata.generate_name, pod.metadata.namespace = "transfer-", self.namespace
+        pod.metadata.annotations[stack_volumes.TRANSFER] = stack_volumes.HELPER
+        spec = pod.spec
+        claims = dict.fromkeys([self.claim, *storage.claim_names(pod)])
+        del spec.volumes[:]
+        for index, claim in enumerate(claims):
+            spec.volumes.add(name=f"volume-{index}").persistent_volume_claim.claim_name = claim
+        spec.restart_policy, spec.active_deadline_seconds = "Never", _DEADLINE_SECONDS
+        spec.automount_service_account_token = False
+        spec.termination_grace_period_seconds = 0
+        container = spec.containers[0] if spec.containers else spec.containers.add()
+        container.name, container.image = _NAME, stack_volumes.HELPER_IMAGE
+        container.image_pull_policy = "Never"
+        container.volume_mounts.add(name="volume-0", mount_path=f"{PARENT}/{name}", sub_path=sub_path)
+        # It meets every level of Pod Security.
+        security = container.security_context
+        security.run_as_user, security.run_as_non_root = _NOBODY, True
+        security.allow_privilege_escalation = False
+        security.capabilities.drop.append("ALL")
+        security.seccomp_profile.type = "RuntimeDefault"
+        return pod
+
+    async def _record(self, fingerprint: str, *, is_pulled: bool = False) -> None:
+        """A pull may have gone to another folder, so the last push counts on beside it."""
+        while True:
+            claim = await self.client.get(PersistentVolumeClaim, self.claim, self.namespace)
+            annotations = claim.metadata.annotations
+            pushed = annotations.get(stack_volumes.CONTENT, "").partition(",")[0]
+            if is_pulled and (pushed == stack_volumes.PENDING or stack_volumes.FOLDER not in annotations):
+                return
+            annotations[stack_volumes.CONTENT] = f"{pushed},{fingerprint}" if is_pulled else fingerprint
+            with suppress(ConflictError):
+                await self.client.update(claim)
+                return
+
+    @contextmanager
+    def _progress(self, words: str, total: int) -> Iterator[Callable[[int], None]]:
+        clock, is_terminal = self.client.clock, sys.stderr.isatty()
+        done, shown_at = 0, clock.monotonic()
+
+        def show(ending: str) -> None:
+            amount = (
+                f"{min(done, total) / 2**20:.1f} of {total / 2**20:.1f}" if total else f"{done / 2**20:.1f}"
+            )
+            if not self.quiet:
+                click.echo(
+                    "\r" * is_terminal + printable(f"{words}: {amount} MiB") + ending, nl=False, err=True
+                )
+
+        def count(size: int) -> None:
+            nonlocal done, shown_at
+            done += size
+            if clock.monotonic() - shown_at >= (_SHOW_SECONDS if is_terminal else _LOG_SECONDS):
+                shown_at = clock.monotonic()
+                show("" if is_terminal else "\n")
+
+        yield count
+        show(", done\n")
+
+
+async def helpers_of(client: Client, namespace: str, claims: Collection[str]) -> list[Pod]:
+    """The pods of transfers of these claims: running, or left by a howbectl that was killed."""
+    found = filter(stack_volumes.is_helper, (await client.list(Pod, namespace)).items)
+    return [pod for pod in found if next(storage.claim_names(pod), "") in claims]
+
+
+async def wait_for_pod(client: Client, pod: Pod, is_there: Callable[[Pod], bool], *, timeout: float) -> Pod:
+    """The pod when `is_there`. Raises CommandError if it ends, or after `timeout` seconds (0: no limit)."""
+    began = client.clock.monotonic()
+    while not is_there(pod):
+        if pods.is_terminal(pod) or (timeout and client.clock.monotonic() - began >= timeout):
+            waiting = (each.state.waiting.message for each in pod.status.container_statuses)
+            causes = (*waiting, pod.status.message, *(each.message for each in pod.status.conditions))
+            cause = next(filter(None, causes), "its node does not report")
+            raise CommandError(printable(f"pod {pod.metadata.name} is not ready to move files: {cause}"))
+        await asyncio.sleep(_POLL_SECONDS)
+        pod = await client.get(Pod, pod.metadata.name, pod.metadata.namespace)
+    return pod
+
+
+def _survey(root: Path, holes: Collection[Path]) -> tuple[int, str]:
+    """Its bytes and fingerprint. So a file that cannot be read is found before anything is written."""
+    total = 0
+    for _, path, status in files.walk(root, holes):
+        if stat.S_ISREG(status.st_mode):
+            total += status.st_size
+            if not os.access(path, os.R_OK):
+                raise CommandError(f"cannot read {files.shown(path)}: run this as its owner, or as root")
+    return total, files.fingerprint(root, holes)
+
+
+def _add(archive: tarfile.TarFile, root: Path, holes: Collection[Path]) -> None:
+    top = posixpath.join(_NAME, stack_volumes.FILE) if root.is_file() else _NAME
+    for name, path, status in files.walk(root, holes):
+        if stat.S_IFMT(status.st_mode) in (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK):
+            inside = posixpath.join(top, name).rstrip("/")
+            archive.add(path if name else path.resolve(), inside, recursive=False, filter=_with_numbers)
+            # It would remember each member.
+            archive.members.clear()  # type: ignore[attr-defined]
+        else:
+            print_warning(printable(f"{files.shown(path)} is left out: it is a socket, a pipe or a device"))
+    for hole in holes:
+        point = tarfile.TarInfo(posixpath.join(top, hole.relative_to(root)))
+        point.type, point.mode = tarfile.REGTYPE if hole.is_file() else tarfile.DIRTYPE, 0o755
+        archive.addfile(point)
+
+
+def _with_numbers(member: tarfile.TarInfo) -> tarfile.TarInfo:
+    """A bind mount knows no names of users either."""
+    member.uname = member.gname = ""
+    return member
+
+
+def _restore_attributes(path: Path, member: tarfile.TarInfo) -> None:
+    """A database starts only on files with their owner and mode. No file becomes setuid."""
+    if os.geteuid() == 0:
+        os.chown(path, member.uid, member.gid, follow_symlinks=False)
+    if member.isdir():
+        path.chmod(member.mode & 0o3777 | 0o700)
+    elif member.isreg():
+        path.chmod(member.mode & 0o777)
+        os.utime(path, (member.mtime, member.mtime))

@@ -1,0 +1,277 @@
+"""Gives a stack's new claims their files, before any service can mount them."""
+
+from __future__ import annotations
+
+import os
+import posixpath
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from h9s._pb import api_pb2, meta_pb2
+from h9s._pb.core_pb2 import Pod, PodSpec
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api import stack_volumes, storage
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.managed_fields.ownership import ApplyOptions, apply_document
+from h9s.api.manifests.codec import to_dict
+from h9s.api.stack_volumes import ARCHIVE, CONTENT, IMAGE_VOLUMES, PENDING
+from h9s.api.stacks import STACK_LABEL
+from h9s.cli.archives import NoProgramError, RemoteContainer
+from h9s.cli.errors import CommandError
+from h9s.cli.printers.objects import print_warning
+from h9s.cli.printers.tables import printable
+from h9s.cli.resources.transfers import PARENT, Transfer, wait_for_pod
+from h9s.compose import Conversion, Deployed, Folder, files
+from h9s.errors import AlreadyExistsError, ConflictError, ForbiddenError, InvalidError, NotFoundError
+from h9s.stacks import data
+from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
+from h9s.stacks.writing import namespace_of
+
+if TYPE_CHECKING:
+    from h9s.cli.archives import Call
+    from h9s.client.client import Client
+
+
+@dataclass(frozen=True)
+class Carry:
+    """The unnamed volumes that a pod has nowhere else, by container and path, and their claim."""
+
+    pod: Pod
+    claim: str
+    volumes: Sequence[tuple[str, str]]
+
+
+@dataclass(frozen=True)
+class StackVolumes:
+    """The claims of one deploy, as it has found them."""
+
+    client: Client
+    stack: Stack
+    claims: dict[str, PersistentVolumeClaim]
+    workloads: Sequence[Workload]
+    timeout: float
+    quiet: bool
+
+    @classmethod
+    async def read(cls, client: Client, stack: Stack, *, timeout: float, quiet: bool) -> StackVolumes:
+        """Who may not read them gets the refusal of the deploy itself, which has more to say."""
+        claims: dict[str, PersistentVolumeClaim] = {}
+        members: list[ApiObject] = []
+        with suppress(ForbiddenError):
+            listed = (await client.list(PersistentVolumeClaim, stack.namespace)).items
+            claims = {each.metadata.name: each for each in listed}
+            members = await read_members(client, stack, WORKLOAD_KINDS)
+        return cls(client, stack, claims, [w for w in members if isinstance(w, Workload)], timeout, quiet)
+
+    @property
+    def deployed(self) -> Deployed:
+        """What the conversion has to know."""
+        paths = {each.host_path.path for w in self.workloads for each in w.spec.template.spec.volumes}
+        own = (
+            c for c in self.claims.values() if c.metadata.labels.get(STACK_LABEL) in (None, self.stack.name)
+        )
+        return Deployed({each.metadata.name: dict(each.metadata.annotations) for each in own}, paths)
+
+    def to_push(self, conversion: Conversion) -> list[Folder]:
+        """The folders whose claims no service has had yet."""
+        return [
+            folder
+            for folder in conversion.folders
+            if self._content(folder) == PENDING
+            or (folder.claim not in self.claims and (folder.is_owned or not files.is_empty(folder.path)))
+        ]
+
+    def warn_of_changes(self, conversion: Conversion) -> None:
+        """Name the local folders that differ from what their claims got."""
+        for folder in conversion.folders:
+            if folder.is_copy or folder.claim not in self.claims or self._content(folder) == PENDING:
+                continue
+            shown = files.shown(folder.path)
+            try:
+                known = self._content(folder).split(",")
+                if not os.path.exists(folder.path) or files.fingerprint(folder.path) in known:
+                    continue
+                fact = f"{shown} has changed since the volume {folder.claim} took its place"
+            except InvalidError as error:
+                fact = f"{shown} may have changed ({error.message})"
+            command = f"howbectl volume push -n {self.stack.namespace} {folder.claim} {shown}"
+            print_warning(f"{fact}, and services do not see that: `{command}` sends it")
+
+    async def push(self, conversion: Conversion) -> None:
+        """Create and fill the claims of `to_push`. One that is not filled stays pending for the next time."""
+        folders = self.to_push(conversion)
+        if folders:
+            with suppress(AlreadyExistsError, ForbiddenError):
+                await self.client.create(self._applied(namespace_of(self.stack)))
+        manifests = {c.metadata.name: c for c in conversion.objects if isinstance(c, PersistentVolumeClaim)}
+        pending = {folder.claim for folder in folders}
+        for folder in folders:
+            placement = self._placement(folder.claim, conversion.objects, manifests)
+            for name in storage.claim_names(Pod(spec=placement)):
+                if name not in self.claims:
+                    claim = self._applied(manifests[name])
+                    claim.metadata.annotations.update({CONTENT: PENDING} if name in pending else {})
+                    await self.client.create(claim)
+                    self.claims[name] = manifests[name]
+            await self._transfer(folder.claim, placement).push(folder.path, folder.holes)
+
+    async def to_carry(self, objects: Sequence[ApiObject]) -> list[Carry]:
+        """Ask the pods from before h9s kept unnamed volumes what they have. Changes nothing."""
+        if all(IMAGE_VOLUMES in each.metadata.annotations for each in self.workloads):
+            return []
+        running = (
+            await self.client.list(Pod, self.stack.namespace, label_selector=self.stack.selector)
+        ).items
+        wanted = {service_of(each): each for each in objects if isinstance(each, Workload)}
+        found = []
+        for pod in data.unkept_pods(self.workloads, objects, running):
+            workload = wanted[service_of(pod)]
+            claim, spec = workload.metadata.annotations[IMAGE_VOLUMES], workload.spec.template.spec
+            own = stack_volumes.volume_of_claim(spec, claim)
+            others = {
+                (container.name, posixpath.normpath(mount.mount_path))
+                for container in (*spec.init_containers, *spec.containers)
+                for mount in container.volume_mounts
+                if mount.name != own
+            }
+            volumes = await self._unnamed_volumes(pod)
+            for name, path in others.intersection(volumes):
+                raise CommandError(f"service {name} would lose its unnamed volume at {path}; {data.ADVICE}")
+            found += [Carry(pod, claim, volumes)] if volumes else []
+        return found
+
+    async def carry(self, carry: Carry) -> None:
+        """Stop the pod, and copy its unnamed volumes into their claim. If this fails, the pod stays stopped
+        with its data, since a start would give it empty ones; the next deploy goes on."""
+        pod = await self._stop(carry.pod)
+        folders = [stack_volumes.folder_in_claim(*each) for each in carry.volumes]
+        if carry.claim not in self.claims:
+            metadata = meta_pb2.ObjectMeta(
+                name=carry.claim,
+                namespace=self.stack.namespace,
+                labels={STACK_LABEL: self.stack.name},
+                annotations={stack_volumes.UNNAMED: "\n".join(folders)},
+            )
+            self.claims[carry.claim] = await self.client.create(stack_volumes.new_claim(metadata))
+        transfer = self._transfer(carry.claim, on_node(pod.spec.node_name))
+        for (container, path), folder in zip(carry.volumes, folders, strict=True):
+            old = RemoteContainer(self.client, self.stack.namespace, pod.metadata.name, container)
+
+            async def feed(call: Call, old: RemoteContainer = old, path: str = path) -> None:
+                command = ARCHIVE, stack_volumes.PACK, path
+                await old.output(command, lambda piece: call.write(api_pb2.ExecRequest(stdin=piece)))
+
+            async with transfer.pod(posixpath.basename(path), folder) as new:
+                await new.send((ARCHIVE, stack_volumes.UNPACK, PARENT), feed)
+            if not self.quiet:
+                click.echo(f"{container}: its data in {path} is now in the volume {carry.claim}", err=True)
+
+    async def release(self, carry: Carry) -> None:
+        """Delete the stopped pod, once its successor will get the claim."""
+        with suppress(NotFoundError):
+            await self.client.delete(Pod, carry.pod.metadata.name, self.stack.namespace)
+
+    async def tell_of_unnamed(self) -> None:
+        """Name the claims that the cluster has made for images' VOLUMEs since the deploy began."""
+        for claim in (
+            () if self.quiet else await read_members(self.client, self.stack, [PersistentVolumeClaim])
+        ):
+            folders = claim.metadata.annotations.get(stack_volumes.UNNAMED, "").splitlines()
+            for folder in () if claim.metadata.name in self.claims else folders:
+                path = stack_volumes.path_in_container(folder)
+                text = f"{posixpath.dirname(folder)}: its image keeps data in {path}"
+                click.echo(
+                    printable(f"{text}, which is the volume {claim.metadata.name} on one machine"), err=True
+                )
+
+    async def _unnamed_volumes(self, pod: Pod) -> list[tuple[str, str]]:
+        on_disk = {v.name for v in pod.spec.volumes if v.HasField("empty_dir") and not v.empty_dir.medium}
+        found = []
+        for container in pod.spec.containers:
+            listed = bytearray()
+
+            async def take(piece: bytes, listed: bytearray = listed) -> None:
+                listed.extend(piece)
+
+            far = RemoteContainer(self.client, self.stack.namespace, pod.metadata.name, container.name)
+            try:
+                await far.output((ARCHIVE, stack_volumes.LIST), take)
+            except (NoProgramError, InvalidError, ForbiddenError) as error:
+                cause = "upgrade its node" if isinstance(error, NoProgramError) else error.message
+                text = f"cannot ask pod {pod.metadata.name} for data in unnamed volumes ({cause})"
+                raise CommandError(f"{text}; {data.ADVICE}") from error
+            paths = [m.mount_path for m in container.volume_mounts if m.name in on_disk and not m.read_only]
+            found += [
+                (container.name, posixpath.normpath(p)) for p in (*paths, *listed.decode().splitlines())
+            ]
+        return found
+
+    async def _stop(self, pod: Pod) -> Pod:
+        while pod.metadata.annotations.get(stack_volumes.TRANSFER) != stack_volumes.STOPPED:
+            pod.metadata.annotations[stack_volumes.TRANSFER] = stack_volumes.STOPPED
+            try:
+                await self.client.update(pod)
+            except ConflictError:
+                pod = await self.client.get(Pod, pod.metadata.name, self.stack.namespace)
+        return await wait_for_pod(
+            self.client,
+            pod,
+            lambda pod: not any(each.state.HasField("running") for each in pod.status.container_statuses),
+            timeout=self.timeout,
+        )
+
+    def _content(self, folder: Folder) -> str:
+        claim = self.claims.get(folder.claim)
+        return claim.metadata.annotations.get(CONTENT, "") if claim else ""
+
+    def _applied(self, manifest: ApiObject) -> ApiObject:
+        return apply_document(
+            None, to_dict(manifest), kind_of(manifest), ApplyOptions(self.client.clock.wall())
+        )
+
+    def _transfer(self, claim: str, placement: PodSpec) -> Transfer:
+        return Transfer(self.client, self.stack.namespace, claim, self.timeout, self.quiet, placement)
+
+    def _placement(
+        self, claim: str, objects: Sequence[ApiObject], manifests: dict[str, PersistentVolumeClaim]
+    ) -> PodSpec:
+        """All claims that must meet this one on a machine, and what their services need of that machine."""
+        local = self.claims.keys() | {name for name, each in manifests.items() if not each.spec.volume_name}
+        waiting = [each for each in objects if isinstance(each, Workload)]
+        running = {service_of(each) for each in self.workloads}
+        group, spec = {claim}, PodSpec()
+        resources = spec.containers.add().resources
+        while joined := [each for each in waiting if _claims_of(each) & group]:
+            waiting = [each for each in waiting if each not in joined]
+            for workload in joined:
+                group |= _claims_of(workload) & local
+                own = workload.spec.template.spec
+                for term in _node_terms(own):
+                    terms = _node_terms(spec)
+                    (terms[0] if terms else terms.add()).match_expressions.extend(term.match_expressions)
+                # A service that runs has its devices itself.
+                for container in () if service_of(workload) in running else own.containers:
+                    resources.limits.update({k: v for k, v in container.resources.limits.items() if "/" in k})
+        for name in sorted(group):
+            spec.volumes.add().persistent_volume_claim.claim_name = name
+        return spec
+
+
+def on_node(name: str) -> PodSpec:
+    """The placement of a transfer on this node."""
+    spec = PodSpec()
+    _node_terms(spec).add().match_fields.add(key="metadata.name", operator="In", values=[name])
+    return spec
+
+
+def _node_terms(spec: PodSpec) -> Any:
+    return spec.affinity.node_affinity.required_during_scheduling_ignored_during_execution.node_selector_terms
+
+
+def _claims_of(workload: Workload) -> set[str]:
+    named = storage.claim_names(Pod(spec=workload.spec.template.spec))
+    return {*named, workload.metadata.annotations.get(IMAGE_VOLUMES, "")} - {""}

@@ -1,0 +1,139 @@
+"""Which claims stand for the folders and files that a project mounts from its own machine.
+
+Each writable one is a claim, unless it lies in another. A claim that exists stays what it is, whatever has
+become of the local folder, so the layout depends on the cluster as well as on the file.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from h9s.api import stack_volumes
+from h9s.compose import files
+from h9s.compose.conversion.context import digest, object_name
+from h9s.compose.project import Model, Project
+
+
+@dataclass(frozen=True)
+class Deployed:
+    """What a stack has in the cluster: the annotations of its namespace's claims by name, and the paths of
+    machines that its services mount."""
+
+    claims: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    host_paths: Collection[str] = ()
+
+
+@dataclass(frozen=True)
+class Folder:
+    """A local folder or file, and the claim that starts with its content."""
+
+    path: Path
+    claim: str
+    #: As the project names it. Not absolute: the next deploy may come from another folder, or another user.
+    name: str
+    is_file: bool = False
+    #: Of a read-only folder, whose claim has another name for each content.
+    is_copy: bool = False
+    #: What lies in it but is mounted from another claim.
+    holes: tuple[Path, ...] = ()
+    #: A service runs as its owner, and may need to own the volume too.
+    is_owned: bool = False
+
+
+class Folders:
+    """The claims of a project's folders."""
+
+    def __init__(self, project: Project, deployed: Deployed) -> None:
+        self._project = project
+        self._deployed = deployed
+        self._by_path: dict[Path, Folder] = {}
+        self._named = {object_name((v or {}).get("name") or n) for n, v in project.model["volumes"].items()}
+        #: Those that a service mounts, by claim.
+        self.used: dict[str, Folder] = {}
+        binds = [
+            (Path(entry["source"]), entry, service)
+            for service in project.services.values()
+            for entry in service.get("volumes", ())
+            if entry.get("local")
+        ]
+        for path, entry, _ in binds:
+            candidates = [self._folder(each, entry) for each in (path, *path.parents)]
+            for folder in (*candidates, self._folder(path, entry, is_file=True)):
+                if self._exists(folder):
+                    self._by_path[folder.path] = folder
+        for path, entry, service in sorted(binds, key=lambda bind: len(bind[0].parts)):
+            if self.holding(path) is None and self._needs_claim(path, entry, service):
+                user = str(service.get("user", "")).partition(":")[0]
+                is_owned = os.path.exists(path) and user == str(path.stat().st_uid) != "0"
+                folder = self._folder(path, entry, is_file=os.path.isfile(path), is_owned=is_owned)
+                self._by_path[path] = folder
+
+    def holding(self, path: Path) -> Folder | None:
+        """The innermost folder with a claim that is or has this path."""
+        return next((self._by_path[each] for each in (path, *path.parents) if each in self._by_path), None)
+
+    def below(self, path: Path) -> list[Folder]:
+        """The folders with claims of their own that a mount of `path` shows, the outer ones first."""
+        return [self._by_path[each] for each in sorted(self._by_path) if path in each.parents]
+
+    def is_new(self, path: Path) -> bool:
+        """Whether nothing but the local file system can have this path."""
+        outer = self.holding(path)
+        is_kept = outer is not None and (outer.path != path or outer.claim in self._deployed.claims)
+        return not (is_kept or self.stays_on_node(path))
+
+    def is_earlier(self, folder: Folder) -> bool:
+        """Whether its claim is from a version of h9s that knew nothing of folders in folders."""
+        annotations = self._deployed.claims.get(folder.claim)
+        return annotations is not None and not {stack_volumes.FOLDER, stack_volumes.CONTENT} & set(
+            annotations
+        )
+
+    def stays_on_node(self, path: Path) -> bool:
+        """Whether the stack has this path from a machine, as earlier versions had large folders."""
+        return str(path) in self._deployed.host_paths
+
+    def copy(self, path: Path, entry: Model) -> Folder:
+        """The claim for the present content of a read-only folder. Raises InvalidError."""
+        holes = tuple(each.path for each in self.below(path))
+        known = self._project.fingerprints
+        if (path, holes) not in known:
+            known[path, holes] = files.fingerprint(path, holes)
+        name = self._name(path, entry)
+        claim = f"{object_name(f'copy-{name}')}-{digest([name, known[path, holes]])}"
+        return Folder(path, claim, name, is_file=os.path.isfile(path), is_copy=True, holes=holes)
+
+    def _needs_claim(self, path: Path, entry: Model, service: Model) -> bool:
+        is_read_only = str(entry.get("read_only")).lower() in ("true", "yes", "y", "on")
+        if is_read_only or self.stays_on_node(path) or files.is_special(path):
+            return False
+        if service.get("deploy", {}).get("mode") == "global":
+            # A claim is on one machine: a copy serves it better.
+            return files.is_empty(path)
+        return True
+
+    def _exists(self, folder: Folder) -> bool:
+        annotations = self._deployed.claims.get(folder.claim)
+        if annotations is None or folder.claim in self._named:
+            return False
+        return annotations.get(stack_volumes.FOLDER, folder.name) == folder.name
+
+    def _name(self, path: Path, entry: Model) -> str:
+        if entry["local"] == "home":
+            return f"~/{os.path.relpath(path, os.path.expanduser('~'))}"
+        return os.path.relpath(path, self._project.directory)
+
+    def _folder(self, path: Path, entry: Model, *, is_file: bool = False, is_owned: bool = False) -> Folder:
+        name = self._name(path, entry)
+        plain = name.replace("..", "up")
+        stem = f"home-{plain[2:]}" if entry["local"] == "home" else plain if is_file else f"folder-{plain}"
+        claim = object_name(f"file-{stem}" if is_file else stem)
+        owner = self._deployed.claims.get(claim, {}).get(stack_volumes.FOLDER, name)
+        others = {each.claim for each in self._by_path.values() if each.path != path}
+        own = f"{claim}-{digest(name)}"
+        # `./a/b` and `./a-b`.
+        is_taken = owner != name or claim in others or claim in self._named or own in self._deployed.claims
+        return Folder(path, own if is_taken else claim, name, is_file=is_file, is_owned=is_owned)

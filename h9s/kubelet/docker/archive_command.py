@@ -1,0 +1,124 @@
+"""`stack_volumes.ARCHIVE` through the engine, which packs and unpacks inside the container's root: no link
+in an archive or a volume leads to the machine's files."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import posixpath
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing, asynccontextmanager
+from typing import Any
+
+from h9s.api.stack_volumes import LIST, PACK
+from h9s.kubelet.child_process import run_program
+from h9s.kubelet.docker import pause_image
+from h9s.kubelet.docker.client import DockerClient
+from h9s.kubelet.docker.sandboxes import force_remove
+from h9s.kubelet.runtime import ExecOutput, RuntimeFailureError
+
+_CHUNKS_AHEAD = 8
+_SYNC_SECONDS = 3600.0
+
+
+class DockerArchive:
+    """An `ExecSession`."""
+
+    def __init__(self, engine: DockerClient, container_id: str, verb: str, path: str = "") -> None:
+        self._engine = engine
+        self._address = f"/containers/{container_id}"
+        self._verb, self._path = verb, path
+        #: An empty chunk is the end.
+        self._input: asyncio.Queue[bytes] = asyncio.Queue(_CHUNKS_AHEAD)
+        self._code: int | None = None
+
+    async def started(self) -> None:
+        return
+
+    async def output(self) -> AsyncGenerator[ExecOutput, None]:
+        query = {"path": self._path}
+        try:
+            if self._verb == LIST:
+                paths = (each["Destination"] for each in await self._mounts() if each["Type"] == "volume")
+                yield ExecOutput("".join(f"{path}\n" for path in paths).encode())
+            elif self._verb == PACK:
+                async with (
+                    self._source() as source,
+                    self._engine.stream("GET", f"{source}/archive", query=query) as response,
+                    aclosing(response.pieces()) as pieces,
+                ):
+                    async for piece in pieces:
+                        yield ExecOutput(piece)
+            else:
+                # An empty folder of the archive must not take the place of a file, nor the reverse.
+                query["noOverwriteDirNonDir"] = "1"
+                address = f"{self._address}/archive"
+                async with self._engine.stream("PUT", address, query=query, body=self._chunks()) as response:
+                    await response.read()
+                await self._sync()
+            self._code = 0
+        except (RuntimeFailureError, OSError) as error:
+            self._code = 1
+            yield ExecOutput(str(error).encode(), is_stderr=True)
+        finally:
+            while not self._input.empty():
+                self._input.get_nowait()
+
+    @asynccontextmanager
+    async def _source(self) -> AsyncIterator[str]:
+        """The address of a container that has the path. The engine cannot read from one that has ended, once
+        any of its binds is gone, as that of the termination log is: a stand-in gets just this mount."""
+        inspected = await self._engine.call("inspect_container", "GET", f"{self._address}/json")
+        mount = next((m for m in inspected["Mounts"] if m["Destination"] == self._path), None)
+        if inspected["State"]["Running"] or mount is None:
+            yield self._address
+            return
+        name = f"{inspected['Name'].lstrip('/')}.archive"
+        own = {"Type": mount["Type"], "Source": mount.get("Name") or mount["Source"], "Target": self._path}
+        body = {"Image": pause_image.IMAGE, "NetworkDisabled": True, "HostConfig": {"Mounts": [own]}}
+        # A howbelet that was killed here has left one.
+        await force_remove(self._engine, name)
+        try:
+            await self._engine.call("archive", "POST", "/containers/create", query={"name": name}, body=body)
+            yield f"/containers/{name}"
+        finally:
+            await force_remove(self._engine, name)
+
+    async def _mounts(self) -> list[dict[str, Any]]:
+        inspected = await self._engine.call("inspect_container", "GET", f"{self._address}/json")
+        return list(inspected.get("Mounts") or ())
+
+    async def _chunks(self) -> AsyncGenerator[bytes, None]:
+        while chunk := await self._input.get():
+            yield chunk
+
+    async def _sync(self) -> None:
+        """Whoever has pushed files may delete their own. An engine on another machine is out of reach."""
+        for mount in await self._mounts():
+            source = mount["Source"]
+            if posixpath.dirname(mount["Destination"]) == self._path and await asyncio.to_thread(
+                os.access, source, os.R_OK
+            ):
+                ended = await run_program(["sync", "--file-system", source], seconds=_SYNC_SECONDS)
+                if ended.code:
+                    raise RuntimeFailureError("the files could not be written to the disk")
+
+    async def write(self, data: bytes) -> None:
+        if data and self._code is None:
+            await self._input.put(data)
+
+    async def close_stdin(self) -> None:
+        if self._code is None:
+            await self._input.put(b"")
+
+    async def resize(self, columns: int, rows: int) -> None:
+        del columns, rows
+
+    async def exit_code(self) -> int:
+        return 1 if self._code is None else self._code
+
+    async def kill(self) -> None:
+        """Nothing runs but `output`."""
+
+    async def close(self) -> None:
+        """Nothing is open but in `output`."""

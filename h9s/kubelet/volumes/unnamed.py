@@ -1,0 +1,83 @@
+"""Mounts the unnamed volumes of a stack's services from their claims."""
+
+from __future__ import annotations
+
+import copy
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+from h9s._pb import core_pb2
+from h9s.api import pods, stack_volumes, stacks
+from h9s.kubelet.containers.run_options import VolumeError
+from h9s.kubelet.runtime import RuntimeFailureError
+
+
+class NeedsClaimError(RuntimeFailureError):
+    """The container must not start before its pod has the claim. A controller sees to that."""
+
+    waiting_reason = event_reason = stack_volumes.NEEDS_CLAIM
+
+
+def without_volume(container: core_pb2.Container, image_volumes: Sequence[str]) -> list[str]:
+    """The VOLUMEs of its image for which the container has no mount."""
+    return sorted(set(image_volumes) - stack_volumes.mount_paths(container))
+
+
+def with_image_volumes(
+    pod: core_pb2.Pod, container: core_pb2.Container, image_volumes: Sequence[str]
+) -> tuple[core_pb2.Pod, core_pb2.Container]:
+    """Both with mounts for the image's VOLUMEs, if the pod keeps them. Raises NeedsClaimError."""
+    claim = pod.metadata.annotations.get(stack_volumes.IMAGE_VOLUMES)
+    paths = without_volume(container, image_volumes)
+    if not (claim and paths):
+        return pod, container
+    if not (volume := stack_volumes.volume_of_claim(pod.spec, claim)):
+        raise NeedsClaimError(stack_volumes.NEEDS_CLAIM_FOR + ", ".join(paths))
+    pod = copy.deepcopy(pod)
+    container = next(each for each in pods.all_containers(pod) if each.name == container.name)
+    for path in paths:
+        folder = stack_volumes.folder_in_claim(container.name, path)
+        container.volume_mounts.add(name=volume, mount_path=path, sub_path=folder)
+    annotations = pod.metadata.annotations
+    filled = stacks.container_annotation(annotations, stacks.FILL_FROM_IMAGE, container.name).splitlines()
+    annotations[stacks.for_container(stacks.FILL_FROM_IMAGE, container.name)] = "\n".join([*filled, *paths])
+    return pod, container
+
+
+def lenders(pod: core_pb2.Pod, container: str) -> Iterator[tuple[str, str, bool]]:
+    """Whose unnamed volumes the container gets: the pod's volume, the other container, and if read-only."""
+    text = stacks.container_annotation(pod.metadata.annotations, stack_volumes.VOLUMES_FROM, container)
+    for line in text.splitlines():
+        claim, _, other = line.removesuffix(":ro").partition("/")
+        if (volume := stack_volumes.volume_of_claim(pod.spec, claim)) and other.replace("-", "").isalnum():
+            yield volume, other, line.endswith(":ro")
+
+
+def with_lent_volumes(
+    pod: core_pb2.Pod, container: core_pb2.Container, places: Mapping[str, Path]
+) -> core_pb2.Container:
+    """The container with mounts for what its `lenders` have. `places`: of the pod's volumes on this
+    machine. Raises VolumeError."""
+    container = copy.deepcopy(container)
+    own = stack_volumes.volume_of_claim(
+        pod.spec, pod.metadata.annotations.get(stack_volumes.IMAGE_VOLUMES, "")
+    )
+    for volume, other, read_only in lenders(pod, container.name):
+        if volume not in places:
+            raise VolumeError(f"volumes_from needs the volumes of {other} on this machine, not on NFS")
+        folder = places[volume] / other
+        try:
+            names = sorted(os.listdir(folder)) if folder.is_dir() and not folder.is_symlink() else []
+        except OSError as error:
+            raise VolumeError(f"cannot read the volumes of {other}: {error.strerror}") from error
+        for name in names:
+            path = stack_volumes.path_in_container(name)
+            mount = next((each for each in container.volume_mounts if each.mount_path == path), None)
+            if mount is None:
+                mount = container.volume_mounts.add(mount_path=path)
+            # A lent volume takes the place of the container's own VOLUME, and of nothing else.
+            elif (mount.name, mount.sub_path) != (own, stack_volumes.folder_in_claim(container.name, path)):
+                continue
+            mount.name, mount.sub_path, mount.read_only = volume, f"{other}/{name}", read_only
+    return container

@@ -1,0 +1,123 @@
+"""Files get into a stack's volumes and out again, and no deploy loses them."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import docker
+import pytest
+
+from cluster.images.published import own_name
+from tests.e2e.support import PATIENCE_SECONDS, Howbectl
+
+pytestmark = pytest.mark.docker
+
+BUSYBOX = own_name("busybox")
+WITH_VOLUME = "h9s-test.invalid/with-volume:1"
+SLEEPS = "pull_policy: never, stop_grace_period: 0s, command: sleep 9999"
+
+
+class Project:
+    def __init__(self, howbectl: Howbectl, folder: Path, name: str) -> None:
+        self.howbectl, self.folder, self.name = howbectl, folder, name
+
+    async def deploy(self, *options: str, **services: str):
+        lines = (f"  {name}: {{{SLEEPS}, {keys}}}\n" for name, keys in services.items())
+        file = self.folder / "compose.yaml"
+        file.write_text("services:\n" + "".join(lines))
+        command = (
+            "stack",
+            "deploy",
+            "-c",
+            str(file),
+            f"--timeout={PATIENCE_SECONDS:.0f}s",
+            *options,
+            self.name,
+        )
+        return await self.howbectl.run(*command, timeout=3 * PATIENCE_SECONDS)
+
+    async def up(self, *options: str, **services: str) -> str:
+        done = await self.deploy(*options, **services)
+        assert done.code == 0, done.out + done.err
+        return done.err
+
+    async def shell(self, service: str, script: str) -> str:
+        return await self.howbectl.ok(
+            "exec", "-n", self.name, f"deployment/{service}", "--", "sh", "-ec", script
+        )
+
+    async def volume(self, *words: object) -> None:
+        await self.howbectl.ok("volume", *map(str, words), "-n", self.name)
+
+
+@pytest.fixture
+async def project(docker_cluster, tmp_path, request):
+    found = Project(Howbectl(docker_cluster), tmp_path, request.node.name.replace("_", "-")[5:25].strip("-"))
+    yield found
+    await found.howbectl.run("stack", "rm", "--volumes", "--detach", found.name)
+
+
+@pytest.fixture
+def image_with_volume(docker_cluster):
+    engine = docker.from_env()
+    container = engine.containers.create(BUSYBOX)
+    try:
+        container.commit(*WITH_VOLUME.split(":"), changes="VOLUME /kept")
+        yield WITH_VOLUME
+    finally:
+        container.remove()
+        engine.close()
+
+
+async def test_folders_are_shared_pushed_and_pulled(project, tmp_path):
+    for folder in ("data/empty", "data/part", "large"):
+        (tmp_path / folder).mkdir(parents=True)
+    noise = os.urandom(3 * 2**20)
+    for name, content in {"data/part/a": b"1\n", "large/noise": noise, "single.db": b"one\n"}.items():
+        (tmp_path / name).write_bytes(content)
+    (tmp_path / "data").chmod(0o750)
+    (tmp_path / "data/link").symlink_to("part/a")
+    services = {
+        "app": f"image: {BUSYBOX}, volumes: [./data:/data, ./single.db:/single.db]",
+        "reader": f"image: {BUSYBOX}, volumes: [./data/part:/part:ro, ./large:/large:ro, ./none:/none:ro]",
+    }
+    assert "to folder-data: " in await project.up(**services)
+    script = "stat -c %a /data; ls /data; echo 2 >> /data/link; echo two >> /single.db"
+    assert (await project.shell("app", script)).split() == ["750", "empty", "link", "part"]
+    script = "cat /part/a; wc -c < /large/noise; ls /none; touch /large/x || echo read-only"
+    assert (await project.shell("reader", script)).split() == ["1", "2", str(len(noise)), "read-only"]
+
+    (tmp_path / "data/new").write_bytes(noise)
+    assert "data has changed since" in await project.up(**services)
+    await project.volume("pull", "folder-data", tmp_path / "out")
+    await project.volume("pull", "file-single-db", tmp_path / "out.db")
+    assert sorted(os.listdir(tmp_path / "out")) == ["empty", "link", "part"]
+    assert (tmp_path / "out/link").read_text() == "1\n2\n"
+    assert (tmp_path / "out.db").read_text() == "one\ntwo\n"
+
+    await project.volume("push", "folder-data", tmp_path / "data")
+    assert "has changed since" not in await project.up(**services)
+    assert (await project.shell("app", "wc -c < /data/new")).split() == [str(len(noise))]
+
+    refused = await project.deploy(**services | {"app": f"image: {BUSYBOX}"})
+    assert refused.code == 1
+    assert "service app would lose the volume folder-data" in refused.err
+
+
+async def test_unnamed_volumes_are_carried_over_kept_and_lent(project, image_with_volume):
+    db = f"image: {image_with_volume}, volumes: [/anonymous]"
+    # With a key of Swarm, its pod is as earlier versions made all of them.
+    await project.up(db=f"{db}, deploy: {{replicas: 1}}")
+    await project.shell("db", "echo 1 > /kept/rows; echo 2 > /anonymous/rows")
+
+    others = {"backup": f"image: {BUSYBOX}, volumes_from: ['db:ro']", "fresh": f"image: {image_with_volume}"}
+    assert "fresh: its image keeps data in /kept" in await project.up(db=db, **others)
+    for service in ("db", "backup"):
+        assert (await project.shell(service, "cat /kept/rows /anonymous/rows")).split() == ["1", "2"]
+    await project.shell("fresh", "echo 3 > /kept/rows")
+
+    others["fresh"] += ", environment: [CHANGED=1]"
+    await project.up(db=f"{db}, environment: [CHANGED=1]", **others)
+    assert (await project.shell("db", "cat /kept/rows /anonymous/rows")).split() == ["1", "2"]
+    assert (await project.shell("fresh", "cat /kept/rows")).split() == ["3"]

@@ -1,0 +1,162 @@
+"""Folders and unnamed volumes, through first and later deploys."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+from h9s._pb.apps_pb2 import Deployment
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api import stack_volumes
+from h9s.compose import Deployed, convert
+from h9s.errors import RefusedError
+from h9s.stacks.data import require_data_kept
+from tests.unit.compose.projects import Converted, read, refusal, web, write
+
+
+def objects(text, deployed=None):
+    return convert(read(text), stack="shop", namespace="shop", deployed=deployed).objects
+
+
+def claims(found):
+    own = (each for each in found if isinstance(each, PersistentVolumeClaim))
+    return {each.metadata.name: dict(each.metadata.annotations) for each in own}
+
+
+def mounts(found, service="web"):
+    """By path: `CLAIM/FOLDER`, or the kind of another volume; with `:ro`."""
+    (spec,) = (
+        o.spec.template.spec for o in found if isinstance(o, Deployment) and o.metadata.name == service
+    )
+    sources = {
+        each.name: each.persistent_volume_claim.claim_name or each.ListFields()[-1][0].name
+        for each in spec.volumes
+    }
+    return {
+        each.mount_path: f"{sources[each.name]}/{each.sub_path}".rstrip("/") + ":ro" * each.read_only
+        for each in spec.containers[0].volume_mounts
+    }
+
+
+@pytest.mark.parametrize("content", [{}, {"data/a": "1"}, {"data/big": b"x" * 2**21}])
+def test_a_writable_folder_is_one_place_whatever_it_holds(content):
+    write(content)
+    found = objects(web("volumes: [./data/db:/db:ro, ./data:/data, ./data/cache:/cache]"))
+    assert mounts(found) == {
+        "/db": "folder-data/db:ro",
+        "/data": "folder-data",
+        "/cache": "folder-data/cache",
+    }
+
+
+def test_a_read_only_folder_shows_the_writable_one_in_it():
+    write({"site/index": "1", "site/uploads/big": b"x" * 2**21})
+    Path("site/empty").mkdir()
+    found = objects(web("volumes: [./site:/site:ro]", top="  up: {image: a, volumes: [./site/uploads:/u]}"))
+    assert mounts(found) == {
+        "/site": "secret/copy:ro",
+        "/site/empty": "empty_dir:ro",
+        "/site/uploads": "folder-site-uploads:ro",
+    }
+
+
+def test_a_small_copy_keeps_modes_and_a_large_one_has_a_claim_for_each_content():
+    write({"bin/check": "#!/bin/sh", "big/file": b"x" * 2**21})
+    Path("bin/check").chmod(0o755)
+    text = web("volumes: [./bin:/bin:ro, ./big:/big:ro, /etc/a:/a:ro]")
+    found = Converted(text)
+    assert found.volume_at("/bin")["secret"]["items"] == [
+        {"key": "file-0", "mode": 0o755, "path": "copy/check"}
+    ]
+    assert found.volume_at("/a")["hostPath"]["path"] == "/etc/a"
+    before = mounts(objects(text))["/big"]
+    Path("big/link").symlink_to("file")
+    assert before.startswith("copy-big-")
+    assert mounts(objects(text))["/big"] != before
+
+
+def test_what_is_missing_is_empty_unless_it_looks_like_a_file():
+    found = Converted(web("volumes: [./none:/none:ro]"))
+    assert found.volume_at("/none")["emptyDir"] == {}
+    assert "none: it does not exist" in found.warnings[0]
+    assert "a.conf does not exist" in refusal(web("volumes: [./a.conf:/a.conf]"))
+
+
+def test_folders_with_like_names_stay_apart_at_each_deploy():
+    first = objects(web("volumes: [./a/b:/1, ./a-b:/2]"))
+    again = objects(web("volumes: [./a-b:/2, ./a/b:/1]"), Deployed(claims(first)))
+    assert len(claims(first)) == 2
+    assert mounts(again) == mounts(first)
+
+
+@pytest.mark.parametrize(
+    ("later", "expected"),
+    [
+        ("./data:/data:ro", {"/data": "folder-data:ro"}),
+        ("./data/part:/part", {"/part": "folder-data/part"}),
+        (".:/app", {"/app": "folder", "/app/data": "folder-data", "/app/a.db": "file-a-db/file"}),
+        ("./a.db:/a.db", {"/a.db": "file-a-db/file"}),
+    ],
+)
+def test_a_claim_stays_whatever_becomes_of_the_file_and_the_folder(later, expected):
+    write({"data/a": "1", "a.db": "1"})
+    deployed = Deployed(claims(objects(web("volumes: [./data:/data, ./a.db:/a.db]"))))
+    shutil.rmtree("data")
+    os.remove("a.db")
+    other = "  other: {image: a, volumes: [./data:/data, ./a.db:/a.db]}"
+    assert mounts(objects(web(f"volumes: ['{later}']", top=other), deployed)) == expected
+
+
+def test_what_an_earlier_version_has_deployed_stays():
+    write({"data/note": "1", "big/file": b"x" * 2**21})
+    deployed = Deployed({"folder-data": {}, "folder-data-db": {}}, {str(Path("big").absolute())})
+    found = objects(web("volumes: [./data:/data, ./data/db:/db, ./big:/big]"), deployed)
+    assert mounts(found) == {"/data": "folder-data", "/db": "folder-data-db", "/big": "host_path"}
+    assert claims(found) == deployed.claims
+
+
+def test_volumes_from_shares_named_and_unnamed_volumes():
+    top = "  db: {image: a, volumes: ['data:/data', /cache]}\nvolumes: {data: }"
+    text = web("volumes_from: ['db:ro']", top=top)
+    assert mounts(objects(text)) == {"/data": "data:ro", "/cache": "db-volumes/db/cache:ro"}
+    annotations = Converted(text).template()["metadata"]["annotations"]
+    assert annotations[stack_volumes.VOLUMES_FROM] == "db-volumes/db:ro"
+    assert annotations["h9s.io/depends-on"] == "db=service_started"
+
+
+def bound(found):
+    for each in found:
+        if isinstance(each, PersistentVolumeClaim):
+            each.spec.volume_name = "pv"
+    return found
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "lost"),
+    [
+        ("./data:/data", "./other:/data", "the volume folder-data (data)"),
+        ("./data:/data", "/data:/data", "the volume folder-data (data)"),
+        ("/srv/db:/db", "/db:/db", "the path /srv/db"),
+        ("/cache", "./cache:/cache", "web/cache in the volume web-volumes"),
+    ],
+)
+def test_a_deploy_that_takes_data_away_is_refused(before, after, lost):
+    members = bound(objects(web(f"volumes: ['{before}']")))
+    require_data_kept(members, members)
+    with pytest.raises(RefusedError) as raised:
+        require_data_kept(members, objects(web(f"volumes: ['{after}']")))
+    assert f"service web would lose {lost}" in raised.value.message
+
+
+@pytest.mark.parametrize("line", ["volumes: ['./db:/var/db']", "deploy: {replicas: 1}"])
+def test_an_images_volume_is_not_taken_away_either(line):
+    claim = PersistentVolumeClaim()
+    claim.metadata.name = "web-volumes"
+    claim.metadata.annotations[stack_volumes.UNNAMED] = stack_volumes.folder_in_claim("web", "/var/db")
+    members = bound([*objects(web()), claim])
+    require_data_kept(members, objects(web("environment: [A=1]")))
+    with pytest.raises(RefusedError, match="web-volumes"):
+        require_data_kept(members, objects(web(line)))
