@@ -74,8 +74,8 @@ class RetryResults:
             return [_NO_OBJECT] * len(commit.request.operations)
 
     def _visible(self, commit: PendingCommit, revision: int, results: Sequence[OperationResult]) -> Committed:
-        operations = commit.request.operations
-        visible = visible_results(self._authorizer, commit.caller, operations, results, replayed=True)
+        operations, present = commit.request.operations, self._store.view()
+        visible = visible_results(self._authorizer, commit.caller, operations, results, replayed_in=present)
         return Committed(revision, visible, replayed=True, warnings=warnings_of_creates(operations))
 
 

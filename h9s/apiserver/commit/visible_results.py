@@ -8,16 +8,18 @@ from google.protobuf.any_pb2 import Any as PbAny
 
 from h9s._pb import api_pb2, config_pb2
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.api.objects import encode, from_any
+from h9s.api.objects import encode, from_any, object_key
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorization import sees_only_metadata
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.commit.context import CUSTOM_OBJECT_URL, OperationResult
 from h9s.apiserver.commit.targets import target_of
+from h9s.apiserver.reads.access import secret_history
 from h9s.apiserver.reads.listing import MAX_PAGE_BYTES
 from h9s.apiserver.reads.metadata_only import metadata_only
 from h9s.errors import H9sError
 from h9s.pki import ROLE_COMPONENT, ROLE_NODE, ROLE_USER, Identity
+from h9s.store.protocol import View
 
 _Op = api_pb2.Operation
 _SECRET = kind_of(config_pb2.Secret)
@@ -29,23 +31,23 @@ def visible_results(
     operations: Sequence[api_pb2.Operation],
     results: Sequence[OperationResult],
     *,
-    replayed: bool = False,
+    replayed_in: View | None = None,
 ) -> Sequence[OperationResult]:
     """The results without what the caller may not see.
 
     As in Kubernetes, whoever creates or updates an object sees it. Other results need the permission `get`,
-    and so do all that are `replayed`: their operations need not be those that succeeded. For these it raises
-    ForbiddenError if the operations are not allowed.
+    and so do all that are replayed: their operations need not be those that succeeded. For these it raises
+    ForbiddenError if the operations are not allowed. `replayed_in`: the present state, if they are replayed.
     """
     if len(results) > 1:
         results = _bounded(operations, results)
     if caller.role == ROLE_USER:
-        if not replayed and (caller.request is not None or all(map(_shows_object, operations))):
+        if replayed_in is None and (caller.request is not None or all(map(_shows_object, operations))):
             return results
         visible = []
         for index, (operation, result) in enumerate(zip(operations, results, strict=True)):
             try:
-                visible.append(_for_user(authorizer, caller, operation, result, replayed=replayed))
+                visible.append(_for_user(authorizer, caller, operation, result, replayed_in))
             except H9sError as error:
                 error.operation = index
                 raise
@@ -86,9 +88,9 @@ def _for_user(
     user: Identity,
     operation: api_pb2.Operation,
     result: OperationResult,
-    *,
-    replayed: bool,
+    replayed_in: View | None,
 ) -> OperationResult:
+    replayed = replayed_in is not None
     if not replayed and _shows_object(operation):
         return result
     kind, namespace, name = target_of(operation)
@@ -99,9 +101,13 @@ def _for_user(
         return result
     stored = _decoded(result)
     get = Attributes.of_kind("get", kind_of(stored), namespace, stored.metadata.name)
-    if authorizer.allows(user, get) and (
-        not replayed or result.mod_revision > authorizer.oldest_revision(user, get)
-    ):
+    is_visible = authorizer.allows(user, get)
+    if is_visible and replayed_in is not None:
+        is_visible = result.mod_revision > authorizer.oldest_revision(user, get) and (
+            not _is_past_secret(stored, result.mod_revision, replayed_in)
+            or authorizer.allows(user, secret_history(namespace))
+        )
+    if is_visible:
         return result
     shown = from_any(operation.object) if _shows_object(operation) else metadata_only(stored)
     if not _shows_object(operation):
@@ -111,6 +117,13 @@ def _for_user(
     if stored.metadata.HasField("deletion_timestamp"):
         metadata.deletion_timestamp.CopyFrom(stored.metadata.deletion_timestamp)
     return result._replace(value=encode(shown))
+
+
+def _is_past_secret(stored: ApiObject, revision: int, present: View) -> bool:
+    if not isinstance(stored, config_pb2.Secret):
+        return False
+    found = present.get(object_key(_SECRET, stored.metadata.namespace, stored.metadata.name))
+    return found is None or found.mod_revision != revision
 
 
 def _decoded(result: OperationResult) -> ApiObject:

@@ -134,12 +134,12 @@ class ReadAccess:
 
     def hides_past_secrets(self, caller: Identity, namespace: str) -> bool:
         """Whether the caller is a user who may not read past values of Secrets there ("": everywhere)."""
-        return caller.role == ROLE_USER and not self._authorizer.allows(caller, _secret_history(namespace))
+        return caller.role == ROLE_USER and not self._authorizer.allows(caller, secret_history(namespace))
 
     def authorize_past_secrets(self, caller: Identity, namespace: str) -> None:
         """Raise ForbiddenError if `hides_past_secrets`."""
         if caller.role == ROLE_USER:
-            self._authorizer.authorize(caller, _secret_history(namespace))
+            self._authorizer.authorize(caller, secret_history(namespace))
 
     def record(self, read: Read, *, metadata_only: bool = False) -> None:
         """Write the read to the audit log if it can show Secrets."""
@@ -151,7 +151,8 @@ class ReadAccess:
             )
 
 
-def _secret_history(namespace: str) -> Attributes:
+def secret_history(namespace: str) -> Attributes:
+    """The permission for past values of Secrets."""
     return Attributes("get", OWN_GROUP, "secrethistory", namespace=namespace)
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from h9s._pb import api_pb2, config_pb2, history_pb2
 from h9s.apiserver.auth.failed_sign_ins import BURST
+from h9s.client import operations
 from h9s.errors import ForbiddenError
 from tests.integration.apiserver.users import allow, client_with, create_user, named
 from tests.kubernetes.tools import kubectl
@@ -62,6 +63,27 @@ async def test_past_values_need_their_own_right(client, gateway):
         await allow(client, "eve", "get", "secrethistory")
         assert [b"former" in each.SerializeToString() for each in await past()] == [True] * 5
         assert (await https.get(SECRETS, params=exact)).status == 200
+
+
+async def test_a_repeated_request_id_shows_no_past_value(client, monkeypatch):
+    await client.create(config_pb2.Secret(metadata=named("a", "default"), data={"k": b"former"}))
+    credential = await create_user(client, "eve")
+    await allow(client, "eve", "create", "configmaps")
+    async with client_with(client, credential) as eve:
+        request_id = eve._request_ids.new()
+        monkeypatch.setattr(eve._request_ids, "new", lambda: request_id)
+        await eve.create(config_pb2.ConfigMap(metadata=named("a", "default")))
+
+        async def shows_value():
+            answer = await eve.commit([operations.check(config_pb2.Secret, "a", "default")])
+            return b"former" in answer.SerializeToString()
+
+        await allow(client, "eve", "get", "secrets")
+        assert await shows_value()
+        await client.update(config_pb2.Secret(metadata=named("a", "default"), data={"k": b"new"}))
+        assert not await shows_value()
+        await allow(client, "eve", "get", "secrethistory")
+        assert await shows_value()
 
 
 async def test_failed_sign_ins_are_limited_and_lock_nobody_out(client, gateway):
