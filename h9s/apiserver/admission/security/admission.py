@@ -68,7 +68,7 @@ class Security:
         elif is_whole and (template := _template_of(new)) is not None:
             policy = _policy(self._keys.peek(NAMESPACE, "", new.metadata.namespace))
             self._note(policy, template, index)
-            if policy.is_confined and (faults := confinement.pod_faults(template.spec)):
+            if policy.is_confined and (faults := confinement.pod_faults(template)):
                 self._warn(index, f"would violate {CONFINED}: {_listed(faults)}")
 
     def _admit_pod(self, pod: core_pb2.Pod, index: int) -> None:
@@ -78,7 +78,7 @@ class Security:
         self._note(policy, pod, index)
         if found := _verdict(policy.enforce, pod):
             raise _forbidden(pod, found)
-        if policy.is_confined and (faults := confinement.pod_faults(pod.spec)):
+        if policy.is_confined and (faults := confinement.pod_faults(pod)):
             raise _forbidden(pod, f"{CONFINED}: {_listed(faults)}")
 
     def _note(self, policy: Policy, pod: core_pb2.Pod | core_pb2.PodTemplateSpec, index: int) -> None:
@@ -152,7 +152,7 @@ class Security:
                 yield f"{CONFINED} only checked against the first {_MAX_EXISTING} existing {kind.plural}"
             for _, value in stored[:_MAX_EXISTING]:
                 obj: Any = decode(kind, value, 0)
-                if faults := _listed(confinement.pod_faults(obj.spec) if kind is POD else rules.faults(obj)):
+                if faults := _listed(confinement.pod_faults(obj) if kind is POD else rules.faults(obj)):
                     yield f'existing {kind.singular} "{obj.metadata.name}" violates {CONFINED}: {faults}'
 
     def _audit(self, index: int, name: str, text: str) -> None:
@@ -179,8 +179,10 @@ def _verdict(standard: Standard, pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -
 
 def _runs_differently(new: core_pb2.Pod, old: core_pb2.Pod) -> bool:
     """Other updates pass, so that a pod from before the policy can still be bound, labelled and released."""
-    return _images(new) != _images(old) or (
-        judged_annotations(new.metadata.annotations) != judged_annotations(old.metadata.annotations)
+    return (
+        _images(new) != _images(old)
+        or judged_annotations(new.metadata.annotations) != judged_annotations(old.metadata.annotations)
+        or confinement.name_server_annotations(new) != confinement.name_server_annotations(old)
     )
 
 

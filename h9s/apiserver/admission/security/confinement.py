@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from functools import cached_property, lru_cache
 
 from h9s._pb import core_pb2, network_pb2, networking_pb2, services_pb2
-from h9s.api import cluster_network
+from h9s.api import cluster_network, stacks
 from h9s.api.ingresses import NGINX_PREFIX
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.services import uses_builtin_load_balancer
@@ -18,10 +18,25 @@ INGRESS, SERVICE = kind_of(networking_pb2.Ingress), kind_of(services_pb2.Service
 _FIRST_UNPRIVILEGED_PORT = 1024
 
 
-def pod_faults(spec: core_pb2.PodSpec) -> list[str]:
+def pod_faults(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> list[str]:
     """What the level baseline allows, although the node does it with its own address, as root."""
-    names = (each.name for each in spec.volumes if each.HasField("nfs"))
-    return [f'volume "{name}" must not name an NFS export: use a claim' for name in names]
+    names = (each.name for each in pod.spec.volumes if each.HasField("nfs"))
+    faults = [f'volume "{name}" must not name an NFS export: use a claim' for name in names]
+    return faults + [
+        f'annotation "{key}" must not be set, since the node would ask these name servers: use '
+        "spec.dnsConfig, or leave out `dns` in a Compose file"
+        for key in sorted(name_server_annotations(pod))
+    ]
+
+
+def name_server_annotations(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> dict[str, str]:
+    """Those that name servers, for the whole pod or for one container."""
+    of_container = stacks.for_container(stacks.DNS, "")
+    return {
+        key: value
+        for key, value in pod.metadata.annotations.items()
+        if (key == stacks.DNS or key.endswith(of_container)) and value.strip()
+    }
 
 
 def claims_of(obj: ApiObject | None) -> frozenset[str]:

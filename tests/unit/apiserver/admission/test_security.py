@@ -113,6 +113,17 @@ def test_own_annotations_are_judged_on_a_running_pod_too(prefix, name, fine, wro
     assert f'annotation "{key}" must not' in refusal(world, operations.update(made))
 
 
+@pytest.mark.parametrize("key", ["h9s.io/dns", "main.container.h9s.io/dns"])
+def test_only_a_confined_namespace_keeps_the_node_from_asking_a_pods_name_servers(key):
+    asking = operations.create(pod(annotations={key: "192.0.2.1"}))
+    world_with({ENFORCE: "baseline"}).commit(asking)
+    world = world_with(CONFINED)
+    assert f'annotation "{key}" must not be set' in refusal(world, asking)
+    made = world.commit_one(operations.create(pod()))
+    made.metadata.annotations[key] = "192.0.2.1"
+    assert f'annotation "{key}" must not be set' in refusal(world, operations.update(made))
+
+
 @pytest.mark.parametrize("user", ["root", "0", "app", "+0", str(2**32), "9" * 30])
 def test_a_node_starts_no_user_that_may_be_root(user):
     assert "runAsNonRoot is set" in non_root_fault(Security(non_root=True), user)
