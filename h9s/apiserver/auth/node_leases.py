@@ -27,8 +27,9 @@ def restrict_lease(
     name, holder, former = new.metadata.name, new.spec.holder_identity, before.spec.holder_identity
     if new.metadata.namespace != NAMESPACE:
         raise forbidden(node, f"write leases outside {NAMESPACE}")
-    if _rest_of(new) != _rest_of(before):
-        raise forbidden(node, f"change the labels, owners or finalizers of lease {name!r}")
+    # Machines write these Leases anew, so a label that somebody else has added must not stop a renewal.
+    if _rest_of(new) - _rest_of(before):
+        raise forbidden(node, f"add labels, owners or finalizers to lease {name!r}")
     if name in (acme.ORDER_LEASE, acme.CHALLENGE_LEASE):
         require_acme(node, view)
     elif holder not in ("", node.name):
@@ -54,10 +55,11 @@ def restrict_lease(
             raise forbidden(node, f"hold {address!r}: no load balancer pool has that")
 
 
-def _rest_of(lease: Lease) -> tuple[object, ...]:
+def _rest_of(lease: Lease) -> set[object]:
     metadata = lease.metadata
-    labels = {key: value for key, value in metadata.labels.items() if key != VIRTUAL_IP_LABEL}
-    return labels, list(metadata.owner_references), list(metadata.finalizers)
+    labels = (each for each in metadata.labels.items() if each[0] != VIRTUAL_IP_LABEL)
+    owners = (each.SerializeToString(deterministic=True) for each in metadata.owner_references)
+    return {*labels, *owners, *metadata.finalizers}
 
 
 def _is_in_a_pool(address: str, view: View) -> bool:

@@ -55,6 +55,16 @@ async def test_a_node_holds_only_what_a_machine_needs():
         await n1.update(lease("h9s-upgrade", "n1"))
 
 
+async def test_a_node_adds_no_label_but_renews_a_lease_that_has_got_one():
+    async with serving() as cluster, cluster.client() as admin, cluster.client("n1", pki.ROLE_NODE) as node:
+        own, labelled = (lease("virtual-ip-holder-n1", "n1") for _ in range(2))
+        labelled.metadata.labels["restored-by"] = "tool"
+        with pytest.raises(ForbiddenError, match="add labels"):
+            await node.create(labelled)
+        await admin.create(labelled)
+        assert not (await node.update(own)).metadata.labels
+
+
 async def test_acme_is_off_until_it_is_allowed_or_was_in_use():
     async with serving() as cluster, cluster.client() as admin, cluster.client("n1", pki.ROLE_NODE) as node:
         account = config_pb2.Secret(metadata=named(f"{acme.ACCOUNT_PREFIX}0", acme.NAMESPACE))
