@@ -15,7 +15,7 @@ from typing import NamedTuple, NoReturn
 
 from h9s._pb import config_pb2
 from h9s._pb.acme_pb2 import AcmeState
-from h9s.api.acme import NAMESPACE, ORDER_LEASE
+from h9s.api.acme import ACME_LABEL, NAMESPACE, ORDER_LEASE
 from h9s.client import Client
 from h9s.client.election import CONTROL_LOOP_TIMINGS, LeaderElection
 from h9s.client.events import EventRecorder
@@ -229,5 +229,6 @@ def _log(errors: BaseExceptionGroup[H9sError]) -> None:
     if isinstance(error, BaseExceptionGroup):
         _log(error)
     else:
-        hint = " (all apiservers must have this version)" if isinstance(error, ForbiddenError) else ""
+        is_unexplained = isinstance(error, ForbiddenError) and ACME_LABEL not in error.message
+        hint = " (all apiservers must have this version)" if is_unexplained else ""
         logger.warning("cannot order certificates now: %s%s", error.message, hint)
