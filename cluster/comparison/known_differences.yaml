@@ -47,6 +47,8 @@ Nodes that are not ready have no taint, and pods no default tolerations:
 - {path: body.spec.(taints|tolerations), kubernetes: .*node.kubernetes.io/not-ready.*}
 h9s warns of a binding to a role that does not exist:
 - {case: rbac\..*, path: warnings, h9s: '.*roleRef. the .* does not exist yet.*'}
+h9s warns of an Ingress whose class no controller has:
+- {case: ".* Ingress: plain", path: warnings, h9s: '.*no controller has the class.*'}
 PriorityClasses and RuntimeClasses have no effect, and h9s warns of that:
 - {case: (scheduling|node)\..*, path: warnings, h9s: '.* is stored, but .*'}
 - {case: "v1 Pod: .*", path: body.spec.(priority|preemptionPolicy), h9s: absent}
