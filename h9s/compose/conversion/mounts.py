@@ -102,7 +102,8 @@ def _volume(service: Service, entry: Keys, owner: str, target: str, *, read_only
         sub_path = stack_volumes.folder_in_claim(object_name(owner), target)
     else:
         source = {"emptyDir": {}}
-        entry.note("", "as in Swarm, each new pod starts with an empty one: name it to keep it", about=target)
+        text = "as in Swarm, each new pod starts with an empty one: name it to keep it"
+        entry.note("target", text, about=target)
     _mount(service, source, target, read_only=read_only, subPath=sub_path)
     if not options.boolean("nocopy") and can_fill:
         paths = [*service.annotations.get(stacks.FILL_FROM_IMAGE, "").splitlines(), target]

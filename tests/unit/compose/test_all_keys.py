@@ -24,7 +24,7 @@ BASE: dict[str, Any] = {
             "deploy": {"replicas": 2},
             "healthcheck": {"test": "a"},
             "networks": {NAME: {}},
-            "volumes": [{"type": "volume", "source": "own", "target": "/v"}],
+            "volumes": [{"type": "volume", "target": "/v"}],
             "configs": [{"source": NAME}],
             "secrets": [{"source": NAME}],
             "ports": [{"target": 1, "published": "1"}],
@@ -32,7 +32,7 @@ BASE: dict[str, Any] = {
         "other": {"image": "a", "volumes": [f"{NAME}:/v"]},
     },
     "networks": {NAME: {}},
-    "volumes": {NAME: {}, "own": {"driver_opts": {"type": "nfs", "o": "addr=a", "device": ":/a"}}},
+    "volumes": {NAME: {}},
     "configs": {NAME: {"environment": "A"}},
     "secrets": {NAME: {"environment": "A"}},
 }
@@ -150,7 +150,8 @@ def is_named(path: KeyPath, warnings: list[str]) -> bool:
 def test_no_key_is_dropped_in_silence():
     write({"7": "A=b"})
     known = cache(outcome)
-    assert convert(read(json.dumps(BASE), environment={"A": "a"}), stack="a", namespace="a").warnings == []
+    (only,) = convert(read(json.dumps(BASE), environment={"A": "a"}), stack="a", namespace="a").warnings
+    assert "volumes[0].target: /v: as in Swarm" in only
     silent, accepted = set(), 0
     for path, value in dict(leaves(specification())).items():
         # These repeat the keys of a service, and are named as a whole.
