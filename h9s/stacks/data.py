@@ -12,7 +12,7 @@ from h9s.api import pods, stack_volumes
 from h9s.api.kinds import ApiObject
 from h9s.api.stack_volumes import IMAGE_VOLUMES
 from h9s.errors import RefusedError
-from h9s.stacks.members import Workload, service_of
+from h9s.stacks.members import Workload
 
 ADVICE = "`howbectl stack deploy --unmount-volumes` goes on all the same"
 
@@ -34,17 +34,51 @@ def require_data_kept(members: Sequence[ApiObject], manifests: Sequence[ApiObjec
         raise RefusedError("\n".join([*lost, ending]))
 
 
+def maybe_hidden(members: Sequence[ApiObject], manifests: Sequence[ApiObject]) -> list[str]:
+    """A warning for each new mount that may take the place of an image's VOLUME with data. A claim records
+    those only if it was made for them, not if the file has asked for it."""
+    claims = {each.metadata.name: each for each in members if isinstance(each, PersistentVolumeClaim)}
+    after, found = keepers(manifests), []
+    for name, workload in keepers(members).items():
+        claim = claims.get(workload.metadata.annotations[IMAGE_VOLUMES])
+        if name not in after or claim is None or not _may_hold_data(claim):
+            continue
+        recorded = claim.metadata.annotations.get(stack_volumes.UNNAMED, "").splitlines()
+        new = _mount_paths(after[name], name) - _mount_paths(workload, name)
+        if new and not any(each.startswith(f"{name}/") for each in recorded):
+            found.append(
+                f"service {name}: if its image has a VOLUME at {' or '.join(sorted(new))}, the new mount"
+                f" hides the data there, which stays in the volume {claim.metadata.name}"
+            )
+    return found
+
+
+def keepers(objects: Sequence[ApiObject]) -> dict[str, Workload]:
+    """The workloads that keep unnamed volumes, by the names of their containers."""
+    return {
+        container.name: each
+        for each in objects
+        if isinstance(each, Workload) and IMAGE_VOLUMES in each.metadata.annotations
+        for container in (*each.spec.template.spec.init_containers, *each.spec.template.spec.containers)
+    }
+
+
+def _mount_paths(workload: Workload, name: str) -> set[str]:
+    containers = pods.all_containers(Pod(spec=workload.spec.template.spec))
+    return stack_volumes.mount_paths(next(each for each in containers if each.name == name))
+
+
 def unkept_pods(
     members: Sequence[ApiObject], manifests: Sequence[ApiObject], running: Sequence[Pod]
 ) -> list[Pod]:
     """The pods whose unnamed volumes end with them, of services that keep such volumes from now on."""
-    keeping = {service_of(each) for each in manifests if IMAGE_VOLUMES in each.metadata.annotations}
+    keeping = keepers(manifests)
     return [
         pod
         for each in members
         if isinstance(each, Deployment)
         and IMAGE_VOLUMES not in each.metadata.annotations
-        and service_of(each) in keeping
+        and each.metadata.name in keeping
         and each.spec.replicas == 1
         for pod in running
         if each.spec.selector.match_labels.items() <= pod.metadata.labels.items()

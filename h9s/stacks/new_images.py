@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from h9s._pb.core_pb2 import Pod
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import object_name
-from h9s.api.stacks import NEW_IMAGE
+from h9s.api.stacks import IMAGE_ID_PATH, NEW_IMAGE
 from h9s.concurrency import gather_bounded
 from h9s.errors import ForbiddenError, H9sError
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 #: The names of built images follow their content.
 _BUILT = "localhost/h9s/"
+#: Such a howbelet says that it does not have the path, or answers nothing.
+_TOO_OLD = "node {} is too old to tell"
 
 
 async def with_new_images(
@@ -46,10 +48,14 @@ async def with_new_images(
             try:
                 answer = await client.inspect_node(node, path=path)
             except H9sError as error:
-                cause = "you may not ask nodes" if isinstance(error, ForbiddenError) else error.message
+                cause = "you may not create pods" if isinstance(error, ForbiddenError) else error.message
+                cause = _TOO_OLD.format(node) if path in cause else cause
                 unknown.setdefault(cause, set()).add(service_of(wanted))
-            else:
-                mark = mark if gzip.decompress(answer.gzipped_body).decode() == image_id else now
+                continue
+            if not answer.gzipped_body:
+                unknown.setdefault(_TOO_OLD.format(node), set()).add(service_of(wanted))
+            elif gzip.decompress(answer.gzipped_body).decode() != image_id:
+                mark = now
         wanted = copy.deepcopy(wanted)
         if mark:
             wanted.spec.template.metadata.annotations[NEW_IMAGE] = mark
@@ -66,7 +72,9 @@ def _runs(wanted: Workload, pods: Sequence[Pod]) -> dict[tuple[str, str, str], s
     """What to ask, by node, id of the image and container."""
     names = {each.name: each.image for each in wanted.spec.template.spec.containers}
     return {
-        (pod.spec.node_name, status.image_id, status.name): f"image-id/{pod.metadata.uid}/{status.name}"
+        (pod.spec.node_name, status.image_id, status.name): (
+            f"{IMAGE_ID_PATH}{pod.metadata.namespace}/{pod.metadata.name}/{status.name}"
+        )
         for pod in pods
         if service_of(pod) == service_of(wanted)
         and pod.status.phase != "Failed"

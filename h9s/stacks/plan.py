@@ -23,7 +23,7 @@ from h9s.api.manifests.codec import to_dict
 from h9s.api.objects import object_name
 from h9s.api.pod_templates import own_replica_sets
 from h9s.api.services import is_headless
-from h9s.api.stack_volumes import CONTENT, IS_COPY
+from h9s.api.stack_volumes import CONTENT, FOLDER, IS_COPY, PENDING
 from h9s.api.stacks import NEW_IMAGE, ROLLBACK, ROLLED_BACK
 from h9s.client import operations
 from h9s.errors import RefusedError
@@ -94,6 +94,7 @@ def plan_deploy(
     for manifest, current in zip(manifests, present.named, strict=True):
         if current is not None:
             _require_own(stack, current)
+            _require_whole(manifest, current)
         if not isinstance(current, Namespace):
             steps.append(_step(manifest, current, ApplyOptions(now)))
     named = {object_name(manifest) for manifest in manifests}
@@ -120,7 +121,7 @@ def _unused(left: Sequence[ApiObject], in_use: Sequence[Pod]) -> list[ApiObject]
     secrets = {name for pod in in_use for name in pods.referenced_secrets(pod)}
     secrets |= {name for each in left if isinstance(each, Ingress) for name in secrets_of(each)}
     claims = {name for pod in in_use for name in storage.claim_names(pod)}
-    copies = [
+    copies: list[ApiObject] = [
         each
         for each in left
         if isinstance(each, PersistentVolumeClaim) and IS_COPY in each.metadata.annotations
@@ -160,6 +161,14 @@ def _require_own(stack: Stack, current: ApiObject) -> None:
         raise RefusedError(
             f"{name} exists in namespace {stack.namespace} and {whose}: delete it, or choose another"
             " namespace with -n"
+        )
+
+
+def _require_whole(manifest: ApiObject, current: ApiObject) -> None:
+    """A deploy copies a folder again by itself, but does not know where a named volume came from."""
+    if current.metadata.annotations.get(CONTENT) == PENDING and FOLDER not in manifest.metadata.annotations:
+        raise RefusedError(
+            f"`howbectl volume push` has not finished with {object_name(current)}: push again, or delete it"
         )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -16,7 +17,7 @@ from h9s.api import conditions
 from h9s.api.components import INGRESS_CONTROLLER_READY
 from h9s.api.kinds import APPLICATIONS_LEVEL, ApiObject
 from h9s.api.objects import object_name
-from h9s.api.stacks import STACK_LABEL
+from h9s.api.stacks import NODE_FEATURE, STACK_LABEL
 from h9s.concurrency import gather_bounded
 from h9s.errors import AlreadyExistsError, ConflictError, ForbiddenError, NotFoundError, RefusedError
 from h9s.stacks import data
@@ -40,6 +41,11 @@ def namespace_of(stack: Stack) -> Namespace:
     return namespace
 
 
+def _is_too_old(node: Node) -> bool:
+    """A node without a version has no howbelet."""
+    return bool(node.status.node_info.kubelet_version) and NODE_FEATURE not in node.status.declared_features
+
+
 @dataclass(frozen=True)
 class StackWriter:
     """Every deploy goes through it. `inactive` and `prune`: see `plan_deploy`."""
@@ -60,6 +66,19 @@ class StackWriter:
         """Raise RefusedError if the cluster cannot run stacks yet."""
         if (await self.client.cluster_status()).feature_level < APPLICATIONS_LEVEL:
             raise RefusedError("the cluster is too old for stacks: finish the upgrade of all its servers")
+
+    async def warn_of_risks(self, objects: Sequence[ApiObject]) -> None:
+        """Name nodes that would ignore what the objects ask for, and mounts that may hide data."""
+        # Who may not read the members gets the refusal of `write`, which has more to say.
+        with suppress(ForbiddenError):
+            for doubt in data.maybe_hidden(await read_members(self.client, self.stack), objects):
+                self.warn(doubt)
+            nodes = (await self.client.list(Node)).items
+            if old := [each.metadata.name for each in nodes if _is_too_old(each)]:
+                self.warn(
+                    f"upgrade {', '.join(old)} first: pods there lose the data in their images' VOLUMEs, run"
+                    " again after they have ended, and lack keys such as ulimits, devices and dns"
+                )
 
     async def write(self, objects: Sequence[ApiObject], *, dry_run: bool) -> Plan:
         """Plan and commit; again if an object has changed in between, as a status often does.

@@ -14,6 +14,7 @@ from h9s.api import pods
 from h9s.api.node_addresses import address_of
 from h9s.api.objects import object_key
 from h9s.api.stack_volumes import ARCHIVE
+from h9s.api.stacks import IMAGE_ID_PATH
 from h9s.apiserver.admission.dynamic.dispatcher import DynamicAdmission
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorization import authorize_pod_access
@@ -138,9 +139,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         """What a howbelet says about itself. Raises RefusedError if it does not answer: callers would take
         UnavailableError for a fault of this replica."""
         if caller.role == ROLE_USER:
-            await self.authorize(
-                caller, Attributes("get", "", "nodes", "proxy", "", request.node_name), context
-            )
+            await self.authorize(caller, _needed_to_inspect(request), context)
         else:
             authorize_pod_access(caller, "ask nodes about their")
         found = (await self._view(context)).get(object_key(NODE, "", request.node_name))
@@ -238,6 +237,13 @@ class EvictionsService(Service, api_pb2_grpc.EvictionsServicer):
             commit.request_id.CopyFrom(request.request_id)
         committed = await self._committer.commit(commit, caller, timeout=self.timeout(context))
         return api_pb2.EvictResponse(revision=committed.revision)
+
+
+def _needed_to_inspect(request: api_pb2.InspectNodeRequest) -> Attributes:
+    """Whoever may run pods in a namespace learns by that which image a name means, and has it pulled."""
+    if request.path.startswith(IMAGE_ID_PATH) and not (request.metrics or request.pods):
+        return Attributes("create", "", "pods", "", request.path.split("/")[1])
+    return Attributes("get", "", "nodes", "proxy", "", request.node_name)
 
 
 async def _with_first(first: T, others: AsyncIterator[T]) -> AsyncIterator[T]:

@@ -44,7 +44,10 @@ class StackDeployment:
         await self._writer.require_upgraded_cluster()
         if self.builds:
             await images.require_permission_to_load(self.client, self.builds[0].service)
-        return await self._writer.write(self.conversion({}).objects, dry_run=True)
+        objects = self.conversion({}).objects
+        planned = await self._writer.write(objects, dry_run=True)
+        await self._writer.warn_of_risks(objects)
+        return planned
 
     async def run(self) -> Plan:
         """Deploy the stack, and return what was done. If this raises, the stack is as it was, but
@@ -54,7 +57,7 @@ class StackDeployment:
         missing = await images.missing_images(self.client, self.stack, built) if built else []
         conversion = self.conversion(self._images_of_services(built))
         manifests = conversion.objects
-        carried = [] if self.unmounts else await self.volumes.to_carry(manifests)
+        carried = await self.volumes.to_carry(manifests, may_lose=self.unmounts)
         if built:  # somebody may have taken a port meanwhile
             await self._writer.write(manifests, dry_run=True)
         try:

@@ -119,17 +119,24 @@ class StackVolumes:
                     self.claims[name] = manifests[name]
             await self._transfer(folder.claim, placement).push(folder.path, folder.holes)
 
-    async def to_carry(self, objects: Sequence[ApiObject]) -> list[Carry]:
-        """Ask the pods from before h9s kept unnamed volumes what they have. Changes nothing."""
+    async def to_carry(self, objects: Sequence[ApiObject], *, may_lose: bool) -> list[Carry]:
+        """Ask the pods from before h9s kept unnamed volumes what they have. Changes nothing.
+        `may_lose`: what cannot be carried gets a warning, in place of a CommandError."""
+
+        def lose(text: str) -> None:
+            if not may_lose:
+                raise CommandError(f"{text}; {data.ADVICE}, and that data ends with the pod")
+            print_warning(f"{text}: that data ends with the pod")
+
         if all(IMAGE_VOLUMES in each.metadata.annotations for each in self.workloads):
             return []
         running = (
             await self.client.list(Pod, self.stack.namespace, label_selector=self.stack.selector)
         ).items
-        wanted = {service_of(each): each for each in objects if isinstance(each, Workload)}
+        wanted = data.keepers(objects)
         found = []
         for pod in data.unkept_pods(self.workloads, objects, running):
-            workload = wanted[service_of(pod)]
+            workload = wanted[pod.spec.containers[0].name]
             claim, spec = workload.metadata.annotations[IMAGE_VOLUMES], workload.spec.template.spec
             own = stack_volumes.volume_of_claim(spec, claim)
             others = {
@@ -138,10 +145,19 @@ class StackVolumes:
                 for mount in container.volume_mounts
                 if mount.name != own
             }
-            volumes = await self._unnamed_volumes(pod)
-            for name, path in others.intersection(volumes):
-                raise CommandError(f"service {name} would lose its unnamed volume at {path}; {data.ADVICE}")
-            found += [Carry(pod, claim, volumes)] if volumes else []
+            try:
+                volumes = await self._unnamed_volumes(pod)
+            except (NoProgramError, InvalidError, ForbiddenError) as error:
+                cause = "upgrade its node" if isinstance(error, NoProgramError) else error.message
+                lose(f"cannot ask pod {pod.metadata.name} for data in unnamed volumes ({cause})")
+                continue
+            # The pod that it joins may have its own data on another machine.
+            joins = service_of(workload) != service_of(pod)
+            lost = [each for each in volumes if joins or each in others]
+            for name, path in lost:
+                lose(f"service {name} would lose its unnamed volume at {path}")
+            if kept := [each for each in volumes if each not in lost]:
+                found.append(Carry(pod, claim, kept))
         return found
 
     async def carry(self, carry: Carry) -> None:
@@ -198,12 +214,7 @@ class StackVolumes:
                 listed.extend(piece)
 
             far = RemoteContainer(self.client, self.stack.namespace, pod.metadata.name, container.name)
-            try:
-                await far.output((ARCHIVE, stack_volumes.LIST), take)
-            except (NoProgramError, InvalidError, ForbiddenError) as error:
-                cause = "upgrade its node" if isinstance(error, NoProgramError) else error.message
-                text = f"cannot ask pod {pod.metadata.name} for data in unnamed volumes ({cause})"
-                raise CommandError(f"{text}; {data.ADVICE}") from error
+            await far.output((ARCHIVE, stack_volumes.LIST), take)
             paths = [m.mount_path for m in container.volume_mounts if m.name in on_disk and not m.read_only]
             found += [
                 (container.name, posixpath.normpath(p)) for p in (*paths, *listed.decode().splitlines())

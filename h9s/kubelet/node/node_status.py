@@ -14,7 +14,7 @@ from typing import NoReturn
 
 import h9s
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import conditions, loaded_images, quantity, snapshots, storage, token_volume
+from h9s.api import conditions, loaded_images, quantity, snapshots, stacks, storage, token_volume
 from h9s.api.components import PRESSURE_FEATURE
 from h9s.client.client import Client
 from h9s.client.retry import is_retriable
@@ -73,7 +73,12 @@ def node_status(
     status = core_pb2.NodeStatus(
         capacity=_quantities(capacity, has_disk=has_disk),
         allocatable=_quantities(allocatable(capacity, settings.eviction), has_disk=has_disk),
-        declared_features=[token_volume.NODE_FEATURE, loaded_images.NODE_FEATURE, PRESSURE_FEATURE],
+        declared_features=[
+            token_volume.NODE_FEATURE,
+            loaded_images.NODE_FEATURE,
+            PRESSURE_FEATURE,
+            stacks.NODE_FEATURE,
+        ],
         addresses=[
             core_pb2.NodeAddress(type="InternalIP", address=settings.address),
             core_pb2.NodeAddress(type="Hostname", address=settings.node_name),

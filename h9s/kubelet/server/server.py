@@ -20,6 +20,7 @@ from prometheus_client import generate_latest
 
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
 from h9s.api import pods, stack_volumes, storage
+from h9s.api.stacks import IMAGE_ID_PATH
 from h9s.client.grpc_transport import SERVER_OPTIONS
 from h9s.clock import Clock
 from h9s.config import ClientConfig
@@ -192,8 +193,10 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         response = api_pb2.InspectNodeResponse()
         try:
             self._authorize(context)
-            if request.path.startswith("image-id/") and self._image_id is not None:
-                uid, _, container = request.path.removeprefix("image-id/").partition("/")
+            if request.path.startswith(IMAGE_ID_PATH) and self._image_id is not None:
+                namespace, _, rest = request.path.removeprefix(IMAGE_ID_PATH).partition("/")
+                name, _, container = rest.partition("/")
+                uid = self._pod(namespace, name).metadata.uid
                 response.gzipped_body = gzip.compress((await self._image_id(uid, container)).encode())
             elif request.path and self._reports is not None:
                 response.gzipped_body = await self._reports.gzipped(request.path)

@@ -10,6 +10,7 @@ from pathlib import Path
 from h9s._pb import core_pb2
 from h9s.api import pods, stack_volumes, stacks
 from h9s.kubelet.containers.run_options import VolumeError
+from h9s.kubelet.pods import container_roles
 from h9s.kubelet.runtime import RuntimeFailureError
 
 
@@ -30,7 +31,8 @@ def with_image_volumes(
     """Both with mounts for the image's VOLUMEs, if the pod keeps them. Raises NeedsClaimError."""
     claim = pod.metadata.annotations.get(stack_volumes.IMAGE_VOLUMES)
     paths = without_volume(container, image_volumes)
-    if not (claim and paths):
+    # A container for debugging is no part of the service, and must not get its pod replaced.
+    if not (claim and paths) or container_roles.is_ephemeral(pod, container.name):
         return pod, container
     if not (volume := stack_volumes.volume_of_claim(pod.spec, claim)):
         raise NeedsClaimError(stack_volumes.NEEDS_CLAIM_FOR + ", ".join(paths))

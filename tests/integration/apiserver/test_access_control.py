@@ -71,6 +71,24 @@ async def test_reads_need_their_permissions_and_a_watch_ends_without_its_own():
                     await anext(batches)
 
 
+async def test_who_runs_pods_asks_nodes_for_their_images_and_nothing_else():
+    async with serving() as api, api.client() as admin:
+        await create_all(admin, *granted(rule("create", "pods")))
+        async with await api.user(admin, "alice") as alice:
+            own = "image-id/default/a/main"
+            with pytest.raises(NotFoundError, match="n1"):
+                await alice.inspect_node("n1", path=own)
+            for asked in (
+                {"path": "image-id/other/a/main"},
+                {"path": "image-id//a/main"},
+                {"path": "stats/summary"},
+                {"path": own, "pods": True},
+                {"path": own, "metrics": True},
+            ):
+                with pytest.raises(ForbiddenError):
+                    await alice.inspect_node("n1", **asked)
+
+
 async def test_the_past_of_a_namespace_begins_with_its_creation():
     async with serving() as api, api.client() as admin:
         await create_all(admin, namespace("team"), secret("theirs", "team"))

@@ -46,6 +46,7 @@ async def deploy(
         writer = StackWriter(request.client, stack, commit, warn, project.inactive)
         await writer.require_upgraded_cluster()
         plan = await writer.write(conversion.objects, dry_run=True)
+        await writer.warn_of_risks(conversion.objects)
         if not dry_run:
             plan = await writer.write(conversion.objects, dry_run=False)
     except (*REFUSALS, UsageError) as error:

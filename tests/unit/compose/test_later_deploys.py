@@ -1,0 +1,130 @@
+"""What a deploy makes of the pods and nodes that it finds."""
+
+from __future__ import annotations
+
+import gzip
+from types import SimpleNamespace
+
+import pytest
+
+from h9s._pb import api_pb2
+from h9s._pb.apps_pb2 import Deployment
+from h9s._pb.core_pb2 import Container, Node, Pod
+from h9s._pb.meta_pb2 import ObjectMeta
+from h9s.api import stack_volumes, stacks
+from h9s.cli.errors import CommandError
+from h9s.cli.stacks.volumes import StackVolumes
+from h9s.errors import ForbiddenError, RefusedError
+from h9s.kubelet.volumes.unnamed import NeedsClaimError, with_image_volumes
+from h9s.stacks.data import maybe_hidden
+from h9s.stacks.members import Stack
+from h9s.stacks.new_images import with_new_images
+from h9s.stacks.plan import Present, plan_deploy
+from h9s.stacks.writing import StackWriter
+from tests.unit.compose.projects import web
+from tests.unit.compose.test_data import bound, objects
+
+SHOP = Stack("shop", "shop")
+
+
+class Cluster:
+    """A client that has these objects, and a running pod for each Deployment."""
+
+    clock = SimpleNamespace(wall=lambda: 0.0)
+
+    def __init__(self, found, answer=b""):
+        self.workloads = [each for each in found if isinstance(each, Deployment)]
+        self.found, self.answer, self.asked = list(found), answer, []
+        for each in self.workloads:
+            each.metadata.managed_fields.add(manager="kubectl", operation="Apply")
+            pod = Pod(metadata=each.spec.template.metadata, spec=each.spec.template.spec)
+            pod.metadata.name, pod.metadata.namespace = each.metadata.name, "shop"
+            pod.spec.node_name, pod.status.phase = "n1", "Running"
+            for container in pod.spec.containers:
+                pod.status.container_statuses.add(name=container.name, image=container.image, image_id="1")
+            self.found.append(pod)
+
+    async def list(self, kind, *_, **__):
+        return SimpleNamespace(items=[each for each in self.found if isinstance(each, kind)])
+
+    async def inspect_node(self, node, path):
+        self.asked.append((node, path))
+        if isinstance(self.answer, Exception):
+            raise self.answer
+        return api_pb2.InspectNodeResponse(gzipped_body=self.answer)
+
+
+@pytest.mark.parametrize(
+    ("answer", "is_replaced", "cause"),
+    [
+        (gzip.compress(b"1"), False, None),
+        (gzip.compress(b"2"), True, None),
+        (b"", False, "node n1 is too old"),
+        (RefusedError("this howbelet has no /image-id/shop/web/web"), False, "node n1 is too old"),
+        (ForbiddenError("no"), False, "you may not"),
+    ],
+    ids=["same", "new", "no answer", "no such path", "forbidden"],
+)
+async def test_only_another_image_replaces_the_pods(answer, is_replaced, cause):
+    cluster = Cluster(objects(web()), answer)
+    found, warnings = await with_new_images(cluster, SHOP, objects(web()))
+    (deployment,) = (each for each in found if isinstance(each, Deployment))
+    assert cluster.asked == [("n1", "image-id/shop/web/web")]
+    assert (stacks.NEW_IMAGE in deployment.spec.template.metadata.annotations) == is_replaced
+    assert [cause in each for each in warnings] == [True] * bool(cause)
+
+
+async def test_old_nodes_are_named():
+    nodes = [
+        Node(metadata={"name": n}, status={"node_info": {"kubelet_version": "v1"}}) for n in ("n1", "n2")
+    ]
+    nodes[0].status.declared_features.append(stacks.NODE_FEATURE)
+    warnings = []
+    await StackWriter(Cluster(nodes), SHOP, None, warnings.append, ()).warn_of_risks(objects(web()))
+    assert [each.partition(":")[0] for each in warnings] == ["upgrade n2 first"]
+
+
+def test_a_mount_that_may_cover_an_unrecorded_volume_is_named():
+    members = bound(objects(web("volumes: [/cache]")))
+    assert maybe_hidden(members, members) == []
+    (warning,) = maybe_hidden(members, objects(web("volumes: [/cache, ./db:/var/db]")))
+    assert "VOLUME at /var/db" in warning
+
+
+@pytest.mark.parametrize("change", ["volumes: [./db:/kept]", "network_mode: 'service:web'"])
+async def test_losing_one_unnamed_volume_takes_consent_and_costs_no_other(change, monkeypatch, capsys):
+    async def listed(_, pod):
+        return [(pod.metadata.name, "/kept")]
+
+    monkeypatch.setattr(StackVolumes, "_unnamed_volumes", listed)
+    cluster = Cluster(objects(web(top="  db: {image: a}")))
+    for each in cluster.workloads:
+        del each.metadata.annotations[stack_volumes.IMAGE_VOLUMES]
+    volumes = StackVolumes(cluster, SHOP, {}, cluster.workloads, 0, quiet=True)
+    wanted = objects(web(top=f"  db: {{image: a, {change}}}"))
+    with pytest.raises(CommandError, match="db would lose its unnamed volume at /kept"):
+        await volumes.to_carry(wanted, may_lose=False)
+    (carry,) = await volumes.to_carry(wanted, may_lose=True)
+    assert (carry.claim, carry.volumes) == ("web-volumes", [("web", "/kept")])
+    assert "db would lose" in capsys.readouterr().err
+
+
+def test_no_service_starts_on_half_a_pushed_volume():
+    def plan(name, content):
+        wanted = objects(web("volumes: ['data:/a', './b:/b']", top="volumes: {data: }"))
+        metadata = ObjectMeta(name=name, namespace="shop", annotations={stack_volumes.CONTENT: content})
+        named = [stack_volumes.new_claim(metadata) if o.metadata.name == name else None for o in wanted]
+        return plan_deploy(SHOP, wanted, Present(named, [], []), inactive=(), prune=False, now=0)
+
+    assert plan("data", "fingerprint").has_changes
+    assert plan("folder-b", stack_volumes.PENDING).has_changes
+    with pytest.raises(RefusedError, match="has not finished with persistentvolumeclaim/data"):
+        plan("data", stack_volumes.PENDING)
+
+
+def test_a_container_for_debugging_asks_for_no_claim():
+    pod = Pod(metadata={"annotations": {stack_volumes.IMAGE_VOLUMES: "web-volumes"}})
+    pod.spec.ephemeral_containers.add(name="debug")
+    assert with_image_volumes(pod, Container(name="debug"), ["/data"]) == (pod, Container(name="debug"))
+    with pytest.raises(NeedsClaimError):
+        with_image_volumes(pod, pod.spec.containers.add(name="web"), ["/data"])
