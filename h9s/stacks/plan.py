@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from h9s._pb import api_pb2
-from h9s._pb.apps_pb2 import Deployment, ReplicaSet
+from h9s._pb.apps_pb2 import DaemonSet, Deployment, ReplicaSet
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.core_pb2 import Namespace, Pod
@@ -24,7 +24,7 @@ from h9s.api.objects import object_name
 from h9s.api.pod_templates import own_replica_sets
 from h9s.api.services import is_headless
 from h9s.api.stack_volumes import CONTENT, FOLDER, IS_COPY, PENDING
-from h9s.api.stacks import NEW_IMAGE, ROLLBACK, ROLLED_BACK
+from h9s.api.stacks import HEALTH_CHECK, NEW_IMAGE, ROLLBACK, ROLLED_BACK
 from h9s.client import operations
 from h9s.errors import RefusedError
 from h9s.stacks.members import Stack, Workload, service_of, stack_of
@@ -173,10 +173,27 @@ def _require_whole(manifest: ApiObject, current: ApiObject) -> None:
 
 
 def _step(manifest: ApiObject, current: ApiObject | None, options: ApplyOptions) -> Step:
+    if (unchecked := _without_first_check(manifest, current)) is not None:
+        step = _step(unchecked, current, options)
+        if step.action is Action.UNCHANGED:
+            return step
     is_replaced = current is not None and _needs_replacing(current, manifest)
     live = None if is_replaced else _without_rollback(current)
     wanted = apply_document(live, to_dict(manifest), kind_of(manifest), options)
     return Step(Action.CREATE, wanted, before=current) if is_replaced else step_towards(wanted, current)
+
+
+def _without_first_check(manifest: ApiObject, current: ApiObject | None) -> ApiObject | None:
+    """A service of Swarm as earlier versions made it, which did not run an image's health check. That alone
+    must not replace its pods, with which its unnamed volumes end."""
+    if not isinstance(manifest, Deployment | DaemonSet) or not isinstance(current, Deployment | DaemonSet):
+        return None
+    is_implied = manifest.spec.template.metadata.annotations.get(HEALTH_CHECK) == "image,restart=1"
+    if not is_implied or HEALTH_CHECK in current.spec.template.metadata.annotations:
+        return None
+    unchecked = copy.deepcopy(manifest)
+    del unchecked.spec.template.metadata.annotations[HEALTH_CHECK]
+    return unchecked
 
 
 def _without_rollback(current: ApiObject | None) -> ApiObject | None:

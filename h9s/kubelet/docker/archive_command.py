@@ -70,9 +70,11 @@ class DockerArchive:
         any of its binds is gone, as that of the termination log is: a stand-in gets just this mount."""
         inspected = await self._engine.call("inspect_container", "GET", f"{self._address}/json")
         mount = next((m for m in inspected["Mounts"] if m["Destination"] == self._path), None)
-        if inspected["State"]["Running"] or mount is None:
+        if inspected["State"]["Running"]:
             yield self._address
             return
+        if mount is None:
+            raise RuntimeFailureError(f"the container has no volume at {self._path}")
         name = f"{inspected['Name'].lstrip('/')}.archive"
         own = {"Type": mount["Type"], "Source": mount.get("Name") or mount["Source"], "Target": self._path}
         body = {"Image": pause_image.IMAGE, "NetworkDisabled": True, "HostConfig": {"Mounts": [own]}}

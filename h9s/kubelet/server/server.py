@@ -10,6 +10,7 @@ import asyncio
 import gzip
 import logging
 import os
+import posixpath
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import AsyncExitStack, aclosing
@@ -128,8 +129,10 @@ class PodsServer(api_pb2_grpc.PodsServicer):
             match options.command:
                 case [stack_volumes.LIST]:
                     pass
-                case [stack_volumes.PACK, _] if is_stopped or stack_volumes.is_helper(pod):
-                    if is_stopped and runs[-1].state is State.RUNNING:
+                case [stack_volumes.PACK, _] if stack_volumes.is_helper(pod):
+                    pass
+                case [stack_volumes.PACK, path] if is_stopped and not _is_of_others(pod, path):
+                    if runs[-1].state is State.RUNNING:
                         raise RefusedError(f"pod {start.pod!r} has not stopped yet")
                 case [stack_volumes.UNPACK, _] if stack_volumes.is_helper(pod):
                     claim = start.namespace, next(storage.claim_names(pod), "")
@@ -308,6 +311,15 @@ class MetricsServer(api_pb2_grpc.MetricsServicer):
             return await self._history.read(request)
         except H9sError as error:
             return await abort(context, error)
+
+
+def _is_of_others(pod: core_pb2.Pod, path: str) -> bool:
+    """Whether one of its containers has more than an emptyDir or its image's VOLUME at this path."""
+    own = {each.name for each in pod.spec.volumes if each.HasField("empty_dir")}
+    mounts = (mount for each in pods.all_containers(pod) for mount in each.volume_mounts)
+    return any(
+        posixpath.normpath(f"/{m.mount_path.lstrip('/')}") == path for m in mounts if m.name not in own
+    )
 
 
 def _port_text(start: api_pb2.PortForwardRequest.Start) -> str:

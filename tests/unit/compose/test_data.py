@@ -11,9 +11,13 @@ import pytest
 from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import stack_volumes
+from h9s.api.defaults import set_defaults
+from h9s.api.managed_fields.steps import Action
 from h9s.compose import Deployed, convert
 from h9s.errors import RefusedError
 from h9s.stacks.data import require_data_kept
+from h9s.stacks.members import Stack
+from h9s.stacks.plan import Present, plan_deploy
 from tests.unit.compose.projects import Converted, read, refusal, web, write
 
 
@@ -160,3 +164,18 @@ def test_an_images_volume_is_not_taken_away_either(line):
     require_data_kept(members, objects(web("environment: [A=1]")))
     with pytest.raises(RefusedError, match="web-volumes"):
         require_data_kept(members, objects(web(line)))
+
+
+@pytest.mark.parametrize(("more", "action"), [("tty: false", Action.UNCHANGED), ("tty: true", Action.UPDATE)])
+def test_the_images_health_check_alone_replaces_no_pod_of_swarm(more, action):
+    def step(manifest, current):
+        present = Present([current], [], [])
+        return plan_deploy(Stack("shop", "shop"), [manifest], present, inactive=(), prune=False, now=0).steps[
+            0
+        ]
+
+    earlier = objects(web("deploy: {replicas: 1}"))[-1]
+    del earlier.spec.template.metadata.annotations["h9s.io/health-check"]
+    stored = step(earlier, None).message
+    set_defaults(stored)
+    assert step(objects(web("deploy: {replicas: 1}", more))[-1], stored).action is action
