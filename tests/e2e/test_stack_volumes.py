@@ -9,7 +9,7 @@ import docker
 import pytest
 
 from cluster.images.published import own_name
-from tests.e2e.support import PATIENCE_SECONDS, Howbectl
+from tests.e2e.support import PATIENCE_SECONDS, Done, Howbectl
 
 pytestmark = pytest.mark.docker
 
@@ -22,7 +22,7 @@ class Project:
     def __init__(self, howbectl: Howbectl, folder: Path, name: str) -> None:
         self.howbectl, self.folder, self.name = howbectl, folder, name
 
-    async def deploy(self, *options: str, **services: str):
+    async def deploy(self, *options: str, **services: str) -> Done:
         lines = (f"  {name}: {{{SLEEPS}, {keys}}}\n" for name, keys in services.items())
         file = self.folder / "compose.yaml"
         file.write_text("services:\n" + "".join(lines))

@@ -10,7 +10,6 @@ from typing import Any
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_of
 from h9s.api.manifests.codec import UnknownKind, load, to_dict, with_explicit_zeros
-from h9s.api.manifests.pasted_text import is_compose_file
 from h9s.cli.errors import CommandError
 from h9s.cli.printers.objects import print_warning
 from h9s.cli.resources.files import read_manifest_files, source_name
@@ -67,6 +66,9 @@ def read_manifests(
     parsed, if an object is given twice or is not in the namespace of -n; if `strict`, also instead of a
     warning. `offline`: the command also works if the cluster does not answer.
     """
+    # It loads YAML, which most commands never need.
+    from h9s.api.manifests.pasted_text import is_compose_file
+
     files = list(read_manifest_files(paths, recursive=session.recursive))
     if composed := [source for source, text in files if is_compose_file(text)]:
         raise ComposeFileError(composed)

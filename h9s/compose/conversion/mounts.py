@@ -44,7 +44,8 @@ def convert_mounts(service: Service, folders: Folders) -> None:
 def _entries(service: Service, owner: str, *, read_only: bool) -> dict[str, tuple[Keys, str, bool]]:
     """The volumes of the service `owner` by target, also through `volumes_from`; each with the service that
     has it first, and whether it is read-only. Lends the unnamed ones of other services on the way."""
-    keys, found = service.stack.entry("services", owner), {}
+    keys = service.stack.entry("services", owner)
+    found: dict[str, tuple[Keys, str, bool]] = {}
     for text in keys.take("volumes_from", ()):
         other, _, mode = text.partition(":")
         if other == "container":

@@ -13,6 +13,7 @@ from cryptography import x509
 
 from h9s import pki
 from h9s._pb import config_pb2, core_pb2, networking_pb2, services_pb2
+from h9s._pb.networking_pb2 import Ingress
 from h9s.api import conditions
 from h9s.api.ingresses import NGINX_PREFIX
 from h9s.api.manifests import codec
@@ -198,6 +199,7 @@ async def test_invalid_references_are_reported_and_affect_only_their_ingress(tmp
 async def test_options_act_and_what_is_not_served_is_reported(tmp_path, web):
     def site(name, class_name, annotations):
         (made,) = codec.load_manifests(ingress(name, f"{name}.example", "web"))
+        assert isinstance(made, Ingress)
         made.spec.ingress_class_name = class_name
         made.metadata.annotations.update(annotations)
         return made

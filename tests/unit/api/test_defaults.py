@@ -3,6 +3,7 @@
 import copy
 
 import pytest
+from google.protobuf.json_format import ParseDict
 from hypothesis import HealthCheck, given, settings
 
 from h9s._pb import apps_pb2
@@ -286,6 +287,6 @@ def test_string_data_of_a_secret_becomes_data():
     ],
 )
 def test_no_default_keeps_a_stateful_set_from_changing_to_on_delete(given, stored):
-    made = apps_pb2.StatefulSet(spec={"update_strategy": given})
+    made = ParseDict({"spec": {"update_strategy": given}}, apps_pb2.StatefulSet())
     set_defaults(made)
     assert made.spec.update_strategy == type(made.spec.update_strategy)(**stored)

@@ -1,6 +1,7 @@
 """Traefik's labels become Ingresses."""
 
 import json
+from typing import Any
 
 import pytest
 
@@ -21,8 +22,9 @@ def project(labels, traefik=None, **keys):
 
 def routes(found):
     """The options of each host and path, as howbe-ingress reads them."""
-    services = {("shop", each["metadata"]["name"]): from_dict(each) for each in found.all("Service")}
-    rules = rules_of(map(from_dict, found.all("Ingress")), [], services)
+    services: Any = {("shop", each["metadata"]["name"]): from_dict(each) for each in found.all("Service")}
+    ingresses: Any = [from_dict(each) for each in found.all("Ingress")]
+    rules = rules_of(ingresses, [], services)
     assert rules.faults == ()
     return {origin.ingress[1]: origin.annotations for origin in rules.origins.values()}
 

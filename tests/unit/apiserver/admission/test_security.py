@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 from aiohttp import web
+from google.protobuf.json_format import ParseDict
 
 from h9s._pb import core_pb2, network_pb2, networking_pb2, rbac_pb2, services_pb2
 from h9s.apiserver.auth.authentication import SYSTEM
@@ -41,12 +44,12 @@ def refusal(world, operation):
 
 
 def ingress(host, ns="default"):
-    return networking_pb2.Ingress(metadata=meta("web", ns), spec={"rules": [{"host": host}]})
+    return ParseDict({"spec": {"rules": [{"host": host}]}}, networking_pb2.Ingress(metadata=meta("web", ns)))
 
 
 def balancer(port, ns="default", **spec):
     spec = {"type": "LoadBalancer", "ports": [{"port": port}], **spec}
-    return services_pb2.Service(metadata=meta("web", ns), spec=spec)
+    return ParseDict({"spec": spec}, services_pb2.Service(metadata=meta("web", ns)))
 
 
 @pytest.mark.parametrize("labels", [{ENFORCE: "baseline"}, CONFINED, {ENFORCE: "privileged", **CONFINED}])
@@ -81,7 +84,8 @@ def test_older_pods_are_named_and_can_be_labelled_but_get_no_other_image():
     world = World()
     old, _ = world.commit(operations.create(privileged("a")), operations.create(privileged("b")))
     stricter = operations.update(namespace("default", labels={ENFORCE: "baseline"}))
-    assert [each.message for each in world.decide(stricter).warnings] == [
+    decided: Any = world.decide(stricter)
+    assert [each.message for each in decided.warnings] == [
         'existing pods in namespace "default" violate the new PodSecurity enforce level "baseline:latest"',
         "a (and 1 other pod): privileged",
     ]
@@ -154,7 +158,7 @@ async def test_the_audit_log_gets_the_violations_of_each_operation():
         def record_commit(self, caller, request, result, of_operations, annotations):
             recorded.append(of_operations)
 
-    cluster.committer._audit = Log()
+    cluster.committer._audit = Log()  # type: ignore[assignment]
     await cluster.commit(operations.create(pod("a")), operations.create(privileged()))
     assert recorded == [{1: {"pod-security.kubernetes.io/audit-violations": f"would violate {PRIVILEGED}"}}]
 
@@ -204,11 +208,11 @@ def test_a_confined_namespace_takes_no_addresses_or_ports_of_others():
 
 def test_doctor_names_editors_who_are_root_on_the_nodes():
     def binding(ns, kind, name, **subject):
-        role = {"kind": "ClusterRole", "name": "edit"}
-        subjects = [{"kind": kind, "name": name, **subject}]
+        role: Any = {"kind": "ClusterRole", "name": "edit"}
+        subjects: Any = [{"kind": kind, "name": name, **subject}]
         return rbac_pb2.RoleBinding(metadata=meta(name, ns), role_ref=role, subjects=subjects)
 
-    rule = {"verbs": ["create"], "api_groups": ["apps"], "resources": ["deployments"]}
+    rule: Any = {"verbs": ["create"], "api_groups": ["apps"], "resources": ["deployments"]}
     access = Access(
         [namespace("open"), namespace("safe", labels=CONFINED), namespace("ci", labels=CONFINED)],
         [rbac_pb2.ClusterRole(metadata=meta("edit"), rules=[rule])],

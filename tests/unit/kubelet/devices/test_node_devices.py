@@ -157,7 +157,7 @@ async def test_what_docker_is_asked_for(tmp_path, plugged):
 
 @virtual
 async def test_a_device_that_cannot_be_recorded_is_not_given(tmp_path, plugged):
-    (tmp_path / "devices.new").mkdir()
+    (tmp_path / ".devices.json.new").mkdir()
     async with running(tmp_path) as node:
         node.put(asking("a"))
         await until(
