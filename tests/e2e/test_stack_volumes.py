@@ -82,7 +82,10 @@ async def test_folders_are_shared_pushed_and_pulled(project, tmp_path):
         "app": f"image: {BUSYBOX}, volumes: [./data:/data, ./single.db:/single.db]",
         "reader": f"image: {BUSYBOX}, volumes: [./data/part:/part:ro, ./large:/large:ro, ./none:/none:ro]",
     }
-    assert "to folder-data: " in await project.up(**services)
+    first = await project.deploy(**services)
+    assert first.code == 0, first.out + first.err
+    assert "to folder-data: " in first.err
+    assert "persistentvolumeclaim/folder-data created" in first.out
     script = "stat -c %a /data; ls /data; echo 2 >> /data/link; echo two >> /single.db"
     assert (await project.shell("app", script)).split() == ["750", "empty", "link", "part"]
     script = "cat /part/a; wc -c < /large/noise; ls /none; touch /large/x || echo read-only"

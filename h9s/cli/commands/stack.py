@@ -12,6 +12,7 @@ import click
 
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.services_pb2 import Service
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.stacks import STACK_LABEL
 from h9s.cli.completion import complete_files
 from h9s.cli.options import DURATION, group, pass_session
@@ -176,9 +177,15 @@ def _deploy(
         for warning in conversion.warnings:
             print_warning(warning)
         volumes.warn_of_changes(conversion)
+        found = set(volumes.claims)
         done = await (deployment.check() if dry_run else deployment.run())
         if not quiet:
-            reports = [(step.message, verb_of(step)) for step in done.steps]
+            # Claims that get files are created before the plan is made.
+            early = [(PersistentVolumeClaim, each) for each in volumes.claims.keys() - found]
+            reports = [
+                (s.message, "created" if (type(s.message), s.message.metadata.name) in early else verb_of(s))
+                for s in done.steps
+            ]
             print_reports(reports, dry_run="server" if dry_run else "none")
         if done.orphans:
             print_warning(
