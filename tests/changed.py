@@ -31,6 +31,7 @@ SUITES: Mapping[str, Collection[str]] = {
     "scripts/": ("e2e",),
     "docs/tour.md": ("e2e",),
     "benchmarks/": ("unit", "e2e"),
+    "tests/e2e/": ("e2e",),
     "tests/kubernetes/": ("kubernetes",),
     "tests/web/": ("web",),
     "tests/robustness/": ("robustness",),
