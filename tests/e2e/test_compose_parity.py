@@ -166,7 +166,7 @@ class Side(ABC):
         try:
             started = self.engine.api.exec_create(
                 container, ["sh", "-ec", command], environment={"STEP": step}
-            )
+            )["Id"]
             output = self.engine.api.exec_start(started).decode()
             return self.engine.api.exec_inspect(started)["ExitCode"], output
         except APIError as error:  # it has just ended

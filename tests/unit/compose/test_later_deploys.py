@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import gzip
 from types import SimpleNamespace
+from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -66,7 +68,7 @@ class Cluster:
     ids=["same", "new", "no answer", "no such path", "forbidden"],
 )
 async def test_only_another_image_replaces_the_pods(answer, is_replaced, cause):
-    cluster = Cluster(objects(web()), answer)
+    cluster: Any = Cluster(objects(web()), answer)
     found, warnings = await with_new_images(cluster, SHOP, objects(web()))
     (deployment,) = (each for each in found if isinstance(each, Deployment))
     assert cluster.asked == [("n1", "image-id/shop/web/web")]
@@ -75,12 +77,13 @@ async def test_only_another_image_replaces_the_pods(answer, is_replaced, cause):
 
 
 async def test_old_nodes_are_named():
-    nodes = [
-        Node(metadata={"name": n}, status={"node_info": {"kubelet_version": "v1"}}) for n in ("n1", "n2")
-    ]
+    nodes = [Node(metadata=ObjectMeta(name=n)) for n in ("n1", "n2")]
+    for node in nodes:
+        node.status.node_info.kubelet_version = "v1"
     nodes[0].status.declared_features.append(stacks.NODE_FEATURE)
-    warnings = []
-    await StackWriter(Cluster(nodes), SHOP, None, warnings.append, ()).warn_of_risks(objects(web()))
+    warnings: list[str] = []
+    cluster: Any = Cluster(nodes)
+    await StackWriter(cluster, SHOP, AsyncMock(), warnings.append, ()).warn_of_risks(objects(web()))
     assert [each.partition(":")[0] for each in warnings] == ["upgrade n2 first"]
 
 
@@ -97,7 +100,7 @@ async def test_losing_one_unnamed_volume_takes_consent_and_costs_no_other(change
         return [(pod.metadata.name, "/kept")]
 
     monkeypatch.setattr(StackVolumes, "_unnamed_volumes", listed)
-    cluster = Cluster(objects(web(top="  db: {image: a}")))
+    cluster: Any = Cluster(objects(web(top="  db: {image: a}")))
     for each in cluster.workloads:
         del each.metadata.annotations[stack_volumes.IMAGE_VOLUMES]
     volumes = StackVolumes(cluster, SHOP, {}, cluster.workloads, 0, quiet=True)
@@ -123,7 +126,7 @@ def test_no_service_starts_on_half_a_pushed_volume():
 
 
 def test_a_container_for_debugging_asks_for_no_claim():
-    pod = Pod(metadata={"annotations": {stack_volumes.IMAGE_VOLUMES: "web-volumes"}})
+    pod = Pod(metadata=ObjectMeta(annotations={stack_volumes.IMAGE_VOLUMES: "web-volumes"}))
     pod.spec.ephemeral_containers.add(name="debug")
     assert with_image_volumes(pod, Container(name="debug"), ["/data"]) == (pod, Container(name="debug"))
     with pytest.raises(NeedsClaimError):

@@ -24,6 +24,7 @@ from h9s._pb import api_pb2, history_pb2, history_pb2_grpc
 from h9s._pb.access_pb2 import RequestInfo, User, UserInfo
 from h9s._pb.rbac_pb2 import ClusterRoleBinding, RoleRef, Subject
 from h9s._pb.snapshots_pb2 import ClaimSnapshot
+from h9s.apiserver.auth import failed_sign_ins
 from h9s.apiserver.rpc import listeners
 from h9s.apiserver.rpc.join_token_file import format_tokens
 from h9s.clock import SystemClock
@@ -185,6 +186,8 @@ async def require_as_on_the_page(caller, send, requests):
 async def test_every_rest_route(apiserver, gateway, https, extension, callers, monkeypatch):  # noqa: F811
     requests = [request async for request in rest_requests(https)]
     require_complete("REST", requests)
+    # Each route must refuse the revoked user itself; the limit on failed sign-ins has its own test.
+    monkeypatch.setattr(failed_sign_ins, "BURST", 10**6)
     # A TLS handshake takes as long as several requests. So a connection goes on after a 401, and after a
     # watch, which ends as soon as the apiserver has accepted it.
     monkeypatch.setattr(web.StreamResponse, "force_close", lambda _: None)
