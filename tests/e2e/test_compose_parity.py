@@ -334,6 +334,8 @@ async def compare(compose: Compose, h9s: H9s) -> None:
     assert h9s.processes() == before
 
 
+# It takes over four minutes beside other tests: two sets of five projects start four times.
+@pytest.mark.timeout(1200)
 async def test_five_projects_behave_as_under_compose(
     compose_command: list[str], engine: docker.DockerClient, tmp_path: Path
 ):
