@@ -14,10 +14,11 @@ from h9s._pb import (
     extensions_pb2,
     network_pb2,
     policy_pb2,
+    replication_pb2,
     services_pb2,
     volumes_pb2,
 )
-from h9s.api import pods
+from h9s.api import pods, storage
 from h9s.api.custom_kinds import CustomKinds
 from h9s.api.kinds import KINDS, ApiObject, Kind, M, is_custom_group, kind_of
 from h9s.api.objects import controller_of
@@ -72,6 +73,7 @@ class Cluster:
         self.claims = self.cache.of(volumes_pb2.PersistentVolumeClaim)
         self.volumes = self.cache.of(volumes_pb2.PersistentVolume)
         self.storage_classes = self.cache.of(volumes_pb2.StorageClass)
+        self.replicated_volumes = self.cache.of(replication_pb2.ReplicatedVolume)
         self.jobs = self.cache.of(batch_pb2.Job)
         self.cron_jobs = self.cache.of(batch_pb2.CronJob)
         self.disruption_budgets = self.cache.of(policy_pb2.PodDisruptionBudget)
@@ -143,6 +145,16 @@ class Cluster:
         rarest = min(candidates, key=self._pods_by_label.count)
         found = self._pods_by_label.get(rarest)
         return [pod for pod in found if selects_pod(service, namespace, pod.metadata.labels)]
+
+    def records_of(self, pod: core_pb2.Pod) -> list[replication_pb2.ReplicatedVolume]:
+        """The records of the pod's replicated volumes."""
+        found = []
+        for name in storage.claim_names(pod) if self.replicated_volumes else ():
+            claim = self.claims.get(pod.metadata.namespace, name)
+            # Anybody may write the name of another's volume into a claim, which then stays Pending.
+            if claim is not None and claim.status.phase == "Bound":
+                found.append(self.replicated_volumes.get("", claim.spec.volume_name))
+        return list(filter(None, found))
 
     def is_active_namespace(self, namespace: str) -> bool:
         """Whether objects can be created in the namespace."""

@@ -32,6 +32,7 @@ from h9s.controllers.node_lifecycle import NodeLifecycleController
 from h9s.controllers.node_pressure import NodePressureController
 from h9s.controllers.pod_gc import PodGarbageCollector
 from h9s.controllers.replica_set.controller import ReplicaSetController, ReplicationControllerController
+from h9s.controllers.replication.controller import ReplicatedVolumeController
 from h9s.controllers.resource_quota import ResourceQuotaController
 from h9s.controllers.rollback import RollbackController
 from h9s.controllers.root_ca import RootCaPublisher
@@ -92,6 +93,7 @@ def _controllers(cluster: Cluster, settings: Settings) -> Sequence[Controller[An
         CronJobController(cluster),
         ClaimController(cluster),
         VolumeController(cluster),
+        ReplicatedVolumeController(cluster),
         EphemeralVolumeController(cluster),
         StorageClassController(cluster),
         SnapshotController(cluster),

@@ -16,7 +16,7 @@ from typing import ClassVar, NamedTuple, TypeAlias
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, core_pb2, meta_pb2, placement_pb2, volumes_pb2
-from h9s.api import conditions, pods, storage
+from h9s.api import conditions, pods, replication, storage
 from h9s.api.components import HOWBELET_STOPPED, NODE_SHUTDOWN, READY
 from h9s.api.objects import controller_of
 from h9s.client import operations
@@ -65,6 +65,10 @@ class ObservedNode:
     time: Timestamp = field(default_factory=Timestamp)
     #: While the node is not ready: the volumes of its pods that no other node can use.
     volumes: tuple[volumes_pb2.PersistentVolume, ...] = ()
+    #: Meanwhile also the uids of the pods whose replicated volume has its primary here: they go when that
+    #: does. And those among them for which a ready peer says that it is still connected.
+    with_primary: frozenset[str] = frozenset()
+    connected: frozenset[str] = frozenset()
 
 
 class _Eviction(NamedTuple):
@@ -87,6 +91,7 @@ def decide(observed: ObservedNode) -> Decision:
             pod
             for pod in observed.pods
             if _gets_traffic(pod) and pod.metadata.uid not in observed.marked and not pods.is_terminal(pod)
+            if pod.metadata.uid not in observed.connected
         ]
         if unmarked:
             return _mark_not_ready(observed, observed.node, first_batch(unmarked))
@@ -146,6 +151,8 @@ def _not_ready_eviction(
     ready = conditions.get(node.status.conditions, READY)
     is_shutdown = ready is not None and ready.reason == NODE_SHUTDOWN
     if is_shutdown and _waits_for_its_node(pod):
+        return None
+    if not is_shutdown and pod.metadata.uid in observed.with_primary:
         return None
     is_silent = ready is not None and ready.status == "Unknown"
     key = taints.UNREACHABLE if is_silent else taints.NOT_READY
@@ -283,7 +290,11 @@ class NodeLifecycleController(Controller[str]):
         cluster.pods.add_handler(self._observe_pod)
 
     def watches(self) -> Sequence[Watch[str]]:
-        return (Watch(self._cluster.nodes, self._keys_of_node), Watch(self._cluster.pods, _keys_of_pod))
+        return (
+            Watch(self._cluster.nodes, self._keys_of_node),
+            Watch(self._cluster.pods, _keys_of_pod),
+            Watch(self._cluster.replicated_volumes, lambda _old, _new: list(self._not_ready_since)),
+        )
 
     def initial_keys(self) -> Iterable[str]:
         """Start to measure time: this process leads now."""
@@ -294,6 +305,7 @@ class NodeLifecycleController(Controller[str]):
     async def decide(self, key: str) -> Decision:
         announcement = self._announcements.pop(key, None)
         members = tuple(self._cluster.pods_by_node.get(key))
+        led = self._led_from(key, members) if key in self._not_ready_since else {}
         decision = decide(
             ObservedNode(
                 name=key,
@@ -313,11 +325,25 @@ class NodeLifecycleController(Controller[str]):
                 marked=frozenset(self._marked.get(key, ())),
                 time=now_timestamp(self._clock),
                 volumes=self._volumes_on(key, members) if key in self._not_ready_since else (),
+                with_primary=frozenset(led),
+                connected=frozenset(uid for uid, is_connected in led.items() if is_connected),
             )
         )
         if announcement is None:
             return decision
         return Decision(decision.operations, (announcement, *decision.event_notes), decision.requeue_after)
+
+    def _led_from(self, node: str, members: Iterable[core_pb2.Pod]) -> dict[str, bool]:
+        """For the uid of each pod with a primary on this node, whether all of them are connected."""
+        found = {}
+        for pod in members:
+            if led := [each for each in self._cluster.records_of(pod) if each.status.primary == node]:
+                peers = (replication.peer_of(each, node) for each in led)
+                found[pod.metadata.uid] = all(
+                    peer and peer.node_name in self._ready and peer.report.connection in replication.CONNECTED
+                    for peer in peers
+                )
+        return found
 
     def _volumes_on(
         self, node: str, members: Iterable[core_pb2.Pod]
@@ -326,7 +352,8 @@ class NodeLifecycleController(Controller[str]):
         keys = {(pod.metadata.namespace, name) for pod in members for name in storage.claim_names(pod)}
         claims = filter(None, (cluster.claims.get(*key) for key in sorted(keys)))
         volumes = filter(None, (cluster.volumes.get("", claim.spec.volume_name) for claim in claims))
-        return tuple(one for one in volumes if lost_pods.is_only_on(one, node, cluster.nodes.items()))
+        local = (one for one in volumes if not replication.is_replicated(one))
+        return tuple(one for one in local if lost_pods.is_only_on(one, node, cluster.nodes.items()))
 
     def _observe(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> None:
         node = new if new is not None else old

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from h9s._pb import core_pb2
-from h9s.api import conditions, storage
+from h9s.api import conditions, replication, storage
 from h9s.api.pods import Resources
 from h9s.errors import InvalidError
 from h9s.placement.pod_requirements import NO_RESOURCES, HostPort, PodRequirements
@@ -49,6 +49,8 @@ class ObservedNode:
     extended_requested: Mapping[str, int] = field(default_factory=dict)
     #: Whether the built-in provisioner can make volumes there.
     provisions_volumes: bool = False
+    #: Its room for copies of replicated volumes.
+    offer: replication.Offer = field(default_factory=replication.Offer)
 
     @property
     def free(self) -> Resources:
@@ -109,6 +111,7 @@ def _observe(node: core_pb2.Node) -> ObservedNode:
             for name, amount in allocatable.items()
             if name not in ("cpu", "memory", "pods")
         },
+        offer=replication.offer_of(node),
         provisions_volumes=storage.LOCAL_PATH_DIRECTORY in node.metadata.annotations,
     )
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Generic, NamedTuple, TypeAlias, TypeVar
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import storage
+from h9s.api import replication, storage
 from h9s.api.objects import controller_of
 from h9s.placement import volume_matching
 from h9s.placement.filters import Reason
@@ -26,6 +26,8 @@ Volume: TypeAlias = volumes_pb2.PersistentVolume
 
 #: The key of volumes without a claimRef.
 UNCLAIMED: ClaimKey = ("", "")
+#: For a pod that is not on the primary of its replicated volume. It outweighs the nodes' load.
+_SWITCHOVER_COST = 1.5
 
 
 class PodClaims(NamedTuple):
@@ -94,17 +96,17 @@ class VolumeBinding(Generic[K]):
         pod_claims: Mapping[K, PodClaims],
         *,
         assumed: Iterable[tuple[str, ClaimBinding]] = (),
-        is_in_use: Callable[[ClaimKey], bool] = lambda _: False,
+        nodes_using: Callable[[ClaimKey], Iterable[str]] = lambda _: (),
     ) -> None:
         """`pod_claims`: of pending pods that have claims. `assumed`: node names and bindings that are being
-        written, and not in `objects` yet. `is_in_use`: whether a pod that has a node uses the claim."""
+        written, and not in `objects` yet. `nodes_using`: the nodes of the pods that use a claim."""
         self._objects = objects
         self._pod_claims = pod_claims
-        self._is_in_use = is_in_use
+        self._nodes_using = nodes_using
         #: Volumes reserved here, and nodes on which a claim's volume will be provisioned.
         self._reserved_volumes: dict[str, ClaimKey] = {}
         self._provisioning_nodes: dict[ClaimKey, str] = {}
-        self._used_claims: set[ClaimKey] = set()
+        self._used_claims: dict[ClaimKey, tuple[str]] = {}
         self._claim_bindings: dict[K, tuple[ClaimBinding, ...]] = {}
         for node_name, binding in assumed:
             self._assume(node_name, binding)
@@ -135,7 +137,7 @@ class VolumeBinding(Generic[K]):
         bindings = state.bind(node)
         assert not isinstance(bindings, Reason)
         self._claim_bindings[pod] = bindings
-        self._used_claims.update(self._pod_claims[pod].claims)
+        self._used_claims.update(dict.fromkeys(self._pod_claims[pod].claims, (node.name,)))
         for binding in bindings:
             self._assume(node.name, binding)
 
@@ -156,12 +158,11 @@ class VolumeBinding(Generic[K]):
             return f'persistentvolumeclaim "{name}" is being deleted'
         if key in pod_claims.ephemeral and not _is_owned_by(claim, pod_claims.pod_uid):
             return f'persistentvolumeclaim "{name}" was not created for the pod'
-        if storage.ONE_POD_ONLY in claim.spec.access_modes and (
-            key in self._used_claims or self._is_in_use(key)
-        ):
+        used_on = frozenset({*self._used_claims.get(key, ()), *self._nodes_using(key)})
+        if storage.ONE_POD_ONLY in claim.spec.access_modes and used_on:
             return f'persistentvolumeclaim "{name}" is for one pod only (ReadWriteOncePod), and in use'
         if claim.spec.volume_name:
-            return self._bound_claim(claim)
+            return self._bound_claim(claim, used_on)
         if storage.class_of(claim) is None:
             # The controller is about to set the default class: no need to wait for that.
             default = storage.default_class(self._objects.classes.values())
@@ -172,17 +173,19 @@ class VolumeBinding(Generic[K]):
         storage_class = self._objects.classes.get(storage.class_of(claim) or "")
         if storage_class is None or not storage.waits_for_first_consumer(storage_class):
             return f'persistentvolumeclaim "{name}" is not bound yet'
+        if storage_class.provisioner == replication.PROVISIONER and (why := replication.refusal(claim)):
+            return f'persistentvolumeclaim "{name}": {why}'
         free = [each for each in candidates if self._reserved_volumes.get(each.metadata.name, key) == key]
         selected = self._provisioning_nodes.get(key) or claim.metadata.annotations.get(storage.SELECTED_NODE)
         return _ClaimState(claim, candidates=free, storage_class=storage_class, selected_node=selected or "")
 
-    def _bound_claim(self, claim: Claim) -> _ClaimState | str:
+    def _bound_claim(self, claim: Claim, used_on: frozenset[str]) -> _ClaimState | str:
         volume = self._objects.volumes.get(claim.spec.volume_name)
         if volume is None:
             return f'persistentvolumeclaim "{claim.metadata.name}" is bound to a volume that does not exist'
         if not storage.refers_to(volume, claim):
             return f'persistentvolumeclaim "{claim.metadata.name}" is not bound yet'
-        return _ClaimState(claim, bound_volume=volume)
+        return _ClaimState(claim, bound_volume=volume, used_on=used_on)
 
 
 @dataclass(frozen=True)
@@ -195,6 +198,14 @@ class _ClaimState:
     storage_class: volumes_pb2.StorageClass | None = None
     #: Where a volume is being provisioned.
     selected_node: str = ""
+    #: The nodes of the claim's other pods.
+    used_on: frozenset[str] = frozenset()
+
+    @property
+    def needs_copy(self) -> bool:
+        """Whether a volume that is provisioned for it takes room on a node that is not chosen yet."""
+        found = self.storage_class
+        return found is not None and found.provisioner == replication.PROVISIONER and not self.selected_node
 
 
 class _VolumeBindingState:
@@ -209,24 +220,35 @@ class _VolumeBindingState:
         return bindings if isinstance(bindings, Reason) else None
 
     def score(self, nodes: Sequence[ObservedNode]) -> Sequence[float]:
-        return [0.0] * len(nodes)
+        volumes = filter(
+            replication.is_replicated, filter(None, (each.bound_volume for each in self._claims))
+        )
+        primaries = [each.metadata.labels.get(storage.HOSTNAME_LABEL) for each in volumes]
+        return [_SWITCHOVER_COST * any(each != node.name for each in primaries) for node in nodes]
 
     def bind(self, node: ObservedNode) -> tuple[ClaimBinding, ...] | Reason:
         """What the claims would be bound to on the node, or why not all of them can be bound there."""
         bindings: list[ClaimBinding] = []
         taken: set[str] = set()
+        copy_bytes = 0
         for claim in self._claims:
             binding = _bind_claim(claim, node, taken)
             if isinstance(binding, Reason):
                 return binding
             if binding.volume is not None:
                 taken.add(binding.volume.metadata.name)
+            elif claim.needs_copy:
+                copy_bytes += replication.volume_bytes(volume_matching.requested_bytes(claim.claim))
             bindings.append(binding)
+        if copy_bytes and (why := node.offer.obstacle(copy_bytes)):
+            return Reason("volumes", f"node(s) can't take a replicated volume ({why})", why)
         return tuple(bindings)
 
 
 def _bind_claim(state: _ClaimState, node: ObservedNode, taken: set[str]) -> ClaimBinding | Reason:
     name = state.claim.metadata.name
+    if state.bound_volume is not None and replication.is_replicated(state.bound_volume):
+        return _bind_replicated(state, state.bound_volume, node)
     if state.bound_volume is not None:
         if _can_use(state.bound_volume, node):
             return ClaimBinding(state.claim)
@@ -247,6 +269,20 @@ def _bind_claim(state: _ClaimState, node: ObservedNode, taken: set[str]) -> Clai
     return Reason("volumes", "node(s) didn't find available persistent volumes to bind", detail)
 
 
+def _bind_replicated(state: _ClaimState, volume: Volume, node: ObservedNode) -> ClaimBinding | Reason:
+    name = state.claim.metadata.name
+    if not _can_use(volume, node):
+        detail = f"no current copy of the volume of claim {name}"
+        return Reason("volumes", f"node(s) had {detail}", detail)
+    terms = volume_matching.node_affinity_terms(volume) or ()
+    # A pod that names a node without a copy holds nobody up.
+    busy = {each for each in state.used_on if matches_any(terms, each, {})}
+    if busy and node.name not in busy:
+        detail = f"claim {name} is in use on {min(busy)}"
+        return Reason("volumes", f"node(s) can't mount a replicated volume ({detail})", detail)
+    return ClaimBinding(state.claim)
+
+
 def _can_use(volume: Volume, node: ObservedNode) -> bool:
     terms = volume_matching.node_affinity_terms(volume)
     return terms is None or matches_any(terms, node.name, node.labels)
@@ -254,7 +290,7 @@ def _can_use(volume: Volume, node: ObservedNode) -> bool:
 
 def _can_provision(storage_class: volumes_pb2.StorageClass, node: ObservedNode) -> bool:
     return (
-        storage_class.provisioner in storage.LOCAL_PATH_PROVISIONERS
+        storage_class.provisioner in (*storage.LOCAL_PATH_PROVISIONERS, replication.PROVISIONER)
         and node.provisions_volumes
         and volume_matching.allows_node(storage_class, node.name, node.labels)
     )

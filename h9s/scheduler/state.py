@@ -245,7 +245,7 @@ class SchedulingState:
             for binding in bindings
         )
         return VolumeBinding(
-            self._storage.objects, pod_claims, assumed=assumed, is_in_use=self._storage.is_in_use
+            self._storage.objects, pod_claims, assumed=assumed, nodes_using=self._storage.nodes_using
         )
 
     def _current_observed(self) -> list[ObservedNode]:
@@ -302,7 +302,7 @@ class SchedulingState:
         self._unassign(key)
         self._assigned[key] = assigned
         if assigned.claims is not None:
-            self._storage.add_pod(key, assigned.claims)
+            self._storage.add_pod(key, assigned.claims, assigned.node_name)
         if assigned.owner:
             self._pods_per_owner[assigned.owner][assigned.node] += 1
         self._assigned_by_node.setdefault(assigned.node, set()).add(key)

@@ -4,6 +4,7 @@ node."""
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterable
 from typing import Any
 
 from h9s._pb import volumes_pb2
@@ -24,8 +25,8 @@ class StorageCache:
         )
         #: A view of this cache: always current.
         self.objects = StorageObjects(self._claims, self._volumes, self._classes, self._volumes_by_claim)
-        #: The pods with a node that use each claim.
-        self._pods: defaultdict[ClaimKey, set[ClaimKey]] = defaultdict(set)
+        #: The pods with a node that use each claim, and that node.
+        self._pods: defaultdict[ClaimKey, dict[ClaimKey, str]] = defaultdict(dict)
 
     def observe(self, old: Any, new: Any) -> None:
         """An object of one of `CLASSES` has been created, changed or deleted."""
@@ -56,21 +57,21 @@ class StorageCache:
         if new is not None:
             self._volumes_by_claim[claim_ref_of(new)][new.metadata.name] = new
 
-    def add_pod(self, pod: ClaimKey, claims: PodClaims) -> None:
+    def add_pod(self, pod: ClaimKey, claims: PodClaims, node: str) -> None:
         """A pod with these claims has been assigned to a node."""
         for claim in claims.claims:
-            self._pods[claim].add(pod)
+            self._pods[claim][pod] = node
 
     def remove_pod(self, pod: ClaimKey, claims: PodClaims) -> None:
         """The pod has no node any more."""
         for claim in claims.claims:
-            self._pods[claim].discard(pod)
+            self._pods[claim].pop(pod, None)
             if not self._pods[claim]:
                 del self._pods[claim]
 
-    def is_in_use(self, claim: ClaimKey) -> bool:
-        """Whether a pod that has a node uses the claim."""
-        return claim in self._pods
+    def nodes_using(self, claim: ClaimKey) -> Iterable[str]:
+        """The nodes of the pods that use the claim."""
+        return self._pods.get(claim, {}).values()
 
 
 def is_relevant(obj: Any, claims: PodClaims) -> bool:

@@ -28,6 +28,7 @@ from h9s._pb import (
     pod_classes_pb2,
     policy_pb2,
     rbac_pb2,
+    replication_pb2,
     services_pb2,
     snapshots_pb2,
     volumes_pb2,
@@ -55,6 +56,7 @@ ApiObject: TypeAlias = (
     | volumes_pb2.StorageClass
     | snapshots_pb2.ClaimSnapshot
     | snapshots_pb2.ClaimRestore
+    | replication_pb2.ReplicatedVolume
     | apps_pb2.ReplicationController
     | apps_pb2.StatefulSet
     | apps_pb2.DaemonSet
@@ -98,6 +100,8 @@ _ROLES_LEVEL = 4
 EXTENSIONS_LEVEL = 5
 #: The feature level that brought loaded images, volume snapshots and NFS volumes.
 APPLICATIONS_LEVEL = 7
+#: The feature level that brought replicated volumes.
+REPLICATION_LEVEL = 9
 
 
 # There is one of each: comparing and hashing them field by field would take long for nothing.
@@ -359,6 +363,9 @@ BUILT_IN = (
     _kind(snapshots_pb2.ClaimRestore, "h9s.io/v1", "claimrestores", rules="snapshots",
           feature_level=APPLICATIONS_LEVEL, access="edit",
           description="An order to give a claim the content of a ClaimSnapshot or of another claim."),
+    _kind(replication_pb2.ReplicatedVolume, "h9s.io/v1", "replicatedvolumes", namespaced=False,
+          rules="replication", feature_level=REPLICATION_LEVEL,
+          description="Says where the copies of a replicated volume are, and which of them are current."),
     _kind(access_pb2.User, "h9s.io/v1", "users", namespaced=False, rules="users",
           feature_level=EXTENSIONS_LEVEL, name_format="user", columns={"Groups": "spec.groups"},
           description="A person or program with certificates of its own. Deleting it revokes them all."),

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 
 from h9s._pb import volumes_pb2
-from h9s.api import rules
+from h9s.api import replication, rules
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.pod_defaults import claim_spec_defaults
@@ -152,8 +152,9 @@ def volume_object_status_errors(volume: volumes_pb2.PersistentVolume) -> FieldEr
 def volume_object_update_errors(
     new: volumes_pb2.PersistentVolume, old: volumes_pb2.PersistentVolume
 ) -> FieldErrors:
-    """A volume's location is immutable."""
-    fixed = [*_SOURCE, *(["node_affinity"] if old.spec.HasField("node_affinity") else [])]
+    """A volume's location is immutable, but the nodes of a replicated one follow its copies."""
+    has_fixed_nodes = old.spec.HasField("node_affinity") and not replication.is_replicated(old)
+    fixed = [*_SOURCE, *(["node_affinity"] if has_fixed_nodes else [])]
     changed = [name for name in fixed if getattr(new.spec, name) != getattr(old.spec, name)]
     fields = new.spec.DESCRIPTOR.fields_by_name
     return [
@@ -180,6 +181,23 @@ def storage_class_errors(storage_class: volumes_pb2.StorageClass) -> FieldErrors
             errors += check.required(f"{place}.key", label.key) + check.required(
                 f"{place}.values", label.values
             )
+    return errors + _replication_errors(storage_class)
+
+
+def _replication_errors(storage_class: volumes_pb2.StorageClass) -> FieldErrors:
+    errors: FieldErrors = []
+    if storage_class.provisioner == replication.PROVISIONER and storage_class.parameters:
+        errors += check.error("parameters", "this provisioner has none: it makes two copies with ext4")
+    for key, read, least, example in (
+        (replication.REPLACE_AFTER, replication.replace_after, 10, "a time of at least 10s"),
+        (replication.RESYNC_RATE, replication.resync_rate, 1 << 20, "bytes a second, at least 1Mi"),
+    ):
+        try:
+            is_valid = read(storage_class) >= least
+        except (InvalidError, ValueError):
+            is_valid = False
+        if not is_valid:
+            errors += check.error(f"metadata.annotations[{key}]", f"must be {example}")
     return errors
 
 

@@ -34,6 +34,7 @@ from h9s._pb import (
     images_pb2,
     network_pb2,
     networking_pb2,
+    replication_pb2,
     snapshots_pb2,
     volumes_pb2,
 )
@@ -58,6 +59,7 @@ _NODE_KIND = kind_of(core_pb2.Node)
 _POD_KIND = kind_of(core_pb2.Pod)
 _VOLUME_KIND = kind_of(volumes_pb2.PersistentVolume)
 _SNAPSHOT_KINDS = (kind_of(snapshots_pb2.ClaimSnapshot), kind_of(snapshots_pb2.ClaimRestore))
+_RECORD_KIND = kind_of(replication_pb2.ReplicatedVolume)
 _TOKEN_KIND = kind_of(cluster_pb2.JoinToken)
 _SECRET_KIND = kind_of(config_pb2.Secret)
 _INGRESS_KIND = kind_of(networking_pb2.Ingress)
@@ -324,7 +326,7 @@ def _node_may_write(
         return not isinstance(current, core_pb2.Pod) or current.spec.node_name == caller.name
     if kind in _SNAPSHOT_KINDS and verb == api_pb2.Operation.UPDATE_STATUS:
         return not isinstance(current, snapshots.Order) or snapshots.acting_node(current) == caller.name
-    return kind in (_INGRESS_KIND, _IMAGE_KIND) and verb == api_pb2.Operation.UPDATE_STATUS
+    return kind in (_INGRESS_KIND, _IMAGE_KIND, _RECORD_KIND) and verb == api_pb2.Operation.UPDATE_STATUS
 
 
 def _is_for_an_ingress(namespace: str, name: str, view: View) -> bool:

@@ -8,13 +8,14 @@ from typing import TypeVar
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, volumes_pb2
+from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import storage
 from h9s.client import operations
 
 PENDING, BOUND, LOST = "Pending", "Bound", "Lost"
 AVAILABLE, RELEASED, FAILED = "Available", "Released", "Failed"
 
-S = TypeVar("S", volumes_pb2.PersistentVolumeClaim, volumes_pb2.PersistentVolume)
+S = TypeVar("S", volumes_pb2.PersistentVolumeClaim, volumes_pb2.PersistentVolume, ReplicatedVolume)
 
 
 def bound_claim(

@@ -14,7 +14,7 @@ from typing import ClassVar
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import pods, storage
+from h9s.api import pods, replication, storage
 from h9s.client import operations
 from h9s.client.events import EventSeverity
 from h9s.client.informer import Index, Key, key_of
@@ -22,7 +22,7 @@ from h9s.clock import now_timestamp
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch, watch_own
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
-from h9s.controllers.storage import local_path
+from h9s.controllers.storage import local_path, replicated
 from h9s.controllers.storage.changes import (
     BOUND,
     LOST,
@@ -99,7 +99,8 @@ def _find(observed: ClaimState) -> Decision:
         return _bind(observed, choices[0])
     name = storage.class_of(claim)
     if storage_class is not None and storage.waits_for_first_consumer(storage_class):
-        if storage.SELECTED_NODE in claim.metadata.annotations:
+        is_refused = storage_class.provisioner == replication.PROVISIONER and replication.refusal(claim)
+        if is_refused or storage.SELECTED_NODE in claim.metadata.annotations:
             return _provision(observed, storage_class)
         message = "waiting for first consumer to be created before binding"
         return _unbound(claim, PENDING, "Normal", "WaitForFirstConsumer", message)
@@ -125,13 +126,15 @@ def _bind(observed: ClaimState, volume: volumes_pb2.PersistentVolume) -> Decisio
 
 def _provision(observed: ClaimState, storage_class: volumes_pb2.StorageClass) -> Decision:
     claim = observed.claim
-    if storage_class.provisioner not in storage.LOCAL_PATH_PROVISIONERS:
+    is_replicated = storage_class.provisioner == replication.PROVISIONER
+    if not is_replicated and storage_class.provisioner not in storage.LOCAL_PATH_PROVISIONERS:
         message = (
             "waiting for a volume to be created either by the external provisioner "
             f"{storage_class.provisioner!r} or manually by the system administrator"
         )
         return _unbound(claim, PENDING, "Normal", "ExternalProvisioning", message)
-    made = local_path.provision(claim, storage_class, observed.nodes)
+    provision = replicated.provision if is_replicated else local_path.provision
+    made = provision(claim, storage_class, observed.nodes)
     if isinstance(made, local_path.ProvisioningError):
         if made.elsewhere and storage.SELECTED_NODE in claim.metadata.annotations:
             # The scheduler may choose again.
@@ -143,9 +146,11 @@ def _provision(observed: ClaimState, storage_class: volumes_pb2.StorageClass) ->
     volume, node = made
     wanted = with_finalizer(bound_claim(claim, volume), storage.CLAIM_PROTECTION)
     message = f"Successfully provisioned volume {volume.metadata.name} on node {node.metadata.name}"
+    record = replicated.new_record(volume.metadata.name, claim, storage_class, node.metadata.name)
     return Decision(
         (
             operations.check(node, uid=node.metadata.uid),
+            *([operations.create(record)] if is_replicated else []),
             operations.create(volume),
             operations.update_status(bound_volume(volume, claim, observed.now)),
             *operations_to(claim, wanted),
@@ -253,6 +258,7 @@ def _same_for_volumes(old: core_pb2.Node, new: core_pb2.Node) -> bool:
     return (
         local_path.can_provision(old) == local_path.can_provision(new)
         and old.metadata.labels == new.metadata.labels
+        and replication.offer_of(old) == replication.offer_of(new)
     )
 
 

@@ -1,4 +1,4 @@
-"""Creates the StorageClass of the built-in provisioner, and creates it again if it is deleted."""
+"""Creates the StorageClasses of the built-in provisioners, and creates them again if they are deleted."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from h9s._pb import meta_pb2, volumes_pb2
-from h9s.api import storage
+from h9s.api import replication, storage
 from h9s.client import operations
 from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
 
 
-def decide(found: volumes_pb2.StorageClass | None) -> Decision:
+def decide(found: volumes_pb2.StorageClass | None, name: str = storage.LOCAL_PATH_CLASS) -> Decision:
     """Create the class if it is missing. Changes by users are kept."""
-    return NOTHING_TO_DO if found is not None else Decision((operations.create(local_path_class()),))
+    return NOTHING_TO_DO if found is not None else Decision((operations.create(_BUILT_IN[name]()),))
 
 
 def local_path_class() -> volumes_pb2.StorageClass:
@@ -29,17 +29,31 @@ def local_path_class() -> volumes_pb2.StorageClass:
     )
 
 
+def replicated_class() -> volumes_pb2.StorageClass:
+    """The class as it is created."""
+    return volumes_pb2.StorageClass(
+        metadata=meta_pb2.ObjectMeta(name=replication.CLASS),
+        provisioner=replication.PROVISIONER,
+        reclaim_policy="Delete",
+        volume_binding_mode=storage.WAIT_FOR_FIRST_CONSUMER,
+        allow_volume_expansion=True,
+    )
+
+
+_BUILT_IN = {storage.LOCAL_PATH_CLASS: local_path_class, replication.CLASS: replicated_class}
+
+
 class StorageClassController(Controller[str]):
-    """Has one key, the built-in class."""
+    """Keys are the names of the built-in classes."""
 
     name: ClassVar[str] = "storageclass"
     workers: ClassVar[int] = 1
 
     def watches(self) -> Sequence[Watch[str]]:
-        return (Watch(self._cluster.storage_classes, lambda _old, _new: (storage.LOCAL_PATH_CLASS,)),)
+        return (Watch(self._cluster.storage_classes, lambda _old, _new: _BUILT_IN),)
 
     def initial_keys(self) -> Iterable[str]:
-        return (storage.LOCAL_PATH_CLASS,)
+        return _BUILT_IN
 
     async def decide(self, key: str) -> Decision:
-        return decide(self._cluster.storage_classes.get("", key))
+        return decide(self._cluster.storage_classes.get("", key), key)

@@ -41,7 +41,7 @@ def provision(
         return ProvisioningError("local-path does not support volumeMode Block")
     if claim.spec.HasField("selector"):
         return ProvisioningError("claims with a selector are not supported for dynamic provisioning")
-    node = _node(claim, storage_class, nodes)
+    node = node_for(claim, storage_class, nodes)
     if isinstance(node, ProvisioningError):
         return node
     directory = node.metadata.annotations.get(storage.LOCAL_PATH_DIRECTORY) or ""
@@ -60,11 +60,12 @@ def can_provision(node: core_pb2.Node) -> bool:
     )
 
 
-def _node(
+def node_for(
     claim: volumes_pb2.PersistentVolumeClaim,
     storage_class: volumes_pb2.StorageClass,
     nodes: Mapping[str, core_pb2.Node],
 ) -> core_pb2.Node | ProvisioningError:
+    """The node that the scheduler has selected for the claim, or else a ready one."""
     selected = claim.metadata.annotations.get(storage.SELECTED_NODE) or ""
     if selected:
         return nodes.get(selected) or ProvisioningError(f"node {selected!r} not found", elsewhere=True)

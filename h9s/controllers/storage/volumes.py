@@ -13,7 +13,7 @@ from typing import ClassVar
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, core_pb2, volumes_pb2
-from h9s.api import storage
+from h9s.api import replication, storage
 from h9s.client import operations
 from h9s.client.informer import Index, Key, key_of
 from h9s.clock import now_timestamp
@@ -77,6 +77,10 @@ def _remove_finalizers(observed: VolumeState) -> Decision:
     return Decision((*_still_without_claim(observed), *changes)) if changes else Decision()
 
 
+def _is_provisioned(volume: volumes_pb2.PersistentVolume) -> bool:
+    return storage.is_local_path(volume) or replication.is_replicated(volume)
+
+
 def _is_bound(observed: VolumeState) -> bool:
     volume, claim = observed.volume, observed.claim
     return (
@@ -92,7 +96,7 @@ def _reclaim(observed: VolumeState) -> Decision:
     policy = volume.spec.persistent_volume_reclaim_policy or "Retain"
     if policy == "Retain":
         return _phase(observed, RELEASED)
-    if policy == "Delete" and storage.is_local_path(volume):
+    if policy == "Delete" and _is_provisioned(volume):
         return Decision((*_still_without_claim(observed), operations.delete_unchanged(volume)))
     message = (
         "no provisioner in this cluster can delete this volume: delete it manually"
@@ -112,7 +116,7 @@ def _unbind(observed: VolumeState) -> Decision:
     guard = (
         () if observed.claim is None else (operations.check(observed.claim, uid=observed.claim.metadata.uid),)
     )
-    if storage.is_local_path(volume) and volume.spec.persistent_volume_reclaim_policy == "Delete":
+    if _is_provisioned(volume) and volume.spec.persistent_volume_reclaim_policy == "Delete":
         return Decision((*guard, operations.delete_unchanged(volume)))
     if observed.claim is not None and storage.RESTORED_VOLUME in observed.claim.metadata.annotations:
         return _phase(observed, RELEASED)

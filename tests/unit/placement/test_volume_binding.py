@@ -198,7 +198,7 @@ def test_a_claim_for_one_pod_only_has_one():
     placement, _ = place_users(storage_objects(claim, waiting_class()), ("data",), ("data",))
     assert list(placement.nodes) == ["p0"]
     assert "ReadWriteOncePod" in reason_of(
-        storage_objects(claim, waiting_class()), is_in_use=lambda key: key == KEY
+        storage_objects(claim, waiting_class()), nodes_using=lambda key: ["n1"] if key == KEY else []
     )
 
 

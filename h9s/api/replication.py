@@ -1,0 +1,151 @@
+"""Replicated volumes: the words of their records, and what nodes offer.
+
+`h9s.conventions.volume_records` has the changes of a record, and says why they are safe.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from h9s._pb import core_pb2, volumes_pb2
+from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
+from h9s.api import storage
+from h9s.syntax.durations import parse_duration
+from h9s.syntax.quantity import byte_count, format_bytes
+
+#: The provisioner, and the finalizer of its volumes and their records.
+PROVISIONER = "h9s.io/replicated"
+#: Its built-in class.
+CLASS = "replicated"
+#: On a StorageClass: how long a copy may be away before another node gets a new one. Default: 10m.
+REPLACE_AFTER = "h9s.io/replace-after"
+#: On a StorageClass: how many bytes a second all resyncs of a node may take together. Default: 40Mi.
+RESYNC_RATE = "h9s.io/resync-rate"
+#: On a claim: "true" if its replicated volume grows when it fills up. That is the default in a stack.
+AUTO_GROW = "h9s.io/auto-grow"
+#: On a Node: its room for copies of replicated volumes, or why it takes none.
+NODE_OFFER = "h9s.io/replication"
+#: The condition of a claim that repeats the phase and the message of its volume's record.
+CONDITION = "Replicated"
+
+#: Below the node ports and the kernel's ephemeral ports. Each volume of the cluster has one.
+PORTS = range(17400, 18400)
+
+#: The states of a copy.
+NEW, CURRENT, STALE = "New", "Current", "Stale"
+#: The states of the link.
+OPEN, CLOSING, CLOSED = "Open", "Closing", "Closed"
+#: The phases.
+CREATING, REPLICATED, DEGRADED = "Creating", "Replicated", "Degraded"
+UNAVAILABLE, DELETING = "Unavailable", "Deleting"
+
+#: DRBD's states of a disk.
+UP_TO_DATE, CONSISTENT, OUTDATED, INCONSISTENT = "UpToDate", "Consistent", "Outdated", "Inconsistent"
+#: DRBD's states of a connection in which each write reaches both nodes, and none is left to copy.
+ESTABLISHED = frozenset({"Connected", "VerifyS", "VerifyT"})
+#: All states in which the nodes are connected.
+CONNECTED = ESTABLISHED | {
+    *("StartingSyncS", "StartingSyncT", "WFBitMapS", "WFBitMapT", "WFSyncUUID"),
+    *("SyncSource", "SyncTarget", "PausedSyncS", "PausedSyncT"),
+}
+
+_MIB = 1 << 20
+#: A smaller file system would be mostly journal.
+_SMALLEST = 32 * _MIB
+#: A file on ext4 has less than 16Ti.
+LARGEST_BYTES = 15 << 40
+
+
+class Offer(NamedTuple):
+    """What a node says about copies."""
+
+    #: Why it takes none; "" if it does.
+    problem: str = ""
+    #: What they may take of its disk without causing DiskPressure.
+    free_bytes: int = 0
+    #: Those of `PORTS` that other programs use, as a port or as DRBD's minor number.
+    foreign_ports: tuple[int, ...] = ()
+    #: The folders of copies that no record names. They are kept.
+    unknown: tuple[str, ...] = ()
+
+    def obstacle(self, size_bytes: int) -> str:
+        """Why the node cannot give a copy so many more bytes; "" if it can."""
+        if self.problem or size_bytes <= self.free_bytes:
+            return self.problem
+        return f"its disk has room for {format_bytes(self.free_bytes)}, not for {format_bytes(size_bytes)}"
+
+    def annotation(self) -> str:
+        """The value of `NODE_OFFER`."""
+        return json.dumps({name: value for name, value in self._asdict().items() if value})
+
+
+def offer_of(node: core_pb2.Node) -> Offer:
+    """The node's offer. One that is missing or damaged has a problem."""
+    try:
+        found = json.loads(node.metadata.annotations.get(NODE_OFFER, ""))
+        return Offer(
+            str(found.get("problem", "")),
+            int(found.get("free_bytes", 0)),
+            tuple(map(int, found.get("foreign_ports", ()))),
+            tuple(map(str, found.get("unknown", ()))),
+        )
+    except (ValueError, TypeError, AttributeError, OverflowError):
+        return Offer("its version of h9s has no replicated volumes: upgrade it")
+
+
+def is_replicated(volume: volumes_pb2.PersistentVolume) -> bool:
+    """Whether this provisioner has made the volume. Its hostname label then names the primary."""
+    return volume.metadata.annotations.get(storage.PROVISIONED_BY) == PROVISIONER
+
+
+def refusal(claim: volumes_pb2.PersistentVolumeClaim) -> str:
+    """Why the claim cannot have a replicated volume; "" if it can."""
+    for mode in sorted({"ReadWriteMany", "ReadOnlyMany"}.intersection(claim.spec.access_modes)):
+        return f"a replicated volume is used on one node at a time, not {mode}: choose ReadWriteOnce, or NFS"
+    if byte_count(claim.spec.resources.requests.get("storage") or "0") > LARGEST_BYTES:
+        return f"a replicated volume has at most {format_bytes(LARGEST_BYTES)}"
+    if claim.spec.volume_mode == "Block":
+        return "a replicated volume cannot have volumeMode Block"
+    return "a claim with a selector gets no new volume" if claim.spec.HasField("selector") else ""
+
+
+def replace_after(storage_class: volumes_pb2.StorageClass) -> float:
+    """`REPLACE_AFTER` in seconds. Raises ValueError, but not for a class that was stored."""
+    return parse_duration(storage_class.metadata.annotations.get(REPLACE_AFTER, "10m"))
+
+
+def resync_rate(storage_class: volumes_pb2.StorageClass) -> int:
+    """`RESYNC_RATE` in bytes a second; by default a third of a gigabit link. Raises InvalidError."""
+    return byte_count(storage_class.metadata.annotations.get(RESYNC_RATE, "40Mi"))
+
+
+def volume_bytes(requested: int) -> int:
+    """The size of a volume for a request: whole mebibytes."""
+    return max(-(-requested // _MIB) * _MIB, _SMALLEST)
+
+
+def copy_on(record: ReplicatedVolume, node: str) -> VolumeCopy | None:
+    """The copy on this node, unless it is retired."""
+    return next((each for each in record.status.copies if each.node_name == node), None)
+
+
+def peer_of(record: ReplicatedVolume, node: str) -> VolumeCopy | None:
+    """The other copy than the one on this node."""
+    return next((each for each in record.status.copies if each.node_name != node), None)
+
+
+def current_nodes(record: ReplicatedVolume) -> list[str]:
+    """The nodes whose copies are recorded as current."""
+    return sorted(each.node_name for each in record.status.copies if each.state == CURRENT)
+
+
+def last_copies(records: Iterable[ReplicatedVolume], node: str) -> list[ReplicatedVolume]:
+    """The volumes that may lose data with this node: it has a copy, and no other is known to be current."""
+    return [
+        each
+        for each in records
+        if copy_on(each, node) is not None and not each.spec.released
+        if each.status.restored or (each.status.formatted and set(current_nodes(each)) <= {node})
+    ]

@@ -1,0 +1,42 @@
+"""Rules for ReplicatedVolumes."""
+
+from __future__ import annotations
+
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api import rules
+from h9s.api.replication import CLOSED, CLOSING, CURRENT, NEW, OPEN, PORTS, STALE
+from h9s.api.rules import check
+from h9s.api.rules.check import FieldErrors
+
+
+@rules.spec
+def record_errors(record: ReplicatedVolume) -> FieldErrors:
+    errors = check.subdomain("spec.nodeName", record.spec.node_name)
+    if record.spec.port and record.spec.port not in PORTS:
+        errors += check.error("spec.port", f"must be between {PORTS[0]} and {PORTS[-1]}")
+    return errors
+
+
+@rules.status
+def status_errors(record: ReplicatedVolume) -> FieldErrors:
+    status = record.status
+    errors = check.enum("status.link", status.link, ("", OPEN, CLOSING, CLOSED))
+    nodes = [each.node_name for each in status.copies]
+    if len(nodes) > 2 or len(set(nodes)) < len(nodes):
+        errors += check.error("status.copies", "must be at most two, on different nodes")
+    if status.primary not in (nodes or [""]):
+        errors += check.error("status.primary", "must be the node of a copy")
+    for index, each in enumerate(status.copies):
+        errors += check.enum(f"status.copies[{index}].state", each.state, (NEW, CURRENT, STALE))
+    return errors
+
+
+@rules.update
+def update_errors(new: ReplicatedVolume, old: ReplicatedVolume) -> FieldErrors:
+    """Copies never shrink, and keep their device."""
+    errors: FieldErrors = []
+    if new.spec.size_bytes < old.spec.size_bytes:
+        errors += check.error("spec.sizeBytes", f"cannot be less than it was, {old.spec.size_bytes}")
+    if old.status.copies and new.spec.port != old.spec.port:
+        errors += check.error("spec.port", "cannot be changed while there are copies")
+    return errors

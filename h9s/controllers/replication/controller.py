@@ -1,0 +1,128 @@
+"""Gathers the observed state of each replicated volume from the cache."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import ClassVar
+
+from h9s._pb import core_pb2, volumes_pb2
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api import cluster_network, pods, replication, storage
+from h9s.client.informer import Index, Key, key_of
+from h9s.clock import now_timestamp
+from h9s.controllers.cluster import Cluster
+from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
+from h9s.controllers.decision import NOTHING_TO_DO, Decision
+from h9s.controllers.replication.decide import awaits_release, decide
+from h9s.controllers.replication.observed import Member, ObservedVolume
+from h9s.controllers.storage.changes import operations_to, without_finalizer
+
+
+class ReplicatedVolumeController(Controller[str]):
+    """Keys are names of volumes."""
+
+    name: ClassVar[str] = "replicatedvolume"
+
+    def __init__(self, cluster: Cluster) -> None:
+        super().__init__(cluster)
+        self._records = cluster.replicated_volumes
+        self._users = Index(cluster.pods, _claims_in_use)
+        self._groups = Index(self._records, lambda record: filter(None, [record.spec.group]))
+        #: By volume: the id of its absent copy, and since when by this process's clock. After an outage of
+        #: the whole cluster, each machine gets its full time.
+        self._absent: dict[str, tuple[str, float]] = {}
+
+    def watches(self) -> Sequence[Watch[str]]:
+        cluster = self._cluster
+        general = (cluster.nodes, cluster.storage_classes, cluster.networks)
+        return (
+            Watch(self._records, keys_of_old_and_new(self._with_group)),
+            Watch(cluster.volumes, keys_of_old_and_new(_keys_of_volume)),
+            Watch(cluster.claims, keys_of_old_and_new(self._keys_of_claim)),
+            Watch(cluster.pods, keys_of_old_and_new(self._keys_of_pod)),
+            *(Watch(each, lambda _old, _new: _names(self._records.items())) for each in general),
+        )
+
+    def initial_keys(self) -> Iterable[str]:
+        self._absent.clear()
+        return ()
+
+    def event_object(self, key: str) -> volumes_pb2.PersistentVolumeClaim | None:
+        return self._claim_of(key)
+
+    async def decide(self, key: str) -> Decision:
+        record, known = self._records.get("", key), self._absent.pop(key, None)
+        if record is None:
+            volume = self._cluster.volumes.get("", key)
+            if volume is None or not awaits_release(volume):
+                return NOTHING_TO_DO
+            return Decision(operations_to(volume, without_finalizer(volume, replication.PROVISIONER)))
+        observed, now = self._observe(record), self._clock.monotonic()
+        if (absent := observed.absent_copy) is not None:
+            self._absent[key] = known if known is not None and known[0] == absent.id else (absent.id, now)
+            observed = replace(observed, absent_seconds=now - self._absent[key][1])
+        return decide(observed)
+
+    def _observe(self, record: ReplicatedVolume) -> ObservedVolume:
+        cluster, name = self._cluster, record.metadata.name
+        own, *siblings = self._group_of(record)
+        network = cluster.networks.get("", cluster_network.NAME)
+        others = () if record.status.copies else self._records.items()
+        storage_class = cluster.storage_classes.get("", record.spec.storage_class_name)
+        return ObservedVolume(
+            record=record,
+            nodes={node.metadata.name: node for node in cluster.nodes.items()},
+            pods=own.pods,
+            siblings=tuple(siblings),
+            volume=cluster.volumes.get("", name),
+            claim=self._claim_of(name),
+            storage_class=storage_class or volumes_pb2.StorageClass(),
+            taken_ports={each.spec.port for each in others if each is not record},
+            is_wireguard=network is not None and network.spec.transport == cluster_network.WIREGUARD,
+            new_id=f"{self._client.rng.getrandbits(44):011x}",
+            now=now_timestamp(self._clock),
+        )
+
+    def _claim_of(self, name: str) -> volumes_pb2.PersistentVolumeClaim | None:
+        volume = self._cluster.volumes.get("", name)
+        if volume is None:
+            return None
+        claim = self._cluster.claims.get(volume.spec.claim_ref.namespace, volume.spec.claim_ref.name)
+        is_bound = claim is not None and claim.spec.volume_name == name and storage.refers_to(volume, claim)
+        return claim if is_bound else None
+
+    def _group_of(self, record: ReplicatedVolume) -> list[Member]:
+        """The volume first, then all that pods connect it with."""
+        found: dict[str, Member] = {}
+        waiting = [record]
+        while waiting:
+            each = waiting.pop()
+            if (name := each.metadata.name) not in found:
+                claim = self._claim_of(name)
+                found[name] = Member(each, () if claim is None else tuple(self._users.get(key_of(claim))))
+                waiting += (other for pod in found[name].pods for other in self._cluster.records_of(pod))
+        return list(found.values())
+
+    def _with_group(self, record: ReplicatedVolume) -> list[str]:
+        return _names([record, *self._groups.get(record.spec.group)])
+
+    def _keys_of_claim(self, claim: volumes_pb2.PersistentVolumeClaim) -> list[str]:
+        record = self._records.get("", claim.spec.volume_name)
+        return [] if record is None else _names(each.record for each in self._group_of(record))
+
+    def _keys_of_pod(self, pod: core_pb2.Pod) -> list[str]:
+        return [name for record in self._cluster.records_of(pod) for name in self._with_group(record)]
+
+
+def _names(records: Iterable[ReplicatedVolume]) -> list[str]:
+    return [each.metadata.name for each in records]
+
+
+def _keys_of_volume(volume: volumes_pb2.PersistentVolume) -> list[str]:
+    return [volume.metadata.name] if replication.is_replicated(volume) else []
+
+
+def _claims_in_use(pod: core_pb2.Pod) -> Iterable[Key]:
+    keys = [(pod.metadata.namespace, name) for name in storage.claim_names(pod)]
+    return () if not keys or pods.is_terminal(pod) or pods.is_deleted_for_good(pod) else keys

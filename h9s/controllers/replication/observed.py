@@ -1,0 +1,92 @@
+"""A replicated volume and all that its controller decides by, at one revision of the store."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb import core_pb2, volumes_pb2
+from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
+from h9s.api import conditions, replication
+from h9s.api.components import NODE_SHUTDOWN, READY
+from h9s.api.replication import CONNECTED, CURRENT
+
+
+class Member(NamedTuple):
+    """A volume, and the pods that use it or wait for it."""
+
+    record: ReplicatedVolume
+    pods: tuple[core_pb2.Pod, ...] = ()
+
+    @property
+    def pod_nodes(self) -> set[str]:
+        """The nodes that its pods are bound to."""
+        return {pod.spec.node_name for pod in self.pods if pod.spec.node_name}
+
+
+@dataclass(frozen=True)
+class ObservedVolume:
+    """`pods`: those with its claim that have not ended."""
+
+    record: ReplicatedVolume
+    nodes: Mapping[str, core_pb2.Node]
+    pods: tuple[core_pb2.Pod, ...] = ()
+    #: The other volumes that pods use together with it, directly or through further pods.
+    siblings: tuple[Member, ...] = ()
+    #: Both are missing while a restore fills the volume.
+    volume: volumes_pb2.PersistentVolume | None = None
+    claim: volumes_pb2.PersistentVolumeClaim | None = None
+    storage_class: volumes_pb2.StorageClass = field(default_factory=volumes_pb2.StorageClass)
+    #: While it has no copies: the ports of all other records.
+    taken_ports: Collection[int] = ()
+    is_wireguard: bool = False
+    #: For how long this controller has seen its `absent_copy`.
+    absent_seconds: float = 0.0
+    #: A random id, in case a copy is added.
+    new_id: str = ""
+    now: Timestamp = field(default_factory=Timestamp)
+
+    @property
+    def group(self) -> tuple[Member, ...]:
+        """It and its siblings. The others follow the first to its machines."""
+        return tuple(sorted((Member(self.record, self.pods), *self.siblings), key=_seniority))
+
+    @property
+    def destination(self) -> str:
+        """The node that the group is to be created on, or moved to; "" if none."""
+        return next(filter(None, (each.record.spec.node_name for each in self.group)), "")
+
+    def is_ready(self, name: str) -> bool:
+        """Whether the node exists and is ready."""
+        return name in self.nodes and conditions.is_true(self.nodes[name].status.conditions, READY)
+
+    def is_silent(self, name: str) -> bool:
+        """Whether the node's howbelet is gone, as far as anybody knows."""
+        ready = conditions.get(self.nodes[name].status.conditions, READY) if name in self.nodes else None
+        return ready is None or ready.status == "Unknown" or ready.reason == NODE_SHUTDOWN
+
+    def can_serve(self, copy: VolumeCopy) -> bool:
+        """Whether pods could use this copy."""
+        return copy.state == CURRENT and self.is_ready(copy.node_name) and not is_broken(copy)
+
+    @property
+    def absent_copy(self) -> VolumeCopy | None:
+        """The second copy, if it is neither current nor catching up."""
+        primary = self.record.status.primary
+        own, peer = replication.copy_on(self.record, primary), replication.peer_of(self.record, primary)
+        if own is None or peer is None or peer.state == CURRENT:
+            return None
+        return peer if peer.failure or own.report.connection not in CONNECTED else None
+
+
+def is_broken(copy: VolumeCopy) -> bool:
+    """Whether the copy has failed, or its node cannot create or attach it."""
+    return bool(copy.failure or (copy.report.problem and not copy.report.attachment))
+
+
+def _seniority(member: Member) -> tuple[bool, int, str]:
+    metadata = member.record.metadata
+    return not member.pod_nodes, metadata.creation_timestamp.seconds, metadata.name

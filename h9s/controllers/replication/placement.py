@@ -1,0 +1,86 @@
+"""Chooses the node for a new copy, and a volume's port. Pure."""
+
+from __future__ import annotations
+
+import zlib
+from ipaddress import IPv4Network
+
+from h9s._pb import core_pb2
+from h9s.api import replication
+from h9s.api.replication import CURRENT
+from h9s.controllers.cluster import ZONE_LABEL
+from h9s.controllers.replication.observed import ObservedVolume, is_broken
+from h9s.placement import filters, volume_matching
+from h9s.placement.node import observed_node
+from h9s.placement.pod_requirements import requirements_of
+
+
+def obstacle(observed: ObservedVolume, name: str) -> str:
+    """Why the node cannot get a new copy now; "" if it can."""
+    node, record = observed.nodes.get(name), observed.record
+    if node is None:
+        return "there is no such node"
+    offer = replication.offer_of(node)
+    # An old copy there makes room.
+    old = (each for each in (*record.status.copies, *record.status.retired) if each.node_name == name)
+    if why := offer.obstacle(record.spec.size_bytes - sum(each.report.size_bytes for each in old)):
+        return why
+    if not observed.is_ready(name) or not address_of(observed, node):
+        return "it is not ready"
+    if record.spec.port in offer.foreign_ports:
+        return f"another program has the port or DRBD device {record.spec.port}"
+    if not volume_matching.allows_node(observed.storage_class, name, node.metadata.labels):
+        return "the class's allowedTopologies exclude it"
+    return ""
+
+
+def wanted_nodes(observed: ObservedVolume) -> list[str]:
+    """Where the volume needs copies, so that its pods can run: at a move's destination, or where the first
+    volume of its group has them."""
+    first = observed.group[0].record
+    if observed.destination or first is observed.record:
+        return list(filter(None, [observed.destination]))
+    copies = sorted(first.status.copies, key=lambda each: each.node_name != first.status.primary)
+    return [each.node_name for each in copies if not is_broken(each)]
+
+
+def best_node(observed: ObservedVolume) -> str:
+    """The node for the first copy, or for one beside the primary's; "" if none can take it."""
+    status, wanted = observed.record.status, wanted_nodes(observed)
+    primary = observed.nodes.get(status.primary, core_pb2.Node())
+    pods = [pod for member in observed.group for pod in member.pods] or [core_pb2.Pod()]
+    needs = {requirements_of(pod) for pod in pods}
+    suspects = {each.node_name for each in (*status.copies, *status.retired) if each.state != CURRENT}
+
+    def cost(name: str) -> tuple[object, ...]:
+        node = observed.nodes[name]
+        return (
+            wanted.index(name) if name in wanted else len(wanted),
+            not all(filters.passes_static_filters(each, observed_node(node)) for each in needs),
+            name in suspects,
+            node.metadata.labels.get(ZONE_LABEL) == primary.metadata.labels.get(ZONE_LABEL),
+            -replication.offer_of(node).free_bytes,
+            name,
+        )
+
+    possible = (name for name in observed.nodes if name != status.primary and not obstacle(observed, name))
+    return min(possible, key=cost, default="")
+
+
+def address_of(observed: ObservedVolume, node: core_pb2.Node) -> str:
+    """Where other copies reach the node: with WireGuard at its pods' gateway, to which only the tunnel
+    leads."""
+    if observed.is_wireguard:
+        return str(IPv4Network(node.spec.pod_cidr).network_address + 1) if node.spec.pod_cidr else ""
+    return next((each.address for each in node.status.addresses if each.type == "InternalIP"), "")
+
+
+def free_port(observed: ObservedVolume) -> int:
+    """The volume's port if nothing else has it, or else another; 0 if all are taken. Two records may choose
+    the same at once, so a port is used only after it was read back."""
+    offers = map(replication.offer_of, observed.nodes.values())
+    taken = {0, *observed.taken_ports, *(port for offer in offers for port in offer.foreign_ports)}
+    if observed.record.spec.port not in taken:
+        return observed.record.spec.port
+    free = [port for port in replication.PORTS if port not in taken]
+    return free[zlib.crc32(observed.new_id.encode()) % len(free)] if free else 0

@@ -1,0 +1,108 @@
+"""Says how a replicated volume is, and what a person can do about it. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+from h9s._pb.replication_pb2 import VolumeCopy
+from h9s.api import replication
+from h9s.api.replication import (
+    CONNECTED,
+    CREATING,
+    CURRENT,
+    DEGRADED,
+    DELETING,
+    ESTABLISHED,
+    REPLICATED,
+    UNAVAILABLE,
+)
+from h9s.controllers.decision import format_names
+from h9s.controllers.replication import placement, sizes
+from h9s.controllers.replication.observed import ObservedVolume, is_broken
+from h9s.conventions import volume_records as records
+from h9s.syntax.quantity import format_bytes
+
+
+def summary(observed: ObservedVolume) -> tuple[str, str]:
+    """The phase and the message."""
+    status = observed.record.status
+    phase, text = _phase(observed)
+    remarks = [text]
+    if not (status.restored or phase == DELETING):
+        for each in status.copies:
+            if each.failure:
+                remarks.append(f"the copy on {each.node_name} is given up: {each.failure}")
+            elif each.report.problem and observed.is_ready(each.node_name):
+                remarks.append(f"node {each.node_name}: {each.report.problem}")
+        remarks.append(sizes.next_size(observed).obstacle)
+        if differing := status.comparison.differing_bytes:
+            remarks.append(
+                f"the copies differ in {format_bytes(differing)}: find the bad disk, then run "
+                f"{_command(observed, 'discard', ' --node NODE')}"
+            )
+    return phase, "; ".join(filter(None, remarks))
+
+
+def _phase(observed: ObservedVolume) -> tuple[str, str]:
+    record = observed.record
+    status = record.status
+    way_out = f"see {_command(observed, 'promote')}"
+    if status.restored:
+        awaited = " and ".join(records.awaited_nodes(record)) or "its nodes"
+        text = f"the cluster was restored from a backup, and no copy was reported by {awaited} since"
+        return UNAVAILABLE, f"{text}: wait, or {way_out}"
+    if record.spec.released:
+        return DELETING, f"a copy is left on {format_names([each.node_name for each in status.retired])}"
+    own, peer = replication.copy_on(record, status.primary), replication.peer_of(record, status.primary)
+    if own is None:
+        if not placement.free_port(observed):
+            return CREATING, f"a cluster has at most {len(replication.PORTS)} replicated volumes"
+        return CREATING, _without_node(observed, "no node can take a copy")
+    if not status.formatted:
+        return CREATING, ""
+    if not replication.current_nodes(record):
+        return UNAVAILABLE, f"no copy is current: {way_out}"
+    witnesses = [each for each in status.copies if not observed.is_silent(each.node_name)]
+    is_linked = bool(witnesses) and all(each.report.connection in ESTABLISHED for each in witnesses)
+    if is_linked and len(replication.current_nodes(record)) == 2:
+        return (UNAVAILABLE if own.report.problem and not own.report.mounted else REPLICATED), ""
+    if peer is not None and status.successor and peer.attachment == peer.report.attachment:
+        return UNAVAILABLE, f"{peer.node_name} is about to take over from {own.node_name}"
+    if own not in witnesses or is_broken(own):
+        return (
+            UNAVAILABLE,
+            f"no copy is known to be as new as the one on {own.node_name}: wait for it, or {way_out}",
+        )
+    if own.report.mounted:
+        return DEGRADED, f"only the copy on {own.node_name} is current: {_about_peer(observed, own, peer)}"
+    if own.attachment != own.report.attachment and status.link != replication.CLOSED:
+        other = "its peer" if peer is None else peer.node_name
+        text = f"the copy on {own.node_name} cannot tell whether it is current before it has met {other}"
+        return UNAVAILABLE, f"{text}: wait for that, or {way_out}"
+    return UNAVAILABLE, f"it is not mounted on {own.node_name} yet"
+
+
+def _about_peer(observed: ObservedVolume, own: VolumeCopy, peer: VolumeCopy | None) -> str:
+    if peer is None or peer.failure:
+        return _without_node(observed, "no other node can take one") or "a new one is about to be made"
+    if own.report.connection in CONNECTED:
+        return f"the one on {peer.node_name} is catching up"
+    if peer.state == CURRENT or not observed.is_ready(peer.node_name):
+        return f"{peer.node_name} is away"
+    return f"it is not connected to {peer.node_name} (TCP port {observed.record.spec.port} at {peer.address})"
+
+
+def _without_node(observed: ObservedVolume, text: str) -> str:
+    """The text with each node's obstacle; "" if one has none."""
+    nodes = defaultdict(list)
+    for name in sorted(observed.nodes.keys() - {observed.record.status.primary}):
+        nodes[placement.obstacle(observed, name)].append(name)
+    if "" in nodes:
+        return ""
+    reasons = "; ".join(f"{format_names(names)}: {why}" for why, names in list(nodes.items())[:5])
+    return f"{text} ({reasons or 'there is none'})"
+
+
+def _command(observed: ObservedVolume, verb: str, options: str = "") -> str:
+    spec = observed.record.spec
+    return f"`howbectl volume {verb} -n {spec.claim_namespace} {spec.claim_name}{options}`"

@@ -1,0 +1,163 @@
+"""What a node knows about one replicated volume at one moment, and what it can do about it."""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api.replication import CONNECTED, ESTABLISHED, UP_TO_DATE
+
+STAND_ALONE = "StandAlone"
+#: DRBD's states of a disk that it has dropped.
+NO_DISK = ("Failed", "Diskless")
+
+
+class Device(NamedTuple):
+    """The state of a DRBD device, in the words of /proc/drbd."""
+
+    connection: str = STAND_ALONE
+    is_primary: bool = False
+    disk: str = "Diskless"
+    peer_disk: str = "DUnknown"
+    is_frozen: bool = False
+    out_of_sync_bytes: int = 0
+    percent_done: int = 0
+    seconds_left: int = 0
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether the two nodes have agreed on whose data is newer."""
+        return self.connection in CONNECTED
+
+    @property
+    def is_level(self) -> bool:
+        """Whether both copies have the same data, and get every write."""
+        return self.connection in ESTABLISHED and self.disk == self.peer_disk == UP_TO_DATE
+
+
+@dataclass(frozen=True)
+class Attachment:
+    """What h9s has done with a device since it gave DRBD the disk. It outlives a howbelet, but no boot."""
+
+    id: str
+    volume: str
+    copy_id: str
+    port: int
+    #: `endpoints_of` the record at the last CONNECT.
+    endpoints: str = ""
+    #: DEPOSE has begun: that the disk is gone is no failure.
+    is_deposed: bool = False
+    #: The pods and jobs that were given the mount.
+    users: tuple[str, ...] = ()
+    #: The epoch in which COMPARE was done, and the seconds of `status.comparison.time` then.
+    compared: tuple[int, ...] = ()
+    resync_rate: int = 0
+
+
+class Files(NamedTuple):
+    """A copy on the node's disk. `note`: the last record that the node has acted on."""
+
+    copy_id: str
+    public_key: str
+    note: ReplicatedVolume
+    size_bytes: int
+
+
+@dataclass(frozen=True)
+class Observed:
+    """`device` must have been read after `stored`."""
+
+    node: str
+    #: The newest record that the apiservers have sent. It may be out of date.
+    stored: ReplicatedVolume | None
+    #: Whether they have answered since the howbelet started, so that None means that there is none.
+    is_listed: bool = True
+    files: Files | None = None
+    #: What is wrong with the files.
+    damage: str = ""
+    attachment: Attachment | None = None
+    device: Device = field(default_factory=Device)
+    is_mounted: bool = False
+    needs_repair: bool = False
+    #: Seconds since the device was attached, froze, thawed or was told to disconnect.
+    waited: float = 0.0
+    #: How often in a row DRBD has given up a connection by itself.
+    refusals: int = 0
+    #: How many devices of the node resync or compare.
+    resyncs: int = 0
+    #: The machine shuts down, and waits for no successor any more.
+    is_leaving: bool = False
+    now: Timestamp = field(default_factory=Timestamp)
+
+    @property
+    def is_heard(self) -> bool:
+        """Whether `stored` counts: it is neither from a backup, nor older than the note."""
+        if self.stored is None or self.stored.status.restored:
+            return False
+        return self.files is None or self.stored.status.epoch >= self.files.note.status.epoch
+
+    @property
+    def record(self) -> ReplicatedVolume | None:
+        """The record to act on."""
+        if self.is_heard:
+            return self.stored
+        return self.files.note if self.files is not None else None
+
+    @property
+    def copy_id(self) -> str:
+        """Of the copy that the node has; "" if it has none."""
+        found = self.attachment or self.files
+        return found.copy_id if found is not None else ""
+
+
+class Step(enum.Enum):
+    """What a node does to a copy. Each may fail or be interrupted. The value completes "cannot ..."."""
+
+    CREATE = "create the copy"
+    SAVE_NOTE = "write the copy's note"
+    GROW_FILE = "enlarge the copy"
+    REMOVE = "remove the copy"
+    #: Begins a new attachment, disconnected.
+    ATTACH = "attach the copy"
+    #: Disconnects, unmounts and ends the attachment.
+    DETACH = "detach the copy"
+    #: A copy that is not current offers to discard its data, should both have changed.
+    CONNECT = "connect to the peer"
+    #: Always by force: an orderly end would let the primary go on without the handler.
+    DISCONNECT = "disconnect from the peer"
+    SKIP_FIRST_RESYNC = "declare the two empty copies level"
+    PROMOTE = "promote the copy"
+    FORCE_PROMOTE = "promote the copy by force"
+    DEMOTE = "demote the copy"
+    THAW = "thaw the volume"
+    #: Kills the users, then disconnects, drops the disk and thaws, so that all I/O fails.
+    DEPOSE = "end the pods of the deposed copy"
+    LIMIT_RATE = "limit the rate of the resync"
+    COMPARE = "compare the copies"
+    #: Ends by storing `formatted`.
+    FORMAT = "make the file system"
+    MOUNT = "mount the volume"
+    UNMOUNT = "unmount the volume"
+    #: Ends by storing the size.
+    GROW_VOLUME = "enlarge the volume"
+
+
+#: These hang while the device is frozen. One of them runs at a time, beside the other steps.
+MAY_HANG = frozenset({Step.FORMAT, Step.MOUNT, Step.UNMOUNT, Step.GROW_VOLUME, Step.DEMOTE})
+
+
+class Commit(NamedTuple):
+    """Records whose status is stored together, unless any has changed since it was read."""
+
+    records: tuple[ReplicatedVolume, ...]
+    #: For an event of the claim; "": none.
+    news: str = ""
+
+
+def endpoints_of(record: ReplicatedVolume) -> str:
+    """Changes when the connection needs other addresses or another secret."""
+    return " ".join(sorted(f"{each.id}@{each.address}" for each in record.status.copies))
