@@ -22,6 +22,7 @@ if [ ! -e "$PGDATA/PG_VERSION" ]; then
   echo "${POSTGRES_PASSWORD:?}" >/tmp/password
   initdb --no-sync --auth-local=trust --auth-host=md5 --pwfile=/tmp/password
   echo 'host all all all md5' >>"$PGDATA/pg_hba.conf"
+  initdb --sync-only
 fi
 exec postgres -c listen_addresses='*' -c jit=off
 """
@@ -31,7 +32,7 @@ _POSTGRES_PROGRAM = """\
 exec /usr/lib/postgresql/*/bin/"${0##*/}" "$@"
 """
 
-_POSTGRES = Recipe(
+POSTGRES = Recipe(
     command=["start-postgres"],
     packages=["postgresql"],
     files={
@@ -62,7 +63,7 @@ _REDIS = replace(
 )
 
 SELF_HOSTED_IMAGES: Mapping[str, Recipe] = {
-    own_name("self-hosted/postgres:1"): _POSTGRES,
+    own_name("self-hosted/postgres:1"): POSTGRES,
     own_name("self-hosted/redis:1"): _REDIS,
     own_name("busybox:1.37"): BUSYBOX,
 }

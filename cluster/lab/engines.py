@@ -104,7 +104,7 @@ def create_image_cache(layout: LabLayout, images: Mapping[str, Recipe]) -> Path:
         # Hosts keep their hard links to an older cache.
         shutil.rmtree(layout.images_dir)
     with new_image_cache(template) as address:
-        _copy_images(address, images)
+        copy_images(address, images)
     return template
 
 
@@ -145,7 +145,7 @@ def new_image_cache(template: Path) -> Iterator[str]:
     shutil.rmtree(scratch)
 
 
-def _copy_images(address: str, images: Mapping[str, Recipe]) -> None:
+def copy_images(address: str, images: Mapping[str, Recipe]) -> None:
     """Copy images from this machine's engine to another one. Only there they have their public names."""
     target: Any = docker.DockerClient(base_url=address, timeout=300)
     try:

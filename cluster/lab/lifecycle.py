@@ -24,7 +24,7 @@ from cluster.lab.engines import create_engine_data, create_image_cache
 from cluster.lab.laboratory import Laboratory
 from cluster.lab.layout import PORTS, LabLayout, api_addresses
 from cluster.lab.machines import kill_marked_processes
-from cluster.lab.settings import LabSettings, load_lab_settings, save_lab_settings
+from cluster.lab.settings import GUEST_MEMORY_MIB, LabSettings, load_lab_settings, save_lab_settings
 from cluster.lab.topology import MAX_LABORATORIES, Topology
 from h9s.client.client import Client
 from h9s.clock import SystemClock, system_random
@@ -75,6 +75,7 @@ class LabOptions:
     image_cache: Path | None = None
     nat: bool = False
     guests: int = 0
+    guest_memory_mib: int = GUEST_MEMORY_MIB
 
     def topology(self, number: int | None) -> Topology:
         """Return the hosts. Raises UsageError if there can be no such laboratory."""
@@ -232,7 +233,14 @@ def claim_laboratory(options: LabOptions, number: int | None) -> tuple[LabLayout
     layout = LabLayout(number)
     cluster_id = f"{system_random().getrandbits(64):016x}"
     settings = LabSettings(
-        cluster_id, options.near, options.far, owner, options.bare, options.nat, options.guests
+        cluster_id,
+        options.near,
+        options.far,
+        owner,
+        options.bare,
+        options.nat,
+        options.guests,
+        options.guest_memory_mib,
     )
     # Write the settings first: a laboratory's directory must never be without them.
     scratch = layout.root / f"new-{number}"

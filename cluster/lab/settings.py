@@ -14,6 +14,8 @@ from h9s.errors import UsageError
 from h9s.files.durable import ORDINARY, replacing
 from h9s.programs.processes import ProcessRecord
 
+GUEST_MEMORY_MIB = 1536
+
 
 @dataclass(frozen=True)
 class LabSettings:
@@ -27,6 +29,7 @@ class LabSettings:
     bare: bool = False
     nat: bool = False
     guests: int = 0
+    guest_memory_mib: int = GUEST_MEMORY_MIB
 
     def topology(self, number: int) -> Topology:
         """Return its hosts."""

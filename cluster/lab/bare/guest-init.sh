@@ -10,8 +10,8 @@ for module in /modules/*; do insmod "$module"; done
 mount -t ext4 -o ro /dev/vda /system
 mount -t ext4 /dev/vdb /disk
 mount -t overlay -o lowerdir=/system,upperdir=/disk/upper,workdir=/disk/work overlay /new
-# An overlay can neither carry another one, nor be exported by NFS.
-for place in var/lib/docker var/lib/containerd srv; do
+# An overlay can neither carry another one, nor be exported by NFS, and is no place for the files of loop devices.
+for place in var/lib/docker var/lib/containerd var/lib/h9s srv; do
   mkdir -p "/disk/${place##*/}" "/new/$place"
   mount --bind "/disk/${place##*/}" "/new/$place"
 done

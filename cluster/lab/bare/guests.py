@@ -19,21 +19,30 @@ from cluster.lab.machines import Machine, MachineError, run_here
 from cluster.lab.topology import Host
 from h9s.programs.processes import ProcessRecord
 
-MEMORY_MIB = 1536
-_DISK_MIB = 4096
+#: Only what a guest writes takes room on this machine.
+_DISK_MIB = 12288
 _INIT = Path(__file__).with_name("guest-init.sh")
 _KERNEL_PACKAGE = "linux-image-amd64"
 #: What `_INIT` needs. The kernel loads others by itself.
 _MODULES = ("virtio_pci", "virtio_blk", "virtio_net", "virtio_rng", "crc32c_generic", "ext4", "overlay")
+#: Modules that Docker and h9s load. A guest would take seconds to unpack them.
+_UNPACKED = (
+    *("net/netfilter/*", "net/ipv?/netfilter/*", "net/ipv?/*udp_tunnel*", "net/bridge/*", "net/xfrm/*"),
+    *("drivers/net/veth*", "drivers/net/vxlan/*", "drivers/block/drbd/*", "drivers/block/loop*"),
+    "drivers/md/dm-*",
+)
 #: Services that take seconds, and change nothing in a guest.
 _NEEDLESS = (
     *("systemd-random-seed", "systemd-sysusers", "systemd-update-done", "systemd-user-sessions"),
     *("systemd-tmpfiles-setup-dev", "systemd-tmpfiles-setup-dev-early"),
 )
+#: systemd runs its generators at every start and reload. Of its own, only that for `systemd.mask` has work.
+_NEEDED_GENERATOR = "systemd-debug-generator"
 _KERNEL_OPTIONS = (
     *("console=ttyS0", "quiet", "panic=-1", "net.ifnames=0", "systemd.default_timeout_start_sec=600"),
     # Each of these saves an emulated processor much work.
     *("mitigations=off", "init_on_alloc=0", "audit=0", "nowatchdog", "cryptomgr.notests", "tsc=reliable"),
+    *("lsm=apparmor", "randomize_kstack_offset=off", "hardened_usercopy=off"),
     # The emulator reuses what it has translated only for code at the same address.
     "norandmaps",
     *(f"systemd.mask={unit}.service" for unit in _NEEDLESS),
@@ -53,11 +62,13 @@ class Guest(Machine):
 
     host: Host
     disk: Path
+    memory_mib: int
 
     def start(self) -> bool:
         """Start the guest; return whether it was stopped. At the first start, its files become its disk."""
         if not (self.disk / DISK_IMAGE).exists():
             self._add_door()
+            self._mask_generators()
             pack_disk(self.disk, _DISK_MIB)
         return super().start()
 
@@ -98,6 +109,13 @@ class Guest(Machine):
         (units / "multi-user.target.d").mkdir(exist_ok=True)
         (units / "multi-user.target.d/door.conf").write_text("[Unit]\nWants=door.service\n")
 
+    def _mask_generators(self) -> None:
+        masks = self.disk / "upper/etc/systemd/system-generators"
+        masks.mkdir(exist_ok=True)
+        for generator in (provide_system() / "usr/lib/systemd/system-generators").glob("systemd-*"):
+            if generator.name != _NEEDED_GENERATOR:
+                (masks / generator.name).touch()
+
     def _first_process(self) -> list[str]:
         system = provide_guest_system()
         network = (f"lab_address={self.host.interface}", f"lab_gateway={self.host.gateway}")
@@ -105,7 +123,7 @@ class Guest(Machine):
         return [
             *("sh", str(Path(__file__).with_name("guest.sh")), "qemu-system-x86_64"),
             # Newer models have vector instructions, which programs prefer and the emulator runs slowly.
-            *("-accel", "tcg", "-cpu", "Westmere", "-m", str(MEMORY_MIB)),
+            *("-accel", "tcg", "-cpu", "Westmere", "-m", str(self.memory_mib)),
             *("-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio"),
             *("-kernel", f"{system}/kernel", "-initrd", f"{system}/initrd"),
             *("-append", " ".join((*_KERNEL_OPTIONS, *network)), "-device", "virtio-rng-pci"),
@@ -121,7 +139,7 @@ class Guest(Machine):
 def provide_guest_system() -> Path:
     """Return a folder with a kernel, an initrd, and the hosts' system with the kernel's modules as a disk.
     Builds them if needed. Raises MachineError."""
-    recipe = (provide_system().name, _KERNEL_PACKAGE, *_MODULES, _INIT.read_text())
+    recipe = (provide_system().name, _KERNEL_PACKAGE, *_MODULES, *_UNPACKED, _INIT.read_text())
     return cached("guest", recipe, _build)
 
 
@@ -134,6 +152,10 @@ def _build(folder: Path) -> None:
     (root / "usr/lib/modules").mkdir(exist_ok=True)
     modules.rename(root / "usr/lib/modules" / version)
     (unpacked / f"boot/vmlinuz-{version}").rename(folder / "kernel")
+    for pattern in _UNPACKED:
+        for module in list((root / "usr/lib/modules" / version).glob(f"kernel/{pattern}.ko.xz")):
+            module.with_suffix("").write_bytes(lzma.decompress(module.read_bytes()))
+            module.unlink()
     run_here(["chroot", str(root), "depmod", version])
     _write_initrd(initrd, root, version)
     archive = 'cd "$0" && find . | bin/busybox cpio -o -H newc >../initrd'

@@ -177,7 +177,12 @@ class BareLaboratory(Hosts):
 
     def _host_machine(self, name: str) -> Machine:
         if (host := self.topology.host(name)).guest:
-            return Guest(**vars(self._network_machine(name)), host=host, disk=self.layout.host_dir(name))
+            return Guest(
+                **vars(self._network_machine(name)),
+                host=host,
+                disk=self.layout.host_dir(name),
+                memory_mib=self.settings.guest_memory_mib,
+            )
         return BareMachine(
             **vars(self._network_machine(name)),
             disk=self.layout.host_dir(name),

@@ -51,8 +51,8 @@ def start_bare_laboratory(
         step.result = f"in {provide_guest_system() if options.guests else provide_system()}"
     with lock_laboratories():
         with progress.step("images") as step:
-            template = create_image_cache(LabLayout(0), options.images)
-            step.result = f"{len(options.images)} images in {template}"
+            template = options.image_cache or create_image_cache(LabLayout(0), options.images)
+            step.result = f"in {template}"
         lab = BareLaboratory(*claim_laboratory(options, number))
         for folder in (lab.layout.run_dir, lab.layout.log_dir):
             folder.mkdir(exist_ok=True)

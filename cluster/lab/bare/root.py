@@ -17,6 +17,7 @@ _MASKED = (
     "apparmor.service",
     "dev-hugepages.mount",
     "dev-mqueue.mount",
+    "e2scrub_reap.service",
     "getty.target",
     "ldconfig.service",
     "proc-sys-fs-binfmt_misc.automount",

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from cluster.lab.bare.guests import MEMORY_MIB
 from cluster.lab.bare.laboratory import BareLaboratory
+from cluster.lab.settings import GUEST_MEMORY_MIB
 from h9s._pb import core_pb2
 from h9s.client.client import Client
 from tests.e2e.support import await_ready_pods, until
@@ -189,7 +189,7 @@ async def test_a_pod_that_takes_all_memory_ends_alone(cluster: BareLaboratory, c
     create_pod(cluster, "modest", "g2", "sleep 3600", limits={"memory": "32Mi"})
     await await_ready_pods(client, "app=modest", 1, timeout=TIMEOUT)
     create_pod(
-        cluster, "greedy", "g2", f"exec dd if=/dev/zero of=/dev/null bs={MEMORY_MIB - 200}M count=1000"
+        cluster, "greedy", "g2", f"exec dd if=/dev/zero of=/dev/null bs={GUEST_MEMORY_MIB - 200}M count=1000"
     )
     _, reason = await end_of(client, "greedy")
     assert (
