@@ -1,0 +1,1 @@
+"""The decisions about replicated volumes, run through faults against a model of DRBD."""

@@ -1,0 +1,370 @@
+"""A model of DRBD 8.4 with protocol C, `fencing resource-and-stonith`, `on-io-error detach`,
+`on-no-data-accessible io-error`, and `disconnect` as every policy for conflicts. It assumes:
+
+1. A connected primary confirms a write when the peer has answered, if either disk has taken it.
+2. Each side notices a lost link at its own time. A secondary stays UpToDate, also if it disconnects by force.
+3. A primary that loses its peer, or disconnects by force, freezes and calls the handler, unless the peer's
+   disk was Inconsistent or Outdated. It does so again whenever an attempt to connect is ended.
+4. Exit code 7 marks the peer Outdated, begins a generation, thaws, and confirms the pending writes. It is
+   ignored if the two have met since the call. After any other end the device stays frozen.
+5. A reconnection thaws, and sends the pending writes again. If the peer was attached anew, they are confirmed
+   without it; then the primary begins a generation and drops the link, but stays frozen for its handler.
+6. `resume-io` while disconnected confirms the pending writes that the disk had taken, even if that is gone.
+7. A disk attaches as Consistent, or as UpToDate if its peer was last Outdated or Inconsistent. It stays
+   Outdated or Inconsistent if it was.
+8. A disconnected promotion calls the handler, unless the peer is Outdated or Inconsistent, and no handshake
+   happens meanwhile. It needs exit code 7 and a disk that is at least Consistent; `--force` needs neither.
+   A connected one calls no handler, and fails if the peer is primary.
+9. A failed disk calls no handler and freezes nothing. The other side begins a generation if either is
+   primary. The failed one may keep its old metadata.
+10. A primary without a disk writes through an UpToDate peer. Without one its writes fail, and it does not
+    freeze. It connects only to the generation that it last used.
+11. Generations decide the direction of a resync. In the same one, after a primary has crashed, the source is
+    the present primary or else the crashed one. An Inconsistent disk is always the target.
+12. If both have changed, the one that connected with `--discard-my-data` is the target. That flag counts for
+    one handshake, and never against a direction that is clear.
+13. A refused handshake ends in StandAlone: unrelated data, both changed, two primaries, a primary as target.
+14. A target is Outdated, then Inconsistent, then UpToDate with exactly the source's data. The source hears of
+    the end later. Until the bitmaps are exchanged, it confirms writes alone.
+15. Only copies that were given the same addresses and secret connect.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections import deque
+from collections.abc import Callable, Generator
+from dataclasses import dataclass, replace
+from typing import NamedTuple, Protocol
+
+from h9s.api.replication import CONNECTED, CONSISTENT, INCONSISTENT, OUTDATED, UP_TO_DATE
+from h9s.kubelet.replication.observed import STAND_ALONE, Device
+
+DISKLESS, UNKNOWN = "Diskless", "DUnknown"
+WAITING, GREETING = "WFConnection", "WFReportParams"
+_BEHIND = (INCONSISTENT, OUTDATED)
+_JUST_CREATED = -1
+
+
+@dataclass(eq=False)
+class Disk:
+    """What outlives a boot: the numbers of the writes, and DRBD's metadata."""
+
+    writes: frozenset[int] = frozenset()
+    state: str = INCONSISTENT
+    is_peer_outdated: bool = False
+    was_primary: bool = False
+    #: The generations: the present one, the one that the bitmap counts from, and two older ones. 0: none.
+    current: int = _JUST_CREATED
+    bitmap: int = 0
+    history: tuple[int, int] = (0, 0)
+
+    def set_bitmap(self, generation: int) -> None:
+        """The one before becomes history."""
+        if self.bitmap:
+            self.history = (self.bitmap, self.history[0])
+        self.bitmap = generation
+
+
+class Write(NamedTuple):
+    """A write that waits for the peer. `done` is told whether it has succeeded."""
+
+    number: int
+    is_on_disk: bool
+    done: Callable[[bool], None]
+
+
+class Host(Protocol):
+    """What a device needs of its surroundings."""
+
+    def new_number(self) -> int:
+        """One that was never used."""
+
+    def call_handler(self, device: Drbd) -> None:
+        """Run the handler in the background, and report exit code 7 to `peer_is_fenced`."""
+
+    def before_overwriting(self, disk: Disk) -> None:
+        """The disk is about to lose its data."""
+
+
+class Drbd:
+    """One attachment of a disk. What the peer sends waits in `inbox`, in order."""
+
+    def __init__(self, disk: Disk, host: Host) -> None:
+        self.disk, self._host = disk, host
+        self.connection, self.endpoints = STAND_ALONE, ""
+        self.peer_state = OUTDATED if disk.is_peer_outdated else UNKNOWN
+        self.state = disk.state
+        if disk.state not in _BEHIND:
+            self.state = UP_TO_DATE if disk.is_peer_outdated else CONSISTENT
+        self.is_primary = self.is_frozen = self.is_promoting = False
+        self.discards = self._owes_generation = False
+        self.has_crashed = disk.was_primary
+        self.meetings = self.refusals = self._last_generation = 0
+        self.peer: Drbd | None = None
+        self.inbox: deque[Callable[[Drbd], None]] = deque()
+        self._outbox: deque[Callable[[Drbd], None]] = deque()
+        self.pending: list[Write] = []
+
+    def shown(self) -> Device:
+        """As in /proc/drbd."""
+        return Device(self.connection, self.is_primary, self.state, self.peer_state, self.is_frozen)
+
+    @property
+    def is_abandoned(self) -> bool:
+        """Whether the other side has left the connection."""
+        return self.peer is not None and self.peer.inbox is not self._outbox
+
+    def _change(self, connection: str = "", state: str = "", peer_state: str = "") -> None:
+        before, was_unfenced = self.peer_state, self._is_unfenced()
+        self.connection, self.state = connection or self.connection, state or self.state
+        self.peer_state = peer_state or before
+        if self.state == DISKLESS:
+            return
+        self.is_frozen |= self._is_unfenced() and not was_unfenced
+        self.has_crashed &= not self.state == self.peer_state == UP_TO_DATE
+        serves_peer = self.peer_state == DISKLESS and self.peer is not None and self.peer.is_primary
+        self.disk.state, self.disk.is_peer_outdated = self.state, self.peer_state in _BEHIND
+        self.disk.was_primary = self.is_primary or self.has_crashed or serves_peer
+        is_lost = self.peer_state in (DISKLESS, UNKNOWN, OUTDATED)
+        is_news = before not in (self.peer_state, DISKLESS, OUTDATED) and not self.disk.bitmap
+        if is_lost and is_news and (self.is_primary or serves_peer) and self.state == UP_TO_DATE:
+            self._owes_generation = True
+            if not self.is_frozen:
+                self._begin_generation()
+
+    def _is_unfenced(self) -> bool:
+        return self.is_primary and self.connection not in CONNECTED and self.peer_state not in _BEHIND
+
+    def _begin_generation(self) -> None:
+        self._owes_generation, generation = False, self._host.new_number()
+        self._use_generation(generation)
+        if self.state != DISKLESS:
+            self.disk.bitmap, self.disk.current = self.disk.current, generation
+            self._outbox.append(lambda peer: peer._use_generation(generation))
+
+    def _use_generation(self, generation: int) -> None:
+        self._last_generation = generation
+
+    # -- writes
+
+    def write(self, number: int, done: Callable[[bool], None], *, breaks_disk: bool = False) -> None:
+        """Only for a primary that is not frozen. `breaks_disk`: the caller goes on with `drop_disk`."""
+        if UP_TO_DATE not in (self.state, self.peer_state):
+            done(False)
+            return
+        write = Write(number, not breaks_disk and self._store(number), done)
+        if self.peer_state == UP_TO_DATE or self.connection == "SyncSource":
+            self.pending.append(write)
+            self._send(write)
+        else:
+            done(write.is_on_disk)
+
+    def _store(self, number: int) -> bool:
+        if self.state != DISKLESS:
+            self.disk.writes |= {number}
+        return self.state != DISKLESS
+
+    def _send(self, write: Write) -> None:
+        def receive(peer: Drbd) -> None:
+            is_stored = peer._store(write.number)
+            peer._outbox.append(lambda _: self._complete(write, is_on_peer=is_stored))
+
+        self._outbox.append(receive)
+
+    def _complete(self, write: Write, *, is_on_peer: bool = False) -> None:
+        self.pending.remove(write)
+        write.done(write.is_on_disk or is_on_peer)
+
+    def _complete_alone(self) -> None:
+        if self._owes_generation:
+            self._begin_generation()
+        while self.pending:
+            self._complete(self.pending[0])
+
+    def resume(self) -> None:
+        """`drbdsetup resume-io`."""
+        self.is_frozen = False
+        if self.connection not in CONNECTED:
+            self._complete_alone()
+
+    def drop_disk(self) -> None:
+        """An error of the disk, or `drbdsetup detach --force`. The metadata stay as they are."""
+        if self.state != DISKLESS:
+            self._use_generation(self.disk.current)
+            self._change("Connected" if self.connection in CONNECTED else "", DISKLESS)
+            self._outbox.append(lambda peer: peer._change("Connected", peer_state=DISKLESS))
+
+    # -- roles
+
+    def promote(self, handler: Generator[None, None, bool], *, force: bool) -> Generator[None, None, bool]:
+        """`drbdsetup primary`. Returns whether it has succeeded."""
+        is_forced = force and self.state not in (UP_TO_DATE, DISKLESS)
+        if self.peer is not None:
+            if self.connection == GREETING or self.is_abandoned or self.peer.is_primary:
+                return False
+            if self.state != UP_TO_DATE:
+                return False
+        elif self.state not in (UP_TO_DATE, CONSISTENT) and not is_forced:
+            return False
+        else:
+            if self.peer_state not in _BEHIND:
+                self.is_promoting = True
+                is_fenced = self.state not in _BEHIND and (yield from handler)
+                self.is_promoting = False
+                if not (is_fenced or force) or self.state == DISKLESS:
+                    return False
+                self._change(peer_state=OUTDATED)
+        self.is_primary, self.discards = True, False
+        self._change(state=UP_TO_DATE)
+        if is_forced or ((self.peer is None or self.peer_state == DISKLESS) and not self.disk.bitmap):
+            self._begin_generation()
+        return True
+
+    def demote(self) -> None:
+        """`drbdsetup secondary`."""
+        self.is_primary = False
+        self._change()
+
+    def peer_is_fenced(self, meetings: int) -> None:
+        """A handler that was called after so many meetings has ended with exit code 7."""
+        if self.peer is None and meetings == self.meetings and self.state != DISKLESS:
+            self._change(peer_state=OUTDATED)
+            self.resume()
+
+    # -- the connection
+
+    def connect(self, endpoints: str, *, discards: bool) -> bool:
+        """`drbdsetup connect`. Returns whether it has succeeded."""
+        if self.connection != STAND_ALONE or (discards and self.is_primary):
+            return False
+        self.connection, self.endpoints, self.discards = WAITING, endpoints, discards
+        return True
+
+    def vanish(self) -> None:
+        """Leave the connection without a word."""
+        self.peer, self.inbox, self._outbox = None, deque(), deque()
+
+    def disconnect(self, then: str = STAND_ALONE) -> None:
+        """`drbdsetup disconnect --force`; with WAITING, a timeout."""
+        if self.connection == STAND_ALONE:
+            return
+        self.vanish()
+        self._change(then, peer_state="" if self.peer_state in _BEHIND else UNKNOWN)
+        if not self.is_frozen or self.state == DISKLESS:
+            self.resume()
+        if self._is_unfenced() and self.state != DISKLESS:
+            self._host.call_handler(self)
+
+    def meet(self, other: Drbd) -> None:
+        """Begin a handshake, if both wait for each other. Each side ends it by itself."""
+        is_awaited = self.connection == other.connection == WAITING and self.endpoints == other.endpoints
+        if is_awaited and not (self.is_promoting or other.is_promoting):
+            first, second = copy.copy(self), copy.copy(other)
+            first.disk, second.disk = replace(self.disk), replace(other.disk)
+            direction = _direction(first, second)
+            self._greet(other, second, direction)
+            other._greet(self, first, direction and -direction)
+
+    def _greet(self, peer: Drbd, said: Drbd, direction: int | None) -> None:
+        self.peer, self._outbox, self.connection, self.discards = peer, peer.inbox, GREETING, False
+        self.meetings += 1
+        self.inbox.append(lambda _: self._shake_hands(said, direction))
+
+    def _shake_hands(self, said: Drbd, direction: int | None) -> None:
+        is_foreign = self.state == DISKLESS and self._last_generation != said.disk.current
+        has_no_data = {self.state, said.state} <= {DISKLESS, INCONSISTENT}
+        if direction is None or (
+            self.is_primary and (said.is_primary or direction < 0 or is_foreign or has_no_data)
+        ):
+            self.refusals += 1
+            self.disconnect()
+            return
+        if not direction and said.state == CONSISTENT and self.is_frozen and self._owes_generation:
+            self._complete_alone()
+            self.disconnect(WAITING)
+            return
+        self.refusals, self.is_frozen, self._owes_generation = 0, False, False
+        if not direction or self.state == DISKLESS:
+            states = (self.state, said.state)
+            self._change("Connected", *(UP_TO_DATE if s in (CONSISTENT, OUTDATED) else s for s in states))
+        elif direction > 0:
+            self._change("WFBitMapS", UP_TO_DATE, INCONSISTENT if said.state == INCONSISTENT else CONSISTENT)
+        else:
+            self._change("WFBitMapT", INCONSISTENT if self.state == INCONSISTENT else OUTDATED, UP_TO_DATE)
+            self._outbox.append(Drbd._begin_as_source)
+        for write in self.pending:
+            self._send(write)
+
+    # -- resyncs
+
+    def skip_first_resync(self) -> bool:
+        """`drbdsetup new-current-uuid --clear-bitmap`. Returns whether it has succeeded."""
+        generation = self._host.new_number()
+
+        def declare(side: Drbd) -> None:
+            if side.state != DISKLESS:
+                side.disk.current = generation
+                side._change("", UP_TO_DATE, UP_TO_DATE)
+
+        if self.connection != "Connected" or self.disk.current != _JUST_CREATED or self.state == DISKLESS:
+            return False
+        declare(self)
+        self._outbox.append(declare)
+        return True
+
+    def _begin_as_source(self) -> None:
+        if self.connection == "WFBitMapS":
+            self._change("SyncSource", peer_state=INCONSISTENT)
+            self.disk.set_bitmap(generation := self._host.new_number())
+            self._outbox.append(lambda peer: peer._begin_as_target(generation))
+
+    def _begin_as_target(self, generation: int) -> None:
+        if self.connection == "WFBitMapT":
+            self._host.before_overwriting(self.disk)
+            self.disk.current, self.disk.bitmap = generation, 0
+            self._change("SyncTarget", INCONSISTENT)
+            self._outbox.append(Drbd._send_blocks)
+
+    def _send_blocks(self) -> None:
+        if self.connection == "SyncSource":
+            source = replace(self.disk)
+            self._outbox.append(lambda peer: peer._end_as_target(source))
+
+    def _end_as_target(self, source: Disk) -> None:
+        if self.connection == "SyncTarget":
+            source.set_bitmap(0)
+            self.disk.writes, self.disk.current = source.writes, source.current
+            self.disk.history = source.history
+            self._change("Connected", UP_TO_DATE)
+            self._outbox.append(Drbd._end_as_source)
+
+    def _end_as_source(self) -> None:
+        if self.connection == "SyncSource":
+            self.disk.set_bitmap(0)
+            self._change("Connected", peer_state=UP_TO_DATE)
+
+
+def _direction(one: Drbd, other: Drbd) -> int | None:
+    """1 if the first is the source of a resync, -1 if the second is, 0 if there is none; None: refused."""
+    if one.discards and other.discards:
+        return None
+    if DISKLESS in (one.state, other.state):
+        return 0
+    a, b = one.disk, other.disk
+    found: int | None
+    if a.current == b.current:
+        found = bool(a.bitmap) - bool(b.bitmap)
+        if not found and (one.has_crashed or other.has_crashed):
+            found = one.is_primary - other.is_primary or one.has_crashed - other.has_crashed or 1
+    elif a.current in (_JUST_CREATED, b.bitmap, *b.history):
+        found = -1
+    elif b.current in (_JUST_CREATED, a.bitmap, *a.history):
+        found = 1
+    elif (a.bitmap and a.bitmap == b.bitmap) or set(a.history) & set(b.history):
+        found = other.discards - one.discards or None
+    else:
+        return None
+    if one.state == other.state == INCONSISTENT:
+        return 0 if found == 0 else None
+    return (other.state == INCONSISTENT) - (one.state == INCONSISTENT) or found
