@@ -123,11 +123,11 @@ def _tend_copy(seen: Observed, record: ReplicatedVolume, group: Sequence[Observe
         return Step.CREATE
     if why := _failure(seen, record, own):
         return _fail(seen, record, seen.node, why)
-    if seen.files is None or (seen.damage and attachment is None):
+    if _damage(seen) and attachment is None:
         return None
     if not is_noted(seen, record):
         return Step.SAVE_NOTE
-    if not own.public_key:
+    if seen.files is not None and not own.public_key:
         return _commit(records.created(record, seen.node, seen.files.public_key))
     if attachment is None:
         return Step.ATTACH
@@ -147,8 +147,8 @@ def may_remove(seen: Observed, record: ReplicatedVolume) -> bool:
 
 
 def is_noted(seen: Observed, record: ReplicatedVolume) -> bool:
-    """Whether the node would remember the record after a crash."""
-    return seen.files is not None and seen.files.note.status.epoch == record.status.epoch
+    """Whether the node would remember the record after a crash, or else have no copy any more."""
+    return seen.files is None or seen.files.note.status.epoch == record.status.epoch
 
 
 def is_proven(seen: Observed, record: ReplicatedVolume) -> bool:
@@ -188,11 +188,10 @@ def resync_rate(seen: Observed, record: ReplicatedVolume) -> int:
 
 
 def _keep_up(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> Action:
-    assert seen.files is not None
     sets_pace = seen.device.connection in ("SyncTarget", "VerifyS")
     if sets_pace and attachment.resync_rate != resync_rate(seen, record):
         return Step.LIMIT_RATE
-    return Step.GROW_FILE if seen.files.size_bytes < record.spec.size_bytes else None
+    return Step.GROW_FILE if seen.files and seen.files.size_bytes < record.spec.size_bytes else None
 
 
 # -- the recorded primary
@@ -312,10 +311,9 @@ def after(step: Step, record: ReplicatedVolume, size_bytes: int) -> Commit:
 
 
 def _follow(seen: Observed, record: ReplicatedVolume, own: VolumeCopy, group: Sequence[Observed]) -> Action:
-    assert seen.files is not None
     if record.status.successor == seen.node and may_have_asked_to_lead(seen, record, own):
         return _take_over(seen, record, group)
-    if seen.files.size_bytes < record.status.size_bytes:
+    if seen.files and seen.files.size_bytes < record.status.size_bytes:
         return None
     if record.status.link != OPEN and record.status.primary in current_nodes(record):
         return _commit(records.with_link(record, OPEN))
