@@ -113,6 +113,19 @@ def retired(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVo
     return changed
 
 
+def may_need_retired(record: ReplicatedVolume) -> bool:
+    """Whether the primary has yet to close the link to the copy that was retired last."""
+    status = record.status
+    return len(status.copies) == 1 and status.link != CLOSED and bool(status.retired)
+
+
+def recalled(record: ReplicatedVolume) -> ReplicatedVolume:
+    """The copy that was retired last is the peer again, so that the primary can prove itself."""
+    changed = next_epoch(record)
+    changed.status.copies.append(changed.status.retired.pop())
+    return changed
+
+
 def without_retired(record: ReplicatedVolume, gone: VolumeCopy) -> ReplicatedVolume:
     """A retired copy does not exist any more."""
     changed = next_epoch(record)

@@ -39,6 +39,8 @@ def next_record(observed: ObservedVolume) -> ReplicatedVolume:
     if is_lost and not status.formatted and placement.best_node(observed):
         # Nothing was written yet, so it can begin again elsewhere.
         return _without_copies(observed)
+    if records.may_need_retired(record) and own.attachment != own.report.attachment:
+        return records.recalled(record)
     if peer and peer.state != CURRENT and status.link == OPEN and observed.is_silent(peer.node_name):
         # So that the primary starts again by itself after a reboot.
         return records.with_link(record, CLOSING)
@@ -119,7 +121,8 @@ def _with_peer(observed: ObservedVolume, peer: VolumeCopy | None) -> ReplicatedV
         return _with_copy(observed) if record.status.link == CLOSED else record
     own = copy_on(record, record.status.primary)
     # A primary that has rebooted may need even a stale peer to prove itself.
-    if own is None or not own.report.mounted or record.status.successor:
+    is_serving = own is not None and own.report.mounted and own.attachment == own.report.attachment
+    if not is_serving or record.status.successor:
         return record
     is_misplaced = _missing_nodes(observed) and peer.node_name not in placement.wanted_nodes(observed)
     is_overdue = False

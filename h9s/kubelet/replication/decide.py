@@ -110,7 +110,7 @@ def _stop(seen: Observed) -> Step:
 def _tend_copy(seen: Observed, record: ReplicatedVolume, group: Sequence[Observed]) -> Action:
     own, attachment = copy_on(record, seen.node), seen.attachment
     for gone in record.status.retired:
-        if gone.node_name == seen.node and gone.id != seen.copy_id:
+        if gone.node_name == seen.node and gone.id != seen.copy_id and not records.may_need_retired(record):
             return _commit(records.without_retired(record, gone))
     if own is None or own.failure or seen.copy_id not in ("", own.id):
         if attachment is not None:
