@@ -219,7 +219,7 @@ def has_every_write(seen: Observed, record: ReplicatedVolume) -> bool:
     """Whether the recorded primary can tell so in a new attachment: it was alone, or DRBD has compared it
     with its peer."""
     device = seen.device
-    if record.status.link == CLOSED or not record.status.formatted:
+    if record.status.link == CLOSED or record.status.forced or not record.status.formatted:
         return True
     has_met_peer = device.is_connected and device.peer_disk in (INCONSISTENT, UP_TO_DATE)
     return device.disk == UP_TO_DATE and (has_met_peer or device.is_primary)
