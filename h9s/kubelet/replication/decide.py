@@ -33,6 +33,7 @@ from h9s.api.replication import (
 from h9s.conventions import volume_records as records
 from h9s.kubelet.replication.observed import (
     NO_DISK,
+    RESYNCING,
     STAND_ALONE,
     Attachment,
     Commit,
@@ -165,7 +166,12 @@ def _failure(seen: Observed, record: ReplicatedVolume, own: VolumeCopy) -> str:
     if own.state != CURRENT and seen.refusals >= _MAX_REFUSALS:
         return "DRBD refuses to resync it: see the kernel's log"
     # The last copy goes on for as long as the kernel holds its deleted file, or waits for it to come back.
-    return "" if current_nodes(record) == [seen.node] else _damage(seen)
+    is_last = current_nodes(record) == [seen.node]
+    if seen.attachment is not None and record.status.primary == seen.node:
+        # So does a primary, until its peer can take over.
+        are_proven = all(each.attachment == each.report.attachment for each in record.status.copies)
+        is_last = is_last or not (seen.device.is_level and is_proven(seen, record) and are_proven)
+    return "" if is_last else _damage(seen)
 
 
 def _damage(seen: Observed) -> str:
@@ -188,7 +194,7 @@ def resync_rate(seen: Observed, record: ReplicatedVolume) -> int:
 
 
 def _keep_up(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> Action:
-    sets_pace = seen.device.connection in ("SyncTarget", "VerifyS")
+    sets_pace = seen.device.connection in RESYNCING
     if sets_pace and attachment.resync_rate != resync_rate(seen, record):
         return Step.LIMIT_RATE
     return Step.GROW_FILE if seen.files and seen.files.size_bytes < record.spec.size_bytes else None
