@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from h9s._pb import api_pb2
+from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api.custom_kinds import CustomKinds
 from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_by
@@ -66,6 +67,11 @@ async def undo(client: Client, targets: Sequence[Target], revision: int, commit:
 
 async def _read_past(client: Client, target: Target, revision: int) -> ApiObject:
     kind, namespace, name = target
+    if kind.message is ReplicatedVolume:
+        raise RefusedError(
+            f"{kind.singular}.{kind.group}/{name} is never undone: it says which copies have the data now. "
+            "`howbectl volume restore` brings earlier data back"
+        )
     try:
         return await get_object(client, kind, name, namespace, revision=revision)
     except NotFoundError as error:

@@ -363,9 +363,6 @@ BUILT_IN = (
     _kind(snapshots_pb2.ClaimRestore, "h9s.io/v1", "claimrestores", rules="snapshots",
           feature_level=APPLICATIONS_LEVEL, access="edit",
           description="An order to give a claim the content of a ClaimSnapshot or of another claim."),
-    _kind(replication_pb2.ReplicatedVolume, "h9s.io/v1", "replicatedvolumes", namespaced=False,
-          rules="replication", feature_level=REPLICATION_LEVEL,
-          description="Says where the copies of a replicated volume are, and which of them are current."),
     _kind(access_pb2.User, "h9s.io/v1", "users", namespaced=False, rules="users",
           feature_level=EXTENSIONS_LEVEL, name_format="user", columns={"Groups": "spec.groups"},
           description="A person or program with certificates of its own. Deleting it revokes them all."),
@@ -379,6 +376,9 @@ BUILT_IN = (
           description='The address ranges and DNS settings of the cluster. There is one, named "cluster".'),
     _kind(network_pb2.Allocation, "h9s.io/v1", "allocations", namespaced=False, is_owner=False,
           description="An address, port or range that the cluster has given to one owner."),
+    _kind(replication_pb2.ReplicatedVolume, "h9s.io/v1", "replicatedvolumes", namespaced=False,
+          rules="replication", feature_level=REPLICATION_LEVEL,
+          description="Says where the copies of a replicated volume are, and which of them are current."),
 )
 # fmt: on
 

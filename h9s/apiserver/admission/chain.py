@@ -16,12 +16,21 @@ from typing import Any, cast
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import config_pb2, core_pb2, network_pb2, volumes_pb2
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s.api import storage
 from h9s.api.custom_kinds import CustomKinds
-from h9s.api.kinds import APPLICATIONS_LEVEL, EXTENSIONS_LEVEL, ApiObject, Kind, kind_of
+from h9s.api.kinds import APPLICATIONS_LEVEL, EXTENSIONS_LEVEL, REPLICATION_LEVEL, ApiObject, Kind, kind_of
 from h9s.api.objects import decode, encode
 from h9s.api.quotas import count_resource, counted_custom_kinds, counted_kinds
-from h9s.apiserver.admission import image_volumes, limit_ranges, quotas, service_accounts, transport
+from h9s.apiserver.admission import (
+    image_volumes,
+    limit_ranges,
+    quotas,
+    replicated_volumes,
+    service_accounts,
+    transport,
+)
 from h9s.apiserver.admission.addresses import Addresses
 from h9s.apiserver.admission.quotas import RESOURCE_QUOTA
 from h9s.apiserver.admission.service_accounts import SERVICE_ACCOUNT
@@ -109,7 +118,8 @@ class Admission:
 
     def validate(self, new: ApiObject, old: ApiObject | None, index: int) -> None:
         """Raise ForbiddenError if the object exceeds a LimitRange (updates of pods are not checked), or is a
-        claim that leaves its volume. Raises RefusedError if a replica or node would not understand it."""
+        claim that leaves its volume. Raises RefusedError if a replica or node would not understand it,
+        or a replicated volume would lose its data."""
         if self._cluster_level() < APPLICATIONS_LEVEL and storage.mentions_nfs(new):
             raise RefusedError(
                 "nfs volumes cannot be stored until every replica has been started with this version of h9s: "
@@ -120,6 +130,10 @@ class Admission:
             transport.require_possible(new.spec, old.spec, nodes, cluster_level=self._cluster_level())
         if isinstance(new, volumes_pb2.PersistentVolumeClaim) and isinstance(old, type(new)):
             self._check_move(new, old.spec.volume_name, index)
+        if isinstance(new, ClaimRestore) and new.spec.move and self._cluster_level() < REPLICATION_LEVEL:
+            raise RefusedError("no volume moves until every replica has this version of h9s: upgrade them")
+        if isinstance(new, ReplicatedVolume):
+            replicated_volumes.check_spec(new, old, self._keys, index)
         if not isinstance(new, _LIMITED) or (isinstance(new, core_pb2.Pod) and old is not None):
             return
         ranges = self._limit_ranges(new.metadata.namespace, index)

@@ -1,13 +1,15 @@
-"""Kubernetes' NodeRestriction: what a node may not change in its own Node.
+"""Kubernetes' NodeRestriction: what a node may not change in its own Node, and in what nodes share.
 
 Labels, taints and owners decide which pods a node gets.
 """
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Mapping
 
 from h9s._pb import core_pb2, images_pb2
+from h9s._pb.replication_pb2 import ReplicatedVolume, ReplicatedVolumeStatus
 from h9s.api import snapshots
 from h9s.api.kinds import ApiObject
 from h9s.conventions.node_labels import may_node_set
@@ -53,6 +55,47 @@ def restrict_snapshot_reports(caller: Identity, new: ApiObject | None, old: ApiO
     for field in old.status.DESCRIPTOR.fields:
         if field.name not in results and getattr(new.status, field.name) != getattr(old.status, field.name):
             raise ForbiddenError(f"node {caller.name!r} may not change status.{field.json_name}")
+
+
+def restrict_volume_record(caller: Identity, new: ApiObject | None, old: ApiObject | None) -> None:
+    """Raise ForbiddenError if a node changes more of a ReplicatedVolume than is its part. The rest says who
+    gets the data, and which copies are formatted or removed."""
+    if not isinstance(new, ReplicatedVolume) or not isinstance(old, ReplicatedVolume):
+        return
+    allowed = _with_part_of(caller.name, new.status, old.status)
+    for field in allowed.DESCRIPTOR.fields:
+        if getattr(new.status, field.name) != getattr(allowed, field.name):
+            raise ForbiddenError(f"node {caller.name!r} may not make this change of status.{field.json_name}")
+
+
+def _with_part_of(
+    node: str, new: ReplicatedVolumeStatus, old: ReplicatedVolumeStatus
+) -> ReplicatedVolumeStatus:
+    """`old`, with those changes of `new` that the node may make."""
+    status = copy.deepcopy(old)
+    if old.restored:
+        # Any node: it may have got its copy after the backup.
+        if node in new.remembered:
+            status.remembered[node].CopyFrom(new.remembered[node])
+        return status
+    for each in old.retired:
+        if each.node_name == node and each not in new.retired:
+            status.retired.remove(each)
+            status.epoch = old.epoch + 1
+    if all(each.node_name != node for each in old.copies):
+        return status
+    status.epoch, status.link, status.size_bytes = new.epoch, new.link, new.size_bytes
+    status.formatted, status.forced = old.formatted or new.formatted, old.forced and new.forced
+    status.comparison.CopyFrom(new.comparison)
+    status.successor = old.successor if new.successor else ""
+    status.primary = new.primary if new.primary == old.successor else old.primary
+    for kept, sent, before in zip(status.copies, new.copies, old.copies, strict=False):
+        others = () if before.node_name == node else ("public_key", "report")
+        if all(
+            getattr(sent, name) == getattr(before, name) for name in ("node_name", "id", "address", *others)
+        ):
+            kept.CopyFrom(sent)
+    return status
 
 
 def _changed(new: Mapping[str, str], old: Mapping[str, str]) -> set[str]:

@@ -12,8 +12,9 @@ them: `authorizer` decides about those.
   the status of pods bound to it, which it may also delete; volumes of its own that are being deleted; and
   the status of Ingresses, and its own entry in that of LoadedImages. Of Leases, only those of virtual
   addresses, upgrades and ACME: who holds others runs the scheduler and the controllers. It reads no users or
-  custom objects. It writes the status of a ClaimSnapshot or ClaimRestore while it has to act on it. `acme`
-  says which Secrets it writes, `node_leases` what it writes into Leases.
+  custom objects. It writes the status of a ClaimSnapshot or ClaimRestore while it has to act on it, and its
+  part in that of a ReplicatedVolume (`admission.node_restriction`). `acme` says which Secrets it writes,
+  `node_leases` what it writes into Leases.
 - replica: reads, but no join tokens, ConfigMaps, Secrets, users or custom objects.
 - gateway: by itself, it only reads CustomResourceDefinitions and APIServices. What it asks for a user is
   authorized as that user's call.

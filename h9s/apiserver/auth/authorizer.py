@@ -16,6 +16,7 @@ from h9s.apiserver.admission.node_restriction import (
     restrict_image_reports,
     restrict_node,
     restrict_snapshot_reports,
+    restrict_volume_record,
 )
 from h9s.apiserver.admission.policies.params import NAMING_PARAMS, needed_to_write
 from h9s.apiserver.auth import access_review, acme, authorization, gateway_requests, session_leases
@@ -267,6 +268,7 @@ class Authorizer:
             if caller.role == ROLE_NODE:
                 restrict_image_reports(caller, new, old)
                 restrict_snapshot_reports(caller, new, old)
+                restrict_volume_record(caller, new, old)
             # They are one object if a precondition has failed: that is the error to report.
             if caller.role == ROLE_NODE and isinstance(new, coordination_pb2.Lease) and new is not old:
                 restrict_lease(caller, new, old, view=self._store.view(), read=read or self._read)

@@ -8,6 +8,7 @@ from h9s.api.custom_resources import definitions
 from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_by, kind_of
 from h9s.api.objects import encode
 from h9s.apiserver import errors
+from h9s.apiserver.admission import replicated_volumes
 from h9s.apiserver.commit import disruption_budgets, object_metadata
 from h9s.apiserver.commit.draft import Draft
 from h9s.apiserver.commit.extensions import Change
@@ -33,6 +34,7 @@ def add_delete(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
         draft.dynamic.validate(change)
     if operation.verb == _EVICT:
         _charge_disruption_budget(draft, target, index)
+    replicated_volumes.check_deletion(target, draft.keys, index)
     object_metadata.request_deletion(
         kind, target, operation, now=context.now, cluster_level=context.cluster_level
     )

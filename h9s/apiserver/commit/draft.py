@@ -8,6 +8,7 @@ from typing import cast
 from h9s._pb import api_pb2
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s._pb.networking_pb2 import Ingress
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import defaults
 from h9s.api.custom_kinds import CustomKinds
 from h9s.api.custom_resources import definitions
@@ -19,6 +20,7 @@ from h9s.apiserver.admission.chain import Admission
 from h9s.apiserver.admission.custom_resources import CustomResources
 from h9s.apiserver.admission.ingress_warnings import ingress_warnings
 from h9s.apiserver.admission.kind_steps import KindSteps
+from h9s.apiserver.admission.replicated_volumes import claim_warning
 from h9s.apiserver.admission.role_warnings import role_warnings
 from h9s.apiserver.commit import ignored_fields
 from h9s.apiserver.commit.context import Context
@@ -146,6 +148,12 @@ class Draft:
         known = None if self.context.strict else old
         if isinstance(new, Ingress):
             self.ingresses[index] = new, cast("Ingress | None", known)
+        elif (
+            isinstance(new, PersistentVolumeClaim)
+            and old is None
+            and (why := claim_warning(new, self.keys, self.context.cluster_level()))
+        ):
+            self.warnings.append(api_pb2.Warning(operation=index, path="spec", message=why))
         self._report(kind, new, ignored_fields.found_in(new, known), index)
 
     def report_unserved(self, index: int) -> None:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from h9s._pb import api_pb2, config_pb2
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
+from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import defaults, validation
 from h9s.api.custom_resources import definitions
 from h9s.api.kinds import ADMISSION_GROUP, EXTENSIONS_LEVEL, RBAC_GROUP, ApiObject, Kind
 from h9s.api.objects import encode, from_any, object_key
 from h9s.api.rules.metadata import label_and_annotation_errors
 from h9s.apiserver import errors
+from h9s.apiserver.admission import replicated_volumes
 from h9s.apiserver.admission.security.admission import Security
 from h9s.apiserver.commit import object_metadata
 from h9s.apiserver.commit.draft import Draft
@@ -156,6 +158,8 @@ def _require_valid_update(
         problems += label_and_annotation_errors(new.metadata, "metadata")
     if problems:
         raise errors.invalid(kind, new.metadata.name, problems)
+    if status_only and isinstance(new, ReplicatedVolume) and isinstance(old, ReplicatedVolume):
+        replicated_volumes.check_status(new, old)
     # Nothing mutates these kinds, so a change of their owners need not compile their expressions.
     is_unchanged = operation.verb == _UPDATE_OWNERS and kind.group == ADMISSION_GROUP
     if kind.feature_level >= EXTENSIONS_LEVEL and not is_unchanged:

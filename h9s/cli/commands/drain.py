@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -10,8 +11,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from h9s._pb import core_pb2
-from h9s.api import pods
-from h9s.api.kinds import kind_of
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api import pods, storage
+from h9s.api.kinds import is_unknown_kind, kind_of
 from h9s.api.labels import Selector
 from h9s.api.objects import controller_of
 from h9s.cli.completion import complete_nodes
@@ -33,6 +35,8 @@ from h9s.cli.session import Session
 from h9s.client import operations
 from h9s.client.served_objects import get_object
 from h9s.concurrency.bounded import gather_bounded
+from h9s.concurrency.waiting import wait_until
+from h9s.conventions.last_copies import can_do_without, claims_of, kept_on, ready_names
 from h9s.errors import (
     ConflictError,
     ForbiddenError,
@@ -48,6 +52,8 @@ if TYPE_CHECKING:
 
 #: The pause before the next attempt if a disruption budget refuses an eviction, in seconds.
 RETRY_SECONDS = 5.0
+#: Between two looks at the volumes that switch over. No pod waits for this.
+_SWITCH_SECONDS = 0.25
 
 
 @command("drain")
@@ -68,6 +74,11 @@ RETRY_SECONDS = 5.0
 )
 @click.option("--force", is_flag=True, help="Also evict pods that no controller creates again.")
 @click.option("--disable-eviction", is_flag=True, help="Delete the pods, regardless of disruption budgets.")
+@click.option(
+    "--allow-last-copy",
+    is_flag=True,
+    help="Even if the node has the last usable copy of a replicated volume.",
+)
 @grace_period_option
 @timeout_option(0.0, "How long to try; 0 means no limit.")
 @dry_run_option
@@ -84,7 +95,8 @@ def drain_command(
 ) -> None:
     """Cordon nodes and evict their pods.
 
-    If a PodDisruptionBudget does not allow an eviction yet, drain tries again until it does.
+    If a PodDisruptionBudget does not allow an eviction yet, drain tries again until it does. Then it waits
+    until replicated volumes have switched over to their other copies.
 
     \b
     howbectl drain n1 --ignore-daemonsets
@@ -133,6 +145,7 @@ async def _drain(
     verdict = plan_eviction(members, draining)
     if verdict.errors:
         raise CommandError(f"cannot drain node {name!r}: it has " + "; it has ".join(verdict.errors))
+    has_copies = any(await _check_copies(client, name, draining))
     for warning in verdict.warnings:
         print_warning(warning)
 
@@ -145,7 +158,60 @@ async def _drain(
         click.echo(f"pod/{pod.metadata.name} stays for now: {message}; {again}", err=True)
 
     await evict_pods(client, verdict.pods_to_evict, draining, on_evicted=evicted, on_delayed=refused)
+    if has_copies:
+        await _switch_over(client, name, draining)
     click.echo(f"node/{name} drained{remark}")
+
+
+async def _check_copies(
+    client: Client, name: str, draining: DrainOptions
+) -> tuple[list[ReplicatedVolume], list[ReplicatedVolume]]:
+    """The volumes with a copy on the node: those that can do without it, and the others. Raises CommandError
+    if there are others, unless that is allowed."""
+    try:
+        records = kept_on((await client.list(ReplicatedVolume)).items, name)
+        nodes = (await client.list(core_pb2.Node)).items if records else ()
+    except ForbiddenError as error:
+        print_warning(f"replicated volumes are not checked: {error.message}")
+        return [], []
+    except InvalidError as error:
+        if not is_unknown_kind(error):
+            raise
+        return [], []
+    usable = ready_names(node for node in nodes if not node.spec.unschedulable)
+    last = [each for each in records if not can_do_without(each, name, usable)]
+    if last and not draining.allow_last_copy:
+        raise CommandError(
+            f"cannot drain node {name!r}: no other node that is ready and not cordoned has a current copy of "
+            f"the claims {claims_of(last)} (see `howbectl volume ls -A`; --allow-last-copy stops their pods)"
+        )
+    return [each for each in records if each not in last], last
+
+
+async def _switch_over(client: Client, name: str, draining: DrainOptions) -> None:
+    """Wait for the volumes that can leave the node, and say what its absence will mean."""
+
+    async def missing() -> str:
+        spared, _ = await _check_copies(client, name, draining)
+        staying = (await client.list(core_pb2.Pod, field_selector=f"spec.nodeName={name}")).items
+        used = {(pod.metadata.namespace, claim) for pod in staying for claim in storage.claim_names(pod)}
+        return claims_of(
+            each
+            for each in spared
+            if each.status.primary == name and (each.spec.claim_namespace, each.spec.claim_name) not in used
+        )
+
+    def tell(claims: str) -> None:
+        click.echo(f"waiting for the volumes of {claims} to switch over", err=True)
+
+    if not draining.dry_run:
+        what = f"replicated volumes to leave node {name}"
+        async with waiting_for(lambda: what, draining.timeout):
+            await wait_until(missing, what=what, timeout=math.inf, interval=_SWITCH_SECONDS, on_missing=tell)
+    spared, last = await _check_copies(client, name, draining)
+    for records, fate in ((spared, "have one copy"), (last, "cannot be used")):
+        if records:
+            print_warning(f"while {name} is off, these claims {fate}: {claims_of(records)}")
 
 
 def _cordon(node: core_pb2.Node) -> None:
@@ -163,6 +229,8 @@ class DrainOptions:
     force: bool = False
     #: Delete instead of evicting, without regard to disruption budgets.
     disable_eviction: bool = False
+    #: Also if a replicated volume cannot do without the node.
+    allow_last_copy: bool = False
     #: Seconds that pods have to stop; None: what each pod says.
     grace_period: int | None = None
     #: In seconds; 0 means no limit.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import ClassVar
 
 from h9s._pb import meta_pb2, volumes_pb2
@@ -12,9 +12,15 @@ from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
 
 
-def decide(found: volumes_pb2.StorageClass | None, name: str = storage.LOCAL_PATH_CLASS) -> Decision:
+def decide(name: str, classes: Collection[volumes_pb2.StorageClass]) -> Decision:
     """Create the class if it is missing. Changes by users are kept."""
-    return NOTHING_TO_DO if found is not None else Decision((operations.create(_BUILT_IN[name]()),))
+    if any(each.metadata.name == name for each in classes):
+        return NOTHING_TO_DO
+    new, default = _BUILT_IN[name](), storage.default_class(classes)
+    if default is not None and default.provisioner == replication.PROVISIONER:
+        # As the newest default, it would give new claims one copy in silence.
+        new.metadata.annotations.pop(storage.IS_DEFAULT_CLASS, None)
+    return Decision((operations.create(new),))
 
 
 def local_path_class() -> volumes_pb2.StorageClass:
@@ -56,4 +62,4 @@ class StorageClassController(Controller[str]):
         return _BUILT_IN
 
     async def decide(self, key: str) -> Decision:
-        return decide(self._cluster.storage_classes.get("", key), key)
+        return decide(key, self._cluster.storage_classes.items())

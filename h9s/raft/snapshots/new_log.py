@@ -2,12 +2,18 @@
 
 This is how a backup is restored, and how one replica continues alone after the majority was lost. It is
 deterministic: replicas that get the same state begin with the same log.
+
+Such a state may lack commits, so its records of replicated volumes are stored as restored ones.
 """
 
 from __future__ import annotations
 
 from pathlib import Path
 
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api import objects
+from h9s.api.kinds import kind_of
+from h9s.conventions.volume_records import from_backup
 from h9s.errors import UsageError
 from h9s.raft.errors import JournalError
 from h9s.raft.log.journal import Journal
@@ -17,6 +23,7 @@ from h9s.raft.members.feature_levels import FEATURE_LEVEL
 from h9s.raft.snapshots.files import SnapshotFiles, SnapshotInfo
 from h9s.raft.snapshots.inspection import JOURNAL, SNAPSHOTS, DataReport
 from h9s.store.backup import with_revision_gap
+from h9s.store.keyspace import KeyspaceEditor, KeyspaceView
 from h9s.store.snapshot import StateSnapshot, encode
 
 #: The first entry of a new cluster's log. An empty replica counts entry 1 as applied, so this has to be
@@ -40,7 +47,7 @@ def create_log(
     """
     try:
         files = SnapshotFiles(FileStorage(data_dir / SNAPSHOTS), identity=cluster_id)
-        files.write(at, encode(snapshot), configuration=configuration)
+        files.write(at, encode(_with_restored_records(snapshot)), configuration=configuration)
         journal = Journal(FileStorage(data_dir / JOURNAL), identity=f"{cluster_id}/{replica_id}")
         journal.setCurrentTerm(term, None)
         journal.begin_after_snapshot(at.last_index, at.last_term)
@@ -48,6 +55,15 @@ def create_log(
         journal.close()
     except (OSError, JournalError) as error:
         raise UsageError(f"cannot fill {data_dir}: {error}") from error
+
+
+def _with_restored_records(snapshot: StateSnapshot) -> StateSnapshot:
+    editor, view = KeyspaceEditor(snapshot.groups), KeyspaceView(snapshot.groups, revision=snapshot.revision)
+    for item in view.scan(kind_of(ReplicatedVolume).key_prefix):
+        value = objects.encode(from_backup(ReplicatedVolume.FromString(item.value)))
+        # A new version: caches notice it, and a write that was decided in the old cluster fails.
+        editor.set(item.key, item._replace(value=value, mod_revision=snapshot.revision))
+    return snapshot._replace(groups=editor.finish())
 
 
 def create_recovered_log(

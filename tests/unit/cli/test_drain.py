@@ -8,6 +8,7 @@ from google.protobuf.message import Message
 from h9s._pb import api_pb2, core_pb2
 from h9s.cli.commands.drain import DrainOptions, plan_eviction
 from h9s.errors import ForbiddenError, TooManyDisruptionsError
+from tests.unit.apiserver.test_replicated_volumes import level_record, ready_node
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.objects import node, pod
@@ -142,3 +143,32 @@ def test_one_refused_eviction_does_not_stop_the_others(cluster: FakeCluster, how
     assert cluster.stored(core_pb2.Pod, "a") is not None
     assert cluster.stored(core_pb2.Pod, "b") is None
     assert cluster.stored(core_pb2.Pod, "c") is None
+
+
+def test_volumes_switch_over_before_the_node_counts_as_drained(
+    cluster: FakeCluster, howbectl: Howbectl
+) -> None:
+    for each in (ready_node("n1"), ready_node("n2"), level_record()):
+        cluster.put(each)
+    assert "timed out waiting for replicated volumes" in howbectl("drain n1 --timeout 50ms").stderr
+    cluster.put(level_record(primary="n2"))
+    result = howbectl("drain n1")
+    assert result.lines == ["node/n1 already cordoned", "node/n1 drained"]
+    assert "while n1 is off, these claims have one copy: default/db" in result.stderr
+
+
+def test_the_volume_of_a_pod_that_stays_is_not_awaited(cluster: FakeCluster, howbectl: Howbectl) -> None:
+    agent = owned("agent", kind="DaemonSet")
+    agent.spec.volumes.add(name="data").persistent_volume_claim.claim_name = "db"
+    for each in (ready_node("n1"), ready_node("n2"), level_record(), agent):
+        cluster.put(each)
+    assert howbectl("drain n1 --ignore-daemonsets --timeout 30s").exit_code == 0
+
+
+def test_the_last_usable_copy_needs_an_option(cluster: FakeCluster, howbectl: Howbectl) -> None:
+    for each in (ready_node("n1"), ready_node("n2"), level_record(), owned("a")):
+        cluster.put(each)
+    assert "a current copy of the claims default/db" in howbectl("drain n2 n1 --force").stderr
+    assert cluster.stored(core_pb2.Pod, "a") is not None
+    assert "cannot be used: default/db" in howbectl("drain n1 --allow-last-copy").stderr
+    assert cluster.stored(core_pb2.Pod, "a") is None

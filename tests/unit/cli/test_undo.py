@@ -24,3 +24,8 @@ def test_a_pod_that_exists_keeps_them():
     current.metadata.labels["later"] = "yes"
     restore_fields(current, pod(debugged=False))
     assert current == pod(debugged=True)
+
+
+def test_the_record_of_a_replicated_volume_is_never_undone(howbectl):
+    result = howbectl("undo replicatedvolume pv --to-revision 1")
+    assert (result.exit_code, "is never undone" in result.stderr) == (1, True)

@@ -81,7 +81,9 @@ _TABLES = {
         "`UPDATE_OWNERS` needs `patch`, `UPDATE_STATUS` needs `update` on the subresource `status`, and\n"
         "`EVICT` needs `create` on `pods/eviction`. `Revisions` and `Diff` need `get` (without a name,\n"
         "`list`), and `get` on `history.h9s.io`. `Widget` is a custom kind, and `*` all kinds at once.\n"
-        "A node [may do more](../security.md#fixed-roles) with its own Node and pods, and what they use.",
+        "A node [may do more](../security.md#fixed-roles) with its own Node and pods, and what they use. "
+        "In the status of a ReplicatedVolume it can change nothing unless it has a copy, or reports one "
+        "after a restore.",
     ),
     JOIN_PORT: ("service", "methods", "This port asks for no certificate: only the join token counts."),
     HOWBELET: (

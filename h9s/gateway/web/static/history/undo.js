@@ -19,6 +19,8 @@ const PLANS = { changed: "Change", created: "Create again:", unchanged: "Leave a
 export function mayRestore(change) {
   const resource = resourceOf(change);
   const { namespace, name } = change;
+  // It says which copies have the data now.
+  if (change.kind === "ReplicatedVolume" && (change.apiVersion ?? "h9s.io/v1") === "h9s.io/v1") return false;
   if (!resource) return true;
   return change.verb === "deleted"
     ? may("create", resource, { namespace })

@@ -1,0 +1,86 @@
+"""Keeps old manifests and careless deletions from costing a replicated volume its data. Pure."""
+
+from __future__ import annotations
+
+from h9s._pb.core_pb2 import Node
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
+from h9s.api import replication, storage
+from h9s.api.kinds import REPLICATION_LEVEL, ApiObject, kind_of
+from h9s.apiserver.commit.read_write_set import ReadWriteSet
+from h9s.conventions.last_copies import ALLOW_LAST_COPY, can_do_without, claims_of, kept_on, ready_names
+from h9s.errors import RefusedError
+
+_NODE, _RECORD, _VOLUME = kind_of(Node), kind_of(ReplicatedVolume), kind_of(PersistentVolume)
+
+
+def check_spec(new: ReplicatedVolume, old: ApiObject | None, keys: ReadWriteSet, index: int) -> None:
+    """Raise RefusedError if the write would empty a volume, or take back a release."""
+    was_released = isinstance(old, ReplicatedVolume) and old.spec.released
+    if old is not None and new.spec.released == was_released:
+        return
+    if was_released:
+        raise _refused(new, "stays released: its copies are being removed")
+    key = keys.read_object(_VOLUME, "", new.metadata.name, index)
+    if key.value is None:
+        return
+    volume = PersistentVolume.FromString(key.value)
+    is_protected = storage.VOLUME_PROTECTION in volume.metadata.finalizers
+    if new.spec.released and (is_protected or not volume.metadata.HasField("deletion_timestamp")):
+        raise _refused(new, "cannot be released while its PersistentVolume exists: delete the claim")
+    if old is None and key.stored is not None and replication.is_replicated(volume):
+        raise _refused(new, "cannot be created after its PersistentVolume, which would get empty copies")
+
+
+def check_status(new: ReplicatedVolume, old: ReplicatedVolume) -> None:
+    """Raise RefusedError if the status is an earlier one."""
+    if old.spec.released and not (new.status.copies or new.status.retired):
+        # It names no copy any more, and is about to be deleted.
+        return
+    least = old.status.epoch + (old.status.restored and not new.status.restored)
+    if new.status.epoch < least:
+        raise _refused(new, f"cannot go back to an earlier status: status.epoch must be at least {least}")
+
+
+def check_deletion(target: ApiObject, keys: ReadWriteSet, index: int) -> None:
+    """Raise RefusedError for a record that is in use, and for a node that a volume cannot do without."""
+    if isinstance(target, ReplicatedVolume) and not target.spec.released:
+        if keys.read_object(_VOLUME, "", target.metadata.name, index).value is not None:
+            raise _refused(target, "says where the data of its PersistentVolume is: delete the claim instead")
+    elif isinstance(target, Node) and target.metadata.annotations.get(ALLOW_LAST_COPY) != "true":
+        _require_dispensable(target.metadata.name, keys, index)
+
+
+def _require_dispensable(name: str, keys: ReadWriteSet, index: int) -> None:
+    last = []
+    stored = (ReplicatedVolume.FromString(value) for _, value in keys.scan_unguarded(_RECORD, ""))
+    for record in kept_on(stored, name):
+        # Guards: the peer may become stale, or be deleted, at the same time.
+        keys.read_object(_RECORD, "", record.metadata.name, index)
+        nodes = (keys.read_object(_NODE, "", each.node_name, index).value for each in record.status.copies)
+        if not can_do_without(record, name, ready_names(map(Node.FromString, filter(None, nodes)))):
+            last.append(record)
+    if last:
+        raise RefusedError(
+            f'node "{name}" may have the last current copy of the claims {claims_of(last)}: see `howbectl '
+            f"volume ls -A`. To delete it anyway, first run `howbectl annotate node {name} "
+            f"{ALLOW_LAST_COPY}=true`"
+        )
+
+
+def claim_warning(claim: PersistentVolumeClaim, keys: ReadWriteSet, cluster_level: int) -> str:
+    """Why a new claim of a replicated class will get no volume; "" if nothing is known against it."""
+    why = replication.refusal(claim)
+    if not why and cluster_level < REPLICATION_LEVEL:
+        why = "replicated volumes need this version of h9s on every server: see `howbectl cluster status`"
+    if not why or claim.spec.volume_name:
+        return ""
+    classes = [StorageClass.FromString(value) for _, value in keys.scan_unguarded(kind_of(StorageClass), "")]
+    name = storage.class_of(claim)
+    named = (each for each in classes if each.metadata.name == name)
+    found = storage.default_class(classes) if name is None else next(named, None)
+    return why if found is not None and found.provisioner == replication.PROVISIONER else ""
+
+
+def _refused(record: ReplicatedVolume, why: str) -> RefusedError:
+    return RefusedError(f'ReplicatedVolume "{record.metadata.name}" {why}')
