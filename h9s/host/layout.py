@@ -116,6 +116,11 @@ class Layout:
         """Docker's configuration before it was changed for h9s."""
         return self.state / "docker-daemon.json.before"
 
+    @property
+    def default_storage_note(self) -> Path:
+        """The value of `defaultStorage` that this server has applied."""
+        return self.state / "default-storage"
+
     def client_config(self, component: str) -> Path:
         """The client configuration of a component. Proxy and ingress share the howbelet's."""
         if component in (HOWBELET, PROXY, INGRESS):

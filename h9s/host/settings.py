@@ -12,6 +12,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 
 from h9s._pb import machine_pb2, network_pb2
+from h9s.api import replication, storage
 from h9s.api.manifests import json_mapping
 from h9s.apiserver.settings import new_network
 from h9s.errors import UsageError
@@ -28,6 +29,7 @@ from h9s.syntax.addresses import is_ip
 RUNTIMES = ("docker", "process")
 POD_NETWORKS = ("cluster", "engine")
 STATE_METRICS = ("local", "all", "none")
+STORAGE_CLASSES = (storage.LOCAL_PATH_CLASS, replication.CLASS)
 LOG_LEVELS = ("debug", "info", "warning", "error")
 #: Fields that the howbelet has as options of the same names.
 IMAGE_GC_FIELDS = (
@@ -79,6 +81,8 @@ class MachineSettings:
     requests: IngressSettings = field(default_factory=IngressSettings)
     acme: AcmeSettings = field(default_factory=AcmeSettings)
     manage_firewall: bool = True
+    #: "": the cluster's default class stays as it is.
+    default_storage: str = ""
     vip: str = ""
     interface: str = ""
     ports: Ports = field(default_factory=Ports)
@@ -153,6 +157,7 @@ def _settings(found: machine_pb2.MachineConfiguration, *, folder: Path) -> Machi
         manage_firewall=found.manage_firewall
         if found.HasField("manage_firewall")
         else default.manage_firewall,
+        default_storage=found.default_storage,
         vip=found.vip,
         interface=found.interface,
         ports=ports,
@@ -209,6 +214,7 @@ def _problems(found: machine_pb2.MachineConfiguration) -> Iterator[str]:
         ("pod_network", POD_NETWORKS),
         ("log_level", LOG_LEVELS),
         ("state_metrics", STATE_METRICS),
+        ("default_storage", STORAGE_CLASSES),
     ):
         value = getattr(found, name)
         if value and value not in choices:

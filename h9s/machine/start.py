@@ -17,13 +17,14 @@ from h9s.files.durable import write_private
 from h9s.host.kubeconfigs.user_context import UserContext
 from h9s.host.layout import Layout
 from h9s.host.settings import MachineSettings, load_settings
-from h9s.machine import environment, systemd
+from h9s.machine import default_storage, environment, systemd
 from h9s.machine.adoption.adoption import Adoption, add_options, find_adoption
 from h9s.machine.adoption.replacement import await_replacement
 from h9s.machine.checks.engine import ask_engine, engine_address, without_live_restore
 from h9s.machine.checks.finding import refuse
 from h9s.machine.checks.preflight import ingress_findings, uses_engine
 from h9s.machine.checks.processes import load_supervisor
+from h9s.machine.configuration_file import save_options
 from h9s.machine.docker_settings import DAEMON_JSON, enable_live_restore, may_enable
 from h9s.machine.firewall.commands import open_firewalls
 from h9s.machine.identity import SERVER, WORKER, MachineIdentity, Role
@@ -61,6 +62,9 @@ def start(
     settings = load_settings(layout.configuration, options)
     if role == SERVER and settings.vip and settings.external_address:
         raise UsageError("a node has one address for the outside: choose --vip or --external-address")
+    chooses_storage = role == SERVER and _chooses_storage(options, settings, layout, install=install)
+    if chooses_storage:
+        default_storage.require_possible(settings)
     if settings.token_file == "-":
         # Standard input cannot be read again.
         options.ClearField("token_file")
@@ -68,7 +72,7 @@ def start(
     if adoption is not None:
         _explain_adoption(adoption, settings)
     if install:
-        _install(request)
+        _install(request, chooses_storage=chooses_storage)
     else:
         if backup is not None or adopt is not None:
             # The supervisor starts itself again after an upgrade, and must not restore or adopt again then.
@@ -85,7 +89,18 @@ def start(
         )
 
 
-def _install(request: StartRequest) -> None:
+def _chooses_storage(
+    options: machine_pb2.MachineConfiguration, settings: MachineSettings, layout: Layout, *, install: bool
+) -> bool:
+    """Whether a person chooses the default class with this start. A later start of the service is not
+    refused: a kernel without the module must not cost the cluster a server."""
+    is_given = bool(options.default_storage)
+    if default_storage.is_pending(settings.default_storage, layout):
+        return is_given or install or not layout.identity.exists()
+    return is_given and install
+
+
+def _install(request: StartRequest, *, chooses_storage: bool) -> None:
     """Set up the machine, let systemd run it, and wait until it is ready."""
     settings, layout = request.settings, request.layout
     identity = request.load_identity()
@@ -109,6 +124,10 @@ def _install(request: StartRequest) -> None:
             request.options.token_file = layout.token.name
             if request.role == SERVER:
                 UserContext(layout.etc).postpone(request.kubeconfig)
+    if chooses_storage and request.options.default_storage:
+        # Apart from the others: this one needs no restart.
+        chosen = machine_pb2.MachineConfiguration(default_storage=settings.default_storage)
+        save_options(layout.configuration, chosen)
     changed = [layout.configuration] if request.save_options() else []
     if environment.save(layout.environment, variables):
         changed.append(layout.environment)
@@ -139,6 +158,9 @@ def _install(request: StartRequest) -> None:
                 click.echo(f"warning: the firewall was not checked: {error}", err=True)
             raise
         _open_firewalls(identity, settings, layout)
+        if chooses_storage:
+            asyncio.run(default_storage.apply_now(settings.default_storage, layout))
+            click.echo(f"new claims get the class {settings.default_storage}")
         if is_new and identity.role == SERVER:
             asyncio.run(await_gateway(settings, layout))
         if not is_outdated:

@@ -7,14 +7,19 @@ import os
 import shutil
 import signal
 import sys
+from collections.abc import Collection
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from h9s._pb import core_pb2
 from h9s.client.client import Client
 from h9s.client.retry import RetryPolicy
+from h9s.client.updates import read_merge_write
 from h9s.clock import Clock, system_random
-from h9s.concurrency.waiting import becomes_true
+from h9s.concurrency.waiting import becomes_true, wait_until
 from h9s.config import ClientConfig
+from h9s.conventions.last_copies import ALLOW_LAST_COPY
 from h9s.errors import (
     H9sError,
     NotFoundError,
@@ -29,9 +34,10 @@ from h9s.kubelet.docker.pause_image import IMAGE as PAUSE_IMAGE
 from h9s.kubelet.eviction.cgroups import remove_pods_cgroup
 from h9s.kubelet.runtime import RuntimeFailureError
 from h9s.kubelet.volumes.linux_mounts import unmount_nfs
-from h9s.machine import docker_settings, systemd
+from h9s.machine import docker_settings, systemd, volume_copies
 from h9s.machine.checks.engine import engine_address
 from h9s.machine.checks.processes import load_supervisor
+from h9s.machine.checks.servers import client_configs, load_client_config
 from h9s.machine.firewall.commands import installed_firewalls, withdraw
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.installation import Installation
@@ -43,6 +49,8 @@ from h9s.programs.progress import Progress
 #: How long the cluster may take to answer, and the supervisor to stop, in seconds.
 _ANSWER_SECONDS = 10.0
 _STOP_SECONDS = 60.0
+#: How long replicated volumes may take to switch over when their pods have ended.
+_SWITCH_SECONDS = 60.0
 
 
 class Uninstallation:
@@ -56,9 +64,21 @@ class Uninstallation:
         self._progress = progress
         self._clock = clock
 
-    def run(self, identity: MachineIdentity | None, *, force: bool) -> None:
+    def run(
+        self,
+        identity: MachineIdentity | None,
+        *,
+        force: bool,
+        allow_last_copy: bool = False,
+        keep_copies: bool = False,
+    ) -> None:
         """Remove everything. Without `force`, raises an error and removes nothing if this is a server and its
-        cluster cannot do without it now."""
+        cluster cannot do without it now. The same if a replicated volume cannot, unless that is allowed or
+        the copies are kept."""
+        node = identity.node_name if identity is not None else ""
+        if not (allow_last_copy or keep_copies):
+            found = asyncio.run(self._needed_copies(node))
+            _refuse_last([each for each in found if not each.passes], "nothing was removed")
         is_server = identity is not None and identity.role == SERVER
         if identity is not None and is_server:
             with self._progress.step("cluster") as step:
@@ -66,9 +86,11 @@ class Uninstallation:
         with self._progress.step("pods") as step:
             was_running = stop_pods(self._layout, clock=self._clock)
             step.result = "ended" if was_running else "h9s does not run"
+        if not keep_copies:
+            self._leave_volumes(node, allow_last_copy=allow_last_copy)
         if identity is not None and is_server:
             with self._progress.step("node") as step:
-                step.result = asyncio.run(self._delete_node(identity.node_name))
+                step.result = asyncio.run(self._delete_node(node, allow_last_copy=allow_last_copy))
         with self._progress.step("processes") as step:
             systemd.uninstall()
             self._stop_supervisor()
@@ -88,13 +110,32 @@ class Uninstallation:
         if is_server:
             with self._progress.step("kubeconfig") as step:
                 step.result = self._remove_context()
+        self._remove_files(keep_copies=keep_copies)
+
+    def _leave_volumes(self, node: str, *, allow_last_copy: bool) -> None:
+        """Wait for switchovers, and ask again: the other copy may have been lost while the pods ended."""
+        if not volume_copies.read_notes(self._layout):
+            return
+        with self._progress.step("replicated volumes") as step:
+            found = asyncio.run(self._needed_copies(node, seconds=_SWITCH_SECONDS * slowness()))
+            if not allow_last_copy:
+                _refuse_last(found, "no file was removed, and `systemctl restart h9s` serves them again")
+            given_up = "; ".join(each.text for each in found)
+            step.result = f"given up: {given_up}" if found else "go on with their other copies"
+
+    def _remove_files(self, *, keep_copies: bool) -> None:
+        data = self._layout.data(HOWBELET)
+        kept = {each.parent for each in volume_copies.read_notes(self._layout)} if keep_copies else set()
+        # By both names, since the way to them may have a link.
+        keep = {self._layout.kubeconfig, *kept, *(data / each.relative_to(data.resolve()) for each in kept)}
         with self._progress.step("files") as step:
-            unmount_nfs(self._layout.data(HOWBELET))
+            unmount_nfs(data)
+            volume_copies.require_unmounted(self._layout)
             for folder in (self._layout.state, self._layout.etc, self._layout.run):
                 if folder.exists():
-                    _remove(folder, keep=self._layout.kubeconfig)
+                    _remove(folder, keep=keep)
             self._installation.remove()
-            step.result = "removed"
+            step.result = "removed" + "".join(f", except {each}" for each in kept)
             if self._layout.kubeconfig.exists():
                 step.result += f", except {self._layout.kubeconfig}, which may have keys of other clusters"
 
@@ -105,10 +146,27 @@ class Uninstallation:
             return f"the context is left: {error.message}"
         return "has no context of this cluster any more"
 
-    def _open_client(self) -> Client:
-        config = ClientConfig.load(self._layout.admin_config)
+    def _open_client(self, config: ClientConfig | None = None) -> Client:
+        config = config or ClientConfig.load(self._layout.admin_config)
         retry = RetryPolicy(deadline=_ANSWER_SECONDS * slowness())
         return Client(config, clock=self._clock, rng=system_random(), retry=retry, name="h9s")
+
+    async def _needed_copies(self, node: str, *, seconds: float = 0.0) -> list[volume_copies.Obstacle]:
+        """What speaks against removing this machine's copies, after waiting so long for switchovers."""
+        notes = volume_copies.read_notes(self._layout)
+        if not notes or (config := load_client_config(client_configs(self._layout))) is None:
+            return list(volume_copies.obstacles(notes, (), node, ()))
+        found: list[volume_copies.Obstacle] = []
+
+        async def missing() -> str:
+            found[:] = await volume_copies.ask_obstacles(client, notes, node)
+            return "a switchover" if seconds and any(each.passes for each in found) else ""
+
+        async with self._open_client(config) as client:
+            # The result says which have not switched over.
+            with suppress(TimeoutExpiredError):
+                await wait_until(missing, what="volumes", timeout=seconds, interval=0.25, clock=self._clock)
+        return found
 
     async def _remove_replica(self, name: str, *, force: bool) -> str:
         """Remove this server from the control plane; return what was done."""
@@ -130,9 +188,15 @@ class Uninstallation:
                 return f"{name} is still a member: {why}"
         return f"{name} is no longer a member"
 
-    async def _delete_node(self, name: str) -> str:
+    async def _delete_node(self, name: str, *, allow_last_copy: bool) -> str:
+        async def allow(node: core_pb2.Node) -> None:
+            node.metadata.annotations[ALLOW_LAST_COPY] = "true"
+            await client.update(node)
+
         async with self._open_client() as client:
             try:
+                if allow_last_copy:
+                    await read_merge_write(client, partial(client.get, core_pb2.Node, name), allow)
                 await client.delete(core_pb2.Node, name)
             except NotFoundError:
                 return "there was none"
@@ -164,13 +228,24 @@ class Uninstallation:
             raise TimeoutExpiredError(f"h9s (process {state.pid}) does not stop")
 
 
-def _remove(folder: Path, *, keep: Path) -> None:
-    """Remove a folder, but not the file `keep` in it. One that a container has from outside stays, empty."""
-    if not folder.is_mount() and keep not in folder.iterdir():
+def _refuse_last(found: list[volume_copies.Obstacle], outcome: str) -> None:
+    if found:
+        lines = "".join(f"\n- {each.text}" for each in found)
+        raise RefusedError(
+            f"this machine may have the last current copy of these volumes; {outcome}{lines}\n"
+            "`h9s uninstall --keep-copies` leaves them on the disk, and `--allow-last-copy` deletes them"
+        )
+
+
+def _remove(folder: Path, *, keep: Collection[Path]) -> None:
+    """Remove a folder, but not the paths `keep` in it. One that a container has from outside stays, empty."""
+    if not folder.is_mount() and not any(folder in each.parents and os.path.lexists(each) for each in keep):
         shutil.rmtree(folder)
         return
-    for entry in folder.iterdir():
-        if entry.is_dir() and not entry.is_symlink():
+    for entry in set(folder.iterdir()).difference(keep):
+        if any(entry in each.parents for each in keep):
+            _remove(entry, keep=keep)
+        elif entry.is_dir() and not entry.is_symlink():
             shutil.rmtree(entry)
-        elif entry != keep:
+        else:
             entry.unlink()

@@ -10,6 +10,9 @@ from h9s.machine.upgrade.compatibility import require_compatible
 
 @click.command()
 @click.option("--feature-level", type=int, required=True, help="The one that the cluster has reached.")
+@click.option(
+    "--replicated-volumes", is_flag=True, expose_value=False, help="Versions without them refuse this option."
+)
 def command(feature_level: int) -> None:
     """Check that this version can read this machine's files."""
     require_compatible(Layout(), feature_level=feature_level)

@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from h9s.api.cluster_network import TRANSPORTS
-from h9s.host.settings import STATE_METRICS
+from h9s.host.settings import STATE_METRICS, STORAGE_CLASSES
 from h9s.machine.identity import SERVER
 from h9s.machine.options import configuration_of, shared_options
 from h9s.machine.start import start
@@ -35,6 +35,12 @@ from h9s.machine.start import start
     multiple=True,
     metavar="CIDR",
     help="A network that may reach a new cluster's pods and cluster IPs by a route. Repeatable.",
+)
+@click.option(
+    "--default-storage",
+    type=click.Choice(STORAGE_CLASSES),
+    help="The class of new claims that name none, in the whole cluster.  "
+    "[default: as before, at first local-path]",
 )
 @click.option(
     "--state-metrics",

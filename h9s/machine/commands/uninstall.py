@@ -19,12 +19,23 @@ from h9s.programs.progress import Progress
 @click.command()
 @click.option("--yes", is_flag=True, help="Do not ask.")
 @click.option("--force", is_flag=True, help="Even if the cluster does not answer, or needs this server now.")
-def command(yes: bool, force: bool) -> None:
+@click.option(
+    "--allow-last-copy",
+    is_flag=True,
+    help="Even if that deletes the last current copy of a replicated volume.",
+)
+@click.option(
+    "--keep-copies",
+    is_flag=True,
+    help="Leave the copies of replicated volumes, to join a restored cluster with them.",
+)
+def command(yes: bool, force: bool, allow_last_copy: bool, keep_copies: bool) -> None:
     """Remove h9s from this machine, with its pods, volumes and backups, and a server from its cluster."""
     layout = Layout()
     identity = MachineIdentity.load(layout.identity)
     if not yes:
-        click.confirm("Remove h9s, and all pods, volumes and backups on this machine?", abort=True)
+        volumes = "local volumes" if keep_copies else "volumes"
+        click.confirm(f"Remove h9s, and all pods, {volumes} and backups on this machine?", abort=True)
     environment.load(layout.environment)
     installation = Installation()
     kept = adopted_paths(layout)
@@ -32,7 +43,7 @@ def command(yes: bool, force: bool) -> None:
     uninstallation = Uninstallation(
         layout, installation=installation, progress=Progress(), clock=SystemClock()
     )
-    uninstallation.run(identity, force=force)
+    uninstallation.run(identity, force=force, allow_last_copy=allow_last_copy, keep_copies=keep_copies)
     if identity is not None and identity.role == WORKER:
         click.echo(f"On a server, `howbectl delete node {identity.node_name}` removes its entry")
     if kept:

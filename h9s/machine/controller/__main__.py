@@ -21,6 +21,7 @@ from h9s.machine.backups.schedule import ScheduledBackups
 from h9s.machine.controller.admin_config import AdminConfigUpdater
 from h9s.machine.controller.firewall_updater import FirewallUpdater
 from h9s.machine.controller.gateway_updater import GatewayUpdater
+from h9s.machine.default_storage import apply_once
 from h9s.machine.firewall.commands import installed_firewalls, this_machine
 from h9s.machine.gateway_files import GatewayFiles
 from h9s.machine.identity import SERVER, MachineIdentity
@@ -100,6 +101,7 @@ async def _serve(
             group.create_task(updater.run(), name="gateway-files")
             backups = ScheduledBackups(client, settings=settings.backups, layout=layout, clock=clock, rng=rng)
             group.create_task(backups.run(), name="backups")
+            group.create_task(apply_once(client, settings.default_storage, layout), name="default-storage")
             if settings.acme.email:
                 group.create_task(allow_acme(client), name="acme")
 

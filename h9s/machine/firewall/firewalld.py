@@ -57,7 +57,8 @@ def rules_for(needs: Needs) -> dict[str, list[str]]:
         to = f' destination address="{each.destination}"' if each.destination else ""
         for who in [""] if each.sources is None else [_match("source", one) for one in each.sources]:
             inward += [
-                f'rule{who}{to} port port="{port}" protocol="{each.protocol}" accept' for port in each.ports
+                f'rule{who}{to} port port="{port}" protocol="{each.protocol}" accept'
+                for port in each.port_words()
             ]
     sides = ("source", "destination") if needs.forwarded else ()
     onward = [f"rule{_match(side, needs.forwarded)} accept" for side in sides]

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
 from h9s._pb import core_pb2, network_pb2
-from h9s.api import cluster_network
+from h9s.api import cluster_network, replication
 from h9s.api.pods import is_terminal
 from h9s.conventions import node_addresses
 from h9s.host import layout
@@ -44,14 +44,19 @@ class Opening:
 
     purpose: str
     protocol: str
-    ports: tuple[int, ...]
+    ports: tuple[int, ...] | range
     sources: tuple[str, ...] | None = None
     destination: str = ""
+
+    def port_words(self, dash: str = "-") -> list[str]:
+        """One word for each port, or one for a whole range."""
+        ports = self.ports
+        return [f"{ports[0]}{dash}{ports[-1]}"] if isinstance(ports, range) else list(map(str, ports))
 
     def __str__(self) -> str:
         at = f" at {self.destination}" if self.destination else ""
         who = "anyone" if self.sources is None else ", ".join(self.sources) or "members"
-        return f"{self.protocol.upper()} {', '.join(map(str, self.ports))}{at} from {who} ({self.purpose})"
+        return f"{self.protocol.upper()} {', '.join(self.port_words())}{at} from {who} ({self.purpose})"
 
 
 @dataclass(frozen=True)
@@ -147,6 +152,7 @@ def _openings(machine: Machine, facts: ClusterFacts, senders: _Senders) -> Itera
     if not machine.runs_pods:
         return
     yield Opening("howbelet", "tcp", (ports.howbelet,), members)
+    yield Opening("replicated volumes", "tcp", replication.PORTS, _volume_peers(machine, facts, nodes))
     if settings.ingress:
         # One by one: the administrator's rule for one of them says nothing of the other.
         yield from (Opening("Ingresses", "tcp", (port,)) for port in _INGRESS_PORTS)
@@ -161,6 +167,18 @@ def _openings(machine: Machine, facts: ClusterFacts, senders: _Senders) -> Itera
         if network is not None and network.transport == cluster_network.WIREGUARD:
             # Nobody knows the address of a node behind NAT, and WireGuard answers no stranger.
             yield Opening("WireGuard", "udp", (WIREGUARD_PORT,))
+
+
+def _volume_peers(machine: Machine, facts: ClusterFacts, addresses: tuple[str, ...]) -> tuple[str, ...]:
+    """From where other copies connect: the nodes' `addresses`, and through WireGuard their pods' gateways.
+    Nothing if this machine keeps no copies."""
+    others = {node.metadata.name: node for node in facts.nodes}
+    if replication.offer_of(others.pop(machine.node_name, core_pb2.Node())).problem:
+        return ()
+    if facts.network is None or facts.network.transport != cluster_network.WIREGUARD:
+        return addresses
+    ranges = (ip_network(node.spec.pod_cidr, strict=False) for node in others.values() if node.spec.pod_cidr)
+    return (*addresses, *_sorted(str(each.network_address + 1) for each in ranges))
 
 
 def _components(machine: Machine) -> list[str]:

@@ -29,8 +29,9 @@ _ENABLED = re.compile(r"""^ENABLED=["']?yes""", re.MULTILINE | re.IGNORECASE)
 def rules_for(needs: Needs) -> Iterator[str]:
     """The arguments of `ufw` for each rule, as `ufw show added` prints them. Pure."""
     for each in needs.openings:
-        for first in range(0, len(each.ports), _PORTS_IN_A_RULE):
-            ports = ",".join(map(str, each.ports[first : first + _PORTS_IN_A_RULE]))
+        words = each.port_words(":")
+        for first in range(0, len(words), _PORTS_IN_A_RULE):
+            ports = ",".join(words[first : first + _PORTS_IN_A_RULE])
             if each.sources is None:
                 yield f"allow {ports}/{each.protocol}"
             for source in each.sources or ():

@@ -1,12 +1,13 @@
 """Whether this version of h9s can take over a machine from another one. Changes nothing.
 
 An upgrade asks the other version's own program before it switches to it, because only that one knows what it
-can read: `h9s check-files`. Its name, option and exit code must stay as they are.
+can read: `h9s check-files`. Its name, options and exit code must stay as they are.
 """
 
 from __future__ import annotations
 
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 
 from h9s import __version__
@@ -22,6 +23,8 @@ from h9s.raft.members.feature_levels import FEATURE_LEVEL
 from h9s.raft.snapshots.files import SnapshotFiles
 from h9s.raft.snapshots.inspection import JOURNAL, SNAPSHOTS, inspect
 from h9s.store.snapshot import read_header
+
+_COPIES = "--replicated-volumes"
 
 
 def require_compatible(layout: Layout, *, feature_level: int) -> None:
@@ -51,15 +54,26 @@ def stored_feature_level(layout: Layout) -> int:
     return report.machine.feature_level
 
 
-def ask(program: Path, *, feature_level: int) -> None:
-    """Ask another installed version. Raises RefusedError with its reasons."""
-    command = [str(program), "check-files", f"--feature-level={feature_level}"]
+def ask(program: Path, *, feature_level: int, claims: Sequence[str] = ()) -> None:
+    """Ask another installed version. Raises RefusedError with its reasons. `claims`: those of which
+    this machine keeps copies."""
+    command = [
+        str(program),
+        "check-files",
+        f"--feature-level={feature_level}",
+        *([_COPIES] if claims else []),
+    ]
     try:
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
     except OSError as error:
         raise RefusedError(f"{program} does not run: {error.strerror}") from error
     if done.returncode != 0:
         reason = (done.stderr or done.stdout).strip().removeprefix("error: ")
+        if _COPIES in reason:
+            reason = (
+                f"it has no replicated volumes, and this machine keeps copies of {', '.join(claims)}. First "
+                "convert each with `howbectl volume move CLAIM --class local-path`, or delete it"
+            )
         raise RefusedError(f"that version cannot take over this machine; nothing was changed: {reason}")
 
 

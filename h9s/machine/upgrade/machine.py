@@ -31,6 +31,7 @@ from h9s.machine.upgrade.readiness import (
     missing_replica,
     restart_problem,
 )
+from h9s.machine.volume_copies import name_of, read_notes
 from h9s.programs.progress import Progress, Step
 from h9s.syntax.addresses import format_address
 
@@ -150,7 +151,9 @@ class MachineUpgrade:
     async def _replace(self, client: Client, name: str, *, feature_level: int) -> None:
         """Restart with an installed version if it can take over. `feature_level`: the cluster's."""
         before = self._versions.running()
-        await asyncio.to_thread(compatibility.ask, self._versions.program(name), feature_level=feature_level)
+        claims = sorted(name_of(*each) for each in read_notes(self._layout).items())
+        program = self._versions.program(name)
+        await asyncio.to_thread(compatibility.ask, program, feature_level=feature_level, claims=claims)
         self._versions.switch(name)
         if before == name and load_supervisor(self._layout.supervisor_state) is not None:
             self._progress.show("restart", f"not needed: {name} runs already", done=True)

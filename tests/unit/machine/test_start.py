@@ -2,15 +2,17 @@
 
 import asyncio
 import os
+from unittest.mock import AsyncMock
 
 import pytest
 
 from h9s._pb.machine_pb2 import MachineConfiguration
 from h9s.client.join_tokens import JoinTokens
-from h9s.errors import TimeoutExpiredError, UsageError
+from h9s.errors import RefusedError, TimeoutExpiredError, UsageError
 from h9s.host.layout import Layout
 from h9s.host.settings import load_settings
-from h9s.machine import start, systemd
+from h9s.kubelet.replication import support
+from h9s.machine import default_storage, start, systemd
 from h9s.machine.checks.finding import Finding
 from h9s.machine.identity import SERVER, WORKER, MachineIdentity
 from h9s.machine.service import StartRequest
@@ -118,3 +120,23 @@ def test_an_interrupt_ends_the_installation_at_once(member, monkeypatch, capsys)
 def test_a_server_has_one_address_for_the_outside(layout):
     with pytest.raises(UsageError, match="--vip or --external-address"):
         start.start(SERVER, options(vip="10.0.0.9", external_address="203.0.113.1"), install=True)
+
+
+def test_replicated_as_the_default_needs_the_module_where_pods_run(layout, monkeypatch, capsys):
+    monkeypatch.setattr(support, "problem", lambda: "install drbd-utils")
+    with pytest.raises(RefusedError, match="install drbd-utils"):
+        start.start(SERVER, options(default_storage="replicated"), install=True)
+    assert not layout.configuration.exists()
+    MachineIdentity(SERVER, "m1", "h9s-1").save(layout.identity)
+    monkeypatch.setattr(systemd, "install", lambda *, program, command: None)
+    monkeypatch.setattr(StartRequest, "add_context", lambda *_, **__: "")
+    monkeypatch.setattr(start, "await_ready", AsyncMock(return_value=[]))
+    monkeypatch.setattr(default_storage, "apply_now", applied := AsyncMock())
+    start.start(SERVER, options(worker=False), install=True)
+    capsys.readouterr()
+    start.start(SERVER, options(default_storage="replicated"), install=True)
+    applied.assert_awaited_once_with("replicated", layout)
+    assert capsys.readouterr().out == "new claims get the class replicated\nm1 is ready\n"
+    # The service starts in any case.
+    monkeypatch.setattr(start, "run", lambda *_, **__: None)
+    start.start(SERVER, options(worker=True), install=False)

@@ -3,10 +3,12 @@ from __future__ import annotations
 from dataclasses import replace
 
 from h9s._pb import core_pb2, network_pb2
+from h9s.api.replication import NODE_OFFER, Offer
 from h9s.conventions.node_addresses import SOURCE_ADDRESSES
 from h9s.host.layout import Ports
 from h9s.host.settings import MachineSettings
 from h9s.kubelet.network.peer_routes import OVERLAY_PORT
+from h9s.machine.firewall import firewalld, ufw
 from h9s.machine.firewall.needs import VXLAN_PORT, WIREGUARD_PORT, ClusterFacts, Machine, needs_of
 from h9s.network import wireguard
 
@@ -128,3 +130,15 @@ def test_the_administrators_rule_for_http_narrows_neither_https_nor_wireguard() 
     needs = needs_of(replace(WORKER, settings=replace(SETTINGS, ingress=True)), facts)
     narrowed = needs.narrowed([("tcp", range(80, 81)), ("", range(1024, 65536))], is_open=lambda _: False)
     assert [each.ports for each in narrowed.openings if each.sources is None] == [(443,), (8473,)]
+
+
+def test_nodes_reach_the_copies_of_a_machine_that_can_keep_some() -> None:
+    own, other = node("h1", "192.0.2.1"), node("h2", "192.0.2.2")
+    own.metadata.annotations[NODE_OFFER], other.spec.pod_cidr = Offer().annotation(), "10.244.2.0/24"
+    facts = replace(FACTS, nodes=[own, other])
+    assert "TCP 17400-18399 from 192.0.2.2 (replicated volumes)" in needs_of(WORKER, facts).describe()
+    needs = needs_of(WORKER, replace(facts, network=network_pb2.ClusterNetworkSpec(transport="wireguard")))
+    assert "allow from 10.244.2.1 to any port 17400:18399 proto tcp" in ufw.rules_for(needs)
+    assert 'address="10.244.2.1" port port="17400-18399"' in str(firewalld.rules_for(needs))
+    own.metadata.annotations[NODE_OFFER] = Offer("no module").annotation()
+    assert "replicated" not in str(needs_of(WORKER, facts).describe())

@@ -9,6 +9,7 @@ from h9s.clock import SystemClock
 from h9s.errors import H9sError, RefusedError
 from h9s.host.layout import Layout
 from h9s.host.settings import MachineSettings
+from h9s.machine.commands import check_files
 from h9s.machine.joining.server import found
 from h9s.machine.joining.tokens import JoinTokens
 from h9s.machine.upgrade.compatibility import ask, require_compatible, stored_feature_level
@@ -82,3 +83,14 @@ def test_the_other_version_is_asked(tmp_path, script, reason):
 def test_a_missing_program_is_refused(tmp_path):
     with pytest.raises(RefusedError, match="does not run"):
         ask(tmp_path / "h9s", feature_level=3)
+
+
+def test_a_version_without_replicated_volumes_gets_no_machine_with_copies(tmp_path):
+    program = tmp_path / "h9s"
+    program.write_text('#!/bin/sh\n[ -z "$3" ] || { echo "Error: No such option: $3" >&2; exit 2; }\n')
+    program.chmod(0o755)
+    ask(program, feature_level=3)
+    with pytest.raises(RefusedError, match=r"keeps copies of default/db.*volume move"):
+        ask(program, feature_level=3, claims=["default/db"])
+    parsed = check_files.command.make_context("check-files", ["--feature-level=3", "--replicated-volumes"])
+    assert parsed.params == {"feature_level": 3}

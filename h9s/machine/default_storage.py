@@ -1,0 +1,89 @@
+"""The setting `defaultStorage`: makes a built-in class the cluster's one default.
+
+A server applies each value once. So its restart takes back nothing that was chosen since, by hand or on
+another server.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from functools import partial
+
+from h9s._pb.volumes_pb2 import StorageClass
+from h9s.api import replication, storage
+from h9s.api.kinds import REPLICATION_LEVEL
+from h9s.client import Client, operations
+from h9s.clock import SystemClock
+from h9s.config import ClientConfig
+from h9s.errors import H9sError
+from h9s.files.durable import replace_file
+from h9s.host.layout import Layout
+from h9s.host.settings import MachineSettings
+from h9s.kubelet.replication import support
+from h9s.machine.checks.finding import Finding, refuse
+from h9s.machine.checks.servers import open_client
+from h9s.machine.identity import SERVER
+from h9s.machine.pace import await_on_this_machine
+
+logger = logging.getLogger(__name__)
+
+_RETRY_SECONDS = 1.0
+
+
+def require_possible(settings: MachineSettings) -> None:
+    """Raise RefusedError if this server runs pods, and could not keep their default volumes. Blocks."""
+    if settings.default_storage == replication.CLASS and settings.worker and (problem := support.problem()):
+        finding = Finding(
+            "it cannot keep replicated volumes", f"{problem}, or choose --default-storage local-path"
+        )
+        refuse([finding], role=SERVER)
+
+
+def is_pending(name: str, layout: Layout) -> bool:
+    """Whether this value of the setting has yet to be applied."""
+    note = layout.default_storage_note
+    return bool(name) and not (note.exists() and note.read_bytes() == name.encode())
+
+
+async def apply_now(name: str, layout: Layout) -> None:
+    """For a command. Raises TimeoutExpiredError with what is missing."""
+    async with open_client(ClientConfig.load(layout.admin_config), clock=SystemClock(), name="h9s") as admin:
+        await await_on_this_machine(
+            partial(_apply, admin, name, layout), what=f"making {name} the default class"
+        )
+
+
+async def apply_once(admin: Client, name: str, layout: Layout) -> None:
+    """For the service. Tries until it is done."""
+    told = ""
+    while is_pending(name, layout) and (missing := await _apply(admin, name, layout)):
+        if missing != told:
+            logger.warning("%s is not the default class yet: waiting for %s", name, missing)
+        told = missing
+        await asyncio.sleep(_RETRY_SECONDS)
+
+
+async def _apply(admin: Client, name: str, layout: Layout) -> str:
+    """Change all classes in one commit. Returns what is missing, or ""."""
+    try:
+        classes = {each.metadata.name: each for each in (await admin.list(StorageClass)).items}
+        if name == replication.CLASS:
+            if (await admin.cluster_status()).feature_level < REPLICATION_LEVEL:
+                return "all servers to run this version of h9s"
+            if name in classes and classes[name].provisioner != replication.PROVISIONER:
+                return f"your own StorageClass {name} to be deleted, so that the built-in one gets its name"
+        # Also local-path, which begins as the default.
+        if absent := {name, storage.LOCAL_PATH_CLASS} - classes.keys():
+            return f"the StorageClass {min(absent)}"
+        changes = []
+        for other, each in classes.items():
+            if (each.metadata.annotations.get(storage.IS_DEFAULT_CLASS) == "true") != (other == name):
+                each.metadata.annotations[storage.IS_DEFAULT_CLASS] = "true" if other == name else "false"
+                changes.append(operations.update(each))
+        if changes:
+            await admin.commit(changes)
+        replace_file(layout.default_storage_note, name.encode(), mode=0o644)
+    except (H9sError, OSError) as error:
+        return f"the end of this error: {error}"
+    return ""

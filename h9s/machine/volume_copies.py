@@ -1,0 +1,83 @@
+"""What the copies of replicated volumes on this machine mean for removing h9s, or its version."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import NamedTuple, TypeAlias
+
+from h9s._pb import core_pb2
+from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
+from h9s.api import replication
+from h9s.client.client import Client
+from h9s.conventions.last_copies import can_do_without, claims_of, has_data, ready_names
+from h9s.errors import H9sError, RefusedError
+from h9s.host.layout import HOWBELET, Layout
+from h9s.kubelet.replication.files import CopyFiles
+from h9s.kubelet.volumes.linux_mounts import mounts_below
+
+#: By the folders of the copies; None: the note cannot be read.
+Notes: TypeAlias = Mapping[Path, CopyNote | None]
+
+_DRBD_MAJOR = 147
+
+
+class Obstacle(NamedTuple):
+    """Why a copy is needed. `passes`: only until its volume has switched over."""
+
+    text: str
+    passes: bool = False
+
+
+def read_notes(layout: Layout) -> Notes:
+    """The copies on this machine's disk. Blocks."""
+    return CopyFiles(layout.data(HOWBELET)).notes()
+
+
+def name_of(folder: Path, note: CopyNote | None) -> str:
+    """The claim of a copy, if it is known."""
+    return str(folder) if note is None else claims_of([note.record])
+
+
+def obstacles(
+    notes: Notes, records: Iterable[ReplicatedVolume], node: str, ready: Collection[str]
+) -> Iterator[Obstacle]:
+    """One for each copy that is not known to be dispensable. Pure."""
+    known = {
+        each.id: record
+        for record in records
+        for each in (*record.status.copies, *record.status.retired)
+        if each.node_name == node
+    }
+    for folder, note in sorted(notes.items()):
+        record, name = known.get(folder.suffix.removeprefix(".")), name_of(folder, note)
+        if record is None:
+            yield Obstacle(f"{name} (the cluster does not know this copy)")
+        elif has_data(record) and not can_do_without(record, node, ready):
+            yield Obstacle(f"{name} (no other node that is ready has a current copy)")
+        elif has_data(record) and record.status.primary == node:
+            yield Obstacle(f"{name} (it has not switched over)", passes=True)
+
+
+async def ask_obstacles(client: Client, notes: Notes, node: str) -> list[Obstacle]:
+    """`obstacles`, by what the cluster says now. Without an answer, all copies are needed: a note does not
+    show that the peer was lost later."""
+    try:
+        nodes, records = await client.list(core_pb2.Node), await client.list(ReplicatedVolume)
+    except H9sError as error:
+        names = ", ".join(sorted(name_of(*each) for each in notes.items()))
+        return [Obstacle(f"{names} (the cluster cannot be asked: {error.message})")]
+    return list(obstacles(notes, records.items, node, ready_names(nodes.items)))
+
+
+def require_unmounted(layout: Layout) -> None:
+    """Raise RefusedError if deleting the howbelet's files would reach into a volume, and so into its other
+    copy. Raises OSError."""
+    for target in mounts_below(layout.data(HOWBELET)):
+        device = target.stat().st_dev
+        if os.major(device) == _DRBD_MAJOR and os.minor(device) in replication.PORTS:
+            raise RefusedError(
+                f"no file was removed: a replicated volume is still mounted at {target}. End what uses it, "
+                "unmount it, and run this command again"
+            )

@@ -1,0 +1,47 @@
+"""`h9s server --default-storage`."""
+
+import asyncio
+from unittest.mock import AsyncMock
+
+import pytest
+
+from h9s._pb.cluster_pb2 import ClusterStatusResponse
+from h9s._pb.volumes_pb2 import StorageClass
+from h9s.api import storage
+from h9s.api.kinds import REPLICATION_LEVEL
+from h9s.api.objects import from_any
+from h9s.controllers.storage.classes import decide, local_path_class, replicated_class
+from h9s.host.layout import Layout
+from h9s.machine.default_storage import apply_once
+from h9s.presentation.columns.storage import is_default
+from h9s.testing.fake_api import FakeApi
+from tests.unit.client.virtual import new_client, virtual
+
+
+@virtual
+async def test_each_server_applies_its_choice_once_when_the_cluster_can(tmp_path_factory, monkeypatch):
+    async def defaults():
+        return [each.metadata.name for each in (await client.list(StorageClass)).items if is_default(each)]
+
+    client, status = new_client(FakeApi()), ClusterStatusResponse(feature_level=REPLICATION_LEVEL - 1)
+    monkeypatch.setattr(client, "cluster_status", AsyncMock(return_value=status))
+    first, second = (Layout(state=tmp_path_factory.mktemp("state")) for _ in range(2))
+    await client.create(local_path_class())
+    await client.create(replicated_class())
+    applying = asyncio.create_task(apply_once(client, "replicated", first))
+    await asyncio.wait([applying], timeout=10)
+    assert await defaults() == ["local-path"]
+    status.feature_level = REPLICATION_LEVEL
+    await applying
+    assert await defaults() == ["replicated"]
+    await apply_once(client, "local-path", second)
+    await apply_once(client, "replicated", first)
+    assert await defaults() == ["local-path"]
+
+
+@pytest.mark.parametrize("marked", ["true", "false"])
+def test_local_path_comes_back_as_the_default_unless_replicated_is(marked):
+    replicated = replicated_class()
+    replicated.metadata.annotations[storage.IS_DEFAULT_CLASS] = marked
+    (creation,) = decide("local-path", [replicated]).operations
+    assert (storage.IS_DEFAULT_CLASS in from_any(creation.object).metadata.annotations) == (marked == "false")

@@ -1,0 +1,101 @@
+"""`h9s uninstall` on a machine with a copy of a replicated volume."""
+
+import os
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
+from h9s.clock import SystemClock
+from h9s.conventions import volume_records
+from h9s.errors import RefusedError, TimeoutExpiredError
+from h9s.host.layout import HOWBELET, Layout
+from h9s.machine import systemd, uninstall, volume_copies
+from h9s.machine.identity import WORKER, MachineIdentity
+from h9s.machine.installation import Installation
+from h9s.programs.progress import NoProgress
+from tests.unit.apiserver.test_replicated_volumes import NOW, level_record, ready_node
+
+ALONE = volume_records.fenced(level_record(), NOW)
+
+
+class Machine:
+    """The primary. `later`: the record when its pods have ended."""
+
+    def __init__(self, folder, monkeypatch):
+        self.layout = Layout(folder / "etc", folder / "state", folder / "run")
+        self.installation = Installation(folder / "opt", folder / "bin")
+        self.copy = self.layout.data(HOWBELET) / "replicated" / "copies" / "pv.a1"
+        self.copy.mkdir(parents=True)
+        self.records, self.later, self.has_pods = [level_record()], None, True
+        self.client = AsyncMock(**{"list.side_effect": self._list, "__aexit__.return_value": False})
+        self.client.__aenter__.return_value = self.client
+        monkeypatch.setattr(
+            volume_copies, "read_notes", lambda _: {self.copy: CopyNote(record=level_record())}
+        )
+        monkeypatch.setattr(systemd, "uninstall", lambda: None)
+        monkeypatch.setattr(uninstall, "_SWITCH_SECONDS", 0.001)
+        monkeypatch.setattr(uninstall, "stop_pods", self._stop_pods)
+        monkeypatch.setattr(uninstall, "load_client_config", Mock())
+        monkeypatch.setattr(uninstall.Uninstallation, "_open_client", lambda *_: self.client)
+
+    def _list(self, cls):
+        return Mock(items=self.records if cls is ReplicatedVolume else [ready_node("n2")])
+
+    def _stop_pods(self, *_, **__):
+        self.has_pods, self.records = False, [self.later] if self.later else self.records
+
+    def uninstall(self, **options):
+        uninstall.Uninstallation(
+            self.layout, installation=self.installation, progress=NoProgress(), clock=SystemClock()
+        ).run(MachineIdentity(WORKER, "n1", "cluster"), force=True, **options)
+
+
+@pytest.fixture
+def machine(tmp_path, monkeypatch):
+    return Machine(tmp_path, monkeypatch)
+
+
+def test_it_leaves_after_the_switchover(machine):
+    machine.later = level_record(primary="n2")
+    machine.uninstall()
+    assert not machine.copy.exists()
+
+
+@pytest.mark.parametrize(
+    ("records", "why"), [([ALONE], "no other node"), ([], "does not know"), (None, "cannot be asked")]
+)
+def test_what_may_be_the_last_copy_goes_only_when_asked(machine, records, why):
+    machine.records = records
+    if records is None:
+        machine.client.list.side_effect = TimeoutExpiredError("no answer")
+    with pytest.raises(RefusedError, match=rf"default/db .*{why}.*\n.*--allow-last-copy"):
+        machine.uninstall()
+    assert machine.has_pods
+    machine.uninstall(allow_last_copy=True)
+    assert not machine.copy.exists()
+
+
+@pytest.mark.parametrize("later", [ALONE, None], ids=["the peer is lost", "no switchover"])
+def test_the_copy_stays_if_it_is_needed_when_the_pods_have_ended(machine, later):
+    machine.later = later
+    with pytest.raises(RefusedError, match="no file was removed"):
+        machine.uninstall()
+    assert machine.copy.exists()
+
+
+def test_nothing_is_deleted_through_a_mounted_volume(machine, monkeypatch):
+    machine.records = [ALONE]
+    mount = Mock(**{"stat.return_value.st_dev": os.makedev(147, 17400)})
+    monkeypatch.setattr(volume_copies, "mounts_below", lambda _: [mount])
+    with pytest.raises(RefusedError, match="still mounted"):
+        machine.uninstall(allow_last_copy=True)
+    assert machine.copy.exists()
+
+
+def test_copies_can_stay_for_a_restored_cluster(machine):
+    machine.records = []
+    for file in (machine.copy / "data", machine.layout.identity, machine.copy.parents[2] / "checkpoint"):
+        file.touch()
+    machine.uninstall(keep_copies=True)
+    assert [each for each in machine.layout.state.rglob("*") if each.is_file()] == [machine.copy / "data"]
