@@ -65,7 +65,7 @@ class Offer(NamedTuple):
     problem: str = ""
     #: What they may take of its disk without causing DiskPressure.
     free_bytes: int = 0
-    #: Those of `PORTS` that other programs use, as a port or as DRBD's minor number.
+    #: Those of `PORTS` that other programs use as the minor number of a DRBD device.
     foreign_ports: tuple[int, ...] = ()
     #: The folders of copies that no record names. They are kept.
     unknown: tuple[str, ...] = ()

@@ -244,6 +244,8 @@ def _howbelet_options(machine: MachineSpec) -> tuple[str, ...]:
         *(("--log-dir", settings.log_dir) if settings.log_dir else ()),
         *(f"--device={device}" for device in settings.devices),
         *(() if settings.gpus else ("--no-gpus",)),
+        # Two nodes on one host would have both copies on one disk.
+        *(() if machine.names else ("--replicated-volumes",)),
         *(
             f"--{name.replace('_', '-')}={value}"
             for name, value in {**settings.image_gc, **settings.eviction}.items()

@@ -3,7 +3,7 @@
 When it stops, the pods keep running, and the next howbelet adopts them. SIGUSR1 tells it that the machine
 shuts down: it ends all pods in order, so that others replace them on other nodes, and exits. With
 `--remove-pods` it instead stops and removes every pod of this node, and with `--cleanup` it removes its
-changes to the machine's network; then it exits.
+changes to the machine's network, and detaches its copies of replicated volumes; then it exits.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ from h9s.kubelet.howbelet import Howbelet
 from h9s.kubelet.network.network_syncer import clean_up
 from h9s.kubelet.node.join import config_path, join, read_token
 from h9s.kubelet.node.reset import remove_all_pods, remove_all_volumes
+from h9s.kubelet.replication.host import detach_all
 from h9s.kubelet.runtime import RuntimeInfo
 from h9s.kubelet.runtime_choice import ChosenRuntime, open_runtime
 from h9s.kubelet.server.images import ImagesServer
@@ -81,7 +82,7 @@ async def _run(arguments: Arguments) -> None:
         config = await _client_config(arguments)
         cluster = _label(config, arguments)
         if arguments.cleanup and not arguments.remove_pods:
-            await clean_up(arguments.data_dir, cluster=cluster, node=arguments.node_name)
+            await _clean_up(arguments, cluster)
             return
         address = "" if arguments.remove_pods else arguments.effective_address(config)
         prepared = await open_runtime(
@@ -115,7 +116,13 @@ async def _run(arguments: Arguments) -> None:
         finally:
             await prepared.runtime.close()
         if arguments.cleanup:
-            await clean_up(arguments.data_dir, cluster=cluster, node=arguments.node_name)
+            await _clean_up(arguments, cluster)
+
+
+async def _clean_up(arguments: Arguments, cluster: str) -> None:
+    with usage_error_from_os("cannot detach the copies of replicated volumes"):
+        await detach_all(arguments.data_dir)
+    await clean_up(arguments.data_dir, cluster=cluster, node=arguments.node_name)
 
 
 async def _serve(

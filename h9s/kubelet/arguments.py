@@ -27,6 +27,7 @@ from h9s.kubelet.eviction.policy import (
 )
 from h9s.kubelet.images import garbage_policy
 from h9s.kubelet.images.garbage_policy import ImageGcPolicy, image_gc_policy
+from h9s.kubelet.node.join import config_path
 from h9s.kubelet.node.labels_and_taints import parse_node_labels, parse_node_taints
 from h9s.kubelet.pods.backoff import BackoffPolicy
 from h9s.kubelet.runtime_choice import RUNTIMES
@@ -93,6 +94,11 @@ class Arguments:
         default=True,
         show_default=True,
         help="Offer the GPUs that nvidia-smi lists as nvidia.com/gpu. Needs Docker.",
+    )
+    replicated_volumes: bool = _option(
+        "--replicated-volumes",
+        is_flag=True,
+        help="Keep copies of replicated volumes, if the machine has DRBD. For only one howbelet on it.",
     )
     data_dir: Path = _option(
         type=click.Path(path_type=Path, file_okay=False),
@@ -277,6 +283,9 @@ class Arguments:
             node_taints=parse_node_taints(self.node_taint),
             components=parse_components(self.component_metrics),
             devices=parse_devices(self.device),
+            fence_config=(self.client_config or config_path(self.data_dir))
+            if self.replicated_volumes
+            else None,
             gpus=self.gpus and has_docker,
             image_gc=self.image_gc(address),
             eviction=self.eviction(address),

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import ChainMap
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -15,7 +16,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from h9s._pb import core_pb2
-from h9s.api import pods
+from h9s.api import pods, replication
 from h9s.api.loaded_images import uses_image
 from h9s.client.client import Client
 from h9s.client.events import EventRecorder
@@ -51,6 +52,9 @@ from h9s.kubelet.pods.endpoint_withdrawal import ApiEndpointWithdrawals
 from h9s.kubelet.pods.observed import ObservedPod
 from h9s.kubelet.pods.worker_context import WorkerContext
 from h9s.kubelet.pods.workers import PodWorkers
+from h9s.kubelet.replication.host import ReplicationHost
+from h9s.kubelet.replication.manager import ReplicationManager
+from h9s.kubelet.replication.users import VolumeUsers
 from h9s.kubelet.runtime import Runtime, RuntimeFailureError, RuntimeInfo
 from h9s.kubelet.settings import HowbeletSettings
 from h9s.kubelet.stats.log_links import LogLinks
@@ -113,6 +117,7 @@ class Howbelet:
         self._workers = self._pods.by_uid
         self._build_node(network)
         self._build_network(network)
+        self._build_replication()
         self._build_pod_inputs(connects=network is not None)
         self._build_images(image_store)
         self._build_eviction(read_gauges)
@@ -163,6 +168,12 @@ class Howbelet:
         )
         self._node.reporters.append(self._probe.conditions)
 
+    def _build_replication(self) -> None:
+        self._volume_users = users = VolumeUsers(self._runtime, self._workers)
+        host = ReplicationHost(self.context, kill=users.kill, on_offer=self._node.refresh)
+        self._replication = ReplicationManager(self.context, host, users)
+        self._node.annotations = lambda: {replication.NODE_OFFER: host.offer.annotation()}
+
     def _build_pod_inputs(self, *, connects: bool) -> None:
         """What pods get from outside their specs."""
         client, data_dir, on_change = self.context.client, self.context.data_dir, self._on_reference_change
@@ -173,7 +184,9 @@ class Howbelet:
             client, may_get_traffic=self._services.may_select, wake=self._pods.wake
         )
         nfs = NfsMounts(data_dir / linux_mounts.NFS_FOLDER, on_change=on_change)
-        self._volumes = VolumeManager(data_dir, may_mount=linux_mounts.may_mount(), nfs=nfs)
+        self._volumes = VolumeManager(
+            data_dir, may_mount=linux_mounts.may_mount(), nfs=nfs, replicated=self._replication
+        )
         self._run_options = RunOptionsGenerator(
             self._objects,
             self._volumes,
@@ -232,7 +245,9 @@ class Howbelet:
         if directory := self._settings.local_path_directory:
             self._local_paths = LocalPathProvisioner(client, node_name=node_name, root=Path(directory))
             store = VolumeSnapshotStore(Path(directory))
-            jobs = Jobs(self.context, store, self.claim_users)
+            jobs = Jobs(
+                self.context, store, self.claim_users, self._objects, getattr(self, "_replication", None)
+            )
             self._snapshots = VolumeSnapshotManager(client, store, jobs, node_name=node_name)
 
     async def image_id(self, uid: str, name: str) -> str:
@@ -258,7 +273,9 @@ class Howbelet:
         if info.warning:
             logger.warning("%s", info.warning)
             self._recorder.record(self.context.node, "Warning", "RuntimeSettings", info.warning)
+        await self._replication.prepare()
         async with asyncio.TaskGroup() as group:
+            group.create_task(self._replication.run(), name="replicated volumes")
             group.create_task(self._objects.run(), name="objects that pods refer to")
             group.create_task(self._tokens.run(), name="tokens")
             group.create_task(self._services.run(), name="services")
@@ -344,6 +361,7 @@ class Howbelet:
                 await self._recorder.flush()
         except (TimeoutError, H9sError):
             logger.warning("the apiservers do not answer, and may not know how all pods have ended")
+        await self._replication.shut_down()
 
     # -- waking
 
@@ -386,7 +404,7 @@ class Howbelet:
             withdrawals=self._withdrawals,
             clock=self._clock,
             settings=self._settings.worker,
-            holds=self.claim_users.holds,
+            holds=ChainMap(self._volume_users.holds, self.claim_users.holds),
             resolve_image=self.loaded_images.resolve,
             on_observed=self._log_links.follow,
             admit=self._evictions.admit if self._evictions is not None else lambda *_: None,

@@ -60,6 +60,8 @@ class HowbeletSettings:
     unhealthy_seconds: float = 20.0
     node_refresh_seconds: float = 60.0
     local_path_directory: str = ""
+    #: The client configuration for DRBD's handler; None: the node takes no copies of replicated volumes.
+    fence_config: Path | None = None
     #: The absolute path under which the logs of containers are linked; None: nowhere.
     log_dir: Path | None = None
     #: How long all pods together may take to end when the machine shuts down, and how much of that is for

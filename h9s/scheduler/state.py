@@ -302,7 +302,7 @@ class SchedulingState:
         self._unassign(key)
         self._assigned[key] = assigned
         if assigned.claims is not None:
-            self._storage.add_pod(key, assigned.claims, assigned.node_name)
+            self._storage.add_pod(key, assigned.claims, assigned.node)
         if assigned.owner:
             self._pods_per_owner[assigned.owner][assigned.node] += 1
         self._assigned_by_node.setdefault(assigned.node, set()).add(key)

@@ -28,7 +28,7 @@ def obstacle(observed: ObservedVolume, name: str) -> str:
     if not observed.is_ready(name) or not address_of(observed, node):
         return "it is not ready"
     if record.spec.port in offer.foreign_ports:
-        return f"another program has the port or DRBD device {record.spec.port}"
+        return f"another program has the DRBD device {record.spec.port}"
     if not volume_matching.allows_node(observed.storage_class, name, node.metadata.labels):
         return "the class's allowedTopologies exclude it"
     return ""

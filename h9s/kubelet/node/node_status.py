@@ -125,7 +125,8 @@ def network_condition(problem: str) -> meta_pb2.Condition:
 def node_annotations(settings: HowbeletSettings) -> dict[str, str]:
     """The node's annotations."""
     directory = settings.local_path_directory
-    return {storage.LOCAL_PATH_DIRECTORY: directory, snapshots.NODE_SUPPORT: "true"} if directory else {}
+    support = dict.fromkeys((snapshots.NODE_SUPPORT, snapshots.MOVE_SUPPORT), "true")
+    return {storage.LOCAL_PATH_DIRECTORY: directory, **support} if directory else {}
 
 
 class NodeStatusManager:
@@ -148,6 +149,8 @@ class NodeStatusManager:
         self._extended_capacity = extended_capacity
         #: Each returns conditions of the node. Whoever adds one calls `refresh` when they change.
         self.reporters: list[Callable[[], Iterable[meta_pb2.Condition]]] = []
+        #: The same for further annotations.
+        self.annotations: Callable[[], dict[str, str]] = dict
         self._must_register = asyncio.Event()
         self._heartbeats = Heartbeats(
             context.client,
@@ -205,7 +208,7 @@ class NodeStatusManager:
 
     async def register(self, status: core_pb2.NodeStatus, labels: dict[str, str]) -> None:
         """Create the Node object if there is none, and correct it where it is outdated."""
-        name, annotations = self._settings.node_name, node_annotations(self._settings)
+        name, annotations = self._settings.node_name, node_annotations(self._settings) | self.annotations()
         try:
             node = await self._client.get(core_pb2.Node, name)
         except NotFoundError:

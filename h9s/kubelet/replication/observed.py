@@ -12,6 +12,8 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api.replication import CONNECTED, ESTABLISHED, UP_TO_DATE
 
 STAND_ALONE = "StandAlone"
+#: The connection of the side that sets the pace of a resync or a comparison.
+RESYNCING = ("SyncTarget", "VerifyS")
 #: DRBD's states of a disk that it has dropped.
 NO_DISK = ("Failed", "Diskless")
 
@@ -49,6 +51,8 @@ class Attachment:
     port: int
     #: `endpoints_of` the record at the last CONNECT.
     endpoints: str = ""
+    #: The two ends of that connection, as drbdsetup names them.
+    addresses: tuple[str, ...] = ()
     #: DEPOSE has begun: that the disk is gone is no failure.
     is_deposed: bool = False
     #: The pods and jobs that were given the mount.
@@ -154,7 +158,7 @@ class Commit(NamedTuple):
     """Records whose status is stored together, unless any has changed since it was read."""
 
     records: tuple[ReplicatedVolume, ...]
-    #: For an event of the claim; "": none.
+    #: For the log; "": nothing.
     news: str = ""
 
 

@@ -13,6 +13,7 @@ from h9s.errors import NotFoundError, UnavailableError
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.node.usage import HostCounters, UsageMeter
 from h9s.kubelet.pods.observed import ObservedPod
+from h9s.kubelet.replication.files import CopyFiles
 from h9s.kubelet.runtime import RuntimeInfo
 from h9s.kubelet.stats import components, kernel, prometheus
 from h9s.kubelet.stats.model import ClaimedVolume, NodeStats
@@ -41,7 +42,7 @@ class NodeReports:
         self._others = context.settings.components
         self._host = HostCounters()
         self._pod_cpu = PodCpuCounters()
-        self._volumes = VolumeMeter(context.client)
+        self._volumes = VolumeMeter(context.client, CopyFiles(context.data_dir))
 
     async def gzipped(self, path: str) -> bytes:
         """The body for a path without its first slash. Raises H9sError."""

@@ -7,8 +7,10 @@ import logging
 from collections.abc import Sequence
 
 from h9s._pb import core_pb2, volumes_pb2
+from h9s.api.replication import is_replicated
 from h9s.client.client import Client
 from h9s.errors import H9sError
+from h9s.kubelet.replication.files import CopyFiles
 from h9s.kubelet.stats import kernel
 from h9s.kubelet.stats.model import ClaimedVolume
 from h9s.kubelet.volumes.claims import claim_name
@@ -22,7 +24,8 @@ _TIMEOUT = 2.0
 class VolumeMeter:
     """At most one measurement runs, so a file system that hangs takes one thread and fails no scrape."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Client, copies: CopyFiles | None = None) -> None:
+        self._copies = copies
         self._client = client
         #: By pod uid and claim; "" for other kinds of volumes. A claim that is in use keeps its volume.
         self._paths: dict[tuple[str, str], str] = {}
@@ -63,4 +66,6 @@ class VolumeMeter:
                 logger.warning("cannot measure claim %s/%s: %s", pod.metadata.namespace, name, error.message)
                 return ""
             self._paths[key] = volume.spec.local.path or volume.spec.host_path.path
+            if self._copies is not None and is_replicated(volume):
+                self._paths[key] = str(self._copies.mount_point(volume.metadata.name))
         return self._paths[key]

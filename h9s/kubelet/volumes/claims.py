@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import os
 from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import storage
+from h9s.api import replication, snapshots, storage
 from h9s.api.kinds import M
 from h9s.api.objects import is_controlled_by
 from h9s.api.storage import nfs_export
@@ -33,6 +35,16 @@ class ClaimedPath:
     is_provisioned: bool = False
 
 
+class ReplicatedVolumes(Protocol):
+    """Implemented by `h9s.kubelet.replication.manager.ReplicationManager`."""
+
+    async def acquire(self, volume: str, user: str) -> Path: ...
+
+    def release(self, user: str) -> None: ...
+
+    def uids(self) -> set[str]: ...
+
+
 def claim_name(pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> str:
     """The name of the volume's claim."""
     if volume.HasField("ephemeral"):
@@ -40,7 +52,12 @@ def claim_name(pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> str:
     return volume.persistent_volume_claim.claim_name
 
 
-async def claimed_path(objects: ObjectReader, pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> ClaimedPath:
+async def claimed_path(
+    objects: ObjectReader,
+    pod: core_pb2.Pod,
+    volume: volumes_pb2.Volume,
+    replicated: ReplicatedVolumes | None = None,
+) -> ClaimedPath:
     """The path of the claim's volume; created if need be. Raises VolumeError if the claim is not bound, or
     its volume cannot be used on this node."""
     name = claim_name(pod, volume)
@@ -52,6 +69,11 @@ async def claimed_path(objects: ObjectReader, pod: core_pb2.Pod, volume: volumes
     found = await _read(objects, volumes_pb2.PersistentVolume, "", claim.spec.volume_name, pod)
     if found.spec.claim_ref.uid != claim.metadata.uid:
         raise VolumeError(f"persistentvolume {found.metadata.name!r} is bound to another claim than {name!r}")
+    if snapshots.CLOSED_BY in found.metadata.annotations:
+        raise VolumeError(f"persistentvolumeclaim {name!r} is getting a new volume")
+    if replicated is not None and replication.is_replicated(found):
+        folder = await replicated.acquire(found.metadata.name, pod.metadata.uid)
+        return ClaimedPath(str(folder), may_change_owner=True, is_provisioned=True)
     node = found.metadata.labels.get(storage.HOSTNAME_LABEL)
     if storage.is_moved_to(claim, found) and node != pod.spec.node_name:
         raise VolumeError(f"persistentvolumeclaim {name!r} was moved to node {node!r}")

@@ -55,10 +55,19 @@ def unmount(target: Path) -> None:
 def mounts_below(directory: Path) -> list[Path]:
     """All mounts at or below a directory, the deepest first."""
     prefix = str(directory.resolve())
-    table = Path("/proc/self/mountinfo").read_text(encoding="utf-8", errors="surrogateescape")
-    targets = [_unescaped(line.split(" ")[4]) for line in table.splitlines()]
+    targets = [_unescaped(fields[4]) for fields in _mount_table()]
     found = [Path(target) for target in targets if target == prefix or target.startswith(f"{prefix}/")]
     return sorted(found, key=lambda path: len(path.parts), reverse=True)
+
+
+def mounts_of_device(major: int, minor: int) -> list[Path]:
+    """All mounts of a block device, the newest first."""
+    return [Path(_unescaped(fields[4])) for fields in _mount_table()[::-1] if fields[2] == f"{major}:{minor}"]
+
+
+def _mount_table() -> list[list[str]]:
+    table = Path("/proc/self/mountinfo").read_text(encoding="utf-8", errors="surrogateescape")
+    return [line.split(" ", 5) for line in table.splitlines()]
 
 
 def unmount_nfs(data_dir: Path) -> None:

@@ -30,7 +30,7 @@ from h9s.kubelet.containers.run_options import ContainerConfigError, PodWarning,
 from h9s.kubelet.runtime import Mount
 from h9s.kubelet.volumes import linux_mounts, payload, sub_paths, unnamed
 from h9s.kubelet.volumes.atomic_writer import write_payload
-from h9s.kubelet.volumes.claims import claimed_path
+from h9s.kubelet.volumes.claims import ReplicatedVolumes, claimed_path
 from h9s.kubelet.volumes.empty_dirs import EmptyDirs
 from h9s.kubelet.volumes.fs_group import set_group_ownership
 from h9s.kubelet.volumes.host_paths import ensure_host_path
@@ -61,11 +61,19 @@ class VolumePath:
 class VolumeManager:
     """Manages the volumes of all pods of this node. Calls for the same pod must not overlap."""
 
-    def __init__(self, folder: Path, *, may_mount: bool, nfs: NfsMounts | None = None) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        *,
+        may_mount: bool,
+        nfs: NfsMounts | None = None,
+        replicated: ReplicatedVolumes | None = None,
+    ) -> None:
         """`may_mount`: whether this process may mount file systems; if not, Secrets are kept on disk."""
         self._folder = folder / "volumes"
         self._memory = folder / "memory"
         self.may_mount = may_mount
+        self._replicated = replicated
         self.empty_dirs = EmptyDirs(self._folder)
         self.nfs = nfs or NfsMounts(folder / linux_mounts.NFS_FOLDER)
         #: Only one thread at a time may mount or unmount the tmpfs for Secrets.
@@ -161,12 +169,16 @@ class VolumeManager:
         self._given = {key for key in self._given if key[0] != uid}
         self._written.pop(uid, None)
         is_unmounted = await self.nfs.remove(uid)
-        return (not self.has(uid) or await asyncio.to_thread(self._remove, uid)) and is_unmounted
+        is_removed = not self.has(uid) or await asyncio.to_thread(self._remove, uid)
+        if self._replicated is not None:
+            self._replicated.release(uid)
+        return is_removed and is_unmounted
 
     def uids(self) -> set[str]:
         """The pods that have something on this host."""
         folders = [folder for folder in (self._folder, self._memory) if folder.exists()]
-        return {path.name for folder in folders for path in folder.iterdir()} | self.nfs.uids()
+        others = self.nfs.uids() | (self._replicated.uids() if self._replicated is not None else set())
+        return {path.name for folder in folders for path in folder.iterdir()} | others
 
     def file(self, uid: str, name: str) -> Path:
         """The path of a file that the howbelet generates for the pod."""
@@ -248,7 +260,7 @@ class VolumeManager:
         self, pod: core_pb2.Pod, volume: volumes_pb2.Volume, objects: ObjectReader
     ) -> VolumePath:
         try:
-            found = await claimed_path(objects, pod, volume)
+            found = await claimed_path(objects, pod, volume, self._replicated)
             key = pod.metadata.uid, volume.name
             if found.may_change_owner and key not in self._given:
                 await asyncio.to_thread(_apply_fs_group, pod, Path(found.path))

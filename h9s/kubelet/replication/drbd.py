@@ -1,0 +1,135 @@
+"""Reads and configures DRBD 8.4.
+
+h9s writes nothing into /etc/drbd.d, so `drbdadm` never touches its resources, nor h9s those of others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import NoReturn
+
+from h9s.errors import H9sError
+from h9s.kubelet.child_process import run_program
+from h9s.kubelet.replication.observed import RESYNCING, Device
+
+logger = logging.getLogger(__name__)
+
+#: The name of a volume's resource, and of its device in the device mapper, begins so.
+PREFIX = "h9s-"
+MAJOR = 147
+
+DISK_OPTIONS = (
+    # A primary that loses its peer freezes, and calls the handler.
+    "--fencing=resource-and-stonith",
+    "--on-io-error=detach",
+    # A resync keeps little in flight, so that Raft does not queue behind it. It yields to the pods, but not
+    # so far that it would never end.
+    *("--c-fill-target=1M", "--c-min-rate=10M", "--resync-rate=10M"),
+)
+NET_OPTIONS = (
+    # A write is confirmed when both disks have it.
+    "--protocol=C",
+    # A silent peer is lost after 2 to 3 s, and one whose disk hangs after 21 s. Timeouts are in tenths.
+    *("--ping-int=1", "--ping-timeout=20", "--timeout=30", "--ko-count=7", "--connect-int=4"),
+    # DRBD never guesses whose data is better.
+    *(f"--{name}=disconnect" for name in ("after-sb-0pri", "after-sb-1pri", "after-sb-2pri", "rr-conflict")),
+    *("--cram-hmac-alg=sha256", "--verify-alg=sha256"),
+)
+#: The limits of c-max-rate, in KiB a second.
+_SLOWEST, _FASTEST = 250, 4 << 20
+
+_MINOR = re.compile(r"^ *(\d+): cs:", re.MULTILINE)
+_STATE = re.compile(r"(\w+) ro:(\w+)/\w+ ds:(\w+)/(\w+) . ([rs]).*\n.* oos:(\d+)")
+_PROGRESS = re.compile(r"ed: *(\d+)\.\d%.*\n\s*finish: (\d+):(\d+):(\d+)")
+_RETRY_SECONDS = 1.0
+
+
+class StepError(H9sError):
+    """A step for a copy has failed. It is tried again."""
+
+
+def status_text() -> str:
+    """The content of /proc/drbd; "" without the module."""
+    try:
+        return Path("/proc/drbd").read_text(encoding="ascii")
+    except FileNotFoundError:
+        return ""
+
+
+def parse_devices(text: str) -> dict[int, Device]:
+    """All devices in a `status_text`, also those of other programs, by their minor numbers. Pure."""
+    _, *parts = _MINOR.split(text)
+    return {int(minor): _device(rest) for minor, rest in zip(parts[::2], parts[1::2], strict=True)}
+
+
+def _device(text: str) -> Device:
+    if (state := _STATE.match(text)) is None:
+        # "Unconfigured" is a secondary with neither disk nor peer.
+        return Device()
+    connection, role, disk, peer_disk, flow, kibibytes = state.groups()
+    progress = _PROGRESS.search(text) if connection in RESYNCING else None
+    percent, hours, minutes, seconds = map(int, progress.groups()) if progress else (0, 0, 0, 0)
+    left = hours * 3600 + minutes * 60 + seconds
+    return Device(
+        connection, role == "Primary", disk, peer_disk, flow == "s", int(kibibytes) << 10, percent, left
+    )
+
+
+def devices() -> dict[int, Device]:
+    """The devices as they are now."""
+    return parse_devices(status_text())
+
+
+def minors() -> set[int]:
+    """The numbers of all devices. Cheaper than `devices`."""
+    return {int(name[4:]) for name in os.listdir("/sys/block") if name.startswith("drbd")}
+
+
+def rate_option(bytes_per_second: int) -> str:
+    """The disk option that limits a resync or comparison."""
+    return f"--c-max-rate={min(max(bytes_per_second >> 10, _SLOWEST), _FASTEST)}K"
+
+
+async def run(*command: object, seconds: float = 120.0) -> str:
+    """Run a program and return its output. Raises StepError with what it says, but not with its arguments,
+    among which may be a secret; OSError."""
+    try:
+        done = await run_program(list(map(str, command)), seconds=seconds)
+    except TimeoutError:
+        raise StepError(f"{command[0]} has not ended within {seconds:g} s") from None
+    if done.code:
+        said = " ".join((done.errors or done.output).split())[-300:]
+        raise StepError(said or f"{command[0]} has ended with the code {done.code}")
+    return done.output
+
+
+async def follow_events(on_event: Callable[[], None]) -> NoReturn:
+    """Call `on_event` whenever a device may have changed, until cancelled."""
+    while True:
+        try:
+            process = await asyncio.create_subprocess_exec(
+                "drbdsetup",
+                "events2",
+                "all",
+                stdin=asyncio.subprocess.DEVNULL,
+                stdout=asyncio.subprocess.PIPE,
+            )
+        except OSError as error:
+            logger.warning("cannot follow DRBD's events: %s", error)
+        else:
+            assert process.stdout is not None
+            try:
+                while await process.stdout.read(1 << 16):
+                    on_event()
+            finally:
+                with suppress(ProcessLookupError):
+                    process.kill()
+                await process.wait()
+        on_event()
+        await asyncio.sleep(_RETRY_SECONDS)

@@ -1,0 +1,199 @@
+"""Lets a primary go on without its peer, once the store has recorded that.
+
+The kernel has one helper program for all of DRBD. h9s puts a script there, which passes the resources of
+others on to the earlier helper, and runs `handler` for its own. That asks the howbelet's `FenceServer`, or
+else runs this module: python -m h9s.kubelet.replication.fencing CLIENT_CONFIG NODE VOLUME
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import shlex
+import sys
+from collections.abc import Callable, Collection, Mapping
+from pathlib import Path
+from typing import NoReturn
+
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.client import operations
+from h9s.client.client import Client
+from h9s.clock import SystemClock, now_timestamp, system_random
+from h9s.config import ClientConfig
+from h9s.errors import ConflictError, H9sError
+from h9s.files.durable import replace_file
+from h9s.kubelet.replication import decide, drbd, handler, stack
+from h9s.kubelet.replication.observed import Device
+
+logger = logging.getLogger(__name__)
+
+_PARAMETER = Path("/sys/module/drbd/parameters/usermode_helper")
+_LONGEST_PATH = 79
+_EARLIER = stack.RUN / "earlier-helper"
+_RETRY_SECONDS = 0.3
+_SCRIPT = """\
+#!/bin/sh
+# Written by h9s. The kernel runs it for DRBD's events.
+case $2 in
+  {prefix}*) [ "$1" = fence-peer ] || exit 0 ;;
+  *) [ -e "{run}/$2" ] && exit 0; exec {earlier} "$@" ;;
+esac
+# No other exit code may reach DRBD: some mean that it can go on.
+while [ -e "$0" ]; do
+  {handler} "${{2#{prefix}}}" {fallback} </dev/null >{run}/handler.log 2>&1
+  case $? in {granted}) exit {granted} ;; {denied}) break ;; esac
+  sleep 1
+done
+exit {denied}
+"""
+
+
+def helper_script(*, run: Path, earlier: str, client_config: Path, node: str) -> str:
+    """The text of the kernel's helper."""
+    source = Path(__file__).parents[3]
+    fallback = ("/usr/bin/env", f"PYTHONPATH={source}", sys.executable, "-P", "-m", __name__)
+    return _SCRIPT.format(
+        prefix=drbd.PREFIX,
+        run=run,
+        earlier=shlex.quote(earlier),
+        handler=shlex.join((sys.executable, "-IS", handler.__file__, str(run))),
+        fallback=shlex.join((*fallback, str(client_config.absolute()), node)),
+        granted=handler.GRANTED,
+        denied=handler.DENIED,
+    )
+
+
+def install_helper(folder: Path, *, client_config: Path, node: str) -> None:
+    """Make the kernel call this version of h9s. Blocks. Raises OSError, StepError."""
+    path, present = folder / "drbd-helper", _PARAMETER.read_text().strip()
+    if len(bytes(path)) > _LONGEST_PATH:
+        raise drbd.StepError(f"the kernel cannot call {path}: use a data directory with a shorter path")
+    for each in (folder, stack.RUN):
+        each.mkdir(exist_ok=True, mode=0o700)
+    if Path(present).name != path.name:
+        replace_file(_EARLIER, present.encode(), sync="nothing")
+    text = helper_script(run=stack.RUN, earlier=_earlier_helper(), client_config=client_config, node=node)
+    # A full disk must not keep volumes from starting.
+    if not path.exists() or path.read_text() != text:
+        replace_file(path, text.encode(), mode=0o700)
+    if not os.access(path, os.X_OK):
+        raise drbd.StepError(f"the kernel cannot call {path}: its file system is mounted with noexec")
+    _PARAMETER.write_text(str(path))
+
+
+def remove_helper(folder: Path) -> None:
+    """Give the kernel its earlier helper back, if it has the one in this folder. Raises OSError."""
+    if _PARAMETER.exists() and Path(_PARAMETER.read_text().strip()).parent == folder:
+        _PARAMETER.write_text(_earlier_helper())
+
+
+def _earlier_helper() -> str:
+    return _EARLIER.read_text() if _EARLIER.exists() else "/sbin/drbdadm"
+
+
+def attached_devices() -> dict[str, tuple[int, Device]]:
+    """The port and the present state of each attached copy, by volume."""
+    attached, devices = stack.attachments(), drbd.devices()
+    return {each.volume: (each.port, devices.get(each.port, Device())) for each in attached}
+
+
+class Arbiter:
+    """Asks the store for the verdicts of handlers."""
+
+    def __init__(
+        self,
+        client: Client,
+        node: str,
+        read_devices: Callable[[], Mapping[str, tuple[int, Device]]] = attached_devices,
+    ) -> None:
+        self._client, self._node, self._read_devices = client, node, read_devices
+
+    async def attempt(self, volumes: Collection[str]) -> dict[str, int]:
+        """One read and one commit for the handlers of these volumes. Returns the verdicts of those that need
+        not ask again. Only a frozen volume waits for a majority: a promotion is denied, and tried later."""
+        try:
+            verdicts = await self._commit(volumes)
+        except ConflictError:
+            return {}
+        except H9sError as error:
+            logger.warning("the loss of a peer cannot be recorded yet: %s", error.message)
+            verdicts = {}
+        if open_ones := set(volumes).difference(verdicts):
+            await asyncio.sleep(_RETRY_SECONDS)
+            frozen = {name for name, (_, device) in self._read_devices().items() if device.is_frozen}
+            verdicts.update(dict.fromkeys(open_ones - frozen, handler.DENIED))
+        return verdicts
+
+    async def _commit(self, volumes: Collection[str]) -> dict[str, int]:
+        stored = (await self._client.list(ReplicatedVolume)).items
+        attached, now = self._read_devices(), now_timestamp(self._client.clock)
+        restored = {each.metadata.name for each in stored if each.status.restored}
+        verdicts, changes = {}, {}
+        for name in set(volumes) - restored:
+            is_needed = name in attached and not attached[name][1].is_connected
+            commit = (
+                decide.fence(name, self._node, stored, dict(attached.values()), now) if is_needed else None
+            )
+            verdicts[name] = handler.DENIED if commit is None else handler.GRANTED
+            changes.update({each.metadata.name: each for each in (commit.records if commit else ())})
+        if changes:
+            await self._client.commit([operations.update_status(each) for each in changes.values()])
+            logger.info("going on without the peer: %s", ", ".join(changes))
+        return verdicts
+
+
+class FenceServer:
+    """Answers handlers in the howbelet. Those that ask at the same time share a commit."""
+
+    def __init__(self, arbiter: Arbiter, folder: Path = stack.RUN) -> None:
+        self._arbiter, self._folder = arbiter, folder
+        self._waiting: dict[asyncio.Future[int], str] = {}
+        self._asked = asyncio.Event()
+
+    async def run(self) -> NoReturn:
+        """Run until cancelled."""
+        self._folder.mkdir(exist_ok=True, mode=0o700)
+        server = await asyncio.start_unix_server(self._answer, self._folder / handler.SOCKET, backlog=1024)
+        try:
+            while True:
+                await self._asked.wait()
+                # A handler that asks from here on needs a later read.
+                asking = dict(self._waiting)
+                verdicts = await self._arbiter.attempt(set(asking.values()))
+                for answer, volume in asking.items():
+                    if volume in verdicts:
+                        answer.set_result(verdicts[volume])
+                        del self._waiting[answer]
+                if not self._waiting:
+                    self._asked.clear()
+        finally:
+            server.close()
+            for answer in self._waiting:
+                answer.cancel()
+
+    async def _answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        answer: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        try:
+            self._waiting[answer] = (await reader.readline()).decode(errors="replace").strip()
+            self._asked.set()
+            while not (answer.done() or writer.is_closing()):
+                writer.write(handler.WAIT)
+                await asyncio.wait([answer], timeout=1.0)
+            if not (writer.is_closing() or answer.cancelled()):
+                writer.write(bytes([answer.result()]))
+        finally:
+            writer.close()
+
+
+async def _ask_apiservers(client_config: str, node: str, volume: str) -> int:
+    async with Client(ClientConfig.load(client_config), clock=SystemClock(), rng=system_random()) as client:
+        # Without a verdict the script begins again, so that other handlers get their turn.
+        for _ in range(5):
+            if verdicts := await Arbiter(client, node).attempt([volume]):
+                return verdicts[volume]
+    return 1
+
+
+if __name__ == "__main__":
+    sys.exit(asyncio.run(_ask_apiservers(*sys.argv[1:])))

@@ -1,0 +1,210 @@
+"""The files of a node's copies, below the howbelet's data directory. This is version 1 of their format.
+
+    replicated/copies/VOLUME.ID/data   an ext4 image, preallocated
+    replicated/copies/VOLUME.ID/meta   DRBD's metadata
+    replicated/copies/VOLUME.ID/note   a CopyNote, twice; overwritten in place, which needs no free space
+    replicated/mounts/VOLUME/data      on the primary: what pods mount
+
+All methods block, and raise OSError.
+"""
+
+from __future__ import annotations
+
+import base64
+import errno
+import hashlib
+import os
+import shutil
+import struct
+import threading
+import zlib
+from collections.abc import Callable
+from pathlib import Path
+from typing import NamedTuple
+
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
+
+from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
+from h9s.api.replication import Offer
+from h9s.files.durable import PRIVATE, sync_paths
+
+#: The subfolder that pods get, since `lost+found` keeps databases from starting.
+DATA = "data"
+MIB = 1 << 20
+BLOCK_BYTES = 4096
+
+_SLOT_BYTES = 64 << 10
+#: The format, and the length and checksum of the message.
+_HEADER, _FORMAT = struct.Struct(">8sII"), b"h9scopy1"
+#: One bit of DRBD's bitmap stands for 4 KiB.
+_BITMAP_RATIO = 8 * 4096
+#: In ext4's superblock: the number of blocks, the magic number and the state.
+_SUPERBLOCK, _SUPERBLOCK_AT, _EXT4_MAGIC, _HAS_ERRORS = struct.Struct("<4xI48xHH"), 1024, 0xEF53, 2
+
+
+class Superblock(NamedTuple):
+    """`size_bytes`: of the file system; 0 if there is none. `has_errors`: the kernel has found some."""
+
+    size_bytes: int
+    has_errors: bool
+
+
+class CopyFiles:
+    """Nothing is created before it is needed."""
+
+    def __init__(self, data_dir: Path, *, reserve: Callable[[int], int] = lambda _: 0) -> None:
+        """`reserve`: how many bytes copies leave free on a disk of the given size."""
+        self.root = data_dir.resolve() / "replicated"
+        self._reserve = reserve
+        #: So that two copies do not both take the last room.
+        self._allocating = threading.Lock()
+
+    def folder(self, volume: str, copy_id: str) -> Path:
+        """Where a copy is. Does not block."""
+        name = f"{volume}.{copy_id}"
+        if "/" in name:
+            raise OSError(errno.EINVAL, f"{name!r} is not the name of a copy")
+        return self.root / "copies" / name
+
+    def mount_point(self, volume: str) -> Path:
+        """Where the primary mounts the volume. Does not block."""
+        return self.root / "mounts" / volume
+
+    def notes(self) -> dict[Path, CopyNote | None]:
+        """The note in each copy's folder; None if it cannot be read, or belongs into another folder."""
+        found = {folder: _read_note(folder) for folder in sorted(self.root.glob("copies/*"))}
+        return {
+            folder: note if note and folder == self.folder(note.record.metadata.name, note.copy_id) else None
+            for folder, note in found.items()
+        }
+
+    def free_bytes(self) -> int:
+        """What copies may still take."""
+        disk = os.statvfs(self.root if self.root.exists() else self.root.parent)
+        return max(disk.f_bavail * disk.f_frsize - self._reserve(disk.f_blocks * disk.f_frsize), 0)
+
+    def begin(self, record: ReplicatedVolume, copy_id: str) -> tuple[Path, CopyNote]:
+        """Make the files of a new copy in a scratch folder, which `finish` takes."""
+        folder = self._scratch(record.metadata.name)
+        folder.mkdir()
+        self.allocate(folder, record.spec.size_bytes, flags=os.O_CREAT)
+        _extend(folder / "note", 2 * _SLOT_BYTES, os.O_CREAT)
+        key = X25519PrivateKey.generate().private_bytes_raw()
+        return folder, write_note(folder, CopyNote(copy_id=copy_id, private_key=key), record)
+
+    def finish(self, scratch: Path, folder: Path) -> None:
+        """From now on the copy exists."""
+        folder.parent.mkdir(exist_ok=True)
+        sync_paths(*scratch.iterdir(), scratch)
+        scratch.rename(folder)
+        sync_paths(folder.parent, self.root, self.root.parent)
+
+    def allocate(self, folder: Path, size_bytes: int, *, flags: int = 0) -> None:
+        """Give a copy this size. The new part reads as zeros."""
+        with self._allocating:
+            missing = size_bytes - (0 if flags else (folder / DATA).stat().st_size)
+            if why := Offer(free_bytes=self.free_bytes() // MIB * MIB).obstacle(missing):
+                raise OSError(errno.ENOSPC, why)
+            _extend(folder / "meta", (size_bytes // _BITMAP_RATIO // MIB + 2) * MIB, flags)
+            _extend(folder / DATA, size_bytes, flags)
+
+    def remove(self, folder: Path) -> None:
+        """Remove a copy in one step."""
+        if folder.exists():
+            shutil.rmtree(folder.rename(self._scratch(folder.name)))
+
+    def clear_scratch(self) -> None:
+        """Remove what a crash has left of copies that were being made or removed."""
+        for folder in self.root.glob("scratch/*"):
+            shutil.rmtree(folder)
+
+    def skeleton(self) -> Path:
+        """A folder with what a new file system contains. Any user may write, as in a local volume."""
+        data = self.root / "skeleton" / DATA
+        data.mkdir(parents=True, exist_ok=True)
+        data.chmod(0o777)
+        return data.parent
+
+    def _scratch(self, name: str) -> Path:
+        self.root.mkdir(exist_ok=True, mode=0o700)
+        path = self.root / "scratch" / name
+        path.parent.mkdir(exist_ok=True)
+        if path.exists():
+            shutil.rmtree(path)
+        return path
+
+
+def _extend(path: Path, size_bytes: int, flags: int) -> None:
+    with open(os.open(path, os.O_RDWR | flags, PRIVATE), "wb", buffering=0) as file:
+        before = os.fstat(file.fileno()).st_size
+        if before < size_bytes:
+            try:
+                # Only the new part: where the C library has to write zeros, it would race with DRBD.
+                os.posix_fallocate(file.fileno(), before, size_bytes - before)
+            except OSError:
+                file.truncate(before)
+                raise
+        os.fsync(file.fileno())
+
+
+def write_note(folder: Path, old: CopyNote, record: ReplicatedVolume) -> CopyNote:
+    """Note another record durably, and return the new note."""
+    note = CopyNote(copy_id=old.copy_id, private_key=old.private_key, record=record)
+    for name in ("managed_fields", "annotations", "labels"):
+        note.record.metadata.ClearField(name)
+    content = note.SerializeToString()
+    slot = _HEADER.pack(_FORMAT, len(content), zlib.crc32(content)) + content
+    if len(slot) > _SLOT_BYTES:
+        raise OSError(errno.EFBIG, "the volume's record is too large")
+    with (folder / "note").open("r+b", buffering=0) as file:
+        for offset in (0, _SLOT_BYTES):
+            os.pwrite(file.fileno(), slot, offset)
+            os.fdatasync(file.fileno())
+    return note
+
+
+def _read_note(folder: Path) -> CopyNote | None:
+    try:
+        slots = (folder / "note").read_bytes().ljust(2 * _SLOT_BYTES)
+    except OSError:
+        return None
+    for offset in (0, _SLOT_BYTES):
+        mark, length, checksum = _HEADER.unpack_from(slots, offset)
+        content = slots[offset + _HEADER.size :][:length]
+        if mark == _FORMAT and zlib.crc32(content) == checksum:
+            return CopyNote.FromString(content)
+    return None
+
+
+def damage(folder: Path) -> str:
+    """What the copy lacks; "" if nothing. Never raises."""
+    try:
+        missing = {DATA, "meta", "note"}.difference(os.listdir(folder))
+    except OSError as error:
+        return f"its folder {folder} cannot be read: {error.strerror}"
+    return f"its file {folder / min(missing)} is missing" if missing else ""
+
+
+def superblock(folder: Path) -> Superblock:
+    """Read from the file, which is never frozen. mkfs writes it last."""
+    with (folder / DATA).open("rb", buffering=0) as file:
+        os.posix_fadvise(file.fileno(), 0, MIB, os.POSIX_FADV_DONTNEED)
+        found = os.pread(file.fileno(), _SUPERBLOCK.size, _SUPERBLOCK_AT)
+    blocks, magic, state = _SUPERBLOCK.unpack(found.ljust(_SUPERBLOCK.size))
+    return Superblock(blocks * BLOCK_BYTES if magic == _EXT4_MAGIC else 0, bool(state & _HAS_ERRORS))
+
+
+def public_key(note: CopyNote) -> str:
+    """What the record gets of the copy's key."""
+    key = X25519PrivateKey.from_private_bytes(note.private_key).public_key()
+    return base64.b64encode(key.public_bytes_raw()).decode()
+
+
+def shared_secret(note: CopyNote, peer_key: str) -> str:
+    """What only this copy and that peer can compute, so it is in neither the store nor a backup. Raises
+    ValueError for a damaged key."""
+    peer = X25519PublicKey.from_public_bytes(base64.b64decode(peer_key))
+    # DRBD takes up to 63 characters.
+    return hashlib.sha256(X25519PrivateKey.from_private_bytes(note.private_key).exchange(peer)).hexdigest()[
+        :60
+    ]

@@ -1,0 +1,55 @@
+"""The nftables table that lets only its peer reach a copy, and cuts off the pods of a frozen volume. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from ipaddress import IPv4Address
+
+TABLE = "h9s-replication"
+_EMPTY = f"""\
+table ip {TABLE} {{
+\tset ports {{ type inet_service; }}
+\tset peers {{ type ipv4_addr . inet_service; }}
+\tset frozen {{ type ipv4_addr; }}
+\tchain input {{
+\t\ttype filter hook input priority filter; policy accept;
+\t\ttcp dport @ports tcp flags & (syn | ack) == syn ip saddr . tcp dport != @peers drop
+\t}}
+\tchain forward {{
+\t\ttype filter hook forward priority filter; policy accept;
+\t\t# A pod of this node would reach the peer with the node's own address.
+\t\tip daddr . tcp dport @peers tcp flags & (syn | ack) == syn drop
+\t\tip daddr @frozen drop
+\t}}
+\tchain output {{
+\t\ttype filter hook output priority filter; policy accept;
+\t\tip daddr @frozen drop
+\t}}
+}}
+"""
+
+
+def ruleset(peers: Mapping[int, str], frozen_pods: Iterable[str]) -> str:
+    """The commands that create the table. `peers`: the address of each copy's peer, by port. `frozen_pods`:
+    their addresses. What is no address is left out."""
+    return _EMPTY + renewal(peers, frozen_pods)
+
+
+def renewal(peers: Mapping[int, str], frozen_pods: Iterable[str]) -> str:
+    """The same for a table that exists."""
+    sets = {
+        "ports": ", ".join(map(str, peers)),
+        "peers": ", ".join(f"{address} . {port}" for port, address in peers.items() if _is_address(address)),
+        "frozen": ", ".join(filter(_is_address, frozen_pods)),
+    }
+    lines = [f"flush set ip {TABLE} {name}" for name in sets]
+    lines += [f"add element ip {TABLE} {name} {{ {listed} }}" for name, listed in sets.items() if listed]
+    return "\n".join(lines) + "\n"
+
+
+def _is_address(text: str) -> bool:
+    try:
+        IPv4Address(text)
+    except ValueError:
+        return False
+    return True

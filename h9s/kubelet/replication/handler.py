@@ -1,0 +1,49 @@
+"""DRBD's handler `fence-peer`: handler.py FOLDER VOLUME COMMAND...
+
+Writes are frozen while it runs, so it imports next to nothing, and asks the howbelet's socket in FOLDER. If
+that is gone or silent, it becomes COMMAND, which asks the apiservers itself.
+"""
+
+import _socket
+import os
+import sys
+
+#: Exit codes. With the first, DRBD goes on without the peer. The second means nothing to it: it stays frozen.
+GRANTED, DENIED = 7, 20
+#: What the howbelet sends each second until it has the verdict.
+WAIT = b"\0"
+SOCKET = "fence.sock"
+_SILENCE_SECONDS = 3.0
+
+
+def ask_howbelet(folder: str, volume: str) -> int | None:
+    """Its verdict; None if it gives none."""
+    connection = _socket.socket(_socket.AF_UNIX)
+    try:
+        connection.settimeout(_SILENCE_SECONDS)
+        connection.connect(f"{folder}/{SOCKET}")
+        connection.sendall(f"{volume}\n".encode())
+        while (answer := connection.recv(1)) == WAIT:
+            pass
+        return answer[0] if answer else None
+    except OSError:
+        return None
+    finally:
+        connection.close()
+
+
+def main(folder: str, volume: str, *command: str) -> None:
+    """End with the verdict."""
+    if (verdict := ask_howbelet(folder, volume)) is not None:
+        os._exit(verdict)
+    import fcntl
+
+    # One at a time: each takes some 50 MiB.
+    lock = os.open(folder, os.O_RDONLY)
+    fcntl.flock(lock, fcntl.LOCK_EX)
+    os.set_inheritable(lock, True)
+    os.execv(command[0], [*command, volume])
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,188 @@
+"""What all copies of a machine share: its disk, the kernel's helper and events, and the nftables table."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+from typing import NoReturn
+
+from h9s.api import replication
+from h9s.api.replication import Offer
+from h9s.clock import system_random
+from h9s.concurrency.time_limit import is_set_within
+from h9s.kubelet.context import NodeContext
+from h9s.kubelet.eviction.policy import Signal
+from h9s.kubelet.replication import drbd, fencing, guard, stack, support
+from h9s.kubelet.replication.files import MIB, CopyFiles
+from h9s.kubelet.replication.observed import Device, Step
+from h9s.kubelet.replication.steps import JOB, LocalCopy
+from h9s.network.managed_table import ManagedTable
+from h9s.network.nftables import Nftables, NftablesError
+from h9s.network.table_replacement import removal
+
+logger = logging.getLogger(__name__)
+
+#: The free room is announced with this many binary digits, so that the Node seldom changes.
+_ROOM_DIGITS = 6
+_RETRY_SECONDS = 2.0
+
+
+class ReplicationHost:
+    """It changes nothing on a machine that has no copies, except that it loads the kernel's modules."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        *,
+        kill: Callable[[Collection[str]], Awaitable[None]],
+        on_offer: Callable[[], None],
+    ) -> None:
+        """`kill`: as `VolumeUsers.kill`. `on_offer` is called when `offer` has changed."""
+        self._context, self._settings, self._kill, self._on_offer = context, context.settings, kill, on_offer
+        threshold = partial(context.settings.eviction.threshold, Signal.NODE_BYTES)
+        # As much again stays for logs and images.
+        self._store = CopyFiles(context.data_dir, reserve=lambda capacity: 2 * threshold(capacity))
+        self.offer = Offer("it was not set up by `h9s server` or `h9s agent`")
+        #: Set once the machine has all that copies need.
+        self.is_usable = asyncio.Event()
+        self._has_copies = asyncio.Event()
+        self._unreadable: list[Path] = []
+        self._guarded: tuple[Mapping[int, str], Collection[str]] = {}, []
+        self._must_guard, self._is_guarded = asyncio.Event(), asyncio.Event()
+        self._installing = asyncio.Lock()
+
+    def new_copy(self, volume: str) -> LocalCopy:
+        """The place for a copy of this volume."""
+        self._has_copies.set()
+        return LocalCopy(volume, self._store, rng=self._context.client.rng, kill=self._kill)
+
+    def devices(self) -> Mapping[int, Device]:
+        """All of DRBD's devices as they are now."""
+        return drbd.devices()
+
+    async def prepare(self) -> dict[str, LocalCopy]:
+        """The copies that the machine has, by volume."""
+        if self._settings.fence_config is None:
+            return {}
+        try:
+            await asyncio.to_thread(self._store.clear_scratch)
+        except OSError as error:
+            logger.warning("an unfinished copy cannot be removed: %s", error)
+        found = await asyncio.to_thread(self._store.notes)
+        # Of two copies of one volume, the one with the higher epoch counts.
+        readable = sorted(filter(None, found.values()), key=lambda note: note.record.status.epoch)
+        notes = {note.record.metadata.name: note for note in readable}
+        self._unreadable = [folder for folder, note in found.items() if note not in notes.values()]
+        attached = {each.volume: each for each in stack.attachments()} if self._store.root.exists() else {}
+        copies = {name: self.new_copy(name) for name in notes.keys() | attached.keys()}
+        for name, copy in copies.items():
+            await asyncio.to_thread(copy.adopt, notes.get(name), attached.get(name))
+            if copy.users:
+                copy.update(users=tuple(each for each in copy.users if not each.startswith(JOB)))
+        await self.renew_offer({each.stack.minor for each in copies.values()}, ())
+        return copies
+
+    async def run(self, on_event: Callable[[], None]) -> NoReturn:
+        """Run until cancelled. `on_event` is called whenever a device may have changed."""
+        await self._has_copies.wait()
+        arbiter = fencing.Arbiter(self._context.client, self._settings.node_name)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(fencing.FenceServer(arbiter).run(), name="fence handlers")
+            group.create_task(drbd.follow_events(on_event), name="events of DRBD")
+            try:
+                await self._install_helper()
+            except (OSError, drbd.StepError) as error:
+                logger.warning("DRBD's helper cannot be renewed: %s", error)
+            while True:
+                try:
+                    await self._keep_table()
+                except* (OSError, NftablesError) as errors:
+                    logger.warning("the table %s cannot be written: %s", guard.TABLE, errors.exceptions[0])
+                await asyncio.sleep(_RETRY_SECONDS)
+
+    async def before(self, step: Step) -> None:
+        """Make sure of what the step needs of the machine. Raises StepError, OSError."""
+        if step is Step.ATTACH:
+            await self._install_helper()
+        elif step is Step.CONNECT and not await is_set_within(self._is_guarded, 5 * _RETRY_SECONDS):
+            raise drbd.StepError("its port is not guarded by nftables: see the howbelet's log")
+
+    def guard(self, peers: Mapping[int, str], frozen_pods: Collection[str]) -> None:
+        """Have the table made as `guard.ruleset` says."""
+        wanted = peers, sorted(set(frozen_pods) - {self._settings.worker.host_ip})
+        if wanted != self._guarded:
+            self._guarded = wanted
+            self._is_guarded.clear()
+            self._must_guard.set()
+
+    async def renew_offer(self, own_ports: Collection[int], unknown: Collection[Path]) -> None:
+        """Look at the machine again. `unknown`: the folders of copies that no record names."""
+        if self._settings.fence_config is None:
+            return
+        offer = await asyncio.to_thread(self._measure, own_ports, unknown)
+        if not offer.problem:
+            self.is_usable.set()
+        if offer != self.offer:
+            self.offer = offer
+            self._on_offer()
+
+    def _measure(self, own_ports: Collection[int], unknown: Collection[Path]) -> Offer:
+        if ":" in self._settings.address:
+            return Offer("it has no IPv4 address")
+        if not self.is_usable.is_set() and (problem := support.problem()):
+            return Offer(problem)
+        try:
+            free = self._store.free_bytes() // MIB
+        except OSError as error:
+            return Offer(f"its disk cannot be measured: {error.strerror}")
+        dropped = max(free.bit_length() - _ROOM_DIGITS, 0)
+        foreign = sorted(
+            each for each in drbd.minors() if each in replication.PORTS and each not in own_ports
+        )
+        folders = sorted(str(each) for each in (*self._unreadable, *unknown) if os.path.exists(each))
+        return Offer("", (free >> dropped << dropped) * MIB, tuple(foreign), tuple(folders))
+
+    async def _install_helper(self) -> None:
+        config, node = self._settings.fence_config, self._settings.node_name
+        assert config is not None
+        async with self._installing:
+            await asyncio.to_thread(fencing.install_helper, self._store.root, client_config=config, node=node)
+
+    async def _keep_table(self) -> NoReturn:
+        table = ManagedTable(guard.TABLE, lambda: guard.ruleset(*self._guarded))
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(table.run())
+                while True:
+                    self._must_guard.clear()
+                    await table.change(lambda: guard.renewal(*self._guarded))
+                    if not self._must_guard.is_set():
+                        self._is_guarded.set()
+                    await self._must_guard.wait()
+        finally:
+            await table.close()
+
+
+async def detach_all(data_dir: Path) -> None:
+    """Detach the copies of a howbelet whose pods are gone, and keep their files. Raises H9sError, OSError."""
+    store = CopyFiles(data_dir)
+    if not store.root.exists():
+        return
+
+    async def spare(_: Collection[str]) -> None:
+        """No pod is left to kill."""
+
+    for attachment in stack.attachments():
+        copy = LocalCopy(attachment.volume, store, rng=system_random(), kill=spare)
+        copy.adopt(None, attachment)
+        if copy.stack.state().is_frozen:
+            await copy.depose()
+        await copy.detach()
+    fencing.remove_helper(store.root)
+    with closing(Nftables()) as nftables:
+        nftables.run(removal(guard.TABLE))

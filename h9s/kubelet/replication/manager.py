@@ -1,0 +1,308 @@
+"""Keeps a node's copies as their records say, and gives the mounted ones to pods.
+
+All devices and mounts stay when the howbelet stops, and the next one adopts them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import NoReturn
+
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api import replication
+from h9s.api.kinds import is_unknown_kind
+from h9s.client import operations
+from h9s.client.informer import Informer
+from h9s.concurrency.time_limit import is_set_within, time_limit
+from h9s.conventions.volume_records import awaited_nodes
+from h9s.errors import ConflictError, H9sError, InvalidError, NotFoundError
+from h9s.kubelet.containers.run_options import VolumeError
+from h9s.kubelet.context import NodeContext
+from h9s.kubelet.replication import decide
+from h9s.kubelet.replication.files import DATA
+from h9s.kubelet.replication.host import ReplicationHost
+from h9s.kubelet.replication.observed import RESYNCING, Commit, Observed, Step
+from h9s.kubelet.replication.steps import JOB
+from h9s.kubelet.replication.users import VolumeUsers
+from h9s.kubelet.replication.worker import VolumeWorker
+
+logger = logging.getLogger(__name__)
+
+#: How often all volumes are decided on without any event: while one is restless, and otherwise.
+_RESTLESS_SECONDS, _IDLE_SECONDS = 0.5, 60.0
+#: How often a volume that grows by itself is measured; and the files of all, and the machine.
+_FILLING_SECONDS, _SURVEY_SECONDS = 1.0, 10.0
+#: The pods of a volume that is frozen for longer get no traffic: its peer may have taken over.
+_CUT_OFF_SECONDS = 4.0
+#: Meanwhile nothing else is done for the volume.
+_COMMIT_SECONDS = 5.0
+#: How long a pod waits for its volume before it gets an event.
+_MOUNT_SECONDS = 5.0
+#: When the machine shuts down: how long it waits for successors, and then for its devices.
+_SHUTDOWN_SECONDS = 15.0
+
+
+class ReplicationManager:
+    """The replicated volumes of one node."""
+
+    def __init__(self, context: NodeContext, host: ReplicationHost, users: VolumeUsers) -> None:
+        self._context, self._host, self._users = context, host, users
+        self._node = context.settings.node_name
+        self._records = Informer(context.client, ReplicatedVolume)
+        self._workers: dict[str, VolumeWorker] = {}
+        #: By pod: the volume that it waits for, and what it was told.
+        self._waiting: dict[str, tuple[str, str]] = {}
+        self._changed = asyncio.Event()
+        #: Set and replaced after each round.
+        self._round = asyncio.Event()
+        self._is_leaving = False
+
+    async def prepare(self) -> None:
+        """Adopt what an earlier howbelet has left. To be called before anything else."""
+        for name, copy in (await self._host.prepare()).items():
+            self._workers[name] = VolumeWorker(copy, node=self._node, clock=self._context.clock)
+
+    async def run(self) -> NoReturn:
+        """Run until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._survey(), name="survey of copies")
+            await self._host.is_usable.wait()
+            self._records.add_handler(self._on_record)
+            group.create_task(self._follow_records(), name="records of volumes")
+            group.create_task(self._records.synced.wait()).add_done_callback(lambda _: self._changed.set())
+            group.create_task(self._host.run(self._changed.set), name="DRBD")
+            group.create_task(self._watch_filling(), name="volumes that fill up")
+            while True:
+                self._changed.clear()
+                self._run_round(group)
+                is_restless = any(each.is_restless for each in self._workers.values())
+                await is_set_within(self._changed, _RESTLESS_SECONDS if is_restless else _IDLE_SECONDS)
+
+    async def shut_down(self) -> None:
+        """The machine shuts down, and its pods have ended: hand the volumes over, and detach all copies."""
+        for uid in self.uids():
+            self.release(uid)
+        workers = self._workers.values()
+        await self._until(lambda: not any(map(self._has_successor, workers)), _SHUTDOWN_SECONDS)
+        self._is_leaving = True
+        self._changed.set()
+        if not await self._until(
+            lambda: not any(each.copy.attachment for each in workers), _SHUTDOWN_SECONDS
+        ):
+            logger.warning("not all copies of replicated volumes could be detached")
+
+    def _has_successor(self, worker: VolumeWorker) -> bool:
+        record = worker.seen.record
+        return record is not None and record.status.primary == self._node and worker.seen.device.is_level
+
+    # -- for pods and jobs
+
+    async def acquire(self, volume: str, user: str, *, seconds: float = _MOUNT_SECONDS) -> Path:
+        """The volume's folder. It is not handed over before `release`. Raises VolumeError if it is not
+        mounted here in time; a pod is woken when that may have changed."""
+        await self._until(lambda: not self._obstacle(volume), 0.0 if user in self._waiting else seconds)
+        if why := self._obstacle(volume):
+            self._waiting[user] = volume, why
+            raise VolumeError(f"replicated volume {volume!r}: {why}")
+        self._waiting.pop(user, None)
+        copy = self._workers[volume].copy
+        copy.update(users=tuple({*copy.users, user}))
+        self._changed.set()
+        return copy.stack.mount_point / DATA
+
+    def release(self, user: str) -> None:
+        """This pod or job uses no volume any more."""
+        self._waiting.pop(user, None)
+        for copy in (each.copy for each in self._workers.values() if user in each.copy.users):
+            copy.update(users=tuple(set(copy.users) - {user}))
+            self._changed.set()
+
+    def uids(self) -> set[str]:
+        """The pods that have acquired a volume."""
+        return {uid for each in self._workers.values() for uid in each.copy.users if not uid.startswith(JOB)}
+
+    @asynccontextmanager
+    async def mounted(self, volume: str, *, seconds: float) -> AsyncIterator[Path]:
+        """`acquire` for the time of the block. Raises VolumeError at its end if the copy was deposed: then a
+        write may have seemed to succeed."""
+        user = f"{JOB}{self._context.client.rng.getrandbits(64):x}"
+        try:
+            folder = await self.acquire(volume, user, seconds=seconds)
+            copy = self._workers[volume].copy
+            yield folder
+            if user not in copy.users or copy.attachment is None or copy.attachment.is_deposed:
+                raise VolumeError(f"replicated volume {volume!r} has left this node meanwhile")
+        finally:
+            self.release(user)
+
+    def _obstacle(self, volume: str) -> str:
+        """Why the volume cannot be used here now; "" if it can."""
+        worker, stored = self._workers.get(volume), self._records.get("", volume)
+        if worker is not None and worker.is_serving:
+            return ""
+        if not self._records.has_synced:
+            problem = self._host.offer.problem
+            return f"this node takes no copies: {problem}" if problem else "the apiservers are unavailable"
+        if stored is None:
+            return "it has no record: its data was deleted with its claim"
+        if stored.status.copies and replication.copy_on(stored, self._node) is None:
+            return f"it has no copy on this node, but on {stored.status.primary}"
+        if worker is not None and worker.problem:
+            return worker.problem
+        if stored.status.primary in ("", self._node):
+            return stored.status.message or "it is not mounted yet"
+        return stored.status.message or f"it is still in use on {stored.status.primary}"
+
+    async def _until(self, holds: Callable[[], bool], seconds: float) -> bool:
+        with suppress(TimeoutError):
+            async with time_limit(seconds):
+                while not holds():
+                    await self._round.wait()
+        return holds()
+
+    # -- deciding and acting
+
+    def _on_record(self, old: ReplicatedVolume | None, new: ReplicatedVolume | None) -> None:
+        record = new or old
+        assert record is not None
+        name = record.metadata.name
+        if name not in self._workers and self._is_named(new):
+            copy = self._host.new_copy(name)
+            self._workers[name] = VolumeWorker(copy, node=self._node, clock=self._context.clock)
+        if name in self._workers or self._waiting:
+            self._changed.set()
+
+    def _is_named(self, record: ReplicatedVolume | None) -> bool:
+        if record is None:
+            return False
+        status = record.status
+        named = [each.node_name for each in (*status.copies, *status.retired)]
+        return self._node in named or (status.restored and self._node in awaited_nodes(record))
+
+    def _observe(self) -> None:
+        devices = self._host.devices() if self._workers else {}
+        resyncs = sum(each.connection in RESYNCING for each in devices.values())
+        for name, worker in list(self._workers.items()):
+            stored, is_listed = self._records.get("", name), self._records.has_synced
+            worker.observe(stored, devices, is_listed=is_listed, is_leaving=self._is_leaving, resyncs=resyncs)
+            if not (worker.seen.copy_id or worker.running or worker.hanging or self._is_named(stored)):
+                del self._workers[name]
+
+    def _run_round(self, tasks: asyncio.TaskGroup) -> None:
+        self._observe()
+        self._guard()
+        for worker in self._workers.values():
+            others = self._workers.values() if worker.group else ()
+            action = worker.next_action(
+                [each.seen for each in others if each is not worker and each.group == worker.group]
+            )
+            if isinstance(action, Step):
+                worker.begin(action)
+                tasks.create_task(self._take_step(worker, action, worker.seen))
+            elif action is not None:
+                members = [self._workers[each.metadata.name] for each in action.records]
+                if not any(each.running for each in members):
+                    for each in members:
+                        each.running = action
+                    tasks.create_task(self._commit(action, members))
+        for user, (volume, told) in self._waiting.items():
+            if self._obstacle(volume) != told:
+                self._users.retry(user)
+        self._round.set()
+        self._round = asyncio.Event()
+
+    def _guard(self) -> None:
+        """Admit the peers, and cut off the pods of volumes that stay frozen."""
+        peers, claims, pods = {}, set(), set()
+        for worker in self._workers.values():
+            if (record := worker.seen.record) is not None and worker.copy.attachment is not None:
+                peer = replication.peer_of(record, self._node)
+                peers[record.spec.port] = peer.address if peer is not None else ""
+                if worker.frozen_seconds > _CUT_OFF_SECONDS:
+                    claims.add((record.spec.claim_namespace, record.spec.claim_name))
+                    pods.update(worker.copy.users)
+        self._users.hold(claims)
+        self._host.guard(peers, self._users.addresses(pods))
+
+    async def _take_step(self, worker: VolumeWorker, step: Step, seen: Observed) -> None:
+        copy = worker.copy
+        level = logging.DEBUG if step is Step.SAVE_NOTE or worker.problem else logging.INFO
+        logger.log(level, "%s: %s", copy.stack.resource, step.value)
+        try:
+            await self._host.before(step)
+            await copy.carry_out(step, seen)
+            if step in (Step.FORMAT, Step.GROW_VOLUME):
+                self._observe()
+                if worker.seen.record is not None and decide.decide(worker.seen) is step:
+                    await self._commit(decide.after(step, worker.seen.record, copy.file_system_bytes))
+            elif step in (Step.CREATE, Step.GROW_FILE, Step.REMOVE):
+                await self._renew_offer()
+        except H9sError as error:
+            worker.step_failed(step, error.message)
+        except OSError as error:
+            worker.step_failed(step, str(error) if error.filename else error.strerror or str(error))
+        else:
+            worker.step_done(step)
+        self._changed.set()
+
+    async def _commit(self, commit: Commit, members: Sequence[VolumeWorker] = ()) -> None:
+        first = commit.records[0].metadata
+
+        def has_changed() -> bool:
+            stored = self._records.get("", first.name)
+            return stored is None or stored.metadata.resource_version != first.resource_version
+
+        try:
+            changes = [operations.update_status(each) for each in commit.records]
+            await self._context.client.commit(changes, timeout=_COMMIT_SECONDS)
+        except (ConflictError, NotFoundError) as error:
+            logger.debug("the record %s has changed meanwhile: %s", first.name, error.message)
+        except H9sError as error:
+            logger.warning("the record %s cannot be written yet: %s", first.name, error.message)
+        else:
+            if commit.news:
+                logger.warning("%s: %s", first.name, commit.news)
+        await self._until(has_changed, 1.0)
+        for each in members:
+            each.running = None
+        self._changed.set()
+
+    # -- what no event tells
+
+    async def _follow_records(self) -> NoReturn:
+        while True:
+            try:
+                await self._records.run()
+            except InvalidError as error:
+                if not is_unknown_kind(error):
+                    raise
+            await asyncio.sleep(_SURVEY_SECONDS)
+
+    async def _survey(self) -> NoReturn:
+        while True:
+            await asyncio.sleep(_SURVEY_SECONDS)
+            before = [(each.copy, each.copy.files) for each in self._workers.values() if not each.running]
+            results = await asyncio.to_thread(list, (copy.examine() for copy, _ in before)) if before else []
+            for (copy, files), result in zip(before, results, strict=True):
+                if copy.files is files and result != (copy.damage, copy.needs_repair):
+                    copy.damage, copy.needs_repair = result
+                    self._changed.set()
+            await self._renew_offer()
+
+    async def _renew_offer(self) -> None:
+        copies = [each.copy for each in self._workers.values() if each.seen.copy_id]
+        unknown = [each.copy for each in self._workers.values() if each.is_unknown]
+        await self._host.renew_offer(
+            {each.stack.minor for each in copies}, [each.stack.folder for each in unknown]
+        )
+
+    async def _watch_filling(self) -> NoReturn:
+        while True:
+            growing = [each for each in self._workers.values() if each.may_fill_up]
+            if any([each.notice_filling() for each in growing]):  # noqa: C419  each must be asked
+                self._changed.set()
+            await (asyncio.sleep(_FILLING_SECONDS) if growing else self._round.wait())

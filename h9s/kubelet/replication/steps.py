@@ -1,0 +1,220 @@
+"""Carries out the steps for one volume, and keeps what is known about its copy."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import random
+import socket
+from collections.abc import Awaitable, Callable, Collection
+from dataclasses import replace
+from typing import Any
+
+from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
+from h9s.api.replication import CURRENT, copy_on, peer_of
+from h9s.kubelet.replication import decide, drbd, files
+from h9s.kubelet.replication.drbd import StepError, run
+from h9s.kubelet.replication.files import CopyFiles
+from h9s.kubelet.replication.observed import Attachment, Files, Observed, Step, endpoints_of
+from h9s.kubelet.replication.stack import DeviceStack, remove_attachment, save_attachment
+
+#: How a user begins that is no pod.
+JOB = "job-"
+#: A volume that grows by itself does so when half of it is used, unless this much is free.
+_ENOUGH_BYTES = 10 << 30
+#: The steps that are one command of drbdsetup.
+_COMMANDS = {
+    Step.SKIP_FIRST_RESYNC: ("new-current-uuid", "--clear-bitmap"),
+    Step.PROMOTE: ("primary",),
+    Step.FORCE_PROMOTE: ("primary", "--force"),
+    Step.DEMOTE: ("secondary",),
+    Step.THAW: ("resume-io",),
+}
+
+
+class LocalCopy:
+    """A volume's place on this node. It may have no copy yet, or none any more."""
+
+    def __init__(
+        self,
+        volume: str,
+        store: CopyFiles,
+        *,
+        rng: random.Random,
+        kill: Callable[[Collection[str]], Awaitable[None]],
+    ) -> None:
+        """`kill`: as `VolumeUsers.kill`."""
+        self._volume, self._store, self._rng, self._kill = volume, store, rng, kill
+        self._note = CopyNote()
+        self._write_error = ""
+        self.stack = DeviceStack(store, volume, "", 0)
+        self.files: Files | None = None
+        self.attachment: Attachment | None = None
+        self.damage = ""
+        self.is_mounted = self.needs_repair = False
+        #: The result of the last FORMAT or GROW_VOLUME.
+        self.file_system_bytes = 0
+
+    @property
+    def users(self) -> tuple[str, ...]:
+        """Those of the attachment."""
+        return self.attachment.users if self.attachment is not None else ()
+
+    def adopt(self, note: CopyNote | None, attachment: Attachment | None = None) -> None:
+        """Take up a copy that exists. Blocks."""
+        if attachment is not None:
+            self.stack = DeviceStack(self._store, self._volume, attachment.copy_id, attachment.port)
+            self.attachment, self.is_mounted = attachment, self.stack.is_mounted()
+        if note is not None and (attachment is None or attachment.copy_id == note.copy_id):
+            self.stack = DeviceStack(self._store, self._volume, note.copy_id, note.record.spec.port)
+            self._note, self._write_error, self.damage = note, "", files.damage(self.stack.folder)
+            self.files = Files(note.copy_id, files.public_key(note), note.record, self.stack.copy_bytes())
+
+    def examine(self) -> tuple[str, bool]:
+        """What `damage` and `needs_repair` should be. Blocks."""
+        damage = (files.damage(self.stack.folder) or self._write_error) if self.files is not None else ""
+        return damage, self.is_mounted and self.stack.has_errors()
+
+    def is_filling_up(self) -> bool:
+        """Whether the mounted volume should grow. ext4 answers from memory, even while it is frozen."""
+        try:
+            found = os.statvfs(self.stack.mount_point)
+        except OSError:
+            # Somebody else has unmounted it.
+            return False
+        is_short = found.f_bavail < min(found.f_blocks // 2, _ENOUGH_BYTES // found.f_frsize)
+        return is_short or found.f_ffree < found.f_files // 2
+
+    def update(self, **changes: Any) -> None:
+        """Change fields of the attachment. Raises OSError."""
+        assert self.attachment is not None
+        if (changed := replace(self.attachment, **changes)) != self.attachment:
+            save_attachment(changed)
+            self.attachment = changed
+
+    async def carry_out(self, step: Step, seen: Observed) -> None:
+        """Raises H9sError, OSError."""
+        record, stack = seen.record or ReplicatedVolume(), self.stack
+        match step:
+            case Step.CREATE:
+                await self._create(record, seen.node)
+            case Step.SAVE_NOTE:
+                await self._save_note(record)
+            case Step.GROW_FILE:
+                await asyncio.to_thread(self._store.allocate, stack.folder, record.spec.size_bytes)
+                await stack.follow_files()
+                await self._measure()
+            case Step.REMOVE:
+                await stack.remove_devices()
+                await asyncio.to_thread(self._store.remove, stack.folder)
+                self.files, self.damage = None, ""
+            case Step.ATTACH:
+                await self._attach(seen.copy_id, record.spec.resync_bytes_per_second)
+            case Step.DETACH:
+                await self.detach()
+            case Step.CONNECT:
+                await self._connect(record, seen.node)
+            case Step.DISCONNECT:
+                await stack.disconnect(self._attached.addresses)
+            case Step.DEPOSE:
+                await self.depose()
+            case Step.LIMIT_RATE:
+                await stack.setup("disk-options", drbd.rate_option(rate := decide.resync_rate(seen, record)))
+                self.update(resync_rate=rate)
+            case Step.COMPARE:
+                await stack.setup("verify", "--start=0")
+                self.update(compared=(record.status.epoch, record.status.comparison.time.seconds))
+            case Step.FORMAT:
+                await stack.format(await asyncio.to_thread(self._store.skeleton))
+                self.file_system_bytes = (await asyncio.to_thread(files.superblock, stack.folder)).size_bytes
+            case Step.MOUNT | Step.UNMOUNT:
+                try:
+                    await (stack.mount(record.spec.mount_options) if step is Step.MOUNT else stack.unmount())
+                finally:
+                    self.is_mounted, self.needs_repair = stack.is_mounted(), False
+            case Step.GROW_VOLUME:
+                await stack.grow(record.spec.size_bytes, is_alone=not seen.device.is_connected)
+                self.file_system_bytes = record.spec.size_bytes
+            case _:
+                await stack.setup(*_COMMANDS[step])
+
+    async def depose(self) -> None:
+        """`Step.DEPOSE`."""
+        self.update(is_deposed=True)
+        await self._kill([each for each in self.users if not each.startswith(JOB)])
+        await self.stack.disconnect(self._attached.addresses)
+        await self.stack.setup("detach", "--force")
+        await self.stack.setup("resume-io")
+
+    async def detach(self) -> None:
+        """`Step.DETACH`. Fails while anything uses the volume."""
+        await self.stack.unmount()
+        self.is_mounted = self.needs_repair = False
+        if self.stack.state().is_primary:
+            await self.stack.setup("secondary")
+        await self.stack.disconnect(self._attached.addresses)
+        # First, or a crash would leave what looks like a failed disk.
+        remove_attachment(self._attached)
+        self.attachment = None
+        await self.stack.remove_devices()
+
+    @property
+    def _attached(self) -> Attachment:
+        assert self.attachment is not None
+        return self.attachment
+
+    async def _create(self, record: ReplicatedVolume, node: str) -> None:
+        own = copy_on(record, node)
+        assert own is not None
+        scratch, note = await asyncio.to_thread(self._store.begin, record, own.id)
+        await run(
+            "drbdmeta", "--force", record.spec.port, "v08", scratch / "meta", "flex-external", "create-md"
+        )
+        await asyncio.to_thread(self._store.finish, scratch, self._store.folder(self._volume, own.id))
+        await asyncio.to_thread(self.adopt, note)
+
+    async def _save_note(self, record: ReplicatedVolume) -> None:
+        assert self.files is not None
+        try:
+            await asyncio.to_thread(files.write_note, self.stack.folder, self._note, record)
+            self._write_error = ""
+        except FileNotFoundError:
+            # No later howbelet can act on an older note, and the last copy can still be given to a peer.
+            self.damage = await asyncio.to_thread(files.damage, self.stack.folder)
+        except OSError as error:
+            self.damage = self._write_error = f"its note cannot be written: {error.strerror}"
+            raise
+        self.files = self.files._replace(note=record)
+
+    async def _measure(self) -> None:
+        assert self.files is not None
+        self.files = self.files._replace(size_bytes=await asyncio.to_thread(self.stack.copy_bytes))
+
+    async def _attach(self, copy_id: str, rate: int) -> None:
+        await self.stack.attach(rate)
+        await self._measure()
+        name = f"{self._rng.getrandbits(64):016x}"
+        attachment = Attachment(name, self._volume, copy_id, self.stack.minor, resync_rate=rate)
+        save_attachment(attachment)
+        self.attachment = attachment
+
+    async def _connect(self, record: ReplicatedVolume, node: str) -> None:
+        own, peer, port = copy_on(record, node), peer_of(record, node), record.spec.port
+        assert own is not None
+        assert peer is not None
+        try:
+            secret = files.shared_secret(self._note, peer.public_key)
+            # DRBD would tell only the kernel's log.
+            with socket.socket() as trial:
+                trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                trial.bind((own.address, port))
+        except ValueError:
+            raise StepError("its key is damaged") from None
+        except OSError as error:
+            raise StepError(f"{own.address}:{port}: {error.strerror}") from None
+        addresses = tuple(f"ipv4:{each.address}:{port}" for each in (own, peer))
+        self.update(endpoints=endpoints_of(record), addresses=addresses)
+        options = (*drbd.NET_OPTIONS, *([] if own.state == CURRENT else ["--discard-my-data"]))
+        await run(
+            "drbdsetup", "connect", self.stack.resource, *addresses, *options, f"--shared-secret={secret}"
+        )

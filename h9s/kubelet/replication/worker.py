@@ -1,0 +1,187 @@
+"""Follows one volume of a node over time: what it waits for, and which step has failed."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from dataclasses import replace
+
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.clock import Clock, now_timestamp
+from h9s.kubelet.replication import decide
+from h9s.kubelet.replication.observed import MAY_HANG, RESYNCING, STAND_ALONE, Commit, Device, Observed, Step
+from h9s.kubelet.replication.steps import LocalCopy
+
+logger = logging.getLogger(__name__)
+
+#: The pause after a step has failed; it doubles up to the longest.
+_FIRST_PAUSE, _LONGEST_PAUSE = 0.25, 8.0
+#: How often the progress of a resync is reported, and a refused connection is tried.
+_PACE_SECONDS = 2.0
+
+
+class VolumeWorker:
+    """One action runs at a time, and beside it one step that may hang."""
+
+    def __init__(self, copy: LocalCopy, *, node: str, clock: Clock) -> None:
+        self.copy = copy
+        self._node, self._clock = node, clock
+        self.running: Step | Commit | None = None
+        self.hanging: Step | None = None
+        #: The last observation.
+        self.seen = Observed(node, None, is_listed=False)
+        #: The step that has failed and is still needed, why, and how often.
+        self._failed: Step | None = None
+        self._problem, self._failures = "", 0
+        self._not_before: dict[Step, float] = {}
+        self._waiting_since = self._progress_at = self._frozen_since = clock.monotonic()
+        self._connects = self._full_at_bytes = 0
+
+    @property
+    def problem(self) -> str:
+        """What keeps the copy from working; "" if nothing is known."""
+        if self.copy.needs_repair:
+            return "its file system has errors: stop its pods, so that it can be repaired"
+        return self._problem
+
+    @property
+    def frozen_seconds(self) -> float:
+        """For how long the device has been frozen."""
+        return self._clock.monotonic() - self._frozen_since if self.seen.device.is_frozen else 0.0
+
+    @property
+    def is_restless(self) -> bool:
+        """Whether the mere passing of time may bring something to do."""
+        seen = self.seen
+        is_new = seen.record is not None and not seen.record.status.formatted
+        is_paused = bool(self._not_before or self._failed)
+        return is_paused or is_new or seen.device.is_frozen or seen.device.connection in RESYNCING
+
+    @property
+    def group(self) -> str:
+        """The record's `spec.group`."""
+        return self.seen.stored.spec.group if self.seen.stored is not None else ""
+
+    @property
+    def is_unknown(self) -> bool:
+        """Whether the node has a copy that the cluster does not know."""
+        seen = self.seen
+        if seen.files is None or not seen.is_listed or (seen.stored is not None and not seen.is_heard):
+            return False
+        named = () if seen.stored is None else (*seen.stored.status.copies, *seen.stored.status.retired)
+        return all(each.id != seen.copy_id for each in named)
+
+    @property
+    def is_serving(self) -> bool:
+        """Whether the volume may get another user."""
+        copy, record = self.copy, self.seen.record
+        if record is None or copy.attachment is None or copy.attachment.is_deposed or copy.needs_repair:
+            return False
+        is_ending = self.hanging is Step.UNMOUNT or self.running in (Step.DEPOSE, Step.DETACH)
+        return copy.is_mounted and record.status.primary == self._node and not is_ending
+
+    @property
+    def may_fill_up(self) -> bool:
+        """Whether it grows by itself, and is in use here."""
+        return bool(self.seen.stored and self.seen.stored.spec.auto_grow and self.copy.users)
+
+    def notice_filling(self) -> bool:
+        """Measure a volume that `may_fill_up`. Returns whether that changes its report."""
+        assert self.seen.stored is not None
+        before = self._full_at_bytes
+        self._full_at_bytes = self.seen.stored.status.size_bytes if self.copy.is_filling_up() else 0
+        return before != self._full_at_bytes
+
+    def observe(
+        self,
+        stored: ReplicatedVolume | None,
+        devices: Mapping[int, Device],
+        *,
+        is_listed: bool,
+        is_leaving: bool,
+        resyncs: int,
+    ) -> None:
+        """Renew `seen`."""
+        copy, before, now = self.copy, self.seen.device, self._clock.monotonic()
+        attachment = copy.attachment
+        device = Device() if attachment is None else devices.get(attachment.port, Device())
+        if attachment is not None and attachment.port not in devices:
+            # Somebody has run `drbdsetup down`. That is no failure of the disk.
+            attachment = replace(attachment, is_deposed=True)
+        if device.is_frozen != before.is_frozen:
+            self._waiting_since = self._frozen_since = now
+        if device.is_connected:
+            self._connects = 0
+        if device.connection == before.connection and now - self._progress_at < _PACE_SECONDS:
+            device = device._replace(percent_done=before.percent_done, seconds_left=before.seconds_left)
+        else:
+            self._progress_at = now
+        self.seen = Observed(
+            self._node,
+            stored,
+            is_listed=is_listed,
+            files=copy.files,
+            damage=copy.damage,
+            attachment=attachment,
+            device=device,
+            is_mounted=copy.is_mounted,
+            needs_repair=copy.needs_repair,
+            waited=now - self._waiting_since,
+            refusals=self._connects if device.connection == STAND_ALONE else 0,
+            resyncs=resyncs,
+            is_leaving=is_leaving,
+            now=now_timestamp(self._clock),
+        )
+
+    def next_action(self, group: list[Observed]) -> decide.Action:
+        """What to begin now: what is decided or, if that has to wait, a report."""
+        if self.running is not None:
+            return None
+        now = self._clock.monotonic()
+        self._not_before = {step: time for step, time in self._not_before.items() if time > now}
+        action = decide.decide(self.seen, group)
+        if action is None:
+            self._forget_failure()
+        if isinstance(action, Step):
+            needs_device = action in MAY_HANG or action is Step.DETACH
+            if action in self._not_before or (needs_device and self.hanging is not None):
+                action = None
+        return action or decide.report(self.seen, problem=self.problem, full_at_bytes=self._full_at_bytes)
+
+    def begin(self, step: Step) -> None:
+        """The step runs until `step_done` or `step_failed`."""
+        self._set_running(step, step)
+
+    def step_done(self, step: Step) -> None:
+        """The step has succeeded."""
+        self._set_running(step, None)
+        now = self._clock.monotonic()
+        if step is self._failed:
+            self._forget_failure()
+        if step in (Step.ATTACH, Step.DISCONNECT):
+            self._waiting_since, self._connects = now, 0
+        elif step is Step.CONNECT:
+            self._connects += 1
+            self._not_before[step] = now + _PACE_SECONDS
+
+    def step_failed(self, step: Step, cause: str) -> None:
+        """It is tried again later. A first failure is not reported: DRBD may just have changed its state."""
+        self._set_running(step, None)
+        if step is not self._failed:
+            self._forget_failure()
+        problem = f"cannot {step.value}: {cause}"
+        if problem != self._problem:
+            logger.warning("%s: %s", self.copy.stack.resource, problem)
+        pause = min(_FIRST_PAUSE * 2 ** min(self._failures, 10), _LONGEST_PAUSE)
+        self._not_before[step] = self._clock.monotonic() + pause
+        self._failed, self._problem = step, problem if self._failures else ""
+        self._failures += 1
+
+    def _set_running(self, step: Step, value: Step | None) -> None:
+        if step in MAY_HANG:
+            self.hanging = value
+        else:
+            self.running = value
+
+    def _forget_failure(self) -> None:
+        self._failed, self._problem, self._failures = None, "", 0
