@@ -171,7 +171,7 @@ def _failure(seen: Observed, record: ReplicatedVolume, own: VolumeCopy) -> str:
         # So does a primary, until its peer can take over.
         are_proven = all(each.attachment == each.report.attachment for each in record.status.copies)
         is_last = is_last or not (seen.device.is_level and is_proven(seen, record) and are_proven)
-    return "" if is_last else _damage(seen)
+    return "" if is_last and record.status.formatted else _damage(seen)
 
 
 def _damage(seen: Observed) -> str:
