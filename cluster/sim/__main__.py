@@ -6,10 +6,12 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Callable
 
 import click
 
-from cluster.sim.simulation import run_seeds, silence_logs
+from cluster.sim.simulation import SimResult, run_seed, run_seeds, silence_logs
+from cluster.sim.volumes import simulation as volume_simulation
 
 
 def parse_seeds(text: str) -> range:
@@ -25,13 +27,16 @@ def parse_seeds(text: str) -> range:
 @click.option("--seeds", default="0..299", show_default=True, help="Which seeds, both ends included.")
 @click.option("--processes", default=os.cpu_count() or 1, show_default=True)
 @click.option("--trace", is_flag=True, help="Print the trace of every seed, not only of failing ones.")
-def main(seeds: str, processes: int, trace: bool) -> None:
+@click.option("--volumes", is_flag=True, help="Simulate replicated volumes instead.")
+def main(seeds: str, processes: int, trace: bool, volumes: bool) -> None:
     """Run the consensus core and the store through faults, on virtual time."""
     silence_logs()
     failed = []
     count = 0
     total: dict[str, int] = {}
-    for result in run_seeds(parse_seeds(seeds), processes=processes):
+    run: Callable[[int], SimResult | volume_simulation.Result]
+    run = volume_simulation.run_seed if volumes else run_seed
+    for result in run_seeds(run, parse_seeds(seeds), processes=processes):
         count += 1
         for name, number in result.counts().items():
             total[name] = total.get(name, 0) + number
@@ -44,7 +49,7 @@ def main(seeds: str, processes: int, trace: bool) -> None:
     summary = ", ".join(f"{number} {name}" for name, number in total.items())
     click.echo(f"{count} seeds, {len(failed)} failed; {summary}")
     if failed:
-        click.echo(f"replay with: ./scripts/sim --seeds {failed[0]}..{failed[0]}")
+        click.echo(f"replay with: ./scripts/sim{' --volumes' * volumes} --seeds {failed[0]}..{failed[0]}")
         sys.exit(1)
 
 

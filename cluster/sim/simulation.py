@@ -7,9 +7,10 @@ import logging
 import multiprocessing
 import random
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
+from typing import TypeVar
 
 from cluster.sim.administrator import SimAdministrator
 from cluster.sim.clients import COUNTER, Acknowledged, SimClient
@@ -19,6 +20,8 @@ from cluster.sim.replicas import SimReplicas
 from cluster.sim.trace import TRACE_LENGTH, Trace
 from cluster.sim.watchers import SimHubs, SimWatcher
 from h9s.testing.virtual_loop import run_virtual
+
+R = TypeVar("R")
 
 FAULT_SECONDS = 12.0
 #: The part of all simulations with many elections.
@@ -166,16 +169,16 @@ def run_seed(seed: int) -> SimResult:
         return SimResult(seed=seed, failures=(failure,), trace=tuple(lines))
 
 
-def run_seeds(seeds: Iterable[int], *, processes: int) -> Iterable[SimResult]:
+def run_seeds(run: Callable[[int], R], seeds: Iterable[int], *, processes: int) -> Iterable[R]:
     """Run simulations in parallel. The results are in the order of the seeds."""
     if processes <= 1:
-        yield from map(run_seed, seeds)
+        yield from map(run, seeds)
         return
     context = multiprocessing.get_context("spawn")
     with context.Pool(processes, initializer=silence_logs) as pool:
-        yield from pool.imap(run_seed, seeds, chunksize=4)
+        yield from pool.imap(run, seeds, chunksize=4)
 
 
 def silence_logs() -> None:
-    """Hide the replicas' warnings, which are normal here."""
+    """Hide the components' warnings, which are normal here."""
     logging.getLogger("h9s").setLevel(logging.CRITICAL)

@@ -11,7 +11,7 @@ from pathlib import Path
 import click
 
 from cluster.sim.__main__ import parse_seeds
-from cluster.sim.simulation import run_seeds, silence_logs
+from cluster.sim.simulation import run_seed, run_seeds, silence_logs
 from h9s.clock import SystemClock
 from tests.robustness.every_mutation import MUTATIONS, first_findings
 from tests.robustness.rounds import Report, run_rounds
@@ -56,7 +56,7 @@ def simulate(seeds: range, processes: int) -> bool:
     begin = _CLOCK.monotonic()
     failed = []
     total: dict[str, int] = {}
-    for result in run_seeds(seeds, processes=processes):
+    for result in run_seeds(run_seed, seeds, processes=processes):
         for name, number in result.counts().items():
             total[name] = total.get(name, 0) + number
         if result.failures:

@@ -83,8 +83,8 @@ class Host(Protocol):
     def call_handler(self, device: Drbd) -> None:
         """Run the handler in the background, and report exit code 7 to `peer_is_fenced`."""
 
-    def before_overwriting(self, disk: Disk) -> None:
-        """The disk is about to lose its data."""
+    def before_overwriting(self, disk: Disk, source: Disk) -> None:
+        """A resync begins."""
 
 
 class Drbd:
@@ -100,7 +100,7 @@ class Drbd:
         self.is_primary = self.is_frozen = self.is_promoting = False
         self.discards = self._owes_generation = False
         self.has_crashed = disk.was_primary
-        self.meetings = self.refusals = self._last_generation = 0
+        self.meetings = self._last_generation = 0
         self.peer: Drbd | None = None
         self.inbox: deque[Callable[[Drbd], None]] = deque()
         self._outbox: deque[Callable[[Drbd], None]] = deque()
@@ -277,14 +277,13 @@ class Drbd:
         if direction is None or (
             self.is_primary and (said.is_primary or direction < 0 or is_foreign or has_no_data)
         ):
-            self.refusals += 1
             self.disconnect()
             return
         if not direction and said.state == CONSISTENT and self.is_frozen and self._owes_generation:
             self._complete_alone()
             self.disconnect(WAITING)
             return
-        self.refusals, self.is_frozen, self._owes_generation = 0, False, False
+        self.is_frozen = self._owes_generation = False
         if not direction or self.state == DISKLESS:
             states = (self.state, said.state)
             self._change("Connected", *(UP_TO_DATE if s in (CONSISTENT, OUTDATED) else s for s in states))
@@ -317,11 +316,11 @@ class Drbd:
         if self.connection == "WFBitMapS":
             self._change("SyncSource", peer_state=INCONSISTENT)
             self.disk.set_bitmap(generation := self._host.new_number())
-            self._outbox.append(lambda peer: peer._begin_as_target(generation))
+            self._outbox.append(lambda peer: peer._begin_as_target(generation, self.disk))
 
-    def _begin_as_target(self, generation: int) -> None:
+    def _begin_as_target(self, generation: int, source: Disk) -> None:
         if self.connection == "WFBitMapT":
-            self._host.before_overwriting(self.disk)
+            self._host.before_overwriting(self.disk, source)
             self.disk.current, self.disk.bitmap = generation, 0
             self._change("SyncTarget", INCONSISTENT)
             self._outbox.append(Drbd._send_blocks)

@@ -1,0 +1,149 @@
+"""Three nodes, the links between their copies, the real controller's decisions, and one pod."""
+
+from __future__ import annotations
+
+import functools
+from dataclasses import replace
+
+from cluster.sim.volumes.drbd import WAITING
+from cluster.sim.volumes.node import Copy, Node
+from cluster.sim.volumes.world import TICKS_PER_SECOND, Activity, Data, World
+from h9s._pb import core_pb2, volumes_pb2
+from h9s.api import replication
+from h9s.api.components import NODE_SHUTDOWN, READY
+from h9s.controllers.replication import copies, decide
+from h9s.controllers.replication.observed import Member, ObservedVolume
+from h9s.controllers.storage.replicated import new_record
+
+_SILENT_TICKS = 6 * TICKS_PER_SECOND
+
+
+class Cluster:
+    """The pod uses all volumes."""
+
+    def __init__(self, world: World, volumes: int) -> None:
+        self.world = world
+        self.volumes = [Data(f"v{index}") for index in range(volumes)]
+        self.nodes = {name: Node(name, world, self.volumes) for name in "abc"}
+        self._class = volumes_pb2.StorageClass()
+        self._class.metadata.annotations[replication.REPLACE_AFTER] = "30s"
+        self._absent: dict[str, tuple[str, int]] = {}
+        claim = volumes_pb2.PersistentVolumeClaim()
+        world.store("a person", [new_record(each.name, claim, self._class, "a") for each in self.volumes])
+        world.start(self._control())
+        for node in self.nodes.values():
+            world.start(node.live())
+            for each in node.copies:
+                world.start(self._receive(each))
+
+    def copies_of(self, data: Data) -> dict[str, Copy]:
+        """By node."""
+        return {name: node.copies[self.volumes.index(data)] for name, node in self.nodes.items()}
+
+    def _receive(self, own: Copy) -> Activity:
+        world, name, shown = self.world, own.node.name, None
+        others = [each for each in self.copies_of(own.data).values() if each is not own]
+        while True:
+            yield
+            if (device := own.device) is None:
+                continue
+            is_broken, is_deaf = device.is_abandoned, False
+            for other in others:
+                if other.device and (device.connection == WAITING or other.device is device.peer):
+                    is_deaf = world.has("link", other.node.name, name)
+                    is_cut = is_deaf or world.has("link", name, other.node.name)
+                    if device.peer:
+                        is_broken |= is_cut
+                    elif not is_cut:
+                        device.meet(other.device)
+            if is_broken and world.rng.random() < 0.2:
+                device.disconnect(WAITING)
+            while device.inbox and not is_deaf and world.rng.random() < 0.7:
+                device.inbox.popleft()(device)
+            if shown != (shown := device.shown()):
+                flags = " primary" * device.is_primary + " frozen" * device.is_frozen
+                own.log(f"is {device.connection} {device.state}/{device.peer_state}{flags}")
+
+    def _control(self) -> Activity:
+        world, outage = self.world, 0
+        last: dict[str, tuple[int, int]] = {}
+        while True:
+            yield
+            if world.has("majority"):
+                # A new leader gives each node its full time.
+                outage = world.tick
+                continue
+            volume, inputs = world.rng.choice(self.volumes).name, (len(world.history), world.tick // 6)
+            if last.get(volume) == inputs:
+                continue
+            last[volume] = inputs
+            nodes = {
+                name: _node(
+                    name,
+                    world.tick - max(each.heartbeat, outage) > _SILENT_TICKS,
+                    each.is_leaving,
+                    world.has("cordon", name),
+                )
+                for name, each in self.nodes.items()
+            }
+            observed = self._observe(volume, nodes)
+            record = decide._with_spec(observed)
+            if record.spec == observed.record.spec:
+                record = copies.next_record(observed)
+            if record != observed.record:
+                world.store("the controller", [record])
+            elif not record.status.restored:
+                self._place_pod(observed)
+
+    def _observe(self, name: str, nodes: dict[str, core_pb2.Node]) -> ObservedVolume:
+        world = self.world
+        pods = (world.pod or core_pb2.Pod(),)
+        others = [each for key, each in world.records.items() if key != name]
+        observed = ObservedVolume(
+            record=world.records[name],
+            nodes=nodes,
+            pods=pods,
+            siblings=tuple(Member(each, pods) for each in others),
+            storage_class=self._class,
+            taken_ports=[each.spec.port for each in others],
+            new_id=f"c{world.new_number()}",
+            now=world.timestamp,
+        )
+        known = self._absent.pop(name, None)
+        if (absent := observed.absent_copy) is None:
+            return observed
+        self._absent[name] = known if known and known[0] == absent.id else (absent.id, world.tick)
+        return replace(observed, absent_seconds=(world.tick - self._absent[name][1]) / TICKS_PER_SECOND)
+
+    def _place_pod(self, observed: ObservedVolume) -> None:
+        """What evictions, a StatefulSet and the scheduler do."""
+        world = self.world
+        if (pod := world.pod) is not None:
+            if decide.is_left_behind(observed, pod):
+                world.pod = None
+            elif decide._has_to_go(observed, pod) or world.has("cordon", pod.spec.node_name):
+                pod.metadata.deletion_timestamp.CopyFrom(world.timestamp)
+            return
+        possible = [
+            name
+            for name in self.nodes
+            if observed.is_ready(name) and not world.has("cordon", name)
+            if decide._reachable_destination(observed) in ("", name)
+            if all(name in replication.current_nodes(each) for each in world.records.values())
+        ]
+        if possible:
+            world.pod = pod = core_pb2.Pod()
+            pod.metadata.name, pod.spec.node_name = f"pod{world.new_number()}", world.rng.choice(possible)
+            pod.metadata.creation_timestamp.CopyFrom(world.timestamp)
+            world.log(f"{pod.metadata.name} is bound to {pod.spec.node_name}")
+
+
+@functools.cache
+def _node(name: str, is_silent: bool, is_leaving: bool, is_cordoned: bool) -> core_pb2.Node:
+    node = core_pb2.Node()
+    node.metadata.name, node.spec.unschedulable = name, is_cordoned
+    node.metadata.annotations[replication.NODE_OFFER] = replication.Offer(free_bytes=1 << 40).annotation()
+    node.status.addresses.add(type="InternalIP", address=name)
+    status = "Unknown" if is_silent else str(not is_leaving)
+    node.status.conditions.add(type=READY, status=status, reason=NODE_SHUTDOWN * is_leaving)
+    return node

@@ -1,0 +1,107 @@
+"""Replicated volumes keep their promises under faults, and need each of their safety rules for that.
+H9S_SIM_SEEDS chooses the seeds, as in `test_seeds.py`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Generator
+from typing import Any
+
+import pytest
+from click.testing import CliRunner
+
+from cluster.sim.__main__ import main
+from cluster.sim.volumes.drbd import Drbd
+from cluster.sim.volumes.faults import inject
+from cluster.sim.volumes.node import Copy, Node
+from cluster.sim.volumes.simulation import STORIES, Life, run_seed
+from cluster.sim.volumes.world import ViolationError
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api.replication import current_nodes
+from h9s.client import undo
+from h9s.conventions import volume_records
+from h9s.kubelet.replication import decide
+from h9s.kubelet.replication.observed import Observed
+from tests.sim.test_seeds import CHUNKS
+
+LOSS = "confirmed write|second writer|last good copy"
+real_handle = Copy.handle
+
+
+def always(answer: bool) -> Callable[..., bool]:
+    return lambda *_: answer
+
+
+def was_ever_proven(seen: Observed, record: ReplicatedVolume) -> bool:
+    return any(each.attachment for each in record.status.copies if each.node_name == seen.node)
+
+
+def write_only_news(own: Copy, device: Drbd) -> Generator[None, None, bool]:
+    if own.world.reaches_store(own.node.name) and current_nodes(own.world.records[own.data.name]) == [
+        own.node.name
+    ]:
+        return True
+    return (yield from real_handle(own, device))
+
+
+#: By rule: what takes it out, the story that needs it, and what then goes wrong.
+MUTATIONS: dict[str, tuple[tuple[object, str, Any], str, str]] = {
+    "is_proven": ((decide, "is_proven", was_ever_proven), "own-disk", LOSS),
+    "has_every_write": ((decide, "has_every_write", always(True)), "own-disk", LOSS),
+    "is_disconnected": ((decide, "is_disconnected", always(True)), "late-takeover", LOSS),
+    "may_have_asked_to_lead": (
+        (decide, "may_have_asked_to_lead", lambda seen, record, _: decide.is_proven(seen, record)),
+        "rebooted-successor",
+        LOSS,
+    ),
+    "is_noted": ((decide, "is_noted", always(True)), "old-backup", LOSS),
+    "from_backup": ((volume_records, "from_backup", lambda record: record), "old-backup", LOSS),
+    "the handler always writes": ((Copy, "handle", write_only_news), "late-proof", LOSS),
+    "kill before thaw": ((Node, "kill_pod", always(False)), "deposed", LOSS),
+    "undo": ((undo, "ReplicatedVolume", None), "undo", "converge"),
+}
+
+
+@pytest.mark.parametrize("seeds", CHUNKS, ids=lambda seeds: f"{seeds[0]}..{seeds[-1]}")
+def test_all_invariants_hold(seeds: range) -> None:
+    for seed in seeds:
+        assert not run_seed(seed).failures, f"replay with: ./scripts/sim --volumes --seeds {seed}"
+
+
+@pytest.mark.parametrize("rule", MUTATIONS)
+def test_a_seed_fails_without_the_rule(rule: str) -> None:
+    mutation, story, harm = MUTATIONS[rule]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(*mutation)
+        results = (run_seed(seed, STORIES[story]) for seed in range(300))
+        failed = next((each for each in results if re.search(harm, "".join(each.failures))), None)
+    assert failed is not None
+    assert not run_seed(failed.seed, STORIES[story]).failures
+
+
+def test_the_command_repeats_a_seed_exactly(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster.sim.__main__.silence_logs", lambda: None)
+    result = CliRunner().invoke(main, ["--volumes", "--seeds", "5", "--processes", "1", "--trace"])
+    assert result.exit_code == 0
+    assert "\n".join(run_seed(5).trace) in result.output
+
+
+def test_the_known_limit_a_disk_that_fails_in_the_instant_before_a_blackout() -> None:
+    """The peer confirms the write that the primary's disk has refused, and all power goes before it hears of
+    that. If the disk then looks well, nothing on either machine tells which copy is the better one."""
+    life = Life(1)
+    life.settle()
+    node = next(each for each in life.cluster.nodes.values() if each.running)
+    own = node.copies[0]
+    device = own.device
+    assert device is not None
+    assert device.peer is not None
+    for breaks_disk in (False, True):
+        own.write(breaks_disk=breaks_disk)
+        for side in (device.peer, device):
+            while side.inbox:
+                side.inbox.popleft()(side)
+    device.drop_disk()
+    inject(life.cluster, "blackout", node, 1)
+    with pytest.raises(ViolationError, match=LOSS):
+        life.settle()
