@@ -26,7 +26,7 @@ from h9s._pb import meta_pb2 as h9s_dot_v1_dot_meta__pb2
 from h9s._pb import volumes_pb2 as h9s_dot_v1_dot_volumes__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16h9s/v1/snapshots.proto\x12\x06h9s.v1\x1a\x11h9s/v1/meta.proto\x1a\x14h9s/v1/volumes.proto\"\x8b\x01\n\rClaimSnapshot\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12\'\n\x04spec\x18\x02 \x01(\x0b\x32\x19.h9s.v1.ClaimSnapshotSpec\x12+\n\x06status\x18\x03 \x01(\x0b\x32\x1b.h9s.v1.ClaimSnapshotStatus\":\n\x11\x43laimSnapshotSpec\x12\x12\n\nclaim_name\x18\x01 \x01(\t\x12\x11\n\tnode_name\x18\x02 \x01(\t\"\xcd\x02\n\x13\x43laimSnapshotStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x13\n\x0bvolume_name\x18\x03 \x01(\t\x12\x11\n\tnode_name\x18\x04 \x01(\t\x12\x35\n\nclaim_spec\x18\x05 \x01(\x0b\x32!.h9s.v1.PersistentVolumeClaimSpec\x12\x12\n\nsize_bytes\x18\x06 \x01(\x03\x12\x0e\n\x06sha256\x18\x07 \x01(\t\x12\x1b\n\x13\x66rozen_milliseconds\x18\x08 \x01(\x03\x12\x42\n\x0c\x63laim_labels\x18\t \x03(\x0b\x32,.h9s.v1.ClaimSnapshotStatus.ClaimLabelsEntry\x1a\x32\n\x10\x43laimLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x88\x01\n\x0c\x43laimRestore\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12&\n\x04spec\x18\x02 \x01(\x0b\x32\x18.h9s.v1.ClaimRestoreSpec\x12*\n\x06status\x18\x03 \x01(\x0b\x32\x1a.h9s.v1.ClaimRestoreStatus\"\x80\x01\n\x10\x43laimRestoreSpec\x12\x15\n\rsnapshot_name\x18\x01 \x01(\t\x12\x19\n\x11source_claim_name\x18\x02 \x01(\t\x12\x12\n\nclaim_name\x18\x03 \x01(\t\x12\x13\n\x0b\x63reate_only\x18\x04 \x01(\x08\x12\x11\n\tnode_name\x18\x05 \x01(\t\"\x94\x01\n\x12\x43laimRestoreStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x11\n\tnode_name\x18\x03 \x01(\t\x12\x13\n\x0bvolume_name\x18\x04 \x01(\t\x12\x14\n\x0csnapshot_uid\x18\x05 \x01(\t\x12\x11\n\tclaim_uid\x18\x06 \x01(\t\x12\r\n\x05inode\x18\x07 \x01(\t\"7\n\x14\x46\x65tchSnapshotRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"%\n\x15\x46\x65tchSnapshotResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x32[\n\tSnapshots\x12N\n\rFetchSnapshot\x12\x1c.h9s.v1.FetchSnapshotRequest\x1a\x1d.h9s.v1.FetchSnapshotResponse0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16h9s/v1/snapshots.proto\x12\x06h9s.v1\x1a\x11h9s/v1/meta.proto\x1a\x14h9s/v1/volumes.proto\"\x8b\x01\n\rClaimSnapshot\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12\'\n\x04spec\x18\x02 \x01(\x0b\x32\x19.h9s.v1.ClaimSnapshotSpec\x12+\n\x06status\x18\x03 \x01(\x0b\x32\x1b.h9s.v1.ClaimSnapshotStatus\":\n\x11\x43laimSnapshotSpec\x12\x12\n\nclaim_name\x18\x01 \x01(\t\x12\x11\n\tnode_name\x18\x02 \x01(\t\"\xa5\x03\n\x13\x43laimSnapshotStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x13\n\x0bvolume_name\x18\x03 \x01(\t\x12\x11\n\tnode_name\x18\x04 \x01(\t\x12\x35\n\nclaim_spec\x18\x05 \x01(\x0b\x32!.h9s.v1.PersistentVolumeClaimSpec\x12\x12\n\nsize_bytes\x18\x06 \x01(\x03\x12\x0e\n\x06sha256\x18\x07 \x01(\t\x12\x1b\n\x13\x66rozen_milliseconds\x18\x08 \x01(\x03\x12\x42\n\x0c\x63laim_labels\x18\t \x03(\x0b\x32,.h9s.v1.ClaimSnapshotStatus.ClaimLabelsEntry\x12\r\n\x05\x66iles\x18\n \x01(\x03\x12\x18\n\x10replicated_bytes\x18\x0b \x01(\x03\x12\x11\n\tauto_grow\x18\x0c \x01(\x08\x12\x1a\n\x12storage_class_name\x18\r \x01(\t\x1a\x32\n\x10\x43laimLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x88\x01\n\x0c\x43laimRestore\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12&\n\x04spec\x18\x02 \x01(\x0b\x32\x18.h9s.v1.ClaimRestoreSpec\x12*\n\x06status\x18\x03 \x01(\x0b\x32\x1a.h9s.v1.ClaimRestoreStatus\"\xaa\x01\n\x10\x43laimRestoreSpec\x12\x15\n\rsnapshot_name\x18\x01 \x01(\t\x12\x19\n\x11source_claim_name\x18\x02 \x01(\t\x12\x12\n\nclaim_name\x18\x03 \x01(\t\x12\x13\n\x0b\x63reate_only\x18\x04 \x01(\x08\x12\x11\n\tnode_name\x18\x05 \x01(\t\x12\x0c\n\x04move\x18\x06 \x01(\x08\x12\x1a\n\x12storage_class_name\x18\x07 \x01(\t\"\xde\x01\n\x12\x43laimRestoreStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x11\n\tnode_name\x18\x03 \x01(\t\x12\x13\n\x0bvolume_name\x18\x04 \x01(\t\x12\x14\n\x0csnapshot_uid\x18\x05 \x01(\t\x12\x11\n\tclaim_uid\x18\x06 \x01(\t\x12\r\n\x05inode\x18\x07 \x01(\t\x12\x17\n\x0fold_volume_name\x18\x08 \x01(\t\x12\x15\n\rold_node_name\x18\t \x01(\t\x12\x18\n\x10replicated_bytes\x18\n \x01(\x03\"7\n\x14\x46\x65tchSnapshotRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"%\n\x15\x46\x65tchSnapshotResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x32[\n\tSnapshots\x12N\n\rFetchSnapshot\x12\x1c.h9s.v1.FetchSnapshotRequest\x1a\x1d.h9s.v1.FetchSnapshotResponse0\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -40,19 +40,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CLAIMSNAPSHOTSPEC']._serialized_start=217
   _globals['_CLAIMSNAPSHOTSPEC']._serialized_end=275
   _globals['_CLAIMSNAPSHOTSTATUS']._serialized_start=278
-  _globals['_CLAIMSNAPSHOTSTATUS']._serialized_end=611
-  _globals['_CLAIMSNAPSHOTSTATUS_CLAIMLABELSENTRY']._serialized_start=561
-  _globals['_CLAIMSNAPSHOTSTATUS_CLAIMLABELSENTRY']._serialized_end=611
-  _globals['_CLAIMRESTORE']._serialized_start=614
-  _globals['_CLAIMRESTORE']._serialized_end=750
-  _globals['_CLAIMRESTORESPEC']._serialized_start=753
-  _globals['_CLAIMRESTORESPEC']._serialized_end=881
-  _globals['_CLAIMRESTORESTATUS']._serialized_start=884
-  _globals['_CLAIMRESTORESTATUS']._serialized_end=1032
-  _globals['_FETCHSNAPSHOTREQUEST']._serialized_start=1034
-  _globals['_FETCHSNAPSHOTREQUEST']._serialized_end=1089
-  _globals['_FETCHSNAPSHOTRESPONSE']._serialized_start=1091
-  _globals['_FETCHSNAPSHOTRESPONSE']._serialized_end=1128
-  _globals['_SNAPSHOTS']._serialized_start=1130
-  _globals['_SNAPSHOTS']._serialized_end=1221
+  _globals['_CLAIMSNAPSHOTSTATUS']._serialized_end=699
+  _globals['_CLAIMSNAPSHOTSTATUS_CLAIMLABELSENTRY']._serialized_start=649
+  _globals['_CLAIMSNAPSHOTSTATUS_CLAIMLABELSENTRY']._serialized_end=699
+  _globals['_CLAIMRESTORE']._serialized_start=702
+  _globals['_CLAIMRESTORE']._serialized_end=838
+  _globals['_CLAIMRESTORESPEC']._serialized_start=841
+  _globals['_CLAIMRESTORESPEC']._serialized_end=1011
+  _globals['_CLAIMRESTORESTATUS']._serialized_start=1014
+  _globals['_CLAIMRESTORESTATUS']._serialized_end=1236
+  _globals['_FETCHSNAPSHOTREQUEST']._serialized_start=1238
+  _globals['_FETCHSNAPSHOTREQUEST']._serialized_end=1293
+  _globals['_FETCHSNAPSHOTRESPONSE']._serialized_start=1295
+  _globals['_FETCHSNAPSHOTRESPONSE']._serialized_end=1332
+  _globals['_SNAPSHOTS']._serialized_start=1334
+  _globals['_SNAPSHOTS']._serialized_end=1425
 # @@protoc_insertion_point(module_scope)

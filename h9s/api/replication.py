@@ -12,6 +12,7 @@ from typing import NamedTuple
 from h9s._pb import core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
 from h9s.api import storage
+from h9s.api.stacks import STACK_LABEL
 from h9s.syntax.durations import parse_duration
 from h9s.syntax.quantity import byte_count, format_bytes
 
@@ -29,6 +30,8 @@ AUTO_GROW = "h9s.io/auto-grow"
 NODE_OFFER = "h9s.io/replication"
 #: The condition of a claim that repeats the phase and the message of its volume's record.
 CONDITION = "Replicated"
+#: In that message, if a node has no room for a larger copy.
+CANNOT_GROW = "it cannot grow"
 
 #: Below the node ports and the kernel's ephemeral ports. Each volume of the cluster has one.
 PORTS = range(17400, 18400)
@@ -109,6 +112,12 @@ def refusal(claim: volumes_pb2.PersistentVolumeClaim) -> str:
     if claim.spec.volume_mode == "Block":
         return "a replicated volume cannot have volumeMode Block"
     return "a claim with a selector gets no new volume" if claim.spec.HasField("selector") else ""
+
+
+def grows_by_itself(claim: volumes_pb2.PersistentVolumeClaim) -> bool:
+    """A Compose file gives its volumes no size."""
+    default = "true" if STACK_LABEL in claim.metadata.labels else "false"
+    return claim.metadata.annotations.get(AUTO_GROW, default) == "true"
 
 
 def replace_after(storage_class: volumes_pb2.StorageClass) -> float:

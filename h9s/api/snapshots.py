@@ -2,6 +2,13 @@
 
 A controller checks a new object and names the node that has to act. That node's howbelet does the work, and
 moves the phase on. Each of these writes fails if the object has changed.
+
+A restore passes these phases. Those in brackets are only for a new volume that is replicated.
+
+    into the local volume that the claim has   Unpacking, Replacing
+    into a new volume                          (Preparing), Unpacking, Binding, (Stopping, Binding)
+    a move that copies the files               (Measuring), Preparing, Stopping, Reading, Unpacking, Binding
+    a move of a replicated volume's primary    Switching
 """
 
 from __future__ import annotations
@@ -16,10 +23,23 @@ PENDING, FAILED = "", "Failed"
 TAKING, COPYING, READY = "Taking", "Copying", "Ready"
 UNPACKING, REPLACING, BINDING, SUCCEEDED = "Unpacking", "Replacing", "Binding", "Succeeded"
 SNAPSHOT_PHASES = (PENDING, TAKING, COPYING, READY, FAILED)
-RESTORE_PHASES = (PENDING, UNPACKING, REPLACING, BINDING, SUCCEEDED, FAILED)
+MEASURING, PREPARING, STOPPING = "Measuring", "Preparing", "Stopping"
+READING, SWITCHING = "Reading", "Switching"
+RESTORE_PHASES = (
+    *(PENDING, MEASURING, PREPARING, STOPPING, READING, SWITCHING),
+    *(UNPACKING, REPLACING, BINDING, SUCCEEDED, FAILED),
+)
 
 #: On a Node whose howbelet takes and restores snapshots. Earlier versions do not.
 NODE_SUPPORT = "h9s.io/volume-snapshots"
+#: On a Node whose howbelet takes part in moves of volumes. Earlier versions do not.
+MOVE_SUPPORT = "h9s.io/volume-moves"
+#: On a volume that its claim is about to leave: the uid of the restore. No container starts on it.
+CLOSED_BY = "h9s.io/closed-by"
+#: On the record of a replicated volume: the uid of the restore that has asked for another primary.
+SWITCHED_BY = "h9s.io/switched-by"
+#: On the record of a replicated volume that a restore has made, until it is bound: the revision of that time.
+UNBOUND_SINCE = "h9s.io/unbound-since"
 
 Order: TypeAlias = ClaimSnapshot | ClaimRestore
 S = TypeVar("S", ClaimSnapshot, ClaimRestore)
@@ -28,6 +48,11 @@ S = TypeVar("S", ClaimSnapshot, ClaimRestore)
 def is_over(obj: Order) -> bool:
     """Whether its phase is final."""
     return obj.status.phase in (READY, SUCCEEDED, FAILED)
+
+
+def is_under_way(obj: Order) -> bool:
+    """Whether it has started, and may still succeed."""
+    return not (obj.status.phase == PENDING or is_over(obj) or obj.metadata.HasField("deletion_timestamp"))
 
 
 def is_from_backup(obj: Order, revision: int) -> bool:
@@ -47,6 +72,8 @@ def acting_node(obj: Order) -> str:
     """The node whose turn it is; "" if it is no node's."""
     if obj.status.phase == COPYING:
         return obj.spec.node_name
+    if isinstance(obj, ClaimRestore) and obj.status.phase in (MEASURING, STOPPING):
+        return obj.status.old_node_name
     return obj.status.node_name if obj.status.phase in (TAKING, UNPACKING, REPLACING) else ""
 
 

@@ -22,6 +22,10 @@ LOCAL_PATH_DIRECTORY = "h9s.io/local-path"
 LOCAL_PATH_FINALIZER = "h9s.io/local-path"
 #: On a claim that a restore has moved to another node: the name of its new volume.
 RESTORED_VOLUME = "h9s.io/restored-volume"
+#: On a claim that a move has given a volume of another class: that class. Its spec stays as in its manifest.
+MOVED_TO_CLASS = "h9s.io/moved-to-class"
+#: On a claim whose replicated volume grows by itself: the bytes that it needs for a push that is waiting.
+NEEDED_BYTES = "h9s.io/needed-bytes"
 
 PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
@@ -54,6 +58,30 @@ def claim_names(pod: core_pb2.Pod) -> Iterator[str]:
 
 def class_of(obj: volumes_pb2.PersistentVolumeClaim | volumes_pb2.PersistentVolume) -> str | None:
     """The name of the storage class, "" for none; None for a claim that leaves it to the cluster."""
+    moved = moved_class(obj) if isinstance(obj, volumes_pb2.PersistentVolumeClaim) else ""
+    return moved or declared_class(obj)
+
+
+def moved_class(claim: volumes_pb2.PersistentVolumeClaim) -> str:
+    """`MOVED_TO_CLASS`, or "". It does not count in a copy of the claim's manifest, without that volume."""
+    annotations, name = claim.metadata.annotations, claim.spec.volume_name
+    return annotations.get(MOVED_TO_CLASS, "") if name and annotations.get(RESTORED_VOLUME) == name else ""
+
+
+def needed_bytes(claim: volumes_pb2.PersistentVolumeClaim) -> int:
+    """`NEEDED_BYTES`; 0 if it is missing or no size."""
+    text = claim.metadata.annotations.get(NEEDED_BYTES, "")
+    return int(text) if text.isdecimal() and len(text) < 20 else 0
+
+
+def room_for(size_bytes: int, files: int) -> int:
+    """The size of an ext4 that takes so much data with room to spare. A file wastes up to a block, and there
+    is an inode for each 16 KiB."""
+    return max(size_bytes + files * 4096, files * 16384) * 5 // 4 + (16 << 20)
+
+
+def declared_class(obj: volumes_pb2.PersistentVolumeClaim | volumes_pb2.PersistentVolume) -> str | None:
+    """As `class_of`, but before any move."""
     if obj.spec.HasField("storage_class_name"):
         return obj.spec.storage_class_name
     old = obj.metadata.annotations.get(_OLD_CLASS)
@@ -106,7 +134,7 @@ def refers_to(volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.Persisten
 
 
 def is_moved_to(claim: volumes_pb2.PersistentVolumeClaim, volume: volumes_pb2.PersistentVolume) -> bool:
-    """Whether a restore has given the claim this volume instead of an earlier one."""
+    """Whether a restore has given the claim this local volume instead of an earlier one."""
     is_named = claim.metadata.annotations.get(RESTORED_VOLUME) == volume.metadata.name
     return is_named and is_local_path(volume) and refers_to(volume, claim)
 

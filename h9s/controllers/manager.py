@@ -44,6 +44,7 @@ from h9s.controllers.storage.classes import StorageClassController
 from h9s.controllers.storage.ephemeral import EphemeralVolumeController
 from h9s.controllers.storage.image_volumes import ImageVolumeController
 from h9s.controllers.storage.moved_claims import MovedClaimController
+from h9s.controllers.storage.restore_leftovers import RestoreLeftoverController
 from h9s.controllers.storage.restores import RestoreController
 from h9s.controllers.storage.snapshots import SnapshotController
 from h9s.controllers.storage.volumes import VolumeController
@@ -98,6 +99,7 @@ def _controllers(cluster: Cluster, settings: Settings) -> Sequence[Controller[An
         StorageClassController(cluster),
         SnapshotController(cluster),
         RestoreController(cluster),
+        RestoreLeftoverController(cluster),
         MovedClaimController(cluster),
         DisruptionController(cluster),
         AutoscalerController(cluster, interval_seconds=settings.autoscaler_interval),

@@ -245,9 +245,7 @@ class Howbelet:
         if directory := self._settings.local_path_directory:
             self._local_paths = LocalPathProvisioner(client, node_name=node_name, root=Path(directory))
             store = VolumeSnapshotStore(Path(directory))
-            jobs = Jobs(
-                self.context, store, self.claim_users, self._objects, getattr(self, "_replication", None)
-            )
+            jobs = Jobs(self.context, store, self.claim_users, self._objects, self._replication)
             self._snapshots = VolumeSnapshotManager(client, store, jobs, node_name=node_name)
 
     async def image_id(self, uid: str, name: str) -> str:

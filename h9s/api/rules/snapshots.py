@@ -20,7 +20,15 @@ def snapshot_errors(snapshot: ClaimSnapshot) -> FieldErrors:
 def restore_errors(restore: ClaimRestore) -> FieldErrors:
     spec = restore.spec
     errors = check.reference("spec.claimName", spec.claim_name)
-    if bool(spec.snapshot_name) == bool(spec.source_claim_name):
+    errors += check.subdomain("spec.storageClassName", spec.storage_class_name)
+    if spec.move:
+        if spec.snapshot_name or spec.source_claim_name or spec.create_only:
+            errors += check.error("spec", "a move has none of snapshotName, sourceClaimName and createOnly")
+        if not (spec.node_name or spec.storage_class_name):
+            errors += check.error("spec", "a move needs nodeName or storageClassName")
+    elif spec.storage_class_name:
+        errors += check.error("spec.storageClassName", "is only for a move")
+    elif bool(spec.snapshot_name) == bool(spec.source_claim_name):
         errors += check.error("spec", "must have exactly one of snapshotName and sourceClaimName")
     errors += check.subdomain("spec.snapshotName", spec.snapshot_name)
     errors += check.subdomain("spec.sourceClaimName", spec.source_claim_name)

@@ -130,6 +130,9 @@ class Admission:
             transport.require_possible(new.spec, old.spec, nodes, cluster_level=self._cluster_level())
         if isinstance(new, volumes_pb2.PersistentVolumeClaim) and isinstance(old, type(new)):
             self._check_move(new, old.spec.volume_name, index)
+            keeps_volume = old.spec.volume_name in ("", new.spec.volume_name)
+            if keeps_volume and storage.moved_class(new) != storage.moved_class(old):
+                raise _forbidden(new, f"only `howbectl volume move` changes {storage.MOVED_TO_CLASS}")
         if isinstance(new, ClaimRestore) and new.spec.move and self._cluster_level() < REPLICATION_LEVEL:
             raise RefusedError("no volume moves until every replica has this version of h9s: upgrade them")
         if isinstance(new, ReplicatedVolume):

@@ -51,7 +51,9 @@ def restrict_snapshot_reports(caller: Identity, new: ApiObject | None, old: ApiO
         return
     results = {"phase", "message", "inode"}
     if old.status.phase == snapshots.TAKING:
-        results |= {"size_bytes", "sha256", "frozen_milliseconds"}
+        results |= {"size_bytes", "sha256", "frozen_milliseconds", "files"}
+    if old.status.phase == snapshots.MEASURING:
+        results |= {"replicated_bytes"}
     for field in old.status.DESCRIPTOR.fields:
         if field.name not in results and getattr(new.status, field.name) != getattr(old.status, field.name):
             raise ForbiddenError(f"node {caller.name!r} may not change status.{field.json_name}")

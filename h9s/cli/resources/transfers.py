@@ -23,7 +23,7 @@ import click
 
 from h9s._pb.core_pb2 import Pod, PodSpec
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import pods, storage
+from h9s.api import conditions, pods, replication, storage
 from h9s.cli.archives import NoProgramError, RemoteContainer, extract_member, packing
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
@@ -32,6 +32,7 @@ from h9s.compose import files
 from h9s.conventions import stack_volumes
 from h9s.conventions.stack_volumes import ARCHIVE, PACK, UNPACK
 from h9s.errors import NotFoundError, UnavailableError
+from h9s.syntax.quantity import byte_count, format_bytes
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -62,8 +63,9 @@ class Transfer:
 
     async def push(self, path: Path, holes: Collection[Path] = ()) -> None:
         """Add a folder's content to the claim, or a single file. Of `holes`, only a mount point."""
-        total, fingerprint = await asyncio.to_thread(_survey, path, holes)
+        total, entries, fingerprint = await asyncio.to_thread(_survey, path, holes)
         async with self.pod() as far:
+            await self._make_room(total, entries)
             with self._progress(f"pushing {files.shown(path)} to {self.claim}", total) as count:
                 feed = packing(lambda archive: _add(archive, path, holes), count)
                 await far.send((ARCHIVE, UNPACK, PARENT), feed)
@@ -99,6 +101,48 @@ class Transfer:
             raise CommandError(f"the transfer of {self.claim} broke: {error.message}") from error
         finally:
             await self._delete(pod)
+
+    async def _make_room(self, total: int, entries: int) -> None:
+        """Grow a replicated volume ahead of a push, which could fill it faster than it grows by itself."""
+        claim = await self.client.get(PersistentVolumeClaim, self.claim, self.namespace)
+        if conditions.get(claim.status.conditions, replication.CONDITION) is None:
+            return
+        # Such a volume is at most half full.
+        size, obstacle = _capacity(claim), "raise its request"
+        needed = size // 2 + storage.room_for(total, entries)
+        if replication.grows_by_itself(claim) and needed > size:
+            await self._ask_for(needed)
+            try:
+                size, obstacle = await self._grown(needed)
+            finally:
+                await self._ask_for(0)
+        if total > size:
+            sizes = f"{format_bytes(size)}, and the files have {total / 2**20:.1f} MiB"
+            raise CommandError(printable(f"claim {self.claim} holds {sizes}: {obstacle}"))
+
+    async def _ask_for(self, needed: int) -> None:
+        async def write(claim: PersistentVolumeClaim) -> None:
+            claim.metadata.annotations[storage.NEEDED_BYTES] = str(needed)
+            if not needed:
+                del claim.metadata.annotations[storage.NEEDED_BYTES]
+            await self.client.update(claim)
+
+        read = partial(self.client.get, PersistentVolumeClaim, self.claim, self.namespace)
+        await read_merge_write(self.client, read, write)
+
+    async def _grown(self, needed: int) -> tuple[int, str]:
+        """The size when it is enough or cannot become so, and why not."""
+        began = self.client.clock.monotonic()
+        while True:
+            claim = await self.client.get(PersistentVolumeClaim, self.claim, self.namespace)
+            size, limit = _capacity(claim), claim.spec.resources.limits.get("storage")
+            if size >= needed or (limit and size >= byte_count(limit)):
+                return size, "raise its limit"
+            said = "".join(c.message for c in claim.status.conditions if c.type == replication.CONDITION)
+            is_late = self.timeout and self.client.clock.monotonic() - began >= self.timeout
+            if is_late or replication.CANNOT_GROW in said:
+                return size, said or "it has not grown in time"
+            await asyncio.sleep(_POLL_SECONDS)
 
     async def _delete(self, pod: Pod) -> None:
         with suppress(NotFoundError):
@@ -187,15 +231,20 @@ async def wait_for_pod(client: Client, pod: Pod, is_there: Callable[[Pod], bool]
     return pod
 
 
-def _survey(root: Path, holes: Collection[Path]) -> tuple[int, str]:
-    """Its bytes and fingerprint. So a file that cannot be read is found before anything is written."""
-    total = 0
+def _capacity(claim: PersistentVolumeClaim) -> int:
+    return byte_count(claim.status.capacity.get("storage") or "0")
+
+
+def _survey(root: Path, holes: Collection[Path]) -> tuple[int, int, str]:
+    """Its bytes, entries and fingerprint. A file that cannot be read is found before anything is written."""
+    total = entries = 0
     for _, path, status in files.walk(root, holes):
+        entries += 1
         if stat.S_ISREG(status.st_mode):
             total += status.st_size
             if not os.access(path, os.R_OK):
                 raise CommandError(f"cannot read {files.shown(path)}: run this as its owner, or as root")
-    return total, files.fingerprint(root, holes)
+    return total, entries, files.fingerprint(root, holes)
 
 
 def _add(archive: tarfile.TarFile, root: Path, holes: Collection[Path]) -> None:

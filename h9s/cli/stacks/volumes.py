@@ -200,9 +200,7 @@ class StackVolumes:
             for folder in () if claim.metadata.name in self.claims else folders:
                 path = stack_volumes.path_in_container(folder)
                 text = f"{posixpath.dirname(folder)}: its image keeps data in {path}"
-                click.echo(
-                    printable(f"{text}, which is the volume {claim.metadata.name} on one machine"), err=True
-                )
+                click.echo(printable(f"{text}, which is the volume {claim.metadata.name}"), err=True)
 
     async def _unnamed_volumes(self, pod: Pod) -> list[tuple[str, str]]:
         on_disk = {v.name for v in pod.spec.volumes if v.HasField("empty_dir") and not v.empty_dir.medium}

@@ -151,7 +151,7 @@ def _local(service: Service, entry: Keys, target: str, folders: Folders, *, read
     outer, inner = folders.holding(path), folders.below(path)
     if outer is not None:
         _mount_folder(service, outer, folders, target, path, read_only=read_only)
-        text = "a volume on one machine of the cluster takes its place, and starts with its content"
+        text = "a volume of the cluster takes its place, and starts with its content"
         entry.note("", text, about=f"{shown} is in {outer.claim}", harmless=True)
     else:
         try:
@@ -161,7 +161,7 @@ def _local(service: Service, entry: Keys, target: str, folders: Folders, *, read
             if tree is None:
                 copy = folders.copy(path, {"local": entry.peek("local")})
                 _mount_folder(service, copy, folders, target, path, read_only=True)
-                text = "it is copied into a volume, so the service runs only on that machine"
+                text = "it is copied into a volume, so the service runs only where that volume is"
                 entry.note("", text, about=shown)
             else:
                 _copy(service, entry, target, tree, read_only=read_only)

@@ -48,6 +48,7 @@ def convert_placement(service: Service) -> None:
         service.keys.note("volumes", f"{text}: use a named volume, or a placement constraint", about=paths[0])
     if service.local_volumes:
         # No other machine has its data. A replacement would only start beside it when the machine is back.
+        # A replicated volume takes its pods along in spite of this.
         pod["tolerations"] = [
             {"key": f"node.kubernetes.io/{state}", "operator": "Exists", "effect": "NoExecute"}
             for state in ("not-ready", "unreachable")

@@ -12,7 +12,7 @@ from h9s.compose.project import Model, Places
 from h9s.conventions.stack_volumes import FOLDER
 
 _CLAIM = "v1/PersistentVolumeClaim"
-#: A claim must name a size. Neither the default class nor NFS enforces it.
+#: A claim must name a size. Local volumes and NFS do not enforce it, and replicated ones grow beyond it.
 _SIZE = {"storage": "1Gi"}
 _GROUP_LABEL = "h9s.io/volume-group"
 _WRITER_LABEL = "writer.h9s.io/"

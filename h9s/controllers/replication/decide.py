@@ -77,7 +77,7 @@ def _with_spec(observed: ObservedVolume) -> ReplicatedVolume:
     spec.size_bytes = sizes.next_size(observed).size_bytes
     if (claim := observed.claim) is not None:
         spec.claim_namespace, spec.claim_name = claim.metadata.namespace, claim.metadata.name
-        spec.auto_grow = sizes.grows_by_itself(claim)
+        spec.auto_grow = replication.grows_by_itself(claim)
     if observed.volume is not None:
         spec.mount_options[:] = observed.volume.spec.mount_options
     if spec.node_name and record.status.copies:

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from h9s._pb import volumes_pb2
-from h9s.api import replication
-from h9s.api.stacks import STACK_LABEL
+from h9s.api import replication, storage
 from h9s.controllers.replication.observed import ObservedVolume
 from h9s.placement.volume_matching import requested_bytes
 from h9s.syntax.quantity import byte_count, format_bytes
@@ -23,12 +21,6 @@ class Size(NamedTuple):
     obstacle: str = ""
 
 
-def grows_by_itself(claim: volumes_pb2.PersistentVolumeClaim) -> bool:
-    """A Compose file gives its volumes no size."""
-    default = "true" if STACK_LABEL in claim.metadata.labels else "false"
-    return claim.metadata.annotations.get(replication.AUTO_GROW, default) == "true"
-
-
 def next_size(observed: ObservedVolume) -> Size:
     """The size of the copies. It never shrinks, and rises only if the nodes of the current ones have room."""
     record, claim = observed.record, observed.claim
@@ -39,7 +31,8 @@ def next_size(observed: ObservedVolume) -> Size:
     is_full = record.spec.auto_grow and any(
         each.report.full_at_bytes == size for each in record.status.copies
     )
-    if wanted <= size and not is_full:
+    needed = storage.needed_bytes(claim) if record.spec.auto_grow else 0
+    if wanted <= size and needed <= size and not is_full:
         return Size(size)
     offers = {
         name: replication.offer_of(observed.nodes[name])
@@ -51,8 +44,8 @@ def next_size(observed: ObservedVolume) -> Size:
         if limit <= size:
             return Size(size, f"it fills up, and has reached its limit of {format_bytes(limit)}")
         step = min(size, _LARGEST_STEP, *(offer.free_bytes // 2 for offer in offers.values()))
-        wanted = replication.volume_bytes(min(size + max(step, _SMALLEST_STEP), limit))
+        wanted = replication.volume_bytes(min(size + max(step, _SMALLEST_STEP, needed - size), limit))
     for name, offer in offers.items():
         if why := offer.obstacle(wanted - size):
-            return Size(size, f"it cannot grow to {format_bytes(wanted)} on {name}: {why}")
+            return Size(size, f"{replication.CANNOT_GROW} to {format_bytes(wanted)} on {name}: {why}")
     return Size(wanted)

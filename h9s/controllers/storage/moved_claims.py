@@ -10,7 +10,7 @@ from collections.abc import Container, Iterable, Sequence
 from typing import ClassVar
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import conditions, pods, storage
+from h9s.api import conditions, pods, replication, storage
 from h9s.client import operations
 from h9s.client.informer import Key, key_of
 from h9s.controllers.controller import Controller, Watch
@@ -25,11 +25,13 @@ def decide(
 ) -> Decision:
     """One commit. `volume`: the new one. `candidates`: the pods of its claim's namespace."""
     latest = volume.metadata.creation_timestamp.seconds + _LATEST_SECONDS
+    terms = volume.spec.node_affinity.required.node_selector_terms
+    copies = [name for term in terms for field in term.match_fields for name in field.values]
     left_behind = [
         pod
         for pod in candidates
         if volume.spec.claim_ref.name in storage.claim_names(pod)
-        and pod.spec.node_name not in ("", volume.metadata.labels.get(storage.HOSTNAME_LABEL))
+        and pod.spec.node_name not in ("", volume.metadata.labels.get(storage.HOSTNAME_LABEL), *copies)
         and pod.metadata.creation_timestamp.seconds <= latest
         and not (pods.is_terminal(pod) or pods.is_deleted_for_good(pod))
         and not (pod.metadata.HasField("deletion_timestamp") and pod.spec.node_name in ready_nodes)
@@ -59,7 +61,11 @@ class MovedClaimController(Controller[Key]):
         cluster = self._cluster
         claim = cluster.claims.get(*key)
         volume = cluster.volumes.get("", claim.spec.volume_name) if claim is not None else None
-        if claim is None or volume is None or not storage.is_moved_to(claim, volume):
+        if claim is None or volume is None or not storage.refers_to(volume, claim):
+            return NOTHING_TO_DO
+        if claim.metadata.annotations.get(storage.RESTORED_VOLUME) != volume.metadata.name:
+            return NOTHING_TO_DO
+        if not (storage.is_local_path(volume) or replication.is_replicated(volume)):
             return NOTHING_TO_DO
         ready = {
             node.metadata.name

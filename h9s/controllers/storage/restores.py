@@ -6,35 +6,24 @@ claim ever has a part of the content.
 
 from __future__ import annotations
 
-import copy
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Sequence
+from dataclasses import replace
 from typing import ClassVar
 
 from h9s._pb import api_pb2, meta_pb2, volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
-from h9s.api import snapshots, storage
+from h9s.api import pods, snapshots, storage
 from h9s.api.objects import is_controlled_by, new_controller_ref
 from h9s.client import operations
 from h9s.client.informer import Key
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch, watch_own
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
-from h9s.controllers.storage import local_path
+from h9s.controllers.storage import moves, new_volumes
 from h9s.controllers.storage.changes import LOST
-from h9s.controllers.storage.classes import local_path_class
+from h9s.controllers.storage.new_volumes import RestoreState
 from h9s.controllers.storage.snapshots import Surroundings, failure, unfinished
 from h9s.errors import RefusedError
-
-
-@dataclass(frozen=True)
-class RestoreState:
-    """A restore and all that it depends on, at one revision of the store."""
-
-    restore: ClaimRestore
-    snapshot: ClaimSnapshot | None
-    around: Surroundings
-    classes: Mapping[str, volumes_pb2.StorageClass]
 
 
 def decide(state: RestoreState) -> Decision:
@@ -47,10 +36,26 @@ def decide(state: RestoreState) -> Decision:
         return NOTHING_TO_DO if is_deleted else Decision((operations.delete(snapshot),))
     try:
         state.around.require_current(restore)
-        decision = _start(state) if restore.status.phase == snapshots.PENDING else _follow(state)
+        _require_no_rival(state)
+        if restore.status.phase != snapshots.PENDING:
+            decision = _follow(state)
+        else:
+            decision = moves.start(state) if restore.spec.move else _start(state)
     except RefusedError as error:
         return failure(restore, error.message)
     return replace(decision, if_refused=lambda error: failure(restore, error.message))
+
+
+def _require_no_rival(state: RestoreState) -> None:
+    """Two restores into a local volume take turns on its node. Any others would undo each other's work."""
+    restore = state.restore
+    for rival in state.rivals:
+        is_exclusive = rival.spec.move or rival.status.replicated_bytes
+        if restore.spec.move or (is_exclusive and restore.status.phase == snapshots.PENDING):
+            raise RefusedError(
+                f"claim {restore.spec.claim_name!r} is being {'moved' if rival.spec.move else 'restored'}: "
+                f"wait for that, or delete claimrestore/{rival.metadata.name}"
+            )
 
 
 def _start(state: RestoreState) -> Decision:
@@ -60,15 +65,8 @@ def _start(state: RestoreState) -> Decision:
         raise RefusedError(f"claim {spec.claim_name!r} exists already")
     if spec.node_name:
         around.require_nodes(spec.node_name)
-    if snapshot is None and spec.source_claim_name:
-        return Decision((operations.check(restore, uid=restore.metadata.uid), _take_snapshot(restore)))
-    if snapshot is None:
-        raise RefusedError(f"there is no snapshot {spec.snapshot_name!r}")
-    if snapshot.status.phase == snapshots.FAILED:
-        about = f"snapshot {spec.snapshot_name!r} has failed: " if spec.snapshot_name else ""
-        raise RefusedError(about + snapshot.status.message)
-    if snapshot.status.phase != snapshots.READY:
-        return NOTHING_TO_DO
+    if snapshot is None or snapshot.status.phase != snapshots.READY:
+        return _await_snapshot(restore, snapshot)
     source = _usable_source(snapshot, around)
     # A claim that has lost its volume gets a new one, as if it were new.
     has_volume = around.claim is not None and around.claim.status.phase != LOST
@@ -83,11 +81,27 @@ def _start(state: RestoreState) -> Decision:
     status = started.status
     status.node_name, status.snapshot_uid = node, snapshot.metadata.uid
     status.volume_name = snapshots.new_volume_name(restore)
+    taken = snapshot.status
+    needed = taken.replicated_bytes or storage.room_for(taken.size_bytes, taken.files)
+    # A replicated volume is always a new one: the old one may have no room for both contents.
+    if size := new_volumes.size_for(state, needed):
+        status.phase, status.replicated_bytes = snapshots.PREPARING, size
     if around.claim is not None:
         status.claim_uid = around.claim.metadata.uid
-        if node == current:
+        if node == current and not size:
             status.volume_name = around.claim.spec.volume_name
     return Decision((operations.update_status(started),))
+
+
+def _await_snapshot(restore: ClaimRestore, snapshot: ClaimSnapshot | None) -> Decision:
+    name = restore.spec.snapshot_name
+    if snapshot is None and not name:
+        return Decision((operations.check(restore, uid=restore.metadata.uid), _take_snapshot(restore)))
+    if snapshot is None:
+        raise RefusedError(f"there is no snapshot {name!r}")
+    if snapshot.status.phase == snapshots.FAILED:
+        raise RefusedError((f"snapshot {name!r} has failed: " if name else "") + snapshot.status.message)
+    return NOTHING_TO_DO
 
 
 def _take_snapshot(restore: ClaimRestore) -> api_pb2.Operation:
@@ -98,7 +112,7 @@ def _take_snapshot(restore: ClaimRestore) -> api_pb2.Operation:
             owner_references=[new_controller_ref(restore)],
         )
     )
-    snapshot.spec.claim_name = restore.spec.source_claim_name
+    snapshot.spec.claim_name = restore.spec.source_claim_name or restore.spec.claim_name
     return operations.create(snapshot)
 
 
@@ -119,9 +133,21 @@ def _follow(state: RestoreState) -> Decision:
             raise RefusedError(f"{problem}: the volume has either all of its old content or all of the new")
         return NOTHING_TO_DO
     around.require_nodes(status.node_name)
-    if snapshot is None or snapshot.metadata.uid != status.snapshot_uid:
+    if status.snapshot_uid and (snapshot is None or snapshot.metadata.uid != status.snapshot_uid):
         raise RefusedError(f"snapshot {snapshots.snapshot_name_of(restore)!r} was deleted meanwhile")
-    claim = around.claim
+    _require_same_claim(restore, around.claim)
+    if status.phase == snapshots.SWITCHING:
+        return moves.follow_switch(state)
+    if status.old_node_name:
+        _require_old_volume_untouched(state)
+    if status.phase == snapshots.UNPACKING and snapshot is not None:
+        _usable_source(snapshot, around)
+    steps = {snapshots.PREPARING: _prepare, snapshots.READING: _read, snapshots.BINDING: _bind}
+    return steps[status.phase](state) if status.phase in steps else NOTHING_TO_DO
+
+
+def _require_same_claim(restore: ClaimRestore, claim: volumes_pb2.PersistentVolumeClaim | None) -> None:
+    status = restore.status
     if claim is not None and not status.claim_uid:
         raise RefusedError(f"claim {restore.spec.claim_name!r} was created meanwhile")
     if status.claim_uid and (
@@ -130,57 +156,55 @@ def _follow(state: RestoreState) -> Decision:
         or claim.metadata.HasField("deletion_timestamp")
     ):
         raise RefusedError(f"claim {restore.spec.claim_name!r} was deleted meanwhile")
-    if (
-        claim is not None
-        and not snapshots.makes_volume(restore)
-        and claim.spec.volume_name != status.volume_name
-    ):
+    expected = status.old_volume_name if snapshots.makes_volume(restore) else status.volume_name
+    if claim is not None and expected not in ("", claim.spec.volume_name):
         raise RefusedError(f"claim {restore.spec.claim_name!r} was moved meanwhile")
-    if status.phase == snapshots.BINDING:
-        return _bind(state, snapshot)
-    _usable_source(snapshot, around)
-    return NOTHING_TO_DO
 
 
-def _bind(state: RestoreState, snapshot: ClaimSnapshot) -> Decision:
-    """Create the volume, and the claim or its move. The volume that a claim leaves is reclaimed as any."""
-    restore, old = state.restore, state.around.claim
-    name = restore.status.volume_name
-    if old is None:
-        claim = volumes_pb2.PersistentVolumeClaim(spec=snapshot.status.claim_spec)
-        claim.metadata.namespace, claim.metadata.name = restore.metadata.namespace, restore.spec.claim_name
-        # They tell a stack that the claim is its own. A copy is not.
-        if restore.spec.claim_name == snapshot.spec.claim_name:
-            claim.metadata.labels.update(snapshot.status.claim_labels)
-    else:
-        claim = copy.deepcopy(old)
-        claim.metadata.annotations[storage.RESTORED_VOLUME] = name
-    claim.spec.volume_name = name
-    node = state.around.nodes[restore.status.node_name]
-    directory = node.metadata.annotations.get(storage.LOCAL_PATH_DIRECTORY, "")
-    volume = local_path.new_volume(name, claim, _class_of(claim, state), node, directory)
-    left = state.around.volume
-    if old is not None and left is not None and storage.refers_to(left, old):
-        # Somebody may have set Retain on the volume itself.
-        volume.spec.persistent_volume_reclaim_policy = left.spec.persistent_volume_reclaim_policy
-    return Decision(
-        (
-            operations.create(volume),
-            operations.create(claim) if old is None else operations.update(claim),
-            operations.update_status(snapshots.with_phase(restore, snapshots.SUCCEEDED)),
-        )
-    )
+def _require_old_volume_untouched(state: RestoreState) -> None:
+    restore, around = state.restore, state.around
+    around.require_nodes(restore.status.old_node_name)
+    if (node := around.volume_node(restore.spec.claim_name)) != restore.status.old_node_name:
+        raise RefusedError(f"the volume has gone to node {node!r} meanwhile")
+    assert around.volume is not None
+    is_closed = around.volume.metadata.annotations.get(snapshots.CLOSED_BY) == restore.metadata.uid
+    if not is_closed and restore.status.phase not in (snapshots.MEASURING, snapshots.PREPARING):
+        raise RefusedError("the volume was opened for pods meanwhile")
 
 
-def _class_of(claim: volumes_pb2.PersistentVolumeClaim, state: RestoreState) -> volumes_pb2.StorageClass:
-    name = storage.class_of(claim) or ""
-    found = state.classes.get(name)
-    if found is not None and found.provisioner in storage.LOCAL_PATH_PROVISIONERS:
-        return found
-    # The class may have been deleted since the first volume was made.
-    stand_in = local_path_class()
-    stand_in.metadata.name = name
-    return stand_in
+def _prepare(state: RestoreState) -> Decision:
+    if state.restore.status.replicated_bytes and state.new_record is None:
+        return new_volumes.create_record(state)
+    if not (node := new_volumes.prepared_node(state)):
+        return NOTHING_TO_DO
+    prepared = snapshots.with_phase(state.restore, snapshots.UNPACKING)
+    prepared.status.node_name = node
+    if not prepared.spec.move:
+        return Decision((operations.update_status(prepared),))
+    moves.require_pods_can_follow(state, node)
+    return new_volumes.close_old_volume(state, prepared)
+
+
+def _read(state: RestoreState) -> Decision:
+    if state.snapshot is None or state.snapshot.status.phase != snapshots.READY:
+        return _await_snapshot(state.restore, state.snapshot)
+    if not (node := new_volumes.prepared_node(state)):
+        return NOTHING_TO_DO
+    unpacking = snapshots.with_phase(state.restore, snapshots.UNPACKING)
+    unpacking.status.node_name, unpacking.status.snapshot_uid = node, state.snapshot.metadata.uid
+    return Decision((operations.update_status(unpacking),))
+
+
+def _bind(state: RestoreState) -> Decision:
+    restore, around = state.restore, state.around
+    if not (node := new_volumes.prepared_node(state)):
+        return NOTHING_TO_DO
+    # Pods on the node of the new volume are not deleted, and would run on with the old one.
+    is_in_use = around.record is not None and not around.node_problem(around.record.status.primary)
+    if is_in_use and not restore.status.old_node_name:
+        return new_volumes.close_old_volume(state, restore)
+    moves.require_pods_can_follow(state, node)
+    return new_volumes.bind(state, node)
 
 
 class RestoreController(Controller[Key]):
@@ -195,7 +219,8 @@ class RestoreController(Controller[Key]):
         self._snapshots = cluster.cache.of(ClaimSnapshot)
 
     def watches(self) -> Sequence[Watch[Key]]:
-        others = (self._snapshots, self._cluster.claims, self._cluster.nodes)
+        cluster = self._cluster
+        others = (self._snapshots, cluster.claims, cluster.nodes, cluster.volumes, cluster.replicated_volumes)
         return (
             watch_own(self._restores),
             *(Watch(each, lambda _old, _new: unfinished(self._restores)) for each in others),
@@ -205,12 +230,35 @@ class RestoreController(Controller[Key]):
         restore = self._restores.get(*key)
         if restore is None or restore.metadata.HasField("deletion_timestamp"):
             return NOTHING_TO_DO
-        cluster = self._cluster
-        return decide(
-            RestoreState(
-                restore,
-                self._snapshots.get(key[0], snapshots.snapshot_name_of(restore)),
-                Surroundings.of(restore, cluster),
-                {each.metadata.name: each for each in cluster.storage_classes.items()},
-            )
+        cluster, namespace = self._cluster, key[0]
+        state = RestoreState(
+            restore,
+            self._snapshots.get(namespace, snapshots.snapshot_name_of(restore)),
+            Surroundings.of(restore, cluster),
+            {each.metadata.name: each for each in cluster.storage_classes.items()},
+            {each.metadata.name: each for each in cluster.replicated_volumes.items()},
+            [
+                each
+                for each in self._restores.items()
+                if (each.metadata.namespace, each.spec.claim_name) == (namespace, restore.spec.claim_name)
+                if each is not restore and snapshots.is_under_way(each)
+            ],
         )
+        if restore.spec.move:
+            claims = (each for each in cluster.claims.items() if each.metadata.namespace == namespace)
+            volumes = {each.metadata.name: cluster.volumes.get("", each.spec.volume_name) for each in claims}
+            owners = (
+                cluster.replica_sets,
+                cluster.stateful_sets,
+                cluster.replication_controllers,
+                cluster.jobs,
+            )
+            state = replace(
+                state,
+                pinned={
+                    w.metadata.uid for each in owners for w in each.items() if w.spec.template.spec.node_name
+                },
+                pods=list(filter(pods.is_active, cluster.pods_by_namespace.get(namespace))),
+                volumes={name: volume for name, volume in volumes.items() if volume is not None},
+            )
+        return decide(state)

@@ -10,8 +10,9 @@ from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from h9s._pb import core_pb2, volumes_pb2
+from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
-from h9s.api import conditions, snapshots, storage
+from h9s.api import conditions, replication, snapshots, storage
 from h9s.client import operations
 from h9s.client.informer import Collection, Key, key_of
 from h9s.controllers.cluster import Cluster
@@ -30,6 +31,8 @@ class Surroundings:
     nodes: Mapping[str, core_pb2.Node]
     #: The cluster's.
     revision: int = 0
+    #: If the volume is replicated.
+    record: ReplicatedVolume | None = None
 
     @classmethod
     def of(cls, obj: ClaimSnapshot | ClaimRestore, cluster: Cluster) -> Surroundings:
@@ -37,7 +40,8 @@ class Surroundings:
         claim = cluster.claims.get(obj.metadata.namespace, obj.spec.claim_name)
         volume = cluster.volumes.get("", claim.spec.volume_name) if claim is not None else None
         nodes = {node.metadata.name: node for node in cluster.nodes.items()}
-        return cls(claim, volume, nodes, cluster.cache.revision)
+        record = None if volume is None else cluster.replicated_volumes.get("", volume.metadata.name)
+        return cls(claim, volume, nodes, cluster.cache.revision, record)
 
     def require_current(self, obj: snapshots.Order) -> None:
         """Raises RefusedError if it has come back with a backup."""
@@ -61,7 +65,7 @@ class Surroundings:
             raise RefusedError(problem)
 
     def volume_node(self, claim_name: str) -> str:
-        """The node of the claim's volume. Raises RefusedError unless the built-in provisioner has made it."""
+        """The node of the claim's volume. Raises RefusedError unless a built-in provisioner has made it."""
         claim, volume = self.claim, self.volume
         if claim is None:
             raise RefusedError(f"there is no claim {claim_name!r}")
@@ -69,10 +73,12 @@ class Surroundings:
             raise RefusedError(f"claim {claim_name!r} is being deleted")
         if claim.status.phase != BOUND or volume is None or not storage.refers_to(volume, claim):
             raise RefusedError(f"claim {claim_name!r} is not bound to a volume")
-        if not storage.is_local_path(volume):
+        if self.record is not None and self.record.status.primary:
+            return self.record.status.primary
+        if not (storage.is_local_path(volume) or replication.is_replicated(volume)):
             raise RefusedError(
                 f"volume {volume.metadata.name!r} of claim {claim_name!r} was not made by the local-path "
-                "provisioner: only those have snapshots"
+                "provisioner, and is not replicated: only those have snapshots and can be moved"
             )
         return volume.metadata.labels.get(storage.HOSTNAME_LABEL, "")
 
@@ -103,9 +109,13 @@ def _started(snapshot: ClaimSnapshot, around: Surroundings) -> ClaimSnapshot:
         volumes_pb2.PersistentVolumeClaimSpec(
             access_modes=spec.access_modes,
             resources=spec.resources,
-            storage_class_name=storage.class_of(around.claim),
+            storage_class_name=storage.declared_class(around.claim),
         )
     )
+    started.status.storage_class_name = storage.moved_class(around.claim)
+    if around.record is not None:
+        started.status.replicated_bytes = around.record.spec.size_bytes
+        started.status.auto_grow = around.record.spec.auto_grow
     return started
 
 

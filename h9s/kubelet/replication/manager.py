@@ -121,6 +121,12 @@ class ReplicationManager:
             copy.update(users=tuple(set(copy.users) - {user}))
             self._changed.set()
 
+    def release_pods(self, volume: str) -> None:
+        """All pods of the volume are stopped. They may go on with another, and must not end with this one."""
+        if (worker := self._workers.get(volume)) is not None and worker.copy.users:
+            worker.copy.update(users=tuple(each for each in worker.copy.users if each.startswith(JOB)))
+            self._changed.set()
+
     def uids(self) -> set[str]:
         """The pods that have acquired a volume."""
         return {uid for each in self._workers.values() for uid in each.copy.users if not uid.startswith(JOB)}
@@ -186,6 +192,8 @@ class ReplicationManager:
     def _observe(self) -> None:
         devices = self._host.devices() if self._workers else {}
         resyncs = sum(each.connection in RESYNCING for each in devices.values())
+        for name in self._host.fences.waiting_volumes() & self._workers.keys():
+            self._workers[name].keep_waiting()
         for name, worker in list(self._workers.items()):
             stored, is_listed = self._records.get("", name), self._records.has_synced
             worker.observe(stored, devices, is_listed=is_listed, is_leaving=self._is_leaving, resyncs=resyncs)

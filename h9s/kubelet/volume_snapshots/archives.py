@@ -15,7 +15,8 @@ import re
 import shutil
 import tempfile
 from collections.abc import AsyncGenerator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
+from functools import partial
 from pathlib import Path
 
 from h9s.errors import DiskFullError, RefusedError, UnsupportedError
@@ -76,30 +77,48 @@ async def pack(directory: Path, archive: Path, label: str) -> None:
     )
 
 
-async def check_paths(archive: Path) -> None:
-    """Raises RefusedError if the archive has a path that is too long to be unpacked."""
+async def check_paths(archive: Path) -> int:
+    """The number of entries. Raises RefusedError if the archive has a path too long to be unpacked."""
     index = archive.with_suffix(".index")
     await _run("tar", "--list", f"--file={archive}", f"--index-file={index}", beside=index)
-    await in_thread(_check_index, index)
+    return await in_thread(_check_index, index)
 
 
-def _check_index(index: Path) -> None:
+def _check_index(index: Path) -> int:
+    count = 0
     with index.open("rb") as lines:
         for line in lines:
+            count += 1
             if len(_ESCAPE.sub(b"?", line.rstrip(b"/\n"))) > _LONGEST_PATH_BYTES:
                 start = line[:40].decode(errors="replace")
                 raise RefusedError(f"the path {start}... is longer than {_LONGEST_PATH_BYTES} bytes")
+    return count
 
 
-async def unpack(archive: Path, directory: Path) -> None:
-    """Make `directory`, which does not exist, from the archive, and write it to disk. Raises H9sError."""
+def measure(directory: Path) -> tuple[int, int]:
+    """The bytes and the number of the files in a directory that is in use. Blocks, and raises OSError."""
+    size, count, waiting = 0, 0, [str(directory)]
+    while waiting:
+        with suppress(FileNotFoundError, NotADirectoryError), os.scandir(waiting.pop()) as entries:
+            for entry in entries:
+                with suppress(FileNotFoundError):
+                    status = entry.stat(follow_symlinks=False)
+                    size, count = size + status.st_blocks * 512 // max(status.st_nlink, 1), count + 1
+                    waiting += [entry.path] if entry.is_dir(follow_symlinks=False) else []
+    return size, count
+
+
+async def unpack(archive: Path, directory: Path, keeps_reserve: bool = True) -> None:
+    """Make `directory`, which does not exist, from the archive, and write it to disk. Raises H9sError.
+    `keeps_reserve`: false for a file system of its own, which may be filled."""
+    beside = directory if keeps_reserve else None
     await in_thread(directory.mkdir, 0o700)
     await _run(
         *("tar", "--extract", "--same-owner", "--same-permissions", "--delay-directory-restore", *_FAITHFUL),
         *("--warning=no-timestamp", f"--file={archive}", f"--directory={directory}"),
-        beside=directory,
+        beside=beside,
     )
-    await _run("sync", "--file-system", str(directory), beside=directory)
+    await _run("sync", "--file-system", str(directory), beside=beside)
 
 
 async def read(file: Path) -> AsyncGenerator[bytes, None]:
@@ -118,10 +137,11 @@ async def sha256(file: Path) -> str:
     return digest.hexdigest()
 
 
-async def _run(*command: str, beside: Path) -> None:
+async def _run(*command: str, beside: Path | None) -> None:
     """Run a program that writes `beside`. Any complaint is a failure: tar only warns of an attribute that
     it could not set. The program has ended when this returns or raises."""
-    require_space(beside.parent)
+    check_space = (lambda: None) if beside is None else partial(require_space, beside.parent)
+    check_space()
     try:
         process = await asyncio.create_subprocess_exec(
             *command,
@@ -138,9 +158,9 @@ async def _run(*command: str, beside: Path) -> None:
     complaint = asyncio.create_task(process.stderr.readuntil(b"\n"))
     try:
         while not (await asyncio.wait([complaint], timeout=_SPACE_CHECK_SECONDS))[0]:
-            require_space(beside.parent)
+            check_space()
         if complaint.exception() is None:
-            require_space(beside.parent)
+            check_space()
             raise _failure(complaint.result().decode(errors="replace").strip())
         if isinstance(complaint.exception(), asyncio.LimitOverrunError):
             raise RefusedError(f"{command[0]} has failed at a path that is too long")

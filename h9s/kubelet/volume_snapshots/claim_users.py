@@ -14,8 +14,9 @@ from typing import NoReturn
 from urllib.parse import quote, unquote
 from weakref import WeakValueDictionary
 
-from h9s.api import pods
+from h9s.api import pods, storage
 from h9s.concurrency.tasks import shielded
+from h9s.conventions.stack_volumes import is_helper
 from h9s.errors import RefusedError
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.pods.claim_holds import ClaimKey, Hold
@@ -104,6 +105,16 @@ class ClaimUsers:
                 raise RefusedError(
                     f"pod {pod.metadata.name!r} uses claim {claim[1]!r} and might not start again "
                     f"(restartPolicy {policy}): wait until it has ended, or delete it"
+                )
+
+    def require_no_transfer(self, claim: ClaimKey) -> None:
+        """Raises RefusedError if a pod moves files in or out. It is never stopped, so it could write."""
+        for pod in filter(None, (self._context.desired.get(worker.uid) for worker in self._workers())):
+            is_user = pod.metadata.namespace == claim[0] and claim[1] in storage.claim_names(pod)
+            if is_user and is_helper(pod) and not pods.is_terminal(pod):
+                raise RefusedError(
+                    f"pod {pod.metadata.name!r} transfers files of claim {claim[1]!r}: wait until it has "
+                    "ended, or delete it"
                 )
 
     @asynccontextmanager

@@ -9,12 +9,16 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from pathlib import Path
+from typing import Protocol
 
 from h9s._pb import volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
-from h9s.api import snapshots, storage
+from h9s.api import replication, snapshots, storage
 from h9s.api.snapshots import Order
+from h9s.client.object_watches import ObjectReader
 from h9s.client.retry import is_retriable
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import ConflictError, DiskFullError, H9sError, NotFoundError, RefusedError
@@ -31,17 +35,42 @@ logger = logging.getLogger(__name__)
 _RETRY_SECONDS = 1.0
 #: For how long pods stay stopped if no apiserver answers.
 _TIMEOUT_SECONDS = 30.0
+_MOUNT_SECONDS = 60.0
+_CLOSED_CHECK_SECONDS = 0.02
 
 
-def job_of(order: Order) -> tuple[str, bool]:
+class ReplicatedMounts(Protocol):
+    """The replicated volumes of this node. Their files may hang, so the event loop never touches them."""
+
+    def mounted(self, name: str, /, *, seconds: float) -> AbstractAsyncContextManager[Path]:
+        """The folder that pods get, which stays on this node within the block. Raises H9sError."""
+        ...
+
+    def release_pods(self, name: str, /) -> None:
+        """No pod uses the volume any more. Does nothing for a local one."""
+        ...
+
+
+def job_of(order: Order) -> tuple[str, str]:
     """Tells jobs apart. It stays the same when a restore goes from Unpacking to Replacing."""
-    return order.metadata.uid, order.status.phase == snapshots.COPYING
+    phase = order.status.phase
+    return order.metadata.uid, snapshots.UNPACKING if phase == snapshots.REPLACING else phase
 
 
 class Jobs:
     """Does the work of one node."""
 
-    def __init__(self, context: NodeContext, store: VolumeSnapshotStore, users: ClaimUsers) -> None:
+    def __init__(
+        self,
+        context: NodeContext,
+        store: VolumeSnapshotStore,
+        users: ClaimUsers,
+        objects: ObjectReader,
+        replicated: ReplicatedMounts,
+    ) -> None:
+        """`objects`: where the node's pods read their volumes."""
+        self._objects = objects
+        self._replicated = replicated
         self._client = context.client
         self._store = store
         self._users = users
@@ -66,7 +95,10 @@ class Jobs:
         work = await in_thread(self._store.new_work_directory, order.metadata.uid)
         try:
             if isinstance(order, ClaimRestore):
-                return await self._restore(order, work)
+                step = {snapshots.MEASURING: self._measure, snapshots.STOPPING: self._stop}.get(
+                    order.status.phase
+                )
+                return await (self._restore(order, work) if step is None else step(order))
             if order.status.phase == snapshots.TAKING:
                 return await self._take(order, work)
             return await self._copy(order, work)
@@ -96,14 +128,14 @@ class Jobs:
     # -- snapshots
 
     async def _take(self, snapshot: ClaimSnapshot, work: Path) -> ClaimSnapshot:
-        directory = await self._directory(snapshot)
+        volume = await self._volume(snapshot, snapshot.status.volume_name)
         archive, clone = work / "snapshot.tar", work / "clone"
         namespace, claim = snapshot.metadata.namespace, snapshot.spec.claim_name
         label = f"snapshot {snapshot.metadata.name} of claim {claim} in namespace {namespace}"
         archives.require_space(work)
         # A clone takes no time for the data, only for the files.
-        is_cloned = await in_thread(archives.has_reflinks, work)
-        async with self._users.frozen((namespace, claim)):
+        is_cloned = storage.is_local_path(volume) and await in_thread(archives.has_reflinks, work)
+        async with self._opened(volume) as directory, self._users.frozen((namespace, claim)):
             began = self._clock.monotonic()
             await (
                 archives.clone(directory, clone) if is_cloned else archives.pack(directory, archive, label)
@@ -111,10 +143,10 @@ class Jobs:
         frozen_seconds = self._clock.monotonic() - began
         if is_cloned:
             await archives.pack(clone, archive, label)
-        await archives.check_paths(archive)
+        files = await archives.check_paths(archive)
         is_complete = snapshots.nodes_of(snapshot) == [self._node_name]
         taken = snapshots.with_phase(snapshot, snapshots.READY if is_complete else snapshots.COPYING)
-        taken.status.frozen_milliseconds = round(frozen_seconds * 1000)
+        taken.status.frozen_milliseconds, taken.status.files = round(frozen_seconds * 1000), files
         taken.status.size_bytes, taken.status.sha256 = archive.stat().st_size, await archives.sha256(archive)
         await in_thread(self._store.keep, archive, snapshot.metadata.uid)
         return taken
@@ -141,25 +173,68 @@ class Jobs:
 
     async def _restore(self, restore: ClaimRestore, work: Path) -> ClaimRestore:
         content = work / "content"
+        if restore.status.replicated_bytes:
+            await self._fill(snapshots.new_volume_name(restore), await self._intact_archive(restore, work))
+            return snapshots.with_phase(restore, snapshots.BINDING)
         if snapshots.makes_volume(restore):
-            await self._unpack(restore, content)
+            await archives.unpack(await self._intact_archive(restore, work), content)
             await in_thread(self._store.add_volume, content, restore.status.volume_name)
             return snapshots.with_phase(restore, snapshots.BINDING)
-        directory = await self._directory(restore)
+        directory = await self._directory(await self._volume(restore, restore.status.volume_name))
         # Else an earlier howbelet has replaced the content, and pods may have written to it since.
         if _inode(directory) != restore.status.inode:
             claim = restore.metadata.namespace, restore.spec.claim_name
             self._users.require_restartable(claim)
             for mount in linux_mounts.mounts_below(directory):
                 raise RefusedError(f"the content cannot be replaced while {mount} is a mount point")
-            await self._unpack(restore, content)
+            await archives.unpack(await self._intact_archive(restore, work), content)
             async with self._users.stopped(claim):
                 restore = await self._announce_replacement(restore, content)
                 await in_thread(self._store.exchange, content, directory)
         return snapshots.with_phase(restore, snapshots.SUCCEEDED)
 
-    async def _unpack(self, restore: ClaimRestore, content: Path) -> None:
-        """Unpack the first intact archive: this node's own, or another's."""
+    async def _fill(self, name: str, archive: Path) -> None:
+        """Unpack into a new replicated volume, in place of what an earlier attempt has left there."""
+        async with self._replicated.mounted(name, seconds=_MOUNT_SECONDS) as directory:
+            if (await self._client.look_up(volumes_pb2.PersistentVolume, name))[0] is not None:
+                raise RefusedError(f"volume {name!r} is in use already")
+            with suppress(FileNotFoundError):
+                await in_thread(remove_tree, directory)
+            try:
+                await archives.unpack(archive, directory, keeps_reserve=False)
+            except DiskFullError:
+                raise RefusedError(
+                    "the files do not fit into the volume: raise the claim's request"
+                ) from None
+
+    async def _measure(self, restore: ClaimRestore) -> ClaimRestore:
+        """A local volume may hold any amount, whatever its claim requests."""
+        self._users.require_restartable((restore.metadata.namespace, restore.spec.claim_name))
+        directory = await self._directory(await self._volume(restore, restore.status.old_volume_name))
+        needed = replication.volume_bytes(storage.room_for(*await in_thread(archives.measure, directory)))
+        measured = snapshots.with_phase(restore, snapshots.PREPARING)
+        measured.status.replicated_bytes = max(restore.status.replicated_bytes, needed)
+        return measured
+
+    async def _stop(self, restore: ClaimRestore) -> ClaimRestore:
+        """Stop the pods of a closed volume. They stay stopped, because they have seen that it is closed."""
+        uid, name = restore.metadata.uid, restore.status.old_volume_name
+        claim = restore.metadata.namespace, restore.spec.claim_name
+        try:
+            while True:
+                seen = await self._objects.get(volumes_pb2.PersistentVolume, "", name, user=uid)
+                if seen is not None and seen.metadata.annotations.get(snapshots.CLOSED_BY) == uid:
+                    break
+                await asyncio.sleep(_CLOSED_CHECK_SECONDS)
+        finally:
+            self._objects.release(uid)
+        self._users.require_no_transfer(claim)
+        async with self._users.stopped(claim):
+            self._replicated.release_pods(name)
+        return snapshots.with_phase(restore, snapshots.READING if restore.spec.move else snapshots.BINDING)
+
+    async def _intact_archive(self, restore: ClaimRestore, work: Path) -> Path:
+        """The first intact archive: this node's own, or another's."""
         name = snapshots.snapshot_name_of(restore)
         snapshot = await self._client.get(ClaimSnapshot, name, restore.metadata.namespace)
         if snapshot.metadata.uid != restore.status.snapshot_uid:
@@ -167,15 +242,12 @@ class Jobs:
         problems = []
         for node_name in sorted(snapshots.nodes_of(snapshot), key=lambda each: each != self._node_name):
             try:
-                archive = await self._archive_from(node_name, snapshot, content.parent)
+                return await self._archive_from(node_name, snapshot, work)
             except DiskFullError:
                 raise
             except H9sError as error:
                 logger.warning("%s", error.message)
                 problems.append(error.message)
-            else:
-                await archives.unpack(archive, content)
-                return
         raise RefusedError("; ".join(problems))
 
     async def _announce_replacement(self, restore: ClaimRestore, content: Path) -> ClaimRestore:
@@ -189,16 +261,27 @@ class Jobs:
             raise RefusedError("no apiserver has answered while the pods were stopped") from None
         return replacing
 
-    async def _directory(self, order: Order) -> Path:
-        """The directory of the order's volume, which must belong to the order's claim."""
-        volume = await self._client.get(volumes_pb2.PersistentVolume, order.status.volume_name)
+    async def _volume(self, order: Order, name: str) -> volumes_pb2.PersistentVolume:
+        """A volume that must belong to the order's claim."""
+        volume = await self._client.get(volumes_pb2.PersistentVolume, name)
         owner = volume.spec.claim_ref
         if (
             (owner.namespace, owner.name) != (order.metadata.namespace, order.spec.claim_name)
             or volume.metadata.HasField("deletion_timestamp")
-            or not storage.is_local_path(volume)
+            or not (storage.is_local_path(volume) or replication.is_replicated(volume))
         ):
             raise RefusedError(f"claim {order.spec.claim_name!r} does not have its volume any more")
+        return volume
+
+    @asynccontextmanager
+    async def _opened(self, volume: volumes_pb2.PersistentVolume) -> AsyncIterator[Path]:
+        if replication.is_replicated(volume):
+            async with self._replicated.mounted(volume.metadata.name, seconds=_MOUNT_SECONDS) as directory:
+                yield directory
+        else:
+            yield await self._directory(volume)
+
+    async def _directory(self, volume: volumes_pb2.PersistentVolume) -> Path:
         directory = local_path.directory_of(volume, self._store.root)
         await in_thread(local_path.ensure, volume)
         return directory

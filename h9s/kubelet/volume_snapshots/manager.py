@@ -38,7 +38,7 @@ class VolumeSnapshotManager:
         self._snapshots = Informer(client, ClaimSnapshot, resync_seconds=_RESYNC_SECONDS)
         self._restores = Informer(client, ClaimRestore)
         #: By `job_of`. A job that is done stays until its object shows that.
-        self._tasks: dict[tuple[str, bool], asyncio.Task[None]] = {}
+        self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._changed = asyncio.Event()
         self._may_have_garbage = asyncio.Event()
         self._is_shutting_down = False

@@ -57,6 +57,7 @@ def test_a_failure_is_one_message_and_leaves_no_object(cluster: FakeCluster, how
         ("restore s", ClaimRestoreSpec(snapshot_name="s", claim_name="data")),
         ("restore s b --node n3", ClaimRestoreSpec(snapshot_name="s", claim_name="b", node_name="n3")),
         ("copy snapshot/s b", ClaimRestoreSpec(snapshot_name="s", claim_name="b", create_only=True)),
+        ("move pvc/b --node n3", ClaimRestoreSpec(move=True, claim_name="b", node_name="n3")),
         ("copy s b", ClaimRestoreSpec(source_claim_name="s", claim_name="b", create_only=True)),
     ],
 )

@@ -1,0 +1,57 @@
+"""`howbectl volume move`: orders the move, shows its steps, and cancels it on Ctrl-C."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import click
+
+from h9s._pb.meta_pb2 import ObjectMeta
+from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec
+from h9s.api import snapshots
+from h9s.cli.commands.volume.orders import carry_out
+from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.printers.tables import printable
+from h9s.cli.session import Session
+from h9s.errors import InvalidError, NotFoundError
+
+_STEPS = {
+    snapshots.MEASURING: "measuring its files",
+    snapshots.PREPARING: "preparing the new volume",
+    snapshots.STOPPING: "stopping its pods",
+    snapshots.READING: "reading the old volume",
+    snapshots.UNPACKING: "writing the new volume",
+    snapshots.SWITCHING: "its pods move as soon as that node has a current copy",
+}
+
+
+def move_volume(session: Session, spec: ClaimRestoreSpec, *, quiet: bool) -> None:
+    """Return when the volume has moved. Raises CommandError."""
+    order = ClaimRestore(metadata=ObjectMeta(generate_name="move-", namespace=session.namespace), spec=spec)
+
+    def show(now: ClaimRestore) -> None:
+        if not quiet and now.status.phase != order.status.phase and now.status.phase in _STEPS:
+            click.echo(f"{spec.claim_name}: {_STEPS[now.status.phase]}", err=True)
+        order.CopyFrom(now)
+
+    try:
+        status = session.run(lambda client: carry_out(client, order, show)).status
+    except InvalidError as error:
+        # An earlier version sees a restore without a source.
+        if "exactly one of snapshotName" in error.message:
+            raise CommandError(
+                "the cluster runs a version of h9s that moves no volumes: upgrade it"
+            ) from error
+        raise
+    except KeyboardInterrupt:
+        if order.metadata.name:
+            with suppress(NotFoundError):
+                session.run(
+                    lambda client: client.delete(ClaimRestore, order.metadata.name, session.namespace)
+                )
+            print_warning("the move is cancelled, unless it has just ended: see `howbectl volume ls`")
+        raise
+    if status.message:
+        print_warning(printable(status.message))
+    of_class = f", in class {spec.storage_class_name}" if spec.storage_class_name else ""
+    click.echo(f"persistentvolumeclaim/{spec.claim_name} is on {status.node_name}{of_class}")

@@ -1,0 +1,202 @@
+"""The steps by which a restore or a move gives a claim a new volume. Pure; they raise RefusedError."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Container, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from h9s._pb import api_pb2, core_pb2, volumes_pb2
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
+from h9s.api import conditions, replication, snapshots, storage
+from h9s.client import operations
+from h9s.controllers.decision import Decision
+from h9s.controllers.replication import placement
+from h9s.controllers.replication.observed import ObservedVolume
+from h9s.controllers.storage import local_path, replicated
+from h9s.controllers.storage.classes import local_path_class, replicated_class
+from h9s.controllers.storage.snapshots import Surroundings
+from h9s.errors import RefusedError
+from h9s.placement.volume_matching import requested_bytes
+from h9s.syntax.quantity import format_bytes
+
+
+@dataclass(frozen=True)
+class RestoreState:
+    """A restore and all that it depends on, at one revision of the store."""
+
+    restore: ClaimRestore
+    snapshot: ClaimSnapshot | None
+    around: Surroundings
+    classes: Mapping[str, volumes_pb2.StorageClass]
+    #: Those of all replicated volumes, by name.
+    records: Mapping[str, ReplicatedVolume] = field(default_factory=dict)
+    #: The other restores of the claim that are under way.
+    rivals: Sequence[ClaimRestore] = ()
+    #: For a move: the active pods of the namespace, and its volumes by the names of their claims.
+    pods: Sequence[core_pb2.Pod] = ()
+    volumes: Mapping[str, volumes_pb2.PersistentVolume] = field(default_factory=dict)
+    #: For a move: the uids of the workloads whose pods name their node themselves.
+    pinned: Container[str] = ()
+
+    @property
+    def new_record(self) -> ReplicatedVolume | None:
+        """That of the volume which the restore makes."""
+        return self.records.get(snapshots.new_volume_name(self.restore))
+
+
+def claim_to_bind(state: RestoreState) -> volumes_pb2.PersistentVolumeClaim:
+    """The claim as it is with the new volume."""
+    restore, snapshot, old = state.restore, state.snapshot, state.around.claim
+    if old is not None:
+        claim, moved = copy.deepcopy(old), restore.spec.storage_class_name or storage.moved_class(old)
+    else:
+        assert snapshot is not None
+        claim = volumes_pb2.PersistentVolumeClaim(spec=snapshot.status.claim_spec)
+        claim.metadata.namespace, claim.metadata.name = restore.metadata.namespace, restore.spec.claim_name
+        moved = snapshot.status.storage_class_name
+        # They tell a stack that the claim is its own. A copy is not, and has no manifest to agree with.
+        if restore.spec.claim_name == snapshot.spec.claim_name:
+            claim.metadata.labels.update(snapshot.status.claim_labels)
+        elif moved:
+            claim.spec.storage_class_name = moved
+        if snapshot.status.replicated_bytes and snapshot.status.auto_grow != replication.grows_by_itself(
+            claim
+        ):
+            claim.metadata.annotations[replication.AUTO_GROW] = str(snapshot.status.auto_grow).lower()
+    claim.spec.volume_name, annotations = snapshots.new_volume_name(restore), claim.metadata.annotations
+    if old is not None or moved:
+        annotations[storage.RESTORED_VOLUME] = claim.spec.volume_name
+    if moved and moved != storage.declared_class(claim):
+        annotations[storage.MOVED_TO_CLASS] = moved
+    elif storage.MOVED_TO_CLASS in annotations:
+        del annotations[storage.MOVED_TO_CLASS]
+    return claim
+
+
+def size_for(state: RestoreState, content_bytes: int) -> int:
+    """The size of the new volume if it is to be replicated, else 0. It is never less than the old one's."""
+    claim, around = claim_to_bind(state), state.around
+    found = state.classes.get(storage.class_of(claim) or "")
+    if around.volume is not None and not state.restore.spec.storage_class_name:
+        is_replicated = replication.is_replicated(around.volume)
+    elif found is not None:
+        is_replicated = found.provisioner == replication.PROVISIONER
+    else:
+        is_replicated = state.snapshot is not None and state.snapshot.status.replicated_bytes > 0
+    if not is_replicated:
+        return 0
+    if why := replication.refusal(claim):
+        raise RefusedError(why)
+    before = 0 if around.record is None else around.record.spec.size_bytes
+    return replication.volume_bytes(max(content_bytes, before, requested_bytes(claim)))
+
+
+def new_class(state: RestoreState) -> volumes_pb2.StorageClass:
+    """The class of the new volume, once the restore has started."""
+    name = storage.class_of(claim_to_bind(state)) or ""
+    found, is_replicated = state.classes.get(name), state.restore.status.replicated_bytes > 0
+    provisioners = {replication.PROVISIONER} if is_replicated else storage.LOCAL_PATH_PROVISIONERS
+    if found is not None and found.provisioner in provisioners:
+        return found
+    # The class may have been deleted since the first volume was made.
+    stand_in = replicated_class() if is_replicated else local_path_class()
+    stand_in.metadata.name = name
+    return stand_in
+
+
+def require_room(state: RestoreState, record: ReplicatedVolume, node: str) -> None:
+    """The node has a copy of the volume that works, or can get one."""
+    if (there := replication.copy_on(record, node)) is not None:
+        why = there.failure or there.report.problem
+    else:
+        storage_class = state.classes.get(record.spec.storage_class_name) or replicated_class()
+        why = placement.obstacle(
+            ObservedVolume(record, state.around.nodes, storage_class=storage_class), node
+        )
+    if why:
+        raise RefusedError(f"node {node!r} cannot take a copy of claim {record.spec.claim_name!r}: {why}")
+
+
+def create_record(state: RestoreState) -> Decision:
+    """Have the empty replicated volume made."""
+    status = state.restore.status
+    name = snapshots.new_volume_name(state.restore)
+    record = replicated.new_record(name, claim_to_bind(state), new_class(state), status.node_name)
+    record.spec.size_bytes = status.replicated_bytes
+    record.metadata.annotations[snapshots.UNBOUND_SINCE] = str(state.around.revision)
+    if state.restore.spec.node_name:
+        require_room(state, record, status.node_name)
+    return Decision((operations.unchanged(state.restore), operations.create(record)))
+
+
+def prepared_node(state: RestoreState) -> str:
+    """The node on which the new volume can be written; "" if there is none yet."""
+    restore, record = state.restore, state.new_record
+    if not restore.status.replicated_bytes:
+        return restore.status.node_name
+    if record is None or record.spec.released or record.metadata.HasField("deletion_timestamp"):
+        raise RefusedError("the new volume was deleted meanwhile")
+    own = replication.copy_on(record, record.status.primary)
+    if own is None:
+        if record.status.message:
+            raise RefusedError(record.status.message)
+        return ""
+    state.around.require_nodes(own.node_name)
+    require_room(state, record, own.node_name)
+    if restore.spec.node_name not in ("", own.node_name):
+        raise RefusedError(
+            f"the new volume does not stay on node {restore.spec.node_name!r}: is it cordoned?"
+        )
+    return own.node_name if own.report.mounted and not record.status.successor else ""
+
+
+def close_old_volume(state: RestoreState, restore: ClaimRestore) -> Decision:
+    """Let no container start on the claim's volume, and have its node stop those that run."""
+    stopping = snapshots.with_phase(restore, snapshots.STOPPING)
+    stopping.status.old_node_name = state.around.volume_node(restore.spec.claim_name)
+    volume = copy.deepcopy(state.around.volume)
+    assert volume is not None
+    stopping.status.old_volume_name = volume.metadata.name
+    volume.metadata.annotations[snapshots.CLOSED_BY] = restore.metadata.uid
+    return Decision((operations.update(volume), operations.update_status(stopping)))
+
+
+def bind(state: RestoreState, node_name: str) -> Decision:
+    """Create the volume, and the claim or its move. The volume that a claim leaves is reclaimed as any."""
+    around, claim, node = state.around, claim_to_bind(state), state.around.nodes[node_name]
+    name, old, left = claim.spec.volume_name, around.claim, around.volume
+    done = snapshots.with_phase(state.restore, snapshots.SUCCEEDED)
+    done.status.node_name = node_name
+    further: list[api_pb2.Operation] = []
+    if (record := copy.deepcopy(state.new_record)) is None:
+        directory = node.metadata.annotations.get(storage.LOCAL_PATH_DIRECTORY, "")
+        volume = local_path.new_volume(name, claim, new_class(state), node, directory)
+    else:
+        volume = replicated.new_volume(name, claim, new_class(state), node)
+        record.metadata.annotations.pop(snapshots.UNBOUND_SINCE, "")
+        further.append(operations.update(record))
+        remark = _limit_size(claim, record) if done.spec.move and around.record is None else ""
+        done.status.message = "; ".join(filter(None, (record.status.message, remark)))
+    if old is not None and left is not None and storage.refers_to(left, old):
+        # Somebody may have set Retain on the volume itself.
+        volume.spec.persistent_volume_reclaim_policy = left.spec.persistent_volume_reclaim_policy
+    if around.record is not None:
+        further.append(operations.unchanged(around.record))
+    if conditions.remove(claim.status.conditions, replication.CONDITION):
+        further.append(operations.update_status(claim))
+    write = operations.create(claim) if old is None else operations.update(claim)
+    return Decision((operations.create(volume), write, operations.update_status(done), *further))
+
+
+def _limit_size(claim: volumes_pb2.PersistentVolumeClaim, record: ReplicatedVolume) -> str:
+    """Says what becomes of a claim whose size never held. One that has outgrown it is changed to grow on."""
+    size = format_bytes(record.spec.size_bytes)
+    if replication.grows_by_itself(claim):
+        return ""
+    is_outgrown = record.spec.size_bytes > replication.volume_bytes(requested_bytes(claim))
+    if not is_outgrown or replication.AUTO_GROW in claim.metadata.annotations:
+        return f"from now on it cannot hold more than {size}, unless the claim requests more"
+    claim.metadata.annotations[replication.AUTO_GROW] = "true"
+    return f"its files need more room than the claim requests, so it has {size} and grows by itself"

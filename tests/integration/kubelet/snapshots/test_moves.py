@@ -1,0 +1,114 @@
+"""Moves of volumes with a real apiserver, controllers, howbelets and tar. Containers are fakes."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from h9s._pb.core_pb2 import Pod
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.snapshots_pb2 import ClaimRestore
+from h9s._pb.volumes_pb2 import PersistentVolume
+from h9s.api import pods, replication, storage
+from h9s.cli.errors import CommandError
+from h9s.cli.resources.transfers import Transfer
+from h9s.errors import ForbiddenError
+from tests.integration.kubelet.snapshots.test_snapshots import POD, Claim, Gate, World
+from tests.integration.kubelet.snapshots.test_snapshots import world as world
+
+OTHER = """
+{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: other}, provisioner: h9s.io/local-path}
+"""
+SET = """
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: set, namespace: default}
+spec:
+  selector: {matchLabels: {app: set}}
+  template:
+    metadata: {labels: {app: set}}
+    spec:
+      automountServiceAccountToken: false
+      containers: [{name: main, image: "app:v1", volumeMounts: [{name: data, mountPath: /data}]}]
+      volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+"""
+
+
+async def move(world: World, **spec: Any) -> str:
+    return await world.restore(snapshot_name="", move=True, **spec)
+
+
+def waits(world: World, name: str) -> bool:
+    return "is getting a new volume" in str(world.plane.get(Pod, name).status)
+
+
+async def test_no_pod_starts_during_a_move_and_all_do_after_a_cancel_or_its_end(
+    world: World, monkeypatch: pytest.MonkeyPatch
+):
+    gate, node, old = Gate(monkeypatch, "unpack"), world.n1, world.note()
+    await world.plane.apply(OTHER)
+    order = await world.order_restore(claim_name="data", move=True, storage_class_name="other")
+    await world.until(gate.reached.is_set)
+    assert not node.running()
+    await world.plane.stop("n1")
+    await node.start()
+    await world.plane.apply(POD % ("second", "Always"))
+    await world.until(lambda: waits(world, "db") and waits(world, "second"))
+    assert not node.running()
+    assert "is being moved" in await move(world, node_name="n2")
+
+    await world.client.delete(ClaimRestore, order.metadata.name, "default")
+    await world.until(lambda: len(node.running()) == 2)
+    assert world.note() == old
+    old.write_text("last")
+    gate.opened.set()
+    assert await move(world, storage_class_name="other") == ""
+    await world.until(lambda: len(node.running()) == 2 and not old.parent.exists() and not node.files())
+    claim = world.plane.get(Claim, "data")
+    assert (storage.class_of(claim), claim.spec.storage_class_name) == ("other", "local-path")
+    assert world.note().read_text() == "last"
+    with pytest.raises(ForbiddenError, match="only `howbectl volume move`"):
+        await world.plane.edit(Claim, "data", lambda c: c.metadata.annotations.pop(storage.MOVED_TO_CLASS))
+
+
+async def test_pods_with_an_owner_follow_to_another_node(world: World):
+    assert "it has no owner" in await move(world, node_name="n2")
+    await world.client.delete(Pod, "db", "default")
+    await world.plane.apply(SET)
+    await world.until(
+        lambda: [(p.metadata.name, pods.is_ready(p)) for p in world.plane.all(Pod)] == [("set-0", True)]
+    )
+    assert await move(world, node_name="n2") == ""
+    await world.until(world.n2.running)
+    assert not world.n1.running()
+    assert world.note().is_relative_to(world.n2.folder)
+    assert world.note().read_text() == "old"
+
+
+async def test_a_volume_that_no_node_can_replicate_is_measured_and_stays_in_use(world: World):
+    before = world.n1.running()
+    assert "no node can take a copy" in await move(world, storage_class_name="replicated")
+    await world.until(lambda: not world.plane.all(ReplicatedVolume))
+    assert world.n1.running() == before
+
+
+async def test_a_push_waits_for_room_or_is_refused_before_it_writes(world: World):
+    transfer = Transfer(world.client, "default", "data", 0)
+    await transfer._make_room(2 << 30, 1)
+    claim = await world.client.get(Claim, "data", "default")
+    claim.status.conditions.add(type=replication.CONDITION, status="True")
+    await world.client.update_status(claim)
+    with pytest.raises(CommandError, match=r"holds 1Gi, .*: raise its request"):
+        await transfer._make_room(2 << 30, 1)
+    await world.plane.edit(
+        Claim, "data", lambda c: c.metadata.annotations.update({replication.AUTO_GROW: "true"})
+    )
+    waiting = asyncio.create_task(transfer._make_room(2 << 30, 1))
+    await world.until(lambda: storage.needed_bytes(world.plane.get(Claim, "data")) > 2 << 30)
+    await world.plane.edit(
+        PersistentVolume, claim.spec.volume_name, lambda v: v.spec.capacity.update(storage="4Gi"), ""
+    )
+    await waiting
+    assert not storage.needed_bytes(await world.client.get(Claim, "data", "default"))

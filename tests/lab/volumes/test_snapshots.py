@@ -1,0 +1,135 @@
+"""Moves, snapshots, copies and stacks with replicated volumes, on real DRBD."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import TypeAlias
+
+import pytest
+
+from cluster.lab.bare.volume_cluster import SERVER, VolumeCluster
+from tests.waiting import block_until
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+
+Howbectl: TypeAlias = Callable[..., str]
+#: The pod notes each start and each stop, so a write that is lost at the last moment shows.
+MANIFEST = """
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data, annotations: {volume.kubernetes.io/selected-node: g1}}
+spec: {accessModes: [ReadWriteOnce], storageClassName: %s, resources: {requests: {storage: 32Mi}}}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  selector: {matchLabels: {app: db}}
+  template:
+    metadata: {labels: {app: db}}
+    spec:
+      volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+      containers:
+      - name: db
+        image: busybox
+        imagePullPolicy: Never
+        volumeMounts: [{name: data, mountPath: /data}]
+        command: [sh, -c, "trap 'echo stop >>/data/log; exit' TERM; echo start >>/data/log; sleep 1d & wait"]
+"""
+COMPOSE = """
+x-service: &service {image: busybox, pull_policy: never, command: sleep 1d, stop_grace_period: 1s}
+services:
+  db: {<<: *service, volumes: ["shared:/home", "./files:/files"]}
+  other: {<<: *service, volumes: ["shared:/home"]}
+volumes: {shared: }
+"""
+
+
+@pytest.fixture
+def howbectl(cluster: VolumeCluster) -> Iterator[Howbectl]:
+    """In a namespace whose deletion frees all copies."""
+    cluster.howbectl("create", "namespace", "moves")
+    yield lambda line, *words, text="": cluster.howbectl("-n", "moves", *line.split(), *words, text=text)
+    cluster.howbectl("delete", "namespace", "moves")
+    cluster.shell(SERVER, "rm -rf /tmp/moves")
+    block_until(lambda: '"moves"' not in cluster.howbectl("get", "replicatedvolumes", "-o", "json"))
+
+
+def await_output(cluster: VolumeCluster, script: str, expected: str, pod: str = "db-0") -> None:
+    def is_printed() -> bool:
+        said = cluster.shell(SERVER, f"howbectl -n moves exec {pod} -- sh -c '{script}' 2>&1 || true")
+        print(said)
+        return said.split() == expected.split()
+
+    block_until(is_printed)
+
+
+def nodes_of_pods(howbectl: Howbectl) -> set[str]:
+    return {pod["spec"].get("nodeName", "") for pod in json.loads(howbectl("get pods -o json"))["items"]}
+
+
+def await_two_copies(howbectl: Howbectl) -> None:
+    howbectl("wait pvc --all --for condition=Replicated --timeout 150s")
+
+
+def test_a_volume_moves_between_classes_and_nodes_with_every_write(
+    cluster: VolumeCluster, howbectl: Howbectl
+):
+    apply = partial(howbectl, "apply -f -", text=MANIFEST % "local-path")
+    apply()
+    await_output(cluster, "yes | head -c 35000000 >/data/large; cat /data/log", "start")
+    steps = [("replicated", "g1"), ("replicated", "g2"), ("local-path", "g1")]
+    for count, (name, node) in enumerate(steps, 1):
+        howbectl(f"volume move data --class {name} --node {node}")
+        await_output(cluster, "wc -c </data/large; cat /data/log", "35000000 start" + " stop start" * count)
+        assert "configured" not in apply()
+        assert name in howbectl("get pvc data").split()
+        assert nodes_of_pods(howbectl) == {node}
+    assert "Replicated" not in howbectl("get pvc data -o jsonpath={.status}")
+
+
+def test_a_volume_that_is_more_than_half_full_is_restored_and_copied(
+    cluster: VolumeCluster, howbectl: Howbectl
+):
+    howbectl("apply -f -", text=MANIFEST % "replicated")
+    await_output(cluster, "yes | head -c 18000000 >/data/large; cat /data/log", "start")
+    howbectl("volume snapshot data s")
+    for options in ("", "--node g2"):
+        howbectl("exec db-0 -- rm /data/log")
+        howbectl(f"volume restore s {options}")
+        await_output(cluster, "wc -c </data/large; cat /data/log", "18000000 start start")
+    assert nodes_of_pods(howbectl) == {"g2"}
+    howbectl("volume copy data second")
+    await_two_copies(howbectl)
+    howbectl("volume pull second /tmp/moves")
+    assert cluster.shell(SERVER, "cat /tmp/moves/log").split() == ["start", "start"]
+
+    howbectl("annotate pvc second h9s.io/auto-grow=true")
+    cluster.shell(SERVER, "yes | head -c 40000000 >/tmp/moves/large")
+    howbectl("volume push second /tmp/moves")
+
+
+def test_the_services_of_a_stack_fail_over_together(cluster: VolumeCluster, howbectl: Howbectl):
+    default = "annotate --overwrite storageclass {} storageclass.kubernetes.io/is-default-class={}".format
+    cluster.shell(
+        SERVER, "mkdir -p /tmp/moves/files; cd /tmp/moves; echo a >files/a; cat >c.yaml", text=COMPOSE
+    )
+    howbectl(default("replicated", "true"))
+    howbectl(default("local-path", "false"))
+    try:
+        howbectl("stack deploy -c /tmp/moves/c.yaml moves")
+    finally:
+        howbectl(default("replicated", "false"))
+        howbectl(default("local-path", "true"))
+    await_two_copies(howbectl)
+    howbectl("exec deploy/other -- sh -c", "echo b >/home/b; sync")
+    (first,) = nodes_of_pods(howbectl)
+    cluster.lab.cut(first)
+    try:
+        block_until(lambda: nodes_of_pods(howbectl) == set(cluster.guests) - {first})
+        await_output(cluster, "cat /files/a /home/b", "a b", "deploy/db")
+    finally:
+        cluster.lab.mend(first)
+    await_two_copies(howbectl)
