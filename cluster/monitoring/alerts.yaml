@@ -85,3 +85,26 @@ groups:
     annotations:
       summary: "{{ $labels.instance }} has made no backup for a day"
       description: The log of its machine controller says why.
+- name: h9s-volumes
+  rules:
+  # These need the states of objects: see --state-metrics of the controller manager.
+  - alert: H9sVolumeHasOneCopy
+    expr: max by (namespace, persistentvolumeclaim) (h9s_volume_phase{phase="Degraded"}) == 1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "Claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} has only one current copy"
+      description: "`howbectl volume describe` says why."
+  - alert: H9sVolumeUnavailable
+    expr: max by (namespace, persistentvolumeclaim) (h9s_volume_phase{phase="Unavailable"}) == 1
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: "Claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} cannot be used"
+      description: "`howbectl volume describe` says why."
+  - alert: H9sVolumeCopiesDiffer
+    expr: max by (namespace, persistentvolumeclaim) (h9s_volume_differing_bytes) > 0
+    labels: {severity: critical}
+    annotations:
+      summary: "The copies of claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} differ"
+      description: Find the bad disk, then run `howbectl volume discard`.

@@ -53,7 +53,7 @@ _SECTIONS: dict[str, dict[str, str]] = {
         "top": "Show the resource usage of nodes and pods",
         "events": "List events",
         "notify": "Send a message to a webhook when something stays unwell",
-        "volume": "Take snapshots of volumes; restore and copy them",
+        "volume": "List, save, restore, copy and move volumes",
     },
     "Look at the history": {
         "history": "Show the changes of an object: when, who and what",

@@ -115,6 +115,8 @@ class FakeObjects:
                 error.operation = number
                 raise
             keys.append(key)
+            if after is not None and key in changed and (earlier := changed[key][1]) is not None:
+                after = _merged(operation, after, earlier)
             if operation.verb != api_pb2.Operation.CHECK:
                 changed[key] = (before, after)
         answers = {key: before for key, (before, _) in changed.items() if before is not None}

@@ -37,7 +37,8 @@ each has answered.
 _STATES = """\
 ## States of objects
 
-The active controller manager serves these, with the names of kube-state-metrics.
+The active controller manager serves these, with the names of kube-state-metrics. Those of replicated volumes
+are h9s' own.
 """
 _NODES = """\
 ## Nodes and containers

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from h9s._pb import core_pb2
+from h9s.api import replication
 from h9s.api.pods import Resources, cpu_and_memory_requests, is_terminal
 from h9s.cli.describe.description import Description, Section
 from h9s.placement import taints
@@ -30,9 +31,20 @@ def describe_node(description: Description, node: core_pb2.Node) -> None:
         section = description.add_section(title)
         for resource in sorted(amounts):
             section.add(resource, amounts[resource])
+    if replication.NODE_OFFER in node.metadata.annotations:
+        _add_offer(description.add_section("Replicated Volumes"), replication.offer_of(node))
     _add_system_info(description.add_section("System Info"), node.status.node_info)
     running = [pod for pod in description.related.pods if not is_terminal(pod)]
     _add_pods(description, running, node, description.now)
+
+
+def _add_offer(section: Section, offer: replication.Offer) -> None:
+    if offer.problem:
+        section.add("Takes No Copies", offer.problem)
+    else:
+        section.add("Room for Copies", quantity.format_bytes(offer.free_bytes))
+    if offer.unknown:
+        section.add_lines("Unknown Copies", offer.unknown)
 
 
 def _add_system_info(section: Section, info: core_pb2.NodeSystemInfo) -> None:

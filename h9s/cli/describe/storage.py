@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from h9s._pb import placement_pb2, volumes_pb2
-from h9s.api import storage
+from h9s.api import replication, storage
 from h9s.cli.describe.description import Description
 from h9s.presentation.columns.column import NONE, selector_text
 from h9s.presentation.columns.storage import access_modes, claim_of, is_default, status_of
@@ -44,7 +44,9 @@ def describe_volume(description: Description, volume: volumes_pb2.PersistentVolu
         terms = spec.node_affinity.required.node_selector_terms
         description.add_lines("Node Affinity", (_term(term) for term in terms))
     source = description.add_section("Source")
-    if spec.HasField("local"):
+    if replication.is_replicated(volume):
+        source.add("Type", "replicated (`howbectl volume describe` shows its copies)")
+    elif spec.HasField("local"):
         source.add("Type", "local (a directory of one node)")
         source.add("Path", spec.local.path)
     elif spec.HasField("nfs"):

@@ -18,6 +18,7 @@ from h9s._pb import (
     core_pb2,
     networking_pb2,
     policy_pb2,
+    replication_pb2,
     services_pb2,
     volumes_pb2,
 )
@@ -45,6 +46,7 @@ KINDS: Mapping[type[Any], Callable[[Exposition, Any], None]] = {
     batch_pb2.CronJob: batch.add_cron_job,
     volumes_pb2.PersistentVolumeClaim: storage.add_claim,
     volumes_pb2.PersistentVolume: storage.add_volume,
+    replication_pb2.ReplicatedVolume: storage.add_replicated_volume,
     volumes_pb2.StorageClass: storage.add_storage_class,
     services_pb2.Service: networking.add_service,
     services_pb2.Endpoints: networking.add_endpoints,

@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 from h9s._pb import volumes_pb2
-from h9s.controllers.state_metrics.common import amount, begin
+from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume
+from h9s.api.replication import CREATING, DEGRADED, DELETING, REPLICATED, UNAVAILABLE, current_nodes
+from h9s.api.storage import moved_class
+from h9s.controllers.state_metrics.common import amount, begin, moment
 from h9s.monitoring.exposition import Exposition
+from h9s.presentation.volume_copies import resync_of
 
 _CLAIM_PHASES = ("Pending", "Bound", "Lost")
 _VOLUME_PHASES = ("Pending", "Available", "Bound", "Released", "Failed")
+_RECORD_PHASES = (CREATING, REPLICATED, DEGRADED, UNAVAILABLE, DELETING)
 
 
 def add_claim(out: Exposition, claim: volumes_pb2.PersistentVolumeClaim) -> None:
@@ -18,7 +23,7 @@ def add_claim(out: Exposition, claim: volumes_pb2.PersistentVolumeClaim) -> None
         f"{prefix}_info",
         "Its class and its volume.",
         1,
-        storageclass=spec.storage_class_name,
+        storageclass=moved_class(claim) or spec.storage_class_name,
         volumename=spec.volume_name,
         volumemode=spec.volume_mode,
     )
@@ -49,6 +54,34 @@ def add_volume(out: Exposition, volume: volumes_pb2.PersistentVolume) -> None:
     if spec.HasField("claim_ref"):
         claim = spec.claim_ref
         samples.add(f"{prefix}_claim_ref", "Its claim.", 1, name=claim.name, claim_namespace=claim.namespace)
+
+
+def add_replicated_volume(out: Exposition, record: ReplicatedVolume) -> None:
+    """Add all metrics of a ReplicatedVolume."""
+    spec, status, prefix = record.spec, record.status, "h9s_volume"
+    samples = out.of(
+        namespace=spec.claim_namespace,
+        persistentvolumeclaim=spec.claim_name,
+        persistentvolume=record.metadata.name,
+    )
+    samples.add_choice(
+        f"{prefix}_phase", "The phase of a replicated volume.", "phase", _RECORD_PHASES, status.phase
+    )
+    current = 0 if status.restored else len(current_nodes(record))
+    samples.add(f"{prefix}_current_copies", "Its copies that are recorded as current.", current)
+    resync, last = resync_of(record) or CopyReport(), status.comparison
+    samples.add(
+        f"{prefix}_resync_done_ratio", "How far its resync is; 0 without one.", resync.percent_done / 100
+    )
+    samples.add(
+        f"{prefix}_resync_left_seconds", "The time left of its resync; 0 without one.", resync.seconds_left
+    )
+    samples.add(
+        f"{prefix}_differing_bytes", "In how much its copies were found to differ.", last.differing_bytes
+    )
+    samples.add(
+        f"{prefix}_compared_timestamp_seconds", "When its copies were last compared.", moment(last, "time")
+    )
 
 
 def add_storage_class(out: Exposition, storage_class: volumes_pb2.StorageClass) -> None:

@@ -51,6 +51,7 @@ from h9s.machine.checks.servers import (
     open_client,
 )
 from h9s.machine.checks.supervised import last_lines, read_log, restarting, supervised_findings
+from h9s.machine.checks.volumes import read_volumes, volume_findings
 from h9s.machine.pace import slowness
 
 _OVERLAY_PREFIX = "h9v-"
@@ -216,6 +217,7 @@ async def _node_and_network(
         try:
             nodes = (await client.list(core_pb2.Node)).items
             network = await read_network(client)
+            volumes = await read_volumes(client)
             access = await read_access(client) if files.is_server else None
         except H9sError as error:
             finding = Finding(
@@ -241,6 +243,7 @@ async def _node_and_network(
         found.append(
             Check("network", f"transport {network.transport}; trusted networks: {trusted}", tuple(findings))
         )
+    found.append(Check("volumes", "none depends on one node", tuple(volume_findings(volumes, nodes))))
     if access is not None:
         found.append(Check("editors", "none is root on the nodes", tuple(editor_findings(access, nodes))))
     return found

@@ -1,13 +1,15 @@
-"""Columns of PersistentVolumes, their claims and StorageClasses. Pure."""
+"""Columns of PersistentVolumes, their claims and records, and StorageClasses. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from typing import Any
 
-from h9s._pb import volumes_pb2
+from h9s._pb import replication_pb2, volumes_pb2
 from h9s.api import storage
+from h9s.presentation import volume_copies
 from h9s.presentation.columns.column import AGE, NAME, NONE, UNSET, Column, joined
+from h9s.syntax.quantity import format_bytes
 
 _SHORT_MODES = {
     "ReadWriteOnce": "RWO",
@@ -78,6 +80,16 @@ COLUMNS: dict[type[Any], tuple[Column, ...]] = {
         _ATTRIBUTES_CLASS,
         AGE,
         Column("VolumeMode", lambda claim: claim.spec.volume_mode or "Filesystem", wide=True),
+    ),
+    replication_pb2.ReplicatedVolume: (
+        NAME,
+        Column("Claim", volume_copies.claim_of),
+        Column("Size", lambda record: format_bytes(record.status.size_bytes or record.spec.size_bytes)),
+        Column("Status", lambda record: record.status.phase or NONE),
+        Column("Recorded Copies", volume_copies.copies_of),
+        AGE,
+        Column("Port", lambda record: record.spec.port, wide=True, type="integer"),
+        Column("Message", lambda record: record.status.message or NONE, wide=True),
     ),
     volumes_pb2.StorageClass: (
         Column("Name", _class_name),

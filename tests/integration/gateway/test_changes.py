@@ -15,7 +15,7 @@ import aiohttp
 import pytest
 
 from h9s._pb import config_pb2, meta_pb2
-from h9s.errors import UnavailableError
+from h9s.errors import InvalidError, UnavailableError
 from h9s.gateway.own_api.changes import lines
 from tests.integration.apiserver.serving import CLOCK, serving
 from tests.integration.gateway.objects import (
@@ -120,6 +120,20 @@ async def bind(https, namespace, role="view", user="bob"):
 async def define_role(https, name, *verbs):
     rules = [{"apiGroups": [""], "resources": ["pods"], "verbs": verbs}]
     await created(https, f"{RBAC}/clusterroles", {"metadata": {"name": name}, "rules": rules})
+
+
+async def test_a_kind_that_the_leader_is_too_old_for_has_no_objects(https, client, monkeypatch):
+    page = type(client.stored).page
+
+    async def older(self, request):
+        if request.key.kind == "ReplicatedVolume":
+            raise InvalidError("unknown kind 'ReplicatedVolume.h9s.io'")
+        return await page(self, request)
+
+    await created(https, PODS, POD)
+    monkeypatch.setattr(type(client.stored), "page", older)
+    async with stream(https, "pods,replicatedvolumes") as reader:
+        assert (list(reader.lists), reader.synced["forbidden"]) == (["pods"], [])
 
 
 @pytest.mark.parametrize("encoding", ["gzip", "identity"])

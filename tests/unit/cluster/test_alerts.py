@@ -5,7 +5,11 @@ import re
 from pathlib import Path
 
 import yaml
+from prometheus_client.parser import text_string_to_metric_families
 
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.controllers.state_metrics.storage import add_replicated_volume
+from h9s.monitoring.exposition import Exposition
 from h9s.monitoring.metrics import REGISTRY
 
 RULES = Path(__file__).resolve().parents[3] / "cluster" / "monitoring" / "alerts.yaml"
@@ -19,7 +23,8 @@ def exposed():
     for daemon in DAEMONS:
         importlib.import_module(f"h9s.{daemon}.__main__")
     importlib.import_module("h9s.machine.backups.schedule")
-    found = {}
+    add_replicated_volume(states := Exposition(), ReplicatedVolume())
+    found = {each.name: set(each.samples[0].labels) for each in text_string_to_metric_families(states.text())}
     for collector in REGISTRY._collector_to_names:
         for family in collector.describe() if hasattr(collector, "describe") else ():
             labels = set(getattr(collector, "_labelnames", ()))

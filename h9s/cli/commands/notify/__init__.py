@@ -34,8 +34,8 @@ if TYPE_CHECKING:
 @click.option("--test", "is_test", is_flag=True, help="Send one message, and end.")
 @pass_session
 def notify_command(session: Session, url: str, after: float, name: str, is_test: bool) -> None:
-    """Send a message when a workload stays unwell, a node is lost or a certificate nears its end, and another
-    one when it is well again. Runs until it is stopped.
+    """Send a message when a workload or a replicated volume stays unwell, a node is lost or a certificate
+    nears its end, and another one when it is well again. Runs until it is stopped.
 
     It looks at the whole cluster, or with -n at one namespace. Several may run at once: only one sends.
 

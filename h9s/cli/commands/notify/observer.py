@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from h9s._pb import apps_pb2, batch_pb2, config_pb2, core_pb2
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import kind_of
 from h9s.cli.commands.cluster.certificates import read_certificates
 from h9s.cli.commands.notify import problems
@@ -44,13 +45,18 @@ class Observer:
         events = await self._list(core_pb2.Event, "type=Warning")
         secrets = await self._list(config_pb2.Secret, "type=kubernetes.io/tls")
         nodes = await self._list(core_pb2.Node)
+        claims = await self._list(PersistentVolumeClaim)
         found: dict[Subject, Problem] = {
             **problems.workload_problems(workloads, events=events, now=now),
             **problems.secret_problems(secrets, now=now),
             **problems.node_problems(nodes),
+            **problems.claim_problems(claims),
         }
-        existing = {subject_of(each) for each in (*workloads, *secrets, *nodes)}
-        kinds = {kind_of(cls).kind for cls in (*_WORKLOADS, config_pb2.Secret, core_pb2.Node)}
+        existing = {subject_of(each) for each in (*workloads, *secrets, *nodes, *claims)}
+        kinds = {
+            kind_of(cls).kind
+            for cls in (*_WORKLOADS, config_pb2.Secret, core_pb2.Node, PersistentVolumeClaim)
+        }
         if not self._namespace:
             certificates = await read_certificates(client, client.servers, timeout=_REPLICA_SECONDS)
             if certificates is not None:

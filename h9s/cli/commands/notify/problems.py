@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
-from h9s._pb import apps_pb2, batch_pb2, config_pb2, core_pb2, meta_pb2
-from h9s.api import components, conditions, pods
+from h9s._pb import apps_pb2, batch_pb2, config_pb2, core_pb2, meta_pb2, volumes_pb2
+from h9s.api import components, conditions, pods, replication
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import controller_of
 from h9s.cli.commands.cluster.certificates import Certificates
@@ -79,6 +79,18 @@ def node_problems(nodes: Iterable[core_pb2.Node]) -> dict[Subject, Problem]:
             one for one in node.status.conditions if _NODE_PROBLEMS.get(one.type) == one.status
         ]:
             found[subject_of(node)] = Problem("; ".join(one.message or one.type for one in problems))
+    return found
+
+
+def claim_problems(claims: Iterable[volumes_pb2.PersistentVolumeClaim]) -> dict[Subject, Problem]:
+    """The replicated volumes that have one copy, are unavailable, have copies that differ, or cannot grow.
+    Their claims say so, also to a user who sees only a namespace."""
+    found = {}
+    for claim in claims:
+        condition = conditions.get(claim.status.conditions, replication.CONDITION)
+        if condition is not None and (condition.status != "True" or condition.message):
+            state = "" if condition.status == "True" else f"its volume is {condition.reason}"
+            found[subject_of(claim)] = Problem(": ".join(filter(None, (state, condition.message))))
     return found
 
 

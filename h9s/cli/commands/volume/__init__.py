@@ -1,13 +1,13 @@
 """`howbectl volume`: snapshots, restores and copies of volumes, and their files.
 
-Each command but `push` and `pull` creates an object and waits for its end. The cluster does the work, also
+Each change but `push` and `pull` is an object that is written. The cluster then does the work, also
 if howbectl is gone.
 """
 
 from __future__ import annotations
 
 import time
-from contextlib import aclosing, suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -17,17 +17,17 @@ from h9s._pb import meta_pb2
 from h9s._pb.core_pb2 import Pod, PodSpec
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec, ClaimSnapshot, ClaimSnapshotSpec
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import snapshots, storage
-from h9s.api.kinds import is_unknown_kind
+from h9s.api import replication, snapshots, storage
 from h9s.cli.commands import delete, get
+from h9s.cli.commands.volume.orders import carry_out
 from h9s.cli.completion import complete_nodes
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.options import group, pass_session, timeout_option
 from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
 from h9s.client.served_objects import get_object
+from h9s.clock import now_timestamp
 from h9s.conventions import stack_volumes
-from h9s.errors import AlreadyExistsError, CompactedError, InvalidError, NotFoundError
 from h9s.presentation.columns.snapshots import size_of
 from h9s.syntax.suggestions import suggestion
 
@@ -41,7 +41,7 @@ _LONGEST_PREFIX = 200
 
 @group("volume")
 def volume_command() -> None:
-    """Save, restore and copy volumes, and move files in and out. A volume is named by its claim."""
+    """List, save, restore and copy volumes, and move files in and out. A volume is named by its claim."""
 
 
 @volume_command.command("snapshot")
@@ -61,7 +61,7 @@ def take(session: Session, claim: str, name: str | None, node: str) -> None:
         metadata=meta_pb2.ObjectMeta(name=name, namespace=session.namespace),
         spec=ClaimSnapshotSpec(claim_name=claim, node_name=node),
     )
-    taken = session.run(lambda client: _carry_out(client, order))
+    taken = session.run(lambda client: carry_out(client, order))
     click.echo(
         f"snapshot/{name} taken: {size_of(taken)} on {' and '.join(snapshots.nodes_of(taken))}, "
         f"frozen for {taken.status.frozen_milliseconds / 1000:.2f}s"
@@ -86,9 +86,10 @@ def restore(session: Session, snapshot: str, claim: str | None, node: str) -> No
             claim or (await get_object(client, ClaimSnapshot, snapshot, session.namespace)).spec.claim_name
         )
         spec = ClaimRestoreSpec(snapshot_name=snapshot, claim_name=_claim_name(target), node_name=node)
-        return await _carry_out(client, _restore_order(session, spec))
+        return await carry_out(client, _restore_order(session, spec))
 
     done = session.run(work)
+    _warn_of(done)
     click.echo(f"persistentvolumeclaim/{done.spec.claim_name} restored on {done.status.node_name}")
 
 
@@ -107,12 +108,34 @@ def copy(session: Session, source: str, new_claim: str, node: str) -> None:
         spec.snapshot_name = source.removeprefix("snapshot/")
     else:
         spec.source_claim_name = _claim_name(source)
-    done = session.run(lambda client: _carry_out(client, _restore_order(session, spec)))
+    done = session.run(lambda client: carry_out(client, _restore_order(session, spec)))
+    _warn_of(done)
     click.echo(f"persistentvolumeclaim/{spec.claim_name} created on {done.status.node_name}")
 
 
 _timeout_option = timeout_option(300.0, "How long to wait for a node; default 5m.")
 _quiet_option = click.option("-q", "--quiet", is_flag=True, help="Show no progress.")
+
+
+@volume_command.command("move")
+@click.argument("claim")
+@click.option("--class", "storage_class", default="", help="The new storage class, such as replicated.")
+@click.option("--node", default="", shell_complete=complete_nodes, help="The new node; its pods follow.")
+@_quiet_option
+@pass_session
+def move_claim(session: Session, claim: str, storage_class: str, node: str, quiet: bool) -> None:
+    """Move a claim's volume to another class or node. Its pods stop while the files are copied.
+
+    Manifests need no change. After a failure or Ctrl-C, the pods go on with the old volume.
+    """
+    from h9s.cli.commands.volume.move import move_volume
+
+    if not (storage_class or node):
+        raise click.UsageError("name --class, --node or both")
+    spec = ClaimRestoreSpec(
+        claim_name=_claim_name(claim), move=True, node_name=node, storage_class_name=storage_class
+    )
+    move_volume(session, spec, quiet=quiet)
 
 
 @volume_command.command("push")
@@ -142,7 +165,7 @@ def push(session: Session, claim: str, folder: Path, node: str, timeout: float, 
         if name in claims and is_file != (stack_volumes.IS_FILE in claims[name].metadata.annotations):
             raise CommandError(f"claim {name} holds a {'folder' if is_file else 'single file'}")
         if name not in claims:
-            annotations = {stack_volumes.CONTENT: stack_volumes.PENDING}
+            annotations = {stack_volumes.CONTENT: stack_volumes.PENDING, replication.AUTO_GROW: "true"}
             annotations |= {stack_volumes.IS_FILE: "true"} if is_file else {}
             metadata = meta_pb2.ObjectMeta(name=name, namespace=namespace, annotations=annotations)
             await client.create(stack_volumes.new_claim(metadata))
@@ -188,12 +211,100 @@ def pull(session: Session, claim: str, folder: Path, overwrite: bool, timeout: f
 
 @volume_command.command("ls")
 @click.option("-A", "--all-namespaces", is_flag=True, help="Of all namespaces.")
-@click.option("-o", "--output", help="As in `howbectl get`; wide shows why a snapshot has failed.")
+@click.option(
+    "-o", "--output", help="wide adds messages. Other formats of `howbectl get` list only snapshots."
+)
 @click.pass_context
-def list_snapshots(ctx: click.Context, all_namespaces: bool, output: str | None) -> None:
-    """List snapshots."""
+def list_all(ctx: click.Context, all_namespaces: bool, output: str | None) -> None:
+    """List volumes with their copies, and then snapshots."""
+    from h9s.cli.commands.volume import views
+
+    if output in (None, "wide"):
+        session = ctx.ensure_object(Session)
+        seen = session.run(
+            lambda client: views.read_storage(client, "" if all_namespaces else session.namespace)
+        )
+        for plural in sorted({"persistentvolumeclaims", "claimsnapshots"}.intersection(seen.forbidden)):
+            print_warning(f"{plural} are left out: you may not list them")
+        if seen.claims:
+            table = views.table(seen, session.now, namespaces=all_namespaces, wide=bool(output))
+            click.echo(table, nl=bool(seen.snapshots))
+            if not seen.snapshots:
+                return
     options = [*(["-A"] if all_namespaces else []), *(["-o", output] if output else [])]
     _invoke(ctx, get.get_command, [_RESOURCE, *options])
+
+
+@volume_command.command("describe")
+@click.argument("claim")
+@pass_session
+def describe(session: Session, claim: str) -> None:
+    """Show the copies and the snapshots of a claim's volume, and what is wrong with it."""
+    from h9s.cli.commands.volume import views
+
+    async def work(client: Client) -> str:
+        found = await get_object(client, PersistentVolumeClaim, _claim_name(claim), session.namespace)
+        return views.description(await views.read_storage(client, session.namespace), found, session.now)
+
+    click.echo(session.run(work))
+
+
+_yes_option = click.option("--yes", is_flag=True, help="Do not ask.")
+
+
+@volume_command.command("promote")
+@click.argument("claim")
+@click.option(
+    "--node", default="", shell_complete=complete_nodes, help="The copy's node, if several are ready."
+)
+@_yes_option
+@_timeout_option
+@pass_session
+def promote(session: Session, claim: str, node: str, yes: bool, timeout: float) -> None:
+    """Start an unavailable replicated volume from a copy that may lack writes.
+
+    Use it when the machine with the current copy is lost for good. It says what is given up, and asks.
+    """
+    from h9s.cli.commands.volume import plans, records
+
+    claim, plan = _claim_name(claim), partial(plans.promotion, node=node, now=now_timestamp(session.clock))
+    promoted = records.change(session, claim, plan, "" if yes else "Promote it?")
+    records.wait_until_mounted(session, promoted, timeout)
+    click.echo(f"persistentvolumeclaim/{claim} promoted on {promoted.status.primary}")
+
+
+@volume_command.command("compare")
+@click.argument("claim")
+@timeout_option(0.0, "How long to wait for the result; default: no limit.")
+@pass_session
+def compare(session: Session, claim: str, timeout: float) -> None:
+    """Compare the two copies of a replicated volume now. Its pods go on.
+
+    The exit code is 1 if they differ. `howbectl volume ls` shows the progress.
+    """
+    from h9s.cli.commands.volume import plans, records, views
+
+    claim = _claim_name(claim)
+    asked = records.change(session, claim, plans.comparison)
+    result = records.wait_until_compared(session, asked, timeout).status.comparison
+    if result.differing_bytes:
+        command = f"howbectl volume discard -n {session.namespace} {claim} --node NODE"
+        raise CommandError(f"{views.outcome(result)}: find the bad disk, then run `{command}`")
+    click.echo(f"persistentvolumeclaim/{claim} compared: {views.outcome(result)}")
+
+
+@volume_command.command("discard")
+@click.argument("claim")
+@click.option("--node", required=True, shell_complete=complete_nodes, help="The node of the bad copy.")
+@_yes_option
+@pass_session
+def discard(session: Session, claim: str, node: str, yes: bool) -> None:
+    """Give up one of two copies that differ. A new one is made from the other."""
+    from h9s.cli.commands.volume import plans, records
+
+    claim, plan = _claim_name(claim), partial(plans.discarding, node=node, now=now_timestamp(session.clock))
+    records.change(session, claim, plan, "" if yes else "Discard it?")
+    click.echo(f"persistentvolumeclaim/{claim}: the copy on {node} is discarded")
 
 
 @volume_command.command("rm")
@@ -214,49 +325,11 @@ def _claim_name(text: str) -> str:
     return name if slash and kind in ("pvc", "claim", "persistentvolumeclaim") else text
 
 
+def _warn_of(done: ClaimRestore) -> None:
+    if done.status.message:
+        print_warning(printable(done.status.message))
+
+
 def _restore_order(session: Session, spec: ClaimRestoreSpec) -> ClaimRestore:
     metadata = meta_pb2.ObjectMeta(generate_name="restore-", namespace=session.namespace)
     return ClaimRestore(metadata=metadata, spec=spec)
-
-
-async def _carry_out(client: Client, order: snapshots.S) -> snapshots.S:
-    """Create the object and return it as it ends. Only a snapshot that is ready stays. Raises CommandError
-    if it has failed."""
-    try:
-        created = await client.create(order)
-    except AlreadyExistsError as error:
-        raise CommandError(f"snapshot {order.metadata.name!r} exists already") from error
-    except InvalidError as error:
-        if is_unknown_kind(error):
-            raise CommandError("the cluster runs a version of h9s without snapshots: upgrade it") from error
-        raise
-    ended = await _end_of(client, created)
-    metadata = ended.metadata
-    if ended.status.phase != snapshots.READY:
-        with suppress(NotFoundError):
-            await client.delete(type(ended), metadata.name, metadata.namespace, uid=metadata.uid)
-    if ended.status.phase == snapshots.FAILED:
-        raise CommandError(printable(ended.status.message))
-    return ended
-
-
-async def _end_of(client: Client, order: snapshots.S) -> snapshots.S:
-    from h9s.client.results import EventType
-
-    cls, name, namespace = type(order), order.metadata.name, order.metadata.namespace
-    after = int(order.metadata.resource_version)
-    while not snapshots.is_over(order):
-        try:
-            async with aclosing(client.watch(cls, namespace, name=name, after_revision=after)) as changes:
-                async for batch in changes:
-                    for event in batch.events:
-                        if event.type is EventType.DELETED:
-                            raise CommandError(f"{cls.__name__.lower()} {name!r} was deleted meanwhile")
-                        if snapshots.is_over(event.object):
-                            return event.object
-        except CompactedError:
-            listing = await client.list(cls, namespace, field_selector=f"metadata.name={name}")
-            if not listing.items:
-                raise CommandError(f"{cls.__name__.lower()} {name!r} was deleted meanwhile") from None
-            order, after = listing.items[0], listing.revision
-    return order

@@ -126,11 +126,12 @@ fields:
   ClaimRestoreSpec:
     claimName: The claim that gets the content. It is created if it does not exist.
     createOnly: If true, the restore fails if the claim exists.
+    move: If true, the claim keeps its content, and gets it on another node or in a volume of another class.
     nodeName: Where the claim's volume is to be. By default where it is, or on a node that has the snapshot.
     snapshotName: The ClaimSnapshot with the content.
     sourceClaimName: The claim with the content, instead of a snapshot.
   ClaimRestoreStatus:
-    phase: Empty at first, then Unpacking, Replacing or Binding, and Succeeded or Failed.
+    phase: Empty at first, then steps such as Unpacking or Binding, and Succeeded or Failed.
   ClaimSnapshotSpec:
     claimName: The claim whose volume is saved.
     nodeName: A node that keeps the snapshot besides the volume's own.
@@ -473,6 +474,44 @@ fields:
     terminationGracePeriodSeconds: Replaces the pod's grace period when this probe stops the container.
     timeoutSeconds: How long a check may take; 1 by default.
   ReplicaSetSpec: *workload
+  ReplicatedVolumeSpec:
+    autoGrow: Whether the volume grows when it fills up.
+    claimName: The claim of the volume.
+    claimNamespace: The namespace of that claim.
+    group: The same for all volumes that pods use together.
+    nodeName: Where the volume is to be created, or moved with its pods. Cleared when it is there.
+    port: The TCP port of both copies, and the minor number of their DRBD device.
+    released: The data is not wanted any more, so the copies are removed.
+    resyncBytesPerSecond: The limit for all resyncs and comparisons of one node together.
+    sizeBytes: The size that the copies are to have.
+  ReplicatedVolumeStatus:
+    comparison: The last comparison of the two copies, block by block.
+    copies: At most two, on different nodes.
+    epoch: Rises with each decision about the copies, and each time that the primary loses its peer.
+    forced: A person has chosen the primary's copy, which has not been promoted yet.
+    formatted: The volume has a file system, and so may have data.
+    link: Open if the copies may connect, Closing if the primary is to disconnect, Closed if it is alone.
+    phase: Creating, Replicated, Degraded (it works, on one current copy), Unavailable or Deleting.
+    primary: The only node that may write.
+    remembered: While the record is restored, what the disk of each node says.
+    restored: The record is from a backup of the cluster, and counts for nothing until the copies have reported.
+    retired: Stale copies that were replaced, and are not removed yet.
+    sizeBytes: The size of the file system.
+    successor: The node that is to become the primary.
+  VolumeCopy:
+    attachment: The attachment in which the copy is known to have every confirmed write.
+    failure: Why the copy is never used again.
+    report: What its node last said. It is out of date while the node is not ready.
+    staleSince: Since when it misses writes.
+    state: New (it never had the data), Current or Stale.
+  CopyReport:
+    connection: In DRBD's words, such as Connected or SyncTarget.
+    disk: In DRBD's words, such as UpToDate or Inconsistent.
+    percentDone: How far a resync or a comparison is.
+    secondsLeft: How long it will probably still take.
+  VolumeComparison:
+    differingBytes: The size of the blocks that differ.
+    requested: A person asks for the next comparison now.
   ResourceQuotaSpec:
     hard: The limits by name, such as pods or requests.cpu.
     scopeSelector: Like scopes, with operators.

@@ -15,7 +15,7 @@ from typing import NoReturn
 from aiohttp import web
 
 from h9s._pb import api_pb2
-from h9s.api.kinds import ALL_KINDS_LEVEL
+from h9s.api.kinds import ALL_KINDS_LEVEL, is_unknown_kind
 from h9s.client import Client
 from h9s.clock import Clock
 from h9s.concurrency.tasks import cancel_and_wait
@@ -24,6 +24,7 @@ from h9s.errors import (
     ForbiddenError,
     FutureRevisionError,
     H9sError,
+    InvalidError,
     TimeoutExpiredError,
 )
 from h9s.gateway import health
@@ -148,7 +149,13 @@ class _Stream:
             stale_ok=bool(self._problem),
             permitted_only=True,
         )
-        return await self._client.stored.page(wanted)
+        try:
+            return await self._client.stored.page(wanted)
+        except InvalidError as error:
+            if not (revision and is_unknown_kind(error)):
+                raise
+            # While a replica is too old for a kind, it has no objects. The watch goes to a newer replica.
+            return api_pb2.ListResponse(revision=revision)
 
     async def _follow(self) -> NoReturn:
         async with aclosing(self._watch()) as responses:

@@ -22,6 +22,8 @@ const RULES = new Map([
   ["Node", other.nodeHealth],
   ["PersistentVolumeClaim", other.claimHealth],
   ["PersistentVolume", other.volumeHealth],
+  ["ReplicatedVolume", other.replicationHealth],
+  ["ClaimSnapshot", other.snapshotHealth],
   ["HorizontalPodAutoscaler", other.autoscalerHealth],
   ["PodDisruptionBudget", other.budgetHealth],
   ["ResourceQuota", other.quotaHealth],

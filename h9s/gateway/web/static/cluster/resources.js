@@ -28,6 +28,8 @@ const KINDS = [
   ["v1", "PersistentVolumeClaim", "persistentvolumeclaims"],
   ["v1", "PersistentVolume", "persistentvolumes", false],
   ["storage.k8s.io/v1", "StorageClass", "storageclasses", false],
+  ["h9s.io/v1", "ReplicatedVolume", "replicatedvolumes", false],
+  ["h9s.io/v1", "ClaimSnapshot", "claimsnapshots"],
 ];
 
 /** @returns {Resource} */

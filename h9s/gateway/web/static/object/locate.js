@@ -17,7 +17,7 @@ const LISTS = Object.entries({
   jobs: ["Job", "CronJob"],
   services: ["Service", "Ingress"],
   configuration: ["ConfigMap", "Secret", "ServiceAccount", "ResourceQuota"],
-  storage: ["PersistentVolumeClaim", "PersistentVolume", "StorageClass"],
+  storage: ["PersistentVolumeClaim", "PersistentVolume", "StorageClass", "ClaimSnapshot"],
 });
 
 /** The address of the page that lists the objects of a resource. */

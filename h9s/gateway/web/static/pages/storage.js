@@ -1,22 +1,42 @@
-// The page of claims, volumes and storage classes.
+// The page of claims, snapshots, volumes and storage classes.
 
 import { cluster, memoized } from "../cluster/state.js";
 import { pageHeader } from "../components/basics.js";
 import { h } from "../core/dom.js";
-import { parseQuantity } from "../core/format.js";
+import { bytes, parseQuantity } from "../core/format.js";
 import { route } from "../core/router.js";
 import { AGE, NAME, NONE, STATUS, USED_BY, linkTo, namespaceColumn, textColumn } from "../lists/columns.js";
+import { copiesOf } from "../lists/copies.js";
 import { listing, sectionOf } from "../lists/listing.js";
-import { isDefaultClass, sizeOf } from "../lists/wording.js";
+import { classOf, isDefaultClass, sizeOf } from "../lists/wording.js";
 
 const SIZE = { title: "Size", class: "number optional", sort: (object) => parseQuantity(sizeOf(object)), cell: sizeOf };
-const CLASS = textColumn("Class", ({ spec }) => spec.storageClassName, "extra muted");
+const CLASS = textColumn("Class", classOf, "extra muted");
 const CLAIM = {
   title: "Claim",
   class: "optional wide list-links",
   sort: ({ spec }) => spec.claimRef?.name ?? "",
   cell: ({ spec: { claimRef } }) => linkTo("PersistentVolumeClaim", claimRef?.name, claimRef?.namespace) || NONE,
 };
+const COPIES = { title: "Copies", class: "list-copies", cell: (claim) => copiesOf(claim) ?? NONE };
+
+const archiveSize = ({ status }) => Number(status?.sizeBytes ?? 0);
+const keepers = ({ spec, status }) =>
+  status?.phase === "Ready" ? [...new Set([status.nodeName, spec.nodeName])].filter(Boolean).join(", ") : "";
+
+const snapshotColumns = () => [
+  NAME,
+  namespaceColumn(),
+  STATUS,
+  {
+    ...CLAIM,
+    sort: ({ spec }) => spec.claimName,
+    cell: ({ metadata, spec }) => linkTo("PersistentVolumeClaim", spec.claimName, metadata.namespace),
+  },
+  textColumn("Nodes", keepers),
+  { ...SIZE, sort: archiveSize, cell: (each) => (archiveSize(each) ? bytes(archiveSize(each)) : NONE) },
+  AGE,
+];
 
 const classColumns = () => [
   {
@@ -45,11 +65,13 @@ export default function Storage() {
         NAME,
         namespaceColumn(),
         STATUS,
+        COPIES,
         { ...USED_BY, class: `optional ${USED_BY.class}` },
         CLASS,
         SIZE,
         AGE,
       ]),
+      sectionOf("ClaimSnapshot", "Snapshots", snapshotColumns),
       { ...sectionOf("PersistentVolume", "Volumes", () => [NAME, STATUS, CLAIM, CLASS, SIZE, AGE]), objects: volumes },
       sectionOf("StorageClass", "Classes", classColumns),
     ],

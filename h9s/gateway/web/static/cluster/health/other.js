@@ -36,8 +36,20 @@ export function nodeHealth(node) {
   return node.spec?.unschedulable ? verdict("idle", "Cordoned", "it takes no new pods") : verdict("ok", "Ready");
 }
 
+/** @param {{status?: Fields}} record */
+export function replicationHealth({ status: { phase = "Creating", message = "" } = {} }) {
+  const level = { Unavailable: "error", Degraded: "warning", Deleting: "busy" }[phase];
+  return verdict(level ?? (message ? "warning" : phase === "Replicated" ? "ok" : "busy"), phase, message);
+}
+
+/** @param {ApiObject} snapshot */
+export const snapshotHealth = ({ status: { phase = "Pending", message } = {} }) =>
+  verdict({ Ready: "ok", Failed: "error" }[phase] ?? "busy", phase, message);
+
 export function claimHealth(claim) {
   const { phase } = claim.status ?? {};
+  const replicated = phase === "Bound" && condition(claim, "Replicated");
+  if (replicated) return replicationHealth({ status: { phase: replicated.reason, message: replicated.message } });
   if (phase === "Bound") return verdict("ok", "Bound");
   if (phase === "Lost")
     return verdict("error", "Lost", `its volume “${claim.spec.volumeName}” is gone or belongs to another claim`);
@@ -57,7 +69,9 @@ export function claimHealth(claim) {
 }
 
 /** @param {ApiObject} volume */
-export function volumeHealth({ status: { phase = "Pending", message } = {} }) {
+export function volumeHealth({ metadata, status: { phase = "Pending", message } = {} }) {
+  const record = phase === "Bound" && cluster.get("ReplicatedVolume", "", metadata.name);
+  if (record) return replicationHealth(record);
   if (phase === "Released") return verdict("idle", phase, "its claim is gone, and its data is kept");
   if (phase === "Failed") return verdict("error", phase, message ?? "it could not be reclaimed");
   return verdict({ Bound: "ok", Available: "idle" }[phase] ?? "busy", phase);

@@ -10,7 +10,8 @@ import { h } from "../../core/dom.js";
 import { duration } from "../../core/format.js";
 import { pairsOf } from "../../core/objects.js";
 import { linkTo, someLinks } from "../../lists/columns.js";
-import { isDefaultClass, runTime, scheduleText, sizeOf } from "../../lists/wording.js";
+import { copiesOf, nodesOf } from "../../lists/copies.js";
+import { classOf, isDefaultClass, runTime, scheduleText, sizeOf } from "../../lists/wording.js";
 
 const NEEDS = [
   ["ConfigMap", "ConfigMaps"],
@@ -76,7 +77,7 @@ function metric({ type, resource }, { currentMetrics = [] } = {}) {
 const volume = (object) => [
   ["Size", sizeOf(object)],
   ["Access", chips(object.spec.accessModes)],
-  ["Class", linkTo("StorageClass", object.spec.storageClassName)],
+  ["Class", linkTo("StorageClass", classOf(object))],
 ];
 /** @param {ApiObject} object */
 const addresses = ({ status }) => chips(status?.loadBalancer?.ingress?.map((each) => each.ip ?? each.hostname));
@@ -138,20 +139,17 @@ const FACTS = {
     ["Type", plain(type)],
     ["Immutable", immutable && "Yes"],
   ],
-  PersistentVolumeClaim: (claim) => [...volume(claim), ["Volume", linkTo("PersistentVolume", claim.spec.volumeName)]],
+  PersistentVolumeClaim: (claim) => [
+    ...volume(claim),
+    ["Volume", linkTo("PersistentVolume", claim.spec.volumeName)],
+    ["Copies", copiesOf(claim)],
+  ],
   PersistentVolume: (object) => [
     ...volume(object),
     ["Claim", linkTo("PersistentVolumeClaim", object.spec.claimRef?.name, object.spec.claimRef?.namespace)],
     ["NFS server", plain(object.spec.nfs?.server)],
     ["Path", plain((object.spec.local ?? object.spec.hostPath ?? object.spec.nfs)?.path)],
-    [
-      "Nodes",
-      chips(
-        object.spec.nodeAffinity?.required?.nodeSelectorTerms?.flatMap(
-          (term) => term.matchExpressions?.flatMap((each) => each.values ?? []) ?? [],
-        ),
-      ),
-    ],
+    ["Nodes", chips(nodesOf(object))],
     ["Reclaim policy", object.spec.persistentVolumeReclaimPolicy],
   ],
   StorageClass: (object) => [
@@ -161,7 +159,7 @@ const FACTS = {
     ["Reclaim policy", object.reclaimPolicy],
     [
       "Claims",
-      links(cluster.all("PersistentVolumeClaim").filter(({ spec }) => spec.storageClassName === object.metadata.name)),
+      links(cluster.all("PersistentVolumeClaim").filter((claim) => classOf(claim) === object.metadata.name)),
     ],
   ],
   HorizontalPodAutoscaler: ({ metadata, spec, status }) => [

@@ -1,0 +1,169 @@
+"""What `howbectl volume ls` and `describe` show. Roles in a namespace give only what a claim itself says."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, NamedTuple
+
+from h9s._pb.core_pb2 import Node
+from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeComparison
+from h9s._pb.snapshots_pb2 import ClaimSnapshot
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
+from h9s.api import conditions, replication, storage
+from h9s.api.kinds import M, kind_of
+from h9s.cli.describe.description import Section, format_time
+from h9s.cli.printers.tables import align
+from h9s.client.served_objects import list_if_known
+from h9s.conventions.last_copies import ready_names
+from h9s.errors import ForbiddenError
+from h9s.presentation.columns.column import NONE, UNKNOWN, age, cell_text
+from h9s.presentation.columns.registry import columns_of
+from h9s.presentation.columns.storage import source_of, status_of
+from h9s.presentation.volume_copies import copies_of, home_of, state_of
+from h9s.syntax.quantity import format_bytes
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+
+@dataclass(frozen=True)
+class Storage:
+    """What the user may know. `forbidden`: the plurals of the rest."""
+
+    claims: Sequence[PersistentVolumeClaim]
+    snapshots: Sequence[ClaimSnapshot]
+    volumes: Mapping[str, PersistentVolume]
+    records: Mapping[str, ReplicatedVolume]
+    ready: set[str] | None
+    forbidden: Sequence[str]
+
+
+class _Summary(NamedTuple):
+    status: str
+    copies: str
+    message: str = ""
+
+
+async def read_storage(client: Client, namespace: str) -> Storage:
+    """Of one namespace, or of all if it is ""."""
+    forbidden = []
+
+    async def read(cls: type[M], where: str = "") -> list[M]:
+        try:
+            return await list_if_known(client, cls, where)
+        except ForbiddenError:
+            forbidden.append(kind_of(cls).plural)
+            return []
+
+    nodes = await read(Node)
+    return Storage(
+        claims=await read(PersistentVolumeClaim, namespace),
+        snapshots=await read(ClaimSnapshot, namespace),
+        volumes={each.metadata.name: each for each in await read(PersistentVolume)},
+        records={each.metadata.name: each for each in await read(ReplicatedVolume)},
+        ready=None if "nodes" in forbidden else ready_names(nodes),
+        forbidden=forbidden,
+    )
+
+
+def bound_volume(claim: PersistentVolumeClaim) -> str:
+    """The name of its volume, or "". A claim that is not bound may name another's."""
+    return claim.spec.volume_name if claim.status.phase == "Bound" else ""
+
+
+def table(seen: Storage, now: float, *, namespaces: bool, wide: bool) -> str:
+    """One line for each claim."""
+    rows = [["NAMESPACE", "CLAIM", "CLASS", "SIZE", "STATUS", "AGE", "COPIES", "MESSAGE"]]
+    for claim in seen.claims:
+        metadata, (status, copies, message) = claim.metadata, _summary(seen, claim)
+        about = [metadata.namespace, metadata.name, storage.class_of(claim) or NONE, _size(claim)]
+        rows.append([*about, status, age(metadata.creation_timestamp, now), copies, message or NONE])
+    return align(row[0 if namespaces else 1 : None if wide else -1] for row in rows)
+
+
+def description(seen: Storage, claim: PersistentVolumeClaim, now: float) -> str:
+    """The claim with its copies and snapshots."""
+    section, summary = Section(), _summary(seen, claim)
+    section.add("Claim", claim.metadata.name)
+    section.add("Namespace", claim.metadata.namespace)
+    section.add("Class", storage.class_of(claim) or NONE)
+    section.add("Volume", bound_volume(claim) or NONE)
+    record = seen.records.get(bound_volume(claim))
+    section.add("Size", _size(claim) + (" (grows by itself)" if record and record.spec.auto_grow else ""))
+    section.add("Status", summary.status)
+    section.add_if_set("Message", summary.message)
+    if record is None:
+        section.add("Copies", summary.copies)
+    else:
+        _add_copies(section, record, seen.ready)
+    if "claimsnapshots" not in seen.forbidden:
+        columns = [each for each in columns_of(kind_of(ClaimSnapshot), "howbectl") if each.name != "Claim"]
+        own = (each for each in seen.snapshots if each.spec.claim_name == claim.metadata.name)
+        rows = [[cell_text(column.cell(each), now) for column in columns] for each in own]
+        section.add_table("Snapshots", [each.name for each in columns], rows)
+    if seen.forbidden:
+        section.add("Not Shown", f"{', '.join(sorted(seen.forbidden))} (you may not list them)")
+    return "\n".join(section.lines())
+
+
+def outcome(comparison: VolumeComparison) -> str:
+    """What a comparison has found."""
+    differing = comparison.differing_bytes
+    return f"the copies differ in {format_bytes(differing)}" if differing else "the copies are the same"
+
+
+def _size(claim: PersistentVolumeClaim) -> str:
+    return claim.status.capacity.get("storage") or claim.spec.resources.requests.get("storage") or NONE
+
+
+def _summary(seen: Storage, claim: PersistentVolumeClaim) -> _Summary:
+    name, status = bound_volume(claim), status_of(claim)
+    record, volume = seen.records.get(name), seen.volumes.get(name)
+    condition = conditions.get(claim.status.conditions, replication.CONDITION)
+    if not name:
+        return _Summary(status, NONE)
+    if record is not None:
+        phase = record.status.phase or replication.CREATING
+        found = _Summary(phase, copies_of(record, seen.ready), record.status.message)
+    elif volume is not None and not replication.is_replicated(volume):
+        found = _Summary(status, _single_copy(volume, seen.ready))
+    elif volume is not None and "replicatedvolumes" not in seen.forbidden:
+        found = _Summary(replication.UNAVAILABLE, UNKNOWN, "the cluster has no record of its copies")
+    elif condition is not None:
+        counts = {replication.REPLICATED: "two are current", replication.DEGRADED: "one is current"}
+        found = _Summary(condition.reason, counts.get(condition.reason, UNKNOWN), condition.message)
+    else:
+        found = _Summary(status, "not replicated")
+    return found if status == "Bound" else found._replace(status=status)
+
+
+def _single_copy(volume: PersistentVolume, ready: set[str] | None) -> str:
+    if volume.spec.HasField("nfs"):
+        return f"{source_of(volume)} (NFS)"
+    node = home_of(volume)
+    is_away = node and ready is not None and node not in ready
+    return f"{node or source_of(volume)} (the only copy{', node not ready' if is_away else ''})"
+
+
+def _add_copies(section: Section, record: ReplicatedVolume, ready: set[str] | None) -> None:
+    status, rows = record.status, []
+    for each in (*status.copies, *status.retired):
+        is_retired, report = each in status.retired, each.report
+        is_heard = each.node_name in (ready or ()) and not (is_retired or status.restored)
+        rows.append(
+            [
+                each.node_name,
+                "Retired" if is_retired else state_of(record, each, ready),
+                format_time(each.stale_since) if each.HasField("stale_since") else "",
+                *(text or NONE if is_heard else UNKNOWN for text in (report.connection, report.disk)),
+                each.failure or (report.problem if is_heard else ""),
+            ]
+        )
+    section.add_table("Copies", ["Node", "State", "Stale Since", "Connection", "Disk", "Problem"], rows)
+    section.add_if_set("Moving To", record.spec.node_name or status.successor)
+    last = status.comparison
+    # A difference is forgotten when one of the copies is replaced.
+    result = outcome(last) if last.differing_bytes else "no difference is known"
+    text = f"{format_time(last.time)}: {result}" if last.time.seconds else "never"
+    section.add("Compared", text + ("; a comparison is requested" if last.requested else ""))

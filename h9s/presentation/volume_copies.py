@@ -1,0 +1,58 @@
+"""Where the data of volumes is, and how each copy is, in words. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume, VolumeCopy
+from h9s._pb.volumes_pb2 import PersistentVolume
+from h9s.api import replication, storage
+from h9s.presentation.columns.column import NONE
+from h9s.syntax.durations import human_duration
+
+
+def claim_of(record: ReplicatedVolume) -> str:
+    """`default/data`."""
+    return f"{record.spec.claim_namespace}/{record.spec.claim_name}"
+
+
+def home_of(volume: PersistentVolume) -> str:
+    """The node that has a local volume; "" if the volume does not name exactly one."""
+    names = {
+        name
+        for term in volume.spec.node_affinity.required.node_selector_terms
+        for each in (*term.match_expressions, *term.match_fields)
+        if each.key in (storage.HOSTNAME_LABEL, "metadata.name") and each.operator == "In"
+        for name in each.values
+    }
+    return names.pop() if len(names) == 1 else ""
+
+
+def resync_of(record: ReplicatedVolume) -> CopyReport | None:
+    """The report of the copy that catches up. It counts only if a primary that works says the same."""
+    reports = {each.report.connection: each.report for each in record.status.copies}
+    is_confirmed = record.status.phase == replication.DEGRADED and "SyncSource" in reports
+    return reports.get("SyncTarget") if is_confirmed else None
+
+
+def state_of(record: ReplicatedVolume, copy: VolumeCopy, ready: Collection[str] | None = None) -> str:
+    """`Stale, resync 40%, 2m left`. `ready`: the nodes that are, if that is known."""
+    words = ["Failed" if copy.failure else copy.state]
+    if record.status.restored:
+        words = ["Unknown"]
+    elif copy.node_name == record.status.primary:
+        words.append("primary")
+    report = copy.report
+    work = {"SyncTarget": "resync", "VerifyS": "comparison"}.get(report.connection)
+    if ready is not None and copy.node_name not in ready:
+        words.append("node not ready")
+    elif work and not record.status.restored and (ready is not None or report == resync_of(record)):
+        words.append(f"{work} {report.percent_done}%")
+        words += [f"{human_duration(report.seconds_left)} left"] if report.seconds_left else []
+    return ", ".join(words)
+
+
+def copies_of(record: ReplicatedVolume, ready: Collection[str] | None = None) -> str:
+    """`n1 (Current, primary), n2 (Current)`."""
+    texts = (f"{each.node_name} ({state_of(record, each, ready)})" for each in record.status.copies)
+    return ", ".join(texts) or NONE

@@ -1,0 +1,320 @@
+"""What people see of the copies of volumes, and what they may do to them."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from typing import Any
+
+import click
+import pytest
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb.core_pb2 import Node
+from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume
+from h9s._pb.snapshots_pb2 import ClaimSnapshot
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
+from h9s.api import replication
+from h9s.api.replication import Offer
+from h9s.cli.commands.notify.observer import Observer
+from h9s.config import ClientConfig
+from h9s.controllers.replication.observed import ObservedVolume
+from h9s.controllers.replication.summary import summary
+from h9s.controllers.state_metrics.storage import add_replicated_volume
+from h9s.controllers.storage import local_path
+from h9s.conventions import volume_records as records
+from h9s.errors import ForbiddenError, InvalidError
+from h9s.machine.checks.volumes import Volumes, read_volumes, volume_findings
+from h9s.monitoring.exposition import Exposition
+from tests.scrapes import Scrape
+from tests.unit.cli.fake_cluster import START, FakeCluster, FixedClock
+
+EARLIER = Timestamp(seconds=START - 300)
+
+
+def named(cls: type[Any], name: str, namespace: str = "", **fields: Any) -> Any:
+    return cls(metadata={"name": name, "namespace": namespace}, **fields)
+
+
+def claim(name: str, storage_class: str) -> Any:
+    spec = {"storage_class_name": storage_class, "volume_name": f"pv-{name}"}
+    status = {"phase": "Bound", "capacity": {"storage": "1Gi"}}
+    return named(PersistentVolumeClaim, name, "default", spec=spec, status=status)
+
+
+def level(differing: int = 0) -> ReplicatedVolume:
+    spec = {"claim_namespace": "default", "claim_name": "db", "size_bytes": 2**30, "port": 17400}
+    status = {"epoch": 5, "primary": "n1", "link": "Open", "formatted": True}
+    record: ReplicatedVolume = named(ReplicatedVolume, "pv-db", spec=spec, status=status)
+    for name in ("n1", "n2"):
+        report = CopyReport(attachment=name, connection="Connected", disk="UpToDate", mounted=name == "n1")
+        record.status.copies.add(node_name=name, id=name, state="Current", attachment=name, report=report)
+    record.status.comparison.differing_bytes = differing
+    return record
+
+
+def apart(successor: str = "", attachment: str = "n2") -> ReplicatedVolume:
+    record = level()
+    record.status.successor, record.status.copies[1].report.attachment = successor, attachment
+    for each in record.status.copies:
+        each.report.connection = "Unconnected"
+    return record
+
+
+def stale() -> ReplicatedVolume:
+    return records.fenced(apart(), EARLIER)
+
+
+def resyncing() -> ReplicatedVolume:
+    record = stale()
+    source, target = (each.report for each in record.status.copies)
+    source.connection = "SyncSource"
+    target.MergeFrom(
+        CopyReport(connection="SyncTarget", disk="Inconsistent", percent_done=40, seconds_left=90)
+    )
+    return record
+
+
+def restored(*reporters: str) -> ReplicatedVolume:
+    record = records.from_backup(level())
+    for name in reporters:
+        record.status.remembered[name].CopyFrom(records.memory_of(level(), 2**31))
+    return record
+
+
+def store(cluster: FakeCluster, record: ReplicatedVolume, ready: str = "n1 n2") -> None:
+    """With the controller's phase, its claim `db`, and the local claim `notes` on n2."""
+    nodes = {name: named(Node, name) for name in ("n1", "n2")}
+    for name, node in nodes.items():
+        node.status.conditions.add(type="Ready", status="True" if name in ready else "Unknown")
+    phase, message = record.status.phase, record.status.message = summary(ObservedVolume(record, nodes))
+    db, notes = claim("db", "replicated"), claim("notes", "local-path")
+    db.status.conditions.add(
+        type="Replicated", status=str(phase == "Replicated"), reason=phase, message=message
+    )
+    volume = local_path.new_volume("pv-notes", notes, StorageClass(), nodes["n2"], "/volumes")
+    volume.status.phase = "Bound"
+    for each in (*nodes.values(), record, db, notes, volume):
+        cluster.put(each)
+
+
+def stored(cluster: FakeCluster) -> Any:
+    return cluster.stored(ReplicatedVolume, "pv-db")
+
+
+def refuse(cluster: FakeCluster, error: Exception, *kinds: type[Any]) -> None:
+    def intercept(_server: str, _method: str, request: Any) -> None:
+        if hasattr(request, "key") and request.key.kind in [each.__name__ for each in kinds]:
+            raise error
+
+    cluster.intercept = intercept
+
+
+def with_client(cluster: FakeCluster, work: Any) -> Any:
+    async def run() -> Any:
+        config = ClientConfig(servers=cluster.servers, ca=b"", certificate=b"", key=b"")
+        async with cluster.open(config, clock=FixedClock(), rng=random.Random(1), deadline=30) as client:
+            return await work(client)
+
+    return asyncio.run(run())
+
+
+def test_ls_has_volumes_and_snapshots_and_its_formats_for_scripts_only_snapshots(cluster, howbectl):
+    store(cluster, resyncing())
+    cluster.put(named(ClaimSnapshot, "monday", "default", spec={"claim_name": "db"}))
+    assert [" ".join(line.split()) for line in howbectl("volume ls").lines] == [
+        "CLAIM CLASS SIZE STATUS AGE COPIES",
+        "db replicated 1Gi Degraded 3m12s n1 (Current, primary), n2 (Stale, resync 40%, 90s left)",
+        "notes local-path 1Gi Bound 3m12s n2 (the only copy)",
+        "",
+        "NAME CLAIM STATUS SIZE NODES AGE",
+        "monday db Pending <none> <none> 3m12s",
+    ]
+    for output in ("name", "json"):
+        assert howbectl(f"volume ls -o {output}") == howbectl(f"get claimsnapshots -o {output}")
+    for line in (
+        "volume ls -A -o wide",
+        "volume describe db",
+        "describe pvc db",
+        "get replicatedvolumes -o wide",
+    ):
+        assert "the one on n2 is catching up" in howbectl(line).stdout
+    assert "monday" in howbectl("volume describe pvc/db").stdout
+    assert "monday" not in howbectl("volume describe notes").stdout
+
+
+def test_the_report_of_a_node_that_is_not_ready_is_not_shown(cluster, howbectl):
+    store(cluster, resyncing(), ready="")
+    said = "".join(
+        howbectl(line).stdout for line in ("volume ls", "volume describe db", "get replicatedvolumes")
+    )
+    assert "n2 (Stale, node not ready)" in said
+    assert "n2 (the only copy, node not ready)" in said
+    assert not any(word in said for word in ("40%", "SyncTarget", "UpToDate"))
+
+
+def test_roles_in_a_namespace_show_what_the_claim_says(cluster, howbectl):
+    store(cluster, stale())
+    refuse(cluster, ForbiddenError("no"), Node, PersistentVolume, ReplicatedVolume)
+    _, db, notes = howbectl("volume ls").lines
+    assert db.endswith("one is current")
+    assert notes.endswith("not replicated")
+    assert "replicatedvolumes (you may not list them)" in howbectl("volume describe db").stdout
+
+
+def test_an_older_apiserver_has_no_records(cluster, howbectl):
+    store(cluster, level())
+    refuse(cluster, InvalidError("unknown kind 'ReplicatedVolume.h9s.io'"), ReplicatedVolume)
+    assert "n2 (the only copy)" in howbectl("volume ls").stdout
+    assert not with_client(cluster, read_volumes).records
+
+
+@pytest.mark.parametrize(
+    ("record", "words"),
+    [
+        (stale(), "stale since Tue, 14 Nov 2023 22:08:20 +0000 (5m ago)"),
+        (records.retired(stale(), "n2", EARLIER), "stale since"),
+        (apart("n2", "rebooted"), "recorded as current, but cannot prove it"),
+        (resyncing(), "DANGER: a resync"),
+        (records.failed(apart(), "n2", "bad disk", EARLIER), "DANGER: the copy on n2 has failed (bad disk)"),
+        (restored("n2"), "from a backup"),
+    ],
+)
+def test_promote_says_what_is_lost_asks_and_waits(cluster, howbectl, record, words):
+    def mount() -> None:
+        changed = records.proven(stored(cluster), "n2", "new")
+        changed.status.copies[0].report.MergeFrom(CopyReport(attachment="new", mounted=True))
+        cluster.put(changed)
+
+    store(cluster, record, ready="n2")
+    for answer in ("", "\n", "n\n"):
+        declined = howbectl("volume promote db", stdin=answer)
+        assert declined.exit_code
+        assert words in declined.stderr
+        assert "Make sure that n1 is off" in declined.stderr
+        assert stored(cluster).status == record.status
+    cluster.while_watched(mount)
+    assert howbectl("volume promote db", stdin="y\n").lines[-1] == "persistentvolumeclaim/db promoted on n2"
+    assert stored(cluster).spec.size_bytes == (2**31 if record.status.restored else 2**30)
+    assert "Retired" in howbectl("volume describe db").stdout
+
+
+@pytest.mark.parametrize("epochs", [0, 1])
+@pytest.mark.parametrize("moment", ["question", "commit"])
+def test_promote_counts_only_in_the_epoch_that_was_shown(cluster, howbectl, monkeypatch, epochs, moment):
+    def change(*_: Any, **__: Any) -> bool:
+        changed = stored(cluster)
+        changed.status.epoch += epochs
+        changed.status.copies[1].report.mounted = True
+        cluster.put(changed)
+        return True
+
+    store(cluster, stale(), ready="n2")
+    if moment == "question":
+        monkeypatch.setattr(click, "confirm", change)
+    else:
+        cluster.before_commit.append(change)
+    said = howbectl("volume promote db --timeout 10ms", stdin="y\n").stderr
+    assert ("has changed meanwhile" if epochs else "timed out waiting for n2 to mount") in said
+    assert stored(cluster).status.primary == ("n1" if epochs else "n2")
+
+
+@pytest.mark.parametrize(
+    ("record", "ready", "line", "words"),
+    [
+        (level(), "n2", "promote db --yes", "works on n1"),
+        (stale(), "n1 n2", "promote db --node n2 --yes", "works on n1"),
+        (apart("n2"), "n2", "promote db --yes", "n2 is about to take over"),
+        (records.taken_over(apart("n2"), EARLIER), "n1 n2", "promote db --node n1 --yes", "about to mount"),
+        (stale(), "", "promote db --yes", "start n1 or n2"),
+        (stale(), "n2", "promote db --node n1 --yes", "'n1' is not ready"),
+        (stale(), "n2", "promote db --node n3 --yes", "'n3' has no copy"),
+        (restored(), "n2", "promote db --yes", "has reported no copy"),
+        (restored("n2"), "n1 n2", "promote db --yes", "choose one with --node"),
+        (restored("n1", "n2"), "n2", "promote db --yes", "starts by itself"),
+        (level(), "n1 n2", "promote notes --yes", "has no replicated volume"),
+        (level(), "n1 n2", "discard db --node n2 --yes", "no comparison has found"),
+        (level(4096), "n2", "discard db --node n2 --yes", "on n1, must be current"),
+        (
+            records.fenced(level(4096), EARLIER),
+            "n1 n2",
+            "discard db --node n1 --yes",
+            "on n2, must be current",
+        ),
+        (stale(), "n1 n2", "compare db", "needs two current copies"),
+    ],
+)
+def test_a_refusal_names_its_cause_and_changes_nothing(cluster, howbectl, record, ready, line, words):
+    store(cluster, record, ready)
+    result = howbectl(f"volume {line}")
+    assert words in result.stderr
+    assert (result.exit_code, stored(cluster).status) == (1, record.status)
+
+
+@pytest.mark.parametrize(
+    ("result", "code", "words"),
+    [(level(), 0, "the same"), (level(4096), 1, "differ in 4Ki"), (stale(), 1, "put off")],
+)
+def test_compare_waits_for_the_result(cluster, howbectl, result, code, words):
+    store(cluster, level())
+    asked = []
+    result.status.comparison.time.seconds = 0 if words == "put off" else START
+    cluster.while_watched(
+        lambda: asked.append(stored(cluster).status.comparison.requested), lambda: store(cluster, result)
+    )
+    said = howbectl("volume compare db")
+    assert (asked, said.exit_code) == ([True], code)
+    assert words in said.stdout + said.stderr
+
+
+def test_discard_gives_up_one_copy(cluster, howbectl):
+    store(cluster, level(4096))
+    assert "pods on n1 are killed" in howbectl("volume discard db --node n1", stdin="n\n").stderr
+    assert howbectl("volume discard db --node n2", stdin="y\n").exit_code == 0
+    assert "n1 (Current, primary), n2 (Failed)" in howbectl("volume ls").stdout
+
+
+@pytest.mark.parametrize(
+    ("record", "ready", "notified", "found", "metrics"),
+    [
+        (level(), "n1 n2", "", "", [2, 0, 0]),
+        (level(4096), "n1 n2", "differ in 4Ki", "needs attention", [2, 0, 4096]),
+        (resyncing(), "n1 n2", "Degraded: only", "n1 would take the only current copy", [1, 0.4, 0]),
+        (resyncing(), "", "Unavailable", "is unavailable", [1, 0, 0]),
+        (restored(), "n1 n2", "from a backup", "is unavailable", [0, 0, 0]),
+    ],
+)
+def test_notify_doctor_and_metrics_agree(cluster, record, ready, notified, found, metrics):
+    store(cluster, record, ready)
+    seen = with_client(
+        cluster, lambda client: Observer(client, namespace="default", warn=pytest.fail).observe()
+    )
+    assert [notified in each.cause for each in seen.problems.values()] == [True] * bool(notified)
+    assert "PersistentVolumeClaim" in seen.kinds
+    local, *others = volume_findings(with_client(cluster, read_volumes), [])
+    assert (local.what, local.is_warning) == (
+        "the loss of n2 would take the only copy of default/notes",
+        True,
+    )
+    assert [found in each.what for each in others] == [True] * bool(found)
+    add_replicated_volume(out := Exposition(), record)
+    for name, value in zip(("current_copies", "resync_done_ratio", "differing_bytes"), metrics, strict=True):
+        assert Scrape(out.text().encode()).values(f"h9s_volume_{name}", persistentvolumeclaim="db") == [value]
+
+
+@pytest.mark.parametrize(
+    ("offer", "words", "counts"),
+    [
+        (Offer(free_bytes=2**33), "Room for Copies: 8Gi", [0, 0]),
+        (Offer("install drbd-utils"), "Takes No Copies: install drbd-utils", [0, 1]),
+        (Offer(unknown=("pv-old.1",)), "Unknown Copies: pv-old.1", [1, 1]),
+    ],
+)
+def test_the_offer_of_a_node_in_describe_and_doctor(cluster, howbectl, offer, words, counts):
+    node = named(Node, "n1")
+    node.metadata.annotations[replication.NODE_OFFER] = offer.annotation()
+    cluster.put(node)
+    assert words in " ".join(howbectl("describe node n1").stdout.split())
+    unused = Volumes(classes=[named(StorageClass, "replicated", provisioner=replication.PROVISIONER)])
+    used = unused._replace(claims=[claim("db", "replicated")])
+    assert [len(volume_findings(each, [node])) for each in (unused, used)] == counts
