@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim, PersistentVolumeClaimSpec
 from h9s.api import storage
 from h9s.api.kinds import REPLICATION_LEVEL
 from h9s.apiserver.admission.replicated_volumes import claim_warning
@@ -31,13 +33,13 @@ NOW = Timestamp(seconds=1)
 
 def claim(mode="ReadWriteOnce", **spec):
     spec |= {"access_modes": [mode], "resources": {"requests": {"storage": "1Gi"}}}
-    return PersistentVolumeClaim(metadata=meta("db", "default"), spec=spec)
+    return PersistentVolumeClaim(metadata=meta("db", "default"), spec=PersistentVolumeClaimSpec(**spec))
 
 
 def level_record(**status):
     """Current on n1 and n2; n3 has a retired copy."""
     record = new_record("pv", claim(), replicated_class(), "")
-    fields = {"epoch": 5, "primary": "n1", "link": "Open", "formatted": True} | status
+    fields: Any = {"epoch": 5, "primary": "n1", "link": "Open", "formatted": True} | status
     record.MergeFrom(ReplicatedVolume(status=fields))
     for number in (1, 2):
         record.status.copies.add(node_name=f"n{number}", id=f"a{number}", state="Current")

@@ -53,7 +53,7 @@ def test_a_server_opens_only_its_apis_to_strangers() -> None:
 
 
 def test_a_worker_opens_to_strangers_only_what_is_meant_for_them() -> None:
-    def public(machine: Machine, facts: ClusterFacts) -> list[tuple[int, ...]]:
+    def public(machine: Machine, facts: ClusterFacts) -> list[tuple[int, ...] | range]:
         return [each.ports for each in needs_of(machine, facts).openings if each.sources is None]
 
     assert public(WORKER, FACTS) == []
