@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 
 from h9s._pb import volumes_pb2
-from h9s.api import replication, rules
+from h9s.api import conditions, replication, rules
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.pod_defaults import claim_spec_defaults
@@ -92,6 +92,9 @@ def claim_update_errors(
     errors = check.unchanged(new.spec, expected, "spec", but=("resources", "volume_attributes_class_name"))
     wanted, before = (spec.resources.requests.get("storage") for spec in (new.spec, old.spec))
     try:
+        if before and conditions.get(old.status.conditions, replication.CONDITION) is not None:
+            # A request for more than a replicated volume could get may be taken back.
+            before = min(before, old.status.capacity.get("storage") or before, key=quantity.parse)
         if wanted and before and quantity.parse(wanted) < quantity.parse(before):
             errors += check.error("spec.resources.requests[storage]", f"cannot be less than it was, {before}")
     except InvalidError:

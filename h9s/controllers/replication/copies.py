@@ -35,7 +35,8 @@ def next_record(observed: ObservedVolume) -> ReplicatedVolume:
         changed = records.next_epoch(record)
         changed.status.successor = successor
         return changed
-    is_lost = not successor and (own.failure or observed.is_silent(own.node_name))
+    has_no_room = is_broken(own) and not own.public_key and placement.obstacle(observed, own.node_name)
+    is_lost = not successor and (own.failure or has_no_room or observed.is_silent(own.node_name))
     if is_lost and not status.formatted and placement.best_node(observed):
         # Nothing was written yet, so it can begin again elsewhere.
         return _without_copies(observed)

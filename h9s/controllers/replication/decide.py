@@ -12,7 +12,7 @@ from h9s.api import conditions, replication
 from h9s.api.replication import CURRENT, PROVISIONER, current_nodes
 from h9s.client import operations
 from h9s.controllers.decision import Decision, EventNote, first_batch
-from h9s.controllers.replication import copies, sizes
+from h9s.controllers.replication import copies, placement, sizes
 from h9s.controllers.replication.observed import ObservedVolume
 from h9s.controllers.replication.summary import summary
 from h9s.controllers.storage import replicated
@@ -82,8 +82,10 @@ def _with_spec(observed: ObservedVolume) -> ReplicatedVolume:
         spec.mount_options[:] = observed.volume.spec.mount_options
     if spec.node_name and record.status.copies:
         has_arrived = all(each.status.primary == spec.node_name for each in group)
+        there = replication.copy_on(record, spec.node_name)
+        is_blocked = there is None and placement.obstacle(observed, spec.node_name)
         # A move that is left open would stop the pods at some later day.
-        if has_arrived or not observed.is_ready(spec.node_name):
+        if has_arrived or is_blocked or not observed.is_ready(spec.node_name):
             spec.node_name = ""
     return record
 

@@ -37,16 +37,20 @@ def obstacle(observed: ObservedVolume, name: str) -> str:
 def wanted_nodes(observed: ObservedVolume) -> list[str]:
     """Where the volume needs copies, so that its pods can run: at a move's destination, or where the first
     volume of its group has them."""
+    return [observed.destination] if observed.destination else _nodes_of_group(observed)
+
+
+def _nodes_of_group(observed: ObservedVolume) -> list[str]:
     first = observed.group[0].record
-    if observed.destination or first is observed.record:
-        return list(filter(None, [observed.destination]))
+    if first is observed.record:
+        return []
     copies = sorted(first.status.copies, key=lambda each: each.node_name != first.status.primary)
     return [each.node_name for each in copies if not is_broken(each)]
 
 
 def best_node(observed: ObservedVolume) -> str:
     """The node for the first copy, or for one beside the primary's; "" if none can take it."""
-    status, wanted = observed.record.status, wanted_nodes(observed)
+    status, wanted = observed.record.status, [observed.destination, *_nodes_of_group(observed)]
     primary = observed.nodes.get(status.primary, core_pb2.Node())
     pods = [pod for member in observed.group for pod in member.pods] or [core_pb2.Pod()]
     needs = {requirements_of(pod) for pod in pods}

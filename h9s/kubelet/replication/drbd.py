@@ -24,6 +24,8 @@ logger = logging.getLogger(__name__)
 PREFIX = "h9s-"
 MAJOR = 147
 
+#: A primary that loses its disk and then its peer freezes. Or it would confirm what only that disk has.
+RESOURCE_OPTIONS = ("--on-no-data-accessible=suspend-io",)
 DISK_OPTIONS = (
     # A primary that loses its peer freezes, and calls the handler.
     "--fencing=resource-and-stonith",

@@ -151,6 +151,10 @@ class FenceServer:
         self._waiting: dict[asyncio.Future[int], str] = {}
         self._asked = asyncio.Event()
 
+    def waiting_volumes(self) -> set[str]:
+        """Those whose handlers have no verdict yet."""
+        return set(self._waiting.values())
+
     async def run(self) -> NoReturn:
         """Run until cancelled."""
         self._folder.mkdir(exist_ok=True, mode=0o700)

@@ -54,6 +54,7 @@ class ReplicationHost:
         self._unreadable: list[Path] = []
         self._guarded: tuple[Mapping[int, str], Collection[str]] = {}, []
         self._must_guard, self._is_guarded = asyncio.Event(), asyncio.Event()
+        self.fences = fencing.FenceServer(fencing.Arbiter(context.client, context.settings.node_name))
         self._installing = asyncio.Lock()
 
     def new_copy(self, volume: str) -> LocalCopy:
@@ -90,9 +91,8 @@ class ReplicationHost:
     async def run(self, on_event: Callable[[], None]) -> NoReturn:
         """Run until cancelled. `on_event` is called whenever a device may have changed."""
         await self._has_copies.wait()
-        arbiter = fencing.Arbiter(self._context.client, self._settings.node_name)
         async with asyncio.TaskGroup() as group:
-            group.create_task(fencing.FenceServer(arbiter).run(), name="fence handlers")
+            group.create_task(self.fences.run(), name="fence handlers")
             group.create_task(drbd.follow_events(on_event), name="events of DRBD")
             try:
                 await self._install_helper()

@@ -87,7 +87,7 @@ class Observed:
     device: Device = field(default_factory=Device)
     is_mounted: bool = False
     needs_repair: bool = False
-    #: Seconds since the device was attached, froze, thawed or was told to disconnect.
+    #: Seconds since the device was attached, froze, thawed, was told to disconnect, or had a handler.
     waited: float = 0.0
     #: How often in a row DRBD has given up a connection by itself.
     refusals: int = 0

@@ -77,7 +77,7 @@ class DeviceStack:
         # fstrim would punch holes into the preallocated file.
         (_BLOCK / mapped / "queue/discard_max_bytes").write_text("0")
         await run("drbdmeta", self.minor, "v08", meta, "flex-external", "apply-al")
-        await run("drbdsetup", "new-resource", self.resource)
+        await run("drbdsetup", "new-resource", self.resource, *drbd.RESOURCE_OPTIONS)
         await run("drbdsetup", "new-minor", self.resource, self.minor, 0)
         options = (*drbd.DISK_OPTIONS, drbd.rate_option(resync_rate))
         await self.setup("attach", f"/dev/{mapped}", meta, "flexible", *options)

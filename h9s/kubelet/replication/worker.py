@@ -92,6 +92,10 @@ class VolumeWorker:
         self._full_at_bytes = self.seen.stored.status.size_bytes if self.copy.is_filling_up() else 0
         return before != self._full_at_bytes
 
+    def keep_waiting(self) -> None:
+        """The volume's handler is alive, so DRBD need not call another."""
+        self._waiting_since = self._clock.monotonic()
+
     def observe(
         self,
         stored: ReplicatedVolume | None,

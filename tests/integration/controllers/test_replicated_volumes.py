@@ -1,0 +1,231 @@
+"""Scheduler and controllers place replicated volumes, over a real apiserver. The nodes only pretend."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+from collections.abc import AsyncIterator
+from contextlib import suppress
+
+import pytest
+
+from h9s._pb import core_pb2, volumes_pb2
+from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume
+from h9s.api import conditions, pods, replication
+from h9s.api.replication import CLOSED, CLOSING, CURRENT, OPEN, Offer, current_nodes
+from h9s.clock import now_timestamp
+from h9s.controllers.cluster import ZONE_LABEL
+from h9s.controllers.manager import Settings
+from h9s.conventions import volume_records as records
+from h9s.errors import ConflictError, InvalidError, NotFoundError
+from tests.integration.controllers.control_plane import ControlPlane, control_plane
+
+Claim = volumes_pb2.PersistentVolumeClaim
+GI = 1 << 30
+NO_TOOLS = Offer("it needs the package drbd-utils")
+
+
+def claim(name: str, size: str = "1Gi", mode: str = "ReadWriteOnce") -> str:
+    return f"""---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {{name: {name}, namespace: default}}
+spec: {{storageClassName: replicated, accessModes: [{mode}], resources: {{requests: {{storage: {size}}}}}}}
+"""
+
+
+def workload(name: str, *claims: str, replicas: int = 1, prefers: str = "n1") -> str:
+    volumes = ", ".join(f"{{name: {each}, persistentVolumeClaim: {{claimName: {each}}}}}" for each in claims)
+    preference = f"{{matchExpressions: [{{key: kubernetes.io/hostname, operator: In, values: [{prefers}]}}]}}"
+    return f"""---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{name: {name}, namespace: default}}
+spec:
+  replicas: {replicas}
+  selector: {{matchLabels: {{app: {name}}}}}
+  template:
+    metadata: {{labels: {{app: {name}}}}}
+    spec:
+      containers: [{{name: main, image: "app:v1"}}]
+      volumes: [{volumes}]
+      affinity:
+        nodeAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution: [{{weight: 1, preference: {preference}}}]
+"""
+
+
+class Machines:
+    """Does at once what nodes would do. `dead`: those without power."""
+
+    def __init__(self, plane: ControlPlane) -> None:
+        self.plane = plane
+        self.dead: set[str] = set()
+
+    async def add(self, name: str, offer: Offer | None = None, *, zone: str = "") -> None:
+        await self.plane.add_node(name)
+        node = await self.plane.client.get(core_pb2.Node, name)
+        node.metadata.resource_version = ""
+        node.status.addresses.add(type="InternalIP", address=f"192.0.2.{name[1:]}")
+        await self.plane.client.update_status(node)
+        node.metadata.annotations[replication.NODE_OFFER] = (offer or Offer("", 8 * GI)).annotation()
+        node.metadata.labels.update({ZONE_LABEL: zone} if zone else {})
+        await self.plane.client.update(node)
+
+    async def run(self) -> None:
+        while True:
+            for record in self.plane.all(ReplicatedVolume):
+                with suppress(ConflictError, NotFoundError):
+                    if (changed := self._step(record)) != record:
+                        await self.plane.client.update_status(changed)
+            await asyncio.sleep(0.01)
+
+    def _step(self, record: ReplicatedVolume) -> ReplicatedVolume:
+        status, now = record.status, now_timestamp(self.plane.client.clock)
+        for each in status.retired:
+            if each.node_name not in self.dead and (record.spec.released or len(current_nodes(record)) == 2):
+                return records.without_retired(record, each)
+        if status.primary in self.dead or not status.primary:
+            return records.taken_over(record, now) if status.successor else record
+        users = [pod for pod in self.plane.running() if pod.spec.node_name == status.primary]
+        if status.successor and not users:
+            return records.handed_over(record)
+        if self.dead.intersection(current_nodes(record)):
+            return records.fenced(record, now)
+        if status.link == CLOSING:
+            return records.with_link(record, CLOSED)
+        changed = copy.deepcopy(record)
+        changed.status.formatted, changed.status.size_bytes = True, record.spec.size_bytes
+        alive = [each for each in changed.status.copies if each.node_name not in self.dead]
+        changed.status.link, connection = (OPEN, "Connected") if len(alive) == 2 else (CLOSED, "Unconnected")
+        for each in alive:
+            each.state, each.attachment, each.public_key = CURRENT, "first", "key"
+            is_mounted = each.node_name == status.primary
+            each.report.CopyFrom(CopyReport(attachment="first", connection=connection, mounted=is_mounted))
+        return changed
+
+    def record(self, name: str) -> ReplicatedVolume:
+        found = (each for each in self.plane.all(ReplicatedVolume) if each.spec.claim_name == name)
+        return next(found, ReplicatedVolume())
+
+    async def until_on(self, name: str, *nodes: str) -> None:
+        await self.plane.until(lambda: current_nodes(self.record(name)) == list(nodes))
+
+    async def until_pods_on(self, *nodes: str) -> None:
+        await self.plane.until(lambda: sorted(pod.spec.node_name for pod in self.plane.running()) == [*nodes])
+
+    async def until_said(self, text: str) -> None:
+        """By a condition of a claim or a pod."""
+        await self.plane.until(lambda: text in str([*self.plane.all(Claim), *self.plane.all(core_pb2.Pod)]))
+
+    async def request(self, name: str, size: str) -> None:
+        await self.plane.edit(Claim, name, lambda each: each.spec.resources.requests.update(storage=size))
+
+
+@pytest.fixture
+async def machines() -> AsyncIterator[Machines]:
+    settings = Settings(pod_eviction_timeout=0.0)
+    async with control_plane(nodes=0, settings=settings, node_grace_period_ms=3000) as plane:
+        made = Machines(plane)
+        plane.start("copies", made.run())
+        await made.add("n1", zone="east")
+        yield made
+
+
+async def test_a_pod_stays_while_its_primary_is_connected_and_then_follows_its_volumes(machines):
+    plane = machines.plane
+    await machines.add("n2", Offer("", 99 * GI), zone="east")
+    await machines.add("n3", zone="west")
+    await plane.apply(claim("a") + claim("b") + workload("db", "a", "b"))
+    for name in "ab":
+        await machines.until_on(name, "n1", "n3")
+    await machines.until_pods_on("n1")
+    assert machines.record("a").spec.port != machines.record("b").spec.port
+
+    await plane.silence("n1")
+    await plane.until(lambda: machines.record("a").status.successor == "n3")
+    await plane.until_quiet(seconds=0.3)
+    assert machines.record("a").spec.group == machines.record("b").spec.group != ""
+    assert [(pod.spec.node_name, pods.is_ready(pod)) for pod in plane.running()] == [("n1", True)]
+
+    machines.dead.add("n1")
+    await machines.until_pods_on("n3")
+    await machines.until_said("only the copy on n3 is current: n1 is away")
+
+    sooner = {replication.REPLACE_AFTER: "10s"}
+    await plane.edit(
+        volumes_pb2.StorageClass, "replicated", lambda one: one.metadata.annotations.update(sooner)
+    )
+    for name in "ab":
+        await machines.until_on(name, "n2", "n3")
+        assert [each.node_name for each in machines.record(name).status.retired] == ["n1"]
+
+
+async def test_one_copy_says_so_until_a_second_machine_joins(machines):
+    plane = machines.plane
+    await machines.add("n2", NO_TOOLS)
+    await plane.apply(claim("a") + workload("db", "a", prefers="n2"))
+    await machines.until_said("no other node can take one (n2: it needs the package drbd-utils)")
+    assert not conditions.is_true(plane.get(Claim, "a").status.conditions, "Replicated")
+    await machines.add("n3")
+    await plane.until(lambda: conditions.is_true(plane.get(Claim, "a").status.conditions, "Replicated"))
+
+    await plane.apply(workload("other", "a", replicas=2, prefers="n3"))
+    await machines.until_pods_on("n1", "n1", "n1")
+
+
+async def test_volumes_on_different_machines_come_together_for_a_pod(machines):
+    plane = machines.plane
+    await machines.add("n2")
+    await plane.apply(claim("a") + workload("first", "a"))
+    await machines.until_on("a", "n1", "n2")
+    for name in ("n3", "n4"):
+        await machines.add(name, Offer("", 99 * GI), zone=name)
+    _, second = await plane.apply(claim("b") + workload("second", "b", prefers="n3"))
+    await machines.until_on("b", "n3", "n4")
+    await plane.client.delete(type(second), "second", "default")
+    await machines.until_pods_on("n1")
+
+    await plane.apply(workload("both", "a", "b"))
+    await machines.until_on("b", "n1", "n2")
+    await machines.until_pods_on("n1", "n1")
+
+
+async def test_what_cannot_be_had_names_its_cause(machines):
+    plane = machines.plane
+    await plane.apply(claim("huge", "1Ti") + workload("huge", "huge"))
+    await machines.until_said("its disk has room for 8Gi, not for 1Ti")
+    await plane.apply(claim("shared", mode="ReadWriteMany") + workload("shared", "shared"))
+    await machines.until_said("one node at a time, not ReadWriteMany")
+    assert not plane.all(ReplicatedVolume)
+
+    await plane.apply(claim("a") + workload("db", "a"))
+    await machines.until_on("a", "n1")
+    await machines.request("a", "1Ti")
+    await machines.until_said("it cannot grow to 1Ti on n1")
+    await machines.request("a", "2Gi")
+    await plane.until(lambda: plane.get(Claim, "a").status.capacity["storage"] == "2Gi")
+    with pytest.raises(InvalidError, match="cannot be less than it was, 2Gi"):
+        await machines.request("a", "1Gi")
+    wrong = {replication.RESYNC_RATE: "fast"}
+    with pytest.raises(InvalidError, match="bytes a second"):
+        await plane.edit(
+            volumes_pb2.StorageClass, "replicated", lambda one: one.metadata.annotations.update(wrong)
+        )
+
+
+@pytest.mark.parametrize("policy", ["Delete", "Retain"])
+async def test_copies_are_released_only_with_the_policy_delete(machines, policy):
+    plane, released = machines.plane, set()
+    plane.cache.of(ReplicatedVolume).add_handler(lambda _, new: released.add(bool(new and new.spec.released)))
+    _, db = await plane.apply(claim("a") + workload("db", "a"))
+    await machines.until_on("a", "n1")
+    name, volumes = machines.record("a").metadata.name, volumes_pb2.PersistentVolume
+    await plane.edit(volumes, name, lambda one: setattr(one.spec, "persistent_volume_reclaim_policy", policy))
+    await plane.client.delete(type(db), "db", "default")
+    await plane.client.delete(Claim, "a", "default")
+    if policy == "Retain":
+        await plane.until(lambda: plane.get(volumes, name, "").status.phase == "Released")
+        await plane.client.delete(volumes, name)
+    await plane.until(lambda: not plane.all(ReplicatedVolume) and not plane.all(volumes))
+    assert any(released) == (policy == "Delete")

@@ -1,0 +1,240 @@
+"""What people do to replicated volumes, rightly or wrongly, on real DRBD."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster.lab.bare.firewalls import Firewall, disable_firewall, enable_firewall
+from cluster.lab.bare.volume_cluster import SERVER
+from cluster.lab.machines import MachineError
+from h9s.api import replication
+from tests.lab.volumes.support import FOLDER, Volume, cut_off, eventually, is_ready
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
+
+#: It confirms each write in a file of its machine, which no partition keeps it from.
+WRITER = """
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: writer}
+spec:
+  serviceName: writer
+  selector: {matchLabels: {app: writer}}
+  template:
+    metadata: {labels: {app: writer}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      tolerations:
+        - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute}
+      containers:
+        - name: writer
+          image: busybox
+          imagePullPolicy: Never
+          command:
+            - sh
+            - -c
+            - |
+              while read id </proc/sys/kernel/random/uuid; do
+                echo $id >>/data/log && sync /data/log && echo $id >>/host/confirmed; sleep 1
+              done
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: more, mountPath: /more, subPath: part}
+            - {name: host, mountPath: /host}
+      volumes: [{name: host, hostPath: {path: /srv}}]
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        storageClassName: replicated
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: 64Mi}}
+    - metadata: {name: more, annotations: {h9s.io/auto-grow: "true"}}
+      spec:
+        storageClassName: replicated
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: 32Mi}}
+"""
+
+
+@pytest.fixture(scope="module")
+def volume(cluster) -> Volume:
+    cluster.howbectl("apply", "-f", "-", text=WRITER)
+    return Volume(cluster, "writer-0")
+
+
+@pytest.fixture
+def nodes(cluster, volume) -> tuple[str, str]:
+    """The primary, on which the pod runs, and its peer."""
+    volume.await_replicated()
+    cluster.howbectl("wait", "pvc/more-writer-0", "--for=condition=Replicated", "--timeout=300s")
+    first, second = volume.await_replicated()
+    volume.await_pod_on(first)
+    return first, second
+
+
+def in_pod(cluster, script: str) -> str:
+    return cluster.howbectl("exec", "writer-0", "--", "sh", "-ec", script)
+
+
+def mebibytes(cluster, path: str) -> int:
+    return int(in_pod(cluster, f"df -m {path}").split()[-5])
+
+
+def request(volume: Volume, size: str) -> None:
+    patch = f'{{"spec": {{"resources": {{"requests": {{"storage": "{size}"}}}}}}}}'
+    volume.cluster.howbectl("patch", "pvc", volume.claim, "-p", patch)
+
+
+def assert_nothing_lost(cluster, volume: Volume, primary: str) -> None:
+    read = "touch /srv/confirmed; cat /srv/confirmed"
+    confirmed = {line for name in cluster.guests for line in cluster.shell(name, read).split()}
+    assert confirmed
+    assert confirmed <= set(cluster.shell(primary, f"cat {volume.mount_point()}/data/log").split())
+
+
+def test_a_size_holds_until_the_claim_asks_for_more(cluster, volume, nodes):
+    assert "No space left" in in_pod(cluster, "fallocate -l 80M /data/big 2>&1 || rm /data/big")
+    with pytest.raises(MachineError, match="cannot be less than it was"):
+        request(volume, "32Mi")
+    request(volume, "128Mi")
+    in_pod(cluster, "fallocate -l 20M /more/big")
+    eventually(lambda: mebibytes(cluster, "/data") > 110 and mebibytes(cluster, "/more") > 50)
+    in_pod(cluster, "fallocate -l 80M /data/big; rm /data/big")
+    cluster.shell(nodes[0], f"fstrim {volume.mount_point()} || true")
+    for name in nodes:
+        assert int(cluster.shell(name, f"du -m {volume.file()}").split()[0]) >= 128
+
+
+def test_a_deposed_primary_confirms_nothing_more_and_catches_up_with_a_larger_volume(cluster, volume, nodes):
+    first, second = nodes
+    with cut_off(cluster, first):
+        volume.await_pod_on(second)
+        request(volume, "160Mi")
+        volume.await_record(lambda record: record.status.size_bytes == 160 << 20)
+    assert volume.await_replicated() == (second, first)
+    assert_nothing_lost(cluster, volume, second)
+
+
+def test_a_full_disk_stops_neither_writes_nor_the_handler(cluster, volume, nodes):
+    first, second = nodes
+    write = f"dd if=/dev/urandom of={volume.mount_point()}/big bs=1M count=20 conv=fsync"
+    try:
+        cluster.shell(first, "fallocate -l 100G /var/lib/h9s/filler || true")
+        with cut_off(cluster, second):
+            cluster.shell(first, f"{write}; rm {volume.mount_point()}/big")
+            volume.await_record(lambda record: record.status.link == replication.CLOSED)
+    finally:
+        cluster.shell(first, "rm /var/lib/h9s/filler")
+
+
+def test_a_difference_is_reported_and_stays_until_a_person_chooses(cluster, volume, nodes):
+    second = nodes[1]
+    spoil = f"dd if=/dev/urandom of=$(echo {volume.file()}) bs=4096 seek=15000 count=1 conv=notrunc,fsync"
+    cluster.shell(second, spoil)
+    for _ in range(2):
+        with pytest.raises(MachineError, match="4Ki"):
+            cluster.howbectl("volume", "compare", volume.claim)
+    cluster.howbectl("volume", "discard", volume.claim, "--node", second, "--yes")
+    volume.await_record(lambda record: not record.status.comparison.differing_bytes)
+    volume.await_replicated()
+    cluster.howbectl("volume", "compare", volume.claim)
+
+
+def test_a_primary_whose_file_is_deleted_switches_over(cluster, volume, nodes):
+    first, second = nodes
+    cluster.shell(first, f"rm {volume.file()}")
+    volume.await_message("/data is missing")
+    volume.await_pod_on(second)
+    assert_nothing_lost(cluster, volume, second)
+
+
+def test_a_file_system_with_errors_waits_for_its_repair(cluster, volume, nodes):
+    first, port = nodes[0], volume.record().spec.port
+    cluster.shell(first, f"echo trial >/sys/fs/ext4/drbd{port}/trigger_fs_error")
+    volume.await_message("its file system has errors")
+    cluster.howbectl("scale", "statefulset", "writer", "--replicas", "0")
+    volume.await_message(f"run `e2fsck -f /dev/drbd{port}` on that machine")
+    cluster.howbectl("scale", "statefulset", "writer", "--replicas", "1")
+    cluster.shell(first, f"e2fsck -fy /dev/drbd{port} || [ $? = 1 ]")
+    volume.await_pod_on(first)
+    assert_nothing_lost(cluster, volume, first)
+
+
+def test_a_restored_backup_learns_from_the_copies_which_is_current(cluster, volume, nodes):
+    first, second = nodes
+    cluster.shell(SERVER, "rm -f /var/lib/h9s/backups/*; h9s backup; cp /var/lib/h9s/backups/* /root/backup")
+    token = cluster.shell(SERVER, "sed -n 's/^server: //p' /var/lib/h9s/server/join-tokens.yaml")
+    with cut_off(cluster, first):
+        volume.await_pod_on(second)
+        restore = "h9s server --install --restore /root/backup --token-file -"
+        cluster.shell(
+            SERVER,
+            f"systemctl stop h9s; cd /var/lib/h9s; rm -r server clients machine.yaml; {restore}",
+            text=token,
+        )
+        volume.await_message(f"no copy was reported by {first} since")
+        assert volume.record().status.primary == first
+    volume.await_replicated()
+    eventually(lambda: volume.pod().status.phase == "Running")
+    assert_nothing_lost(cluster, volume, volume.await_replicated()[0])
+
+
+def test_a_stale_copy_starts_only_when_a_person_promotes_it(cluster, volume, nodes):
+    first, second = nodes
+    knock = f"busybox nc -w 3 {cluster.lab.address(second)} {volume.record().spec.port} -e true 2>&1 || true"
+    with cut_off(cluster, second):
+        volume.await_alone(first)
+        cluster.lab.cut(first)
+    try:
+        eventually(lambda: is_ready(cluster, second))
+        volume.await_message("howbectl volume promote")
+        eventually(lambda: volume.device(second).connection == "WFConnection")
+        assert "timed out" in cluster.shell(SERVER, knock)
+        assert not volume.device(second).is_primary
+        for claim in (volume.claim, "more-writer-0"):
+            assert "stale" in cluster.howbectl("volume", "promote", claim, "--yes")
+        volume.await_pod_on(second)
+    finally:
+        cluster.lab.mend(first)
+    assert volume.await_replicated() == (second, first)
+
+
+def test_copies_connect_through_a_firewall_and_through_wireguard(cluster, volume, nodes):
+    def choose(transport: str) -> None:
+        before = {each.address for each in volume.record().status.copies}
+        patch = f'{{"spec": {{"transport": "{transport}"}}}}'
+        cluster.howbectl("patch", "clusternetwork", "cluster", "--type", "merge", "-p", patch)
+        changed = volume.await_record(
+            lambda record: before.isdisjoint(one.address for one in record.status.copies)
+        )
+        address, port = changed.status.copies[0].address, changed.spec.port
+        sockets = f"ss -Htn state established '( sport = {port} or dport = {port} )'"
+        eventually(
+            lambda: f"{address}:" in cluster.shell(nodes[0], sockets) and volume.device(nodes[0]).is_level
+        )
+        volume.await_replicated()
+
+    for name in nodes:
+        enable_firewall(cluster.lab, name, Firewall.UFW, ports=["22/tcp"])
+    try:
+        choose("wireguard")
+        peer = replication.peer_of(volume.record(), nodes[0])
+        assert peer is not None
+        assert " dev h9w-" in cluster.shell(nodes[0], f"ip route get {peer.address}")
+        choose("direct")
+    finally:
+        for name in nodes:
+            disable_firewall(cluster.lab, name, Firewall.UFW)
+
+
+def test_deleting_a_claim_frees_both_copies_even_if_it_asks_for_too_much(cluster, volume, nodes):
+    name = volume.record().metadata.name
+    request(volume, "1Ti")
+    volume.await_message("it cannot grow to 1Ti")
+    cluster.howbectl("delete", "statefulset", "writer")
+    cluster.howbectl("delete", "pvc", volume.claim, "more-writer-0")
+    eventually(lambda: name not in cluster.howbectl("get", "replicatedvolumes"))
+    for node in nodes:
+        assert name not in cluster.shell(
+            node, f"find {FOLDER} -maxdepth 2; losetup; dmsetup ls; drbdsetup status"
+        )

@@ -1,0 +1,94 @@
+"""The kernel's helper script and the handler, as real programs, with a store in memory."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import tempfile
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api.replication import current_nodes
+from h9s.client import Client
+from h9s.clock import SystemClock
+from h9s.config import ClientConfig
+from h9s.kubelet.child_process import Finished, run_program
+from h9s.kubelet.replication import fencing, handler
+from h9s.kubelet.replication.observed import Device
+from h9s.testing.fake_api import FakeApi
+from tests.waiting import TIMEOUT_SECONDS, until
+
+FROZEN = Device("WFConnection", is_primary=True, disk="UpToDate", is_frozen=True)
+
+
+class Node:
+    def __init__(self, client: Client, folder: Path) -> None:
+        self.client, self.folder = client, folder
+        self.devices: dict[str, tuple[int, Device]] = {}
+        self.server = fencing.FenceServer(fencing.Arbiter(client, "n1", lambda: self.devices), folder)
+        script = fencing.helper_script(run=folder, earlier="echo", client_config=folder / "none", node="n1")
+        (folder / "helper").write_text(script)
+
+    async def add(self, name: str, *, primary: str = "n1", group: str = "", restored: bool = False) -> None:
+        port = 17400 + len(self.devices)
+        self.devices[name] = port, FROZEN
+        new = ReplicatedVolume(metadata={"name": name}, spec={"port": port, "group": group})
+        record = await self.client.create(new)
+        record.status.primary, record.status.link, record.status.restored = primary, "Open", restored
+        for each in ("n1", "n2"):
+            record.status.copies.add(node_name=each, state="Current")
+        await self.client.update_status(record)
+
+    async def call(self, *words: str) -> Finished:
+        return await run_program(["sh", str(self.folder / "helper"), *words], seconds=TIMEOUT_SECONDS)
+
+
+@pytest.fixture
+async def node() -> AsyncIterator[Node]:
+    config = ClientConfig(servers=("a:1",), ca=b"", certificate=b"", key=b"")
+    async with Client(config, clock=SystemClock(), rng=random.Random(1), transport=FakeApi()) as client:
+        # The path of a socket must be short.
+        with tempfile.TemporaryDirectory() as folder:
+            made = Node(client, Path(folder))
+            task = asyncio.create_task(made.server.run())
+            await until((made.folder / handler.SOCKET).exists)
+            yield made
+            task.cancel()
+            await asyncio.wait([task])
+
+
+async def test_each_run_raises_the_epoch_and_one_commit_covers_the_volumes_of_a_pod(node):
+    for name, group in (("a", "pod"), ("b", "pod"), ("c", "")):
+        await node.add(name, group=group)
+    assert (await node.call("fence-peer", "h9s-a")).code == handler.GRANTED
+    a, b, c = (await node.client.list(ReplicatedVolume)).items
+    assert list(map(current_nodes, (a, b, c))) == [["n1"], ["n1"], ["n1", "n2"]]
+    assert a.metadata.resource_version == b.metadata.resource_version
+    assert (await node.call("fence-peer", "h9s-a")).code == handler.GRANTED
+    assert (await node.client.get(ReplicatedVolume, "a")).status.epoch == a.status.epoch + 1
+
+
+async def test_a_deposed_or_unknown_copy_stays_frozen(node):
+    await node.add("a", primary="n2")
+    assert [(await node.call("fence-peer", name)).code for name in ("h9s-a", "h9s-x")] == [handler.DENIED] * 2
+
+
+async def test_a_record_from_a_backup_makes_its_handler_wait_but_no_other(node):
+    await node.add("a", restored=True)
+    await node.add("b")
+    waiting = asyncio.create_task(node.call("fence-peer", "h9s-a"))
+    await until(node.server.waiting_volumes)
+    assert (await node.call("fence-peer", "h9s-b")).code == handler.GRANTED
+    assert not waiting.done()
+    node.devices["a"] = 17400, Device("Connected")
+    assert (await waiting).code == handler.DENIED
+
+
+async def test_the_resources_of_others_go_to_the_earlier_helper(node):
+    (node.folder / "minor-17400").touch()
+    assert await node.call("fence-peer", "r0") == (0, "fence-peer r0\n", "")
+    assert await node.call("split-brain", "minor-0") == (0, "split-brain minor-0\n", "")
+    assert await node.call("before-resync-target", "minor-17400") == (0, "", "")
