@@ -11,6 +11,7 @@ import pytest
 from click.testing import CliRunner
 
 from cluster.sim.__main__ import main
+from cluster.sim.volumes import drbd
 from cluster.sim.volumes.drbd import Drbd
 from cluster.sim.volumes.faults import inject
 from cluster.sim.volumes.node import Copy, Node
@@ -58,6 +59,7 @@ MUTATIONS: dict[str, tuple[tuple[object, str, Any], str, str]] = {
     "from_backup": ((volume_records, "from_backup", lambda record: record), "old-backup", LOSS),
     "the handler always writes": ((Copy, "handle", write_only_news), "late-proof", LOSS),
     "kill before thaw": ((Node, "kill_pod", always(False)), "deposed", LOSS),
+    "freeze without data": ((drbd, "RESOURCE_OPTIONS", ()), "disk-and-link", LOSS),
     "undo": ((undo, "ReplicatedVolume", None), "undo", "converge"),
 }
 

@@ -1,5 +1,5 @@
 """A model of DRBD 8.4 with protocol C, `fencing resource-and-stonith`, `on-io-error detach`,
-`on-no-data-accessible io-error`, and `disconnect` as every policy for conflicts. It assumes:
+`on-no-data-accessible suspend-io`, and `disconnect` as every policy for conflicts. It assumes:
 
 1. A connected primary confirms a write when the peer has answered, if either disk has taken it.
 2. Each side notices a lost link at its own time. A secondary stays UpToDate, also if it disconnects by force.
@@ -17,8 +17,9 @@
    A connected one calls no handler, and fails if the peer is primary.
 9. A failed disk calls no handler and freezes nothing. The other side begins a generation if either is
    primary. The failed one may keep its old metadata.
-10. A primary without a disk writes through an UpToDate peer. Without one its writes fail, and it does not
-    freeze. It connects only to the generation that it last used.
+10. A primary without a disk writes through an UpToDate peer. Without one it freezes, and calls no handler;
+    after `resume-io` its writes fail. It connects only to the generation that it last used. With `io-error`
+    it would not freeze, and confirm the pending writes that its disk had taken.
 11. Generations decide the direction of a resync. In the same one, after a primary has crashed, the source is
     the present primary or else the crashed one. An Inconsistent disk is always the target.
 12. If both have changed, the one that connected with `--discard-my-data` is the target. That flag counts for
@@ -38,6 +39,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple, Protocol
 
 from h9s.api.replication import CONNECTED, CONSISTENT, INCONSISTENT, OUTDATED, UP_TO_DATE
+from h9s.kubelet.replication.drbd import RESOURCE_OPTIONS
 from h9s.kubelet.replication.observed import STAND_ALONE, Device
 
 DISKLESS, UNKNOWN = "Diskless", "DUnknown"
@@ -116,9 +118,10 @@ class Drbd:
         return self.peer is not None and self.peer.inbox is not self._outbox
 
     def _change(self, connection: str = "", state: str = "", peer_state: str = "") -> None:
-        before, was_unfenced = self.peer_state, self._is_unfenced()
+        before, was_unfenced, was_starved = self.peer_state, self._is_unfenced(), self._is_starved()
         self.connection, self.state = connection or self.connection, state or self.state
         self.peer_state = peer_state or before
+        self.is_frozen |= self._is_starved() and not was_starved
         if self.state == DISKLESS:
             return
         self.is_frozen |= self._is_unfenced() and not was_unfenced
@@ -135,6 +138,10 @@ class Drbd:
 
     def _is_unfenced(self) -> bool:
         return self.is_primary and self.connection not in CONNECTED and self.peer_state not in _BEHIND
+
+    def _is_starved(self) -> bool:
+        has_no_data = self.is_primary and UP_TO_DATE not in (self.state, self.peer_state)
+        return has_no_data and "--on-no-data-accessible=suspend-io" in RESOURCE_OPTIONS
 
     def _begin_generation(self) -> None:
         self._owes_generation, generation = False, self._host.new_number()
@@ -251,7 +258,7 @@ class Drbd:
             return
         self.vanish()
         self._change(then, peer_state="" if self.peer_state in _BEHIND else UNKNOWN)
-        if not self.is_frozen or self.state == DISKLESS:
+        if not self.is_frozen or (self.state == DISKLESS and not self._is_starved()):
             self.resume()
         if self._is_unfenced() and self.state != DISKLESS:
             self._host.call_handler(self)

@@ -19,8 +19,9 @@ _SURVIVED = ("power", "shutdown", "isolation", "link", "one-way", "store", "howb
 #: nodes are the primary, its peer and the third, as they were at the beginning.
 STORIES = {
     "deposed": "isolation:0:80 80",
-    "late-takeover": "late:1:120 store:0:200 link:0:55 90 store:1:40 disk:1:0 15 power:1:2",
-    "rebooted-successor": "late:1:150 store:0:250 link:0:60 60 power:1:2 50 store:1:60 disk:1:0 15 power:1:2",
+    "late-takeover": "late:1:120 store:0:200 link:0:55 90 disk:1:0 15 power:1:2",
+    "rebooted-successor": "late:1:150 store:0:250 link:0:60 60 power:1:2 50 disk:1:0 15 power:1:2",
+    "disk-and-link": "link:0:60 2 disk:0:0",
     "undo": "grow:0:0 60 undo:0:0",
     "late-proof": "link:1:30 30 late:0:100 60 late:1:70 link:1:200 20 power:0:200",
     "peer-disk": "store:0:60 disk:1:0 20 power:0:200 power:1:2",
@@ -77,10 +78,9 @@ class Life:
         else:
             menu = rng.sample(FAULTS, rng.randint(2, 7))
             for _ in range(rng.randint(2, 16)):
+                pause = rng.randint(0, rng.choice((3, 15, 60)))
                 ticks = rng.randint(1, rng.choice((8, 40, 40, 160)))
-                self._tell(
-                    f"{rng.randint(0, rng.choice((3, 15, 60)))} {rng.choice(menu)}:{rng.choice('00112')}:{ticks}"
-                )
+                self._tell(f"{pause} {rng.choice(menu)}:{rng.choice('00112')}:{ticks}")
         self._wait(lambda: self.world.tick >= max(self.world.troubles.values(), default=0))
         self.settle()
 
