@@ -238,7 +238,7 @@ def _judge_peer(seen: Observed, record: ReplicatedVolume) -> Commit | None:
         return None
     if device.peer_disk in NO_DISK:
         return _fail(seen, record, peer.node_name, _DISK_ERROR)
-    if peer.state == CURRENT and device.peer_disk in (INCONSISTENT, OUTDATED):
+    if peer.state == CURRENT and device.peer_disk in (INCONSISTENT, OUTDATED, CONSISTENT):
         return _commit(records.fenced(record, seen.now))
     # The peer's word shows that this connection is to its present attachment.
     said = peer.report
