@@ -45,7 +45,10 @@ def check_status(new: ReplicatedVolume, old: ReplicatedVolume) -> None:
 def check_deletion(target: ApiObject, keys: ReadWriteSet, index: int) -> None:
     """Raise RefusedError for a record that is in use, and for a node that a volume cannot do without."""
     if isinstance(target, ReplicatedVolume) and not target.spec.released:
-        if keys.read_object(_VOLUME, "", target.metadata.name, index).value is not None:
+        volume = keys.read_object(_VOLUME, "", target.metadata.name, index).value
+        if volume and (
+            target.status.copies or replication.is_replicated(PersistentVolume.FromString(volume))
+        ):
             raise _refused(target, "says where the data of its PersistentVolume is: delete the claim instead")
     elif isinstance(target, Node) and target.metadata.annotations.get(ALLOW_LAST_COPY) != "true":
         _require_dispensable(target.metadata.name, keys, index)
