@@ -29,6 +29,7 @@ export function runTime(job) {
 }
 
 export const keysOf = ({ data, binaryData }) => Object.keys({ ...data, ...binaryData });
+/** @param {ApiObject} object */
 export const classOf = ({ metadata, spec }) => metadata.annotations?.["h9s.io/moved-to-class"] ?? spec.storageClassName;
 export const sizeOf = ({ spec, status }) => (status?.capacity ?? spec.capacity ?? spec.resources?.requests)?.storage;
 export const isDefaultClass = ({ metadata }) =>

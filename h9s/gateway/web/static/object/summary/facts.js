@@ -157,10 +157,7 @@ const FACTS = {
     ["Default", isDefaultClass(object) ? "Yes" : "No"],
     ["Binding", object.volumeBindingMode],
     ["Reclaim policy", object.reclaimPolicy],
-    [
-      "Claims",
-      links(cluster.all("PersistentVolumeClaim").filter((claim) => classOf(claim) === object.metadata.name)),
-    ],
+    ["Claims", links(cluster.all("PersistentVolumeClaim").filter((claim) => classOf(claim) === object.metadata.name))],
   ],
   HorizontalPodAutoscaler: ({ metadata, spec, status }) => [
     ["Scales", linkTo(spec.scaleTargetRef.kind, spec.scaleTargetRef.name, metadata.namespace)],
