@@ -34,8 +34,9 @@ def main(seeds: str, processes: int, trace: bool, volumes: bool) -> None:
     failed = []
     count = 0
     total: dict[str, int] = {}
-    run: Callable[[int], SimResult | volume_simulation.Result]
-    run = volume_simulation.run_seed if volumes else run_seed
+    run: Callable[[int], SimResult | volume_simulation.Result] = run_seed
+    if volumes:
+        run = volume_simulation.run_seed
     for result in run_seeds(run, parse_seeds(seeds), processes=processes):
         count += 1
         for name, number in result.counts().items():

@@ -98,12 +98,13 @@ def test_the_known_limit_a_disk_that_fails_in_the_instant_before_a_blackout() ->
     device = own.device
     assert device is not None
     assert device.peer is not None
-    for breaks_disk in (False, True):
-        own.write(breaks_disk=breaks_disk)
-        for side in (device.peer, device):
-            while side.inbox:
-                side.inbox.popleft()(side)
+    for side in (device.peer, device):
+        while side.inbox:
+            side.inbox.popleft()(side)
+    own.write(breaks_disk=True)
     device.drop_disk()
+    for side in (device.peer, device):
+        side.inbox.popleft()(side)
     inject(life.cluster, "blackout", node, 1)
     with pytest.raises(ViolationError, match=LOSS):
         life.settle()

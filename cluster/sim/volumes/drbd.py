@@ -16,7 +16,8 @@
    happens meanwhile. It needs exit code 7 and a disk that is at least Consistent; `--force` needs neither.
    A connected one calls no handler, and fails if the peer is primary.
 9. A failed disk calls no handler and freezes nothing. The other side begins a generation if either is
-   primary. The failed one may keep its old metadata.
+   primary. The failed one may keep its old metadata. The peer hears of the failure before it answers a
+   write that the disk has refused. DRBD does not promise that: see `breaks_disk`, and the test that uses it.
 10. A primary without a disk writes through an UpToDate peer. Without one it freezes, and calls no handler;
     after `resume-io` its writes fail. It connects only to the generation that it last used. With `io-error`
     it would not freeze, and confirm the pending writes that its disk had taken.

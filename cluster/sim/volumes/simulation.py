@@ -20,7 +20,7 @@ _SURVIVED = ("power", "shutdown", "isolation", "link", "one-way", "store", "howb
 STORIES = {
     "deposed": "isolation:0:80 80",
     "late-takeover": "late:1:120 store:0:200 link:0:55 90 disk:1:0 15 power:1:2",
-    "rebooted-successor": "late:1:150 store:0:250 link:0:60 60 power:1:2 50 disk:1:0 15 power:1:2",
+    "rebooted-successor": "late:1:150 store:0:250 link:0:60 60 power:1:2 50 disk:1:0 15 link:0:99 power:1:2",
     "disk-and-link": "link:0:60 2 disk:0:0",
     "undo": "grow:0:0 60 undo:0:0",
     "late-proof": "link:1:30 30 late:0:100 60 late:1:70 link:1:200 20 power:0:200",
@@ -161,7 +161,7 @@ class Life:
         return True
 
     def _why_a_person_is_needed(self, data: Data) -> str:
-        """Each case takes a copy that is lost, and another fault."""
+        """Each case takes a lost copy and another fault, or a backup of a volume that never had data."""
         record, copies = self.world.records[data.name], self.cluster.copies_of(data)
         status = record.status
         if status.restored:

@@ -17,7 +17,7 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api.replication import INCONSISTENT
 
 #: Anything may happen at each `yield`.
-Activity: TypeAlias = Generator[None, None, object]
+Activity: TypeAlias = Generator[None, None, None]
 Records: TypeAlias = dict[str, ReplicatedVolume]
 TICKS_PER_SECOND = 2
 
