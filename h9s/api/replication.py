@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
 from typing import NamedTuple
 
 from h9s._pb import core_pb2, volumes_pb2
@@ -150,11 +149,6 @@ def current_nodes(record: ReplicatedVolume) -> list[str]:
     return sorted(each.node_name for each in record.status.copies if each.state == CURRENT)
 
 
-def last_copies(records: Iterable[ReplicatedVolume], node: str) -> list[ReplicatedVolume]:
-    """The volumes that may lose data with this node: it has a copy, and no other is known to be current."""
-    return [
-        each
-        for each in records
-        if copy_on(each, node) is not None and not each.spec.released
-        if each.status.restored or (each.status.formatted and set(current_nodes(each)) <= {node})
-    ]
+def is_proven(copy: VolumeCopy) -> bool:
+    """Whether the copy could be promoted without its peer, going by its last report."""
+    return copy.state == CURRENT and bool(copy.attachment) and copy.attachment == copy.report.attachment

@@ -31,11 +31,10 @@ def kept_on(records: Iterable[ReplicatedVolume], node: str) -> list[ReplicatedVo
 def can_do_without(record: ReplicatedVolume, node: str, usable: Collection[str]) -> bool:
     """Whether another of the usable nodes has a copy that can be promoted.
 
-    This asks for more than `replication.last_copies`: a copy stays Current in the record when its node is
-    lost or reboots while the peer is away too.
+    Current is not enough: a copy stays so when its node is lost or reboots while the peer is away too.
     """
     return not record.status.restored and any(
-        each.state == replication.CURRENT and each.attachment == each.report.attachment
+        replication.is_proven(each)
         for each in record.status.copies
         if each.node_name != node and each.node_name in usable
     )

@@ -37,6 +37,6 @@ def update_errors(new: ReplicatedVolume, old: ReplicatedVolume) -> FieldErrors:
     errors: FieldErrors = []
     if new.spec.size_bytes < old.spec.size_bytes:
         errors += check.error("spec.sizeBytes", f"cannot be less than it was, {old.spec.size_bytes}")
-    if old.status.copies and new.spec.port != old.spec.port:
+    if old.status.copies and not old.status.restored and new.spec.port != old.spec.port:
         errors += check.error("spec.port", "cannot be changed while there are copies")
     return errors

@@ -66,7 +66,7 @@ def _phase(observed: ObservedVolume) -> tuple[str, str]:
     is_linked = bool(witnesses) and all(each.report.connection in ESTABLISHED for each in witnesses)
     if is_linked and len(replication.current_nodes(record)) == 2:
         return (UNAVAILABLE if own.report.problem and not own.report.mounted else REPLICATED), ""
-    if peer is not None and status.successor and peer.attachment == peer.report.attachment:
+    if peer is not None and status.successor and replication.is_proven(peer):
         return UNAVAILABLE, f"{peer.node_name} is about to take over from {own.node_name}"
     if own not in witnesses or is_broken(own):
         return (

@@ -16,6 +16,7 @@ from typing import TypeAlias
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.replication_pb2 import CopyReport, RememberedStatus, ReplicatedVolume, VolumeCopy
+from h9s.api import replication
 from h9s.api.replication import (
     CLOSED,
     CLOSING,
@@ -169,7 +170,7 @@ def _failure(seen: Observed, record: ReplicatedVolume, own: VolumeCopy) -> str:
     is_last = current_nodes(record) == [seen.node]
     if seen.attachment is not None and record.status.primary == seen.node:
         # So does a primary, until its peer can take over.
-        are_proven = all(each.attachment == each.report.attachment for each in record.status.copies)
+        are_proven = all(map(replication.is_proven, record.status.copies))
         is_last = is_last or not (seen.device.is_level and is_proven(seen, record) and are_proven)
     return "" if is_last and record.status.formatted else _damage(seen)
 
@@ -380,6 +381,9 @@ def report(seen: Observed, *, problem: str = "", full_at_bytes: int = 0) -> Comm
             found.disk, found.peer_disk = device.disk, device.peer_disk
             found.percent_done, found.seconds_left = device.percent_done, device.seconds_left
             found.full_at_bytes = full_at_bytes
+        if own.report.disk == INCONSISTENT and found.disk in ("", *NO_DISK):
+            # A person who promotes it must learn that it is half resynced.
+            found.disk = INCONSISTENT
     elif seen.copy_id and not may_remove(seen, record):
         found.problem = "a copy that the cluster does not know is in its place"
     if own.report == found:

@@ -123,7 +123,7 @@ class Volume:
             return (
                 status.phase == replication.REPLICATED
                 and any(each.report.mounted for each in status.copies)
-                and all(each.attachment == each.report.attachment for each in status.copies)
+                and all(map(replication.is_proven, status.copies))
                 and all(is_ready(self.cluster, each.node_name) for each in status.copies)
             )
 

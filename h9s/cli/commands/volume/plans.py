@@ -27,11 +27,6 @@ class Plan(NamedTuple):
     consequences: Sequence[str] = ()
 
 
-def is_proven(found: VolumeCopy) -> bool:
-    """Whether its report is from the attachment in which it is known to be current."""
-    return found.state == CURRENT and bool(found.attachment) and found.attachment == found.report.attachment
-
-
 def promotion(record: ReplicatedVolume, ready: Collection[str], *, node: str, now: Timestamp) -> Plan:
     """Go on with the copy on this node; without one, with the only copy on a ready node."""
     status = record.status
@@ -71,10 +66,14 @@ def _why_needless(record: ReplicatedVolume, ready: Collection[str]) -> str:
         name, report = each.node_name, each.report
         if name not in ready or each.state != CURRENT or report.problem:
             continue
-        if name == status.successor and is_proven(each) and report.disk == UP_TO_DATE:
+        if name == status.successor and replication.is_proven(each) and report.disk == UP_TO_DATE:
             return f"{name} is about to take over by itself"
         is_whole = status.forced or report.disk not in (INCONSISTENT, replication.OUTDATED)
-        if name == status.primary and is_whole and (is_proven(each) or status.link == replication.CLOSED):
+        if (
+            name == status.primary
+            and is_whole
+            and (replication.is_proven(each) or status.link == replication.CLOSED)
+        ):
             return f"{name} is about to mount the volume by itself"
     return ""
 
@@ -122,7 +121,7 @@ def discarding(record: ReplicatedVolume, ready: Collection[str], *, node: str, n
     if not record.status.comparison.differing_bytes:
         raise RefusedError("no comparison has found a difference: see `howbectl volume compare`")
     is_level = other.report.connection in replication.ESTABLISHED and other.report.disk == UP_TO_DATE
-    is_well = is_level and is_proven(other) and not other.report.problem
+    is_well = is_level and replication.is_proven(other) and not other.report.problem
     if record.status.restored or other.node_name not in ready or not is_well:
         raise RefusedError(f"the other copy, on {other.node_name}, must be current, connected and ready")
     lines = [

@@ -11,7 +11,8 @@ from h9s._pb.core_pb2 import Node
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import replication
-from h9s.cli.commands.volume.plans import Plan, is_proven
+from h9s.api.replication import is_proven
+from h9s.cli.commands.volume.plans import Plan
 from h9s.cli.commands.volume.views import bound_volume
 from h9s.cli.errors import CommandError
 from h9s.cli.printers.tables import printable
