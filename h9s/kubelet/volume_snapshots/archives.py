@@ -14,7 +14,7 @@ import os
 import re
 import shutil
 import tempfile
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
 from functools import partial
 from pathlib import Path
@@ -140,7 +140,9 @@ async def sha256(file: Path) -> str:
 async def _run(*command: str, beside: Path | None) -> None:
     """Run a program that writes `beside`. Any complaint is a failure: tar only warns of an attribute that
     it could not set. The program has ended when this returns or raises."""
-    check_space = (lambda: None) if beside is None else partial(require_space, beside.parent)
+    check_space: Callable[[], None] = (
+        (lambda: None) if beside is None else partial(require_space, beside.parent)
+    )
     check_space()
     try:
         process = await asyncio.create_subprocess_exec(

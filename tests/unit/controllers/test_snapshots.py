@@ -17,6 +17,7 @@ from h9s.api.rules.storage import claim_update_errors
 from h9s.controllers.decision import Decision
 from h9s.controllers.storage import local_path, moved_claims, restores, volumes
 from h9s.controllers.storage.classes import local_path_class
+from h9s.controllers.storage.new_volumes import RestoreState
 from h9s.controllers.storage.snapshots import Surroundings, decide
 from tests.unit.controllers.storage_world import make_claim, make_node, make_pod, make_volume
 
@@ -45,17 +46,17 @@ def new_snapshot(node: str = "n2") -> ClaimSnapshot:
     return ClaimSnapshot(metadata=metadata, spec=ClaimSnapshotSpec(claim_name="data", node_name=node))
 
 
-def ordered(around: Surroundings, **spec: Any) -> restores.RestoreState:
+def ordered(around: Surroundings, **spec: Any) -> RestoreState:
     """A new restore of a snapshot that n1 and n2 have."""
     (snapshot,) = written(decide(new_snapshot(), surroundings()))
     restore = ClaimRestore(
         metadata=meta_pb2.ObjectMeta(name="r", namespace="default", uid="restore-uid"),
         spec=ClaimRestoreSpec(snapshot_name="s", claim_name="data", **spec),
     )
-    return restores.RestoreState(restore, snapshots.with_phase(snapshot, snapshots.READY), around, {})
+    return RestoreState(restore, snapshots.with_phase(snapshot, snapshots.READY), around, {})
 
 
-def in_phase(state: restores.RestoreState, phase: str) -> restores.RestoreState:
+def in_phase(state: RestoreState, phase: str) -> RestoreState:
     (started,) = written(restores.decide(state))
     assert started.status.phase == snapshots.UNPACKING
     return replace(state, restore=snapshots.with_phase(started, phase))
@@ -107,7 +108,7 @@ def test_a_snapshot_fails_with_either_node_unless_it_is_ready(lost: str):
         (replace(ordered(surroundings()), snapshot=None), "there is no snapshot 's'"),
     ],
 )
-def test_a_restore_that_cannot_begin_fails_with_the_cause(state: restores.RestoreState, message: str):
+def test_a_restore_that_cannot_begin_fails_with_the_cause(state: RestoreState, message: str):
     assert message in why_failed(restores.decide(state))
 
 

@@ -38,6 +38,7 @@ class Story:
             node.metadata.annotations[snapshots.MOVE_SUPPORT] = "true"
             node.metadata.annotations[replication.NODE_OFFER] = replication.Offer("", 9 * GI).annotation()
             node.status.addresses.add(type="InternalIP", address="10.0.0.1")
+        assert around.claim is not None
         self.claim: Any = around.claim
         self.volume: Any = around.volume
         self.claim.metadata.labels.clear()

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import nullcontext
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -15,6 +17,8 @@ from h9s.api import pods, replication, storage
 from h9s.cli.errors import CommandError
 from h9s.cli.resources.transfers import Transfer
 from h9s.errors import ForbiddenError
+from h9s.kubelet.replication.manager import ReplicationManager
+from tests.integration.controllers.test_replicated_volumes import Machines
 from tests.integration.kubelet.snapshots.test_snapshots import POD, Claim, Gate, World
 from tests.integration.kubelet.snapshots.test_snapshots import world as world
 
@@ -112,3 +116,35 @@ async def test_a_push_waits_for_room_or_is_refused_before_it_writes(world: World
     )
     await waiting
     assert not storage.needed_bytes(await world.client.get(Claim, "data", "default"))
+
+
+async def test_the_content_passes_through_replicated_volumes(
+    world: World, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+):
+    """Plain folders stand in for DRBD."""
+
+    async def acquire(_: object, volume: str, user: str) -> Path:
+        return tmp_path / volume
+
+    monkeypatch.setattr(replication, "offer_of", lambda _: replication.Offer("", 8 << 30))
+    monkeypatch.setattr(ReplicationManager, "_is_named", lambda *_: False)
+    monkeypatch.setattr(ReplicationManager, "acquire", acquire)
+    monkeypatch.setattr(ReplicationManager, "mounted", lambda _, name, seconds: nullcontext(tmp_path / name))
+    world.plane.start("copies", Machines(world.plane).run())
+    assert "cannot hold more than 1Gi" in await move(world, storage_class_name="replicated")
+    await world.until(world.n1.running)
+    await world.snapshot()
+    (tmp_path / world.plane.get(Claim, "data").spec.volume_name / "note").write_text("new")
+    before = world.n1.running()
+    assert await world.restore() == ""
+    await world.until(lambda: world.n1.running() - before)
+
+    await world.client.delete(Pod, "db", "default")
+    await world.plane.apply(SET)
+    await world.until(lambda: [pod.metadata.name for pod in world.plane.running()] == ["set-0"])
+    assert await move(world, node_name="n2") == ""
+    await world.until(world.n2.running)
+    assert await move(world, storage_class_name="local-path", node_name="n1") == ""
+    await world.until(lambda: world.n1.running() and not world.plane.all(ReplicatedVolume))
+    assert world.note().read_text() == "old"
+    assert not world.plane.get(Claim, "data").status.conditions
