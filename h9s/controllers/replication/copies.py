@@ -36,7 +36,7 @@ def next_record(observed: ObservedVolume) -> ReplicatedVolume:
         changed.status.successor = successor
         return changed
     has_no_room = is_broken(own) and not own.public_key and placement.obstacle(observed, own.node_name)
-    is_lost = not successor and (own.failure or has_no_room or observed.is_silent(own.node_name))
+    is_lost = own.failure or (not successor and (has_no_room or observed.is_silent(own.node_name)))
     if is_lost and not status.formatted and placement.best_node(observed):
         # Nothing was written yet, so it can begin again elsewhere.
         return _without_copies(observed)
@@ -144,12 +144,8 @@ def _missing_nodes(observed: ObservedVolume) -> list[str]:
 def _successor(observed: ObservedVolume, own: VolumeCopy, peer: VolumeCopy | None) -> str:
     if peer is None or not observed.can_serve(peer):
         return ""
-    if is_broken(own):
+    if is_broken(own) or not observed.is_ready(own.node_name):
         return peer.node_name
-    if not observed.is_ready(own.node_name):
-        # Without a sibling its pods cannot run anyway, and the old primary keeps a complete set.
-        is_stuck = any(current_nodes(each.record) == [own.node_name] for each in observed.siblings)
-        return "" if is_stuck else peer.node_name
     if pod_nodes := Member(observed.record, observed.pods).pod_nodes:
         return peer.node_name if peer.node_name in pod_nodes and own.node_name not in pod_nodes else ""
     wanted = placement.wanted_nodes(observed)
