@@ -92,8 +92,8 @@ class Cluster:
                 record = copies.next_record(observed)
             if record != observed.record:
                 world.store("the controller", [record])
-            elif not record.status.restored:
-                self._place_pod(observed)
+            if not record.status.restored:
+                self._place_pod(replace(observed, record=record))
 
     def _observe(self, name: str, nodes: dict[str, core_pb2.Node]) -> ObservedVolume:
         world = self.world
