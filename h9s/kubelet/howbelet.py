@@ -169,7 +169,7 @@ class Howbelet:
         self._node.reporters.append(self._probe.conditions)
 
     def _build_replication(self) -> None:
-        self._volume_users = users = VolumeUsers(self._runtime, self._workers)
+        self._volume_users = users = VolumeUsers(self.context, self._workers)
         host = ReplicationHost(self.context, kill=users.kill, on_offer=self._node.refresh)
         self._replication = ReplicationManager(self.context, host, users)
         self._node.annotations = lambda: {replication.NODE_OFFER: host.offer.annotation()}

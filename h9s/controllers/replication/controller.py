@@ -41,6 +41,7 @@ class ReplicatedVolumeController(Controller[str]):
             Watch(cluster.volumes, keys_of_old_and_new(_keys_of_volume)),
             Watch(cluster.claims, keys_of_old_and_new(self._keys_of_claim)),
             Watch(cluster.pods, keys_of_old_and_new(self._keys_of_pod)),
+            Watch(cluster.resource_quotas, lambda _old, new: () if new else _names(self._records.items())),
             *(Watch(each, lambda _old, _new: _names(self._records.items())) for each in general),
         )
 
@@ -70,19 +71,34 @@ class ReplicatedVolumeController(Controller[str]):
         network = cluster.networks.get("", cluster_network.NAME)
         others = () if record.status.copies else self._records.items()
         storage_class = cluster.storage_classes.get("", record.spec.storage_class_name)
+        volume, claim_key = (
+            cluster.volumes.get("", name),
+            (record.spec.claim_namespace, record.spec.claim_name),
+        )
+        quotas = (each for each in cluster.resource_quotas.items() if each.metadata.namespace == claim_key[0])
         return ObservedVolume(
             record=record,
             nodes={node.metadata.name: node for node in cluster.nodes.items()},
             pods=own.pods,
             siblings=tuple(siblings),
-            volume=cluster.volumes.get("", name),
+            volume=volume,
             claim=self._claim_of(name),
             storage_class=storage_class or volumes_pb2.StorageClass(),
             taken_ports={each.spec.port for each in others if each is not record},
+            future_pods=tuple(self._users.get(claim_key)) if volume is None else (),
+            local_nodes=frozenset(self._local_nodes(own.pods)),
+            has_quota=any(key.endswith("requests.storage") for each in quotas for key in each.spec.hard),
             is_wireguard=network is not None and network.spec.transport == cluster_network.WIREGUARD,
             new_id=f"{self._client.rng.getrandbits(44):011x}",
             now=now_timestamp(self._clock),
         )
+
+    def _local_nodes(self, users: Iterable[core_pb2.Pod]) -> Iterable[str]:
+        claims = (self._cluster.claims.get(*key) for pod in users for key in _claims_in_use(pod))
+        for claim in filter(None, claims):
+            volume = self._cluster.volumes.get("", claim.spec.volume_name)
+            if volume is not None and storage.is_local_path(volume):
+                yield volume.metadata.labels.get(storage.HOSTNAME_LABEL, "")
 
     def _claim_of(self, name: str) -> volumes_pb2.PersistentVolumeClaim | None:
         volume = self._cluster.volumes.get("", name)

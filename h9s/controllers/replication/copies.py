@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
 from h9s.api import replication
-from h9s.api.replication import CLOSED, CLOSING, CURRENT, OPEN, copy_on, current_nodes, peer_of
+from h9s.api.replication import CLOSED, CLOSING, CURRENT, OPEN, copy_on, peer_of
 from h9s.controllers.replication import placement
 from h9s.controllers.replication.observed import Member, ObservedVolume, is_broken
 from h9s.conventions import volume_records as records

@@ -42,6 +42,12 @@ class ObservedVolume:
     storage_class: volumes_pb2.StorageClass = field(default_factory=volumes_pb2.StorageClass)
     #: While it has no copies: the ports of all other records.
     taken_ports: Collection[int] = ()
+    #: While a restore or move fills it: the pods of the claim that is to get it.
+    future_pods: tuple[core_pb2.Pod, ...] = ()
+    #: The nodes of the local volumes that its pods use too.
+    local_nodes: frozenset[str] = frozenset()
+    #: Whether a quota limits the storage of its claim's namespace.
+    has_quota: bool = False
     is_wireguard: bool = False
     #: For how long this controller has seen its `absent_copy`.
     absent_seconds: float = 0.0

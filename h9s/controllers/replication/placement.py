@@ -11,7 +11,7 @@ from h9s.api.replication import CURRENT
 from h9s.controllers.cluster import ZONE_LABEL
 from h9s.controllers.replication.observed import ObservedVolume, is_broken
 from h9s.placement import filters, volume_matching
-from h9s.placement.node import observed_node
+from h9s.placement.node import ObservedNode, observed_node
 from h9s.placement.pod_requirements import requirements_of
 
 
@@ -35,9 +35,24 @@ def obstacle(observed: ObservedVolume, name: str) -> str:
 
 
 def wanted_nodes(observed: ObservedVolume) -> list[str]:
-    """Where the volume needs copies, so that its pods can run: at a move's destination, or where the first
-    volume of its group has them."""
-    return [observed.destination] if observed.destination else _nodes_of_group(observed)
+    """Where the volume needs copies, so that its pods can run: at a move's destination, on a node that
+    suits them if none of its own does, or where the first volume of its group has them."""
+    if observed.destination:
+        return [observed.destination]
+    busy = {name for each in observed.group for name in each.pod_nodes}
+    if not busy and not any(suits_pods(observed, each.node_name) for each in observed.record.status.copies):
+        suiting = (name for name in sorted(observed.nodes) if suits_pods(observed, name))
+        return [name for name in suiting if not obstacle(observed, name)][:1]
+    # While the volumes are in use on different nodes, no pod can have them together anyway.
+    return _nodes_of_group(observed) if len(busy) <= 1 else []
+
+
+def suits_pods(observed: ObservedVolume, name: str) -> bool:
+    """Whether the selectors and local volumes of the volume's pods allow the node."""
+    if name not in observed.nodes or not observed.local_nodes <= {name}:
+        return False
+    node = ObservedNode(name, observed.nodes[name].metadata.labels)
+    return all(filters.matches_node_affinity(requirements_of(pod), node) for pod in observed.pods)
 
 
 def _nodes_of_group(observed: ObservedVolume) -> list[str]:
@@ -52,7 +67,9 @@ def best_node(observed: ObservedVolume) -> str:
     """The node for the first copy, or for one beside the primary's; "" if none can take it."""
     status, wanted = observed.record.status, [observed.destination, *_nodes_of_group(observed)]
     primary = observed.nodes.get(status.primary, core_pb2.Node())
-    pods = [pod for member in observed.group for pod in member.pods] or [core_pb2.Pod()]
+    pods = (
+        [pod for member in observed.group for pod in member.pods] or observed.future_pods or [core_pb2.Pod()]
+    )
     needs = {requirements_of(pod) for pod in pods}
     suspects = {each.node_name for each in (*status.copies, *status.retired) if each.state != CURRENT}
 

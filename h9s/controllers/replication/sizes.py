@@ -40,6 +40,9 @@ def next_size(observed: ObservedVolume) -> Size:
         if name in observed.nodes
     }
     if wanted <= size:
+        if observed.has_quota:
+            why = "a quota counts only what its claim requests, so raise that"
+            return Size(size, f"{replication.CANNOT_GROW} by itself: {why}")
         limit = byte_count(claim.spec.resources.limits.get("storage") or str(replication.LARGEST_BYTES))
         if limit <= size:
             return Size(size, f"it fills up, and has reached its limit of {format_bytes(limit)}")

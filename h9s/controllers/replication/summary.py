@@ -65,7 +65,9 @@ def _phase(observed: ObservedVolume) -> tuple[str, str]:
     witnesses = [each for each in status.copies if not observed.is_silent(each.node_name)]
     is_linked = bool(witnesses) and all(each.report.connection in ESTABLISHED for each in witnesses)
     if is_linked and len(replication.current_nodes(record)) == 2:
-        return (UNAVAILABLE if own.report.problem and not own.report.mounted else REPLICATED), ""
+        return (UNAVAILABLE if own.report.problem and not own.report.mounted else REPLICATED), _catch(
+            observed
+        )
     if peer is not None and status.successor and replication.is_proven(peer):
         return UNAVAILABLE, f"{peer.node_name} is about to take over from {own.node_name}"
     if own not in witnesses or is_broken(own):
@@ -80,6 +82,19 @@ def _phase(observed: ObservedVolume) -> tuple[str, str]:
         text = f"the copy on {own.node_name} cannot tell whether it is current before it has met {other}"
         return UNAVAILABLE, f"{text}: wait for that, or {way_out}"
     return UNAVAILABLE, f"it is not mounted on {own.node_name} yet"
+
+
+def _catch(observed: ObservedVolume) -> str:
+    """What may keep pods from running although both copies are current."""
+    status = observed.record.status
+    if not observed.is_ready(status.primary):
+        return (
+            f"{status.primary} is not ready, but still has the volume: repair that machine, or switch it off"
+        )
+    for each in status.copies:
+        if each.node_name in observed.nodes and not placement.suits_pods(observed, each.node_name):
+            return f"a node selector or a local volume keeps its pods from {each.node_name}"
+    return ""
 
 
 def _about_peer(observed: ObservedVolume, own: VolumeCopy, peer: VolumeCopy | None) -> str:

@@ -31,6 +31,16 @@ def pause(main: int, shim: int) -> bool:
     return False
 
 
+def kill(main: int, shim: int) -> None:
+    """Kill all processes, even while the main one cannot end. They are stopped first, so that none forks."""
+    stopped: set[int] = set()
+    while new := _processes(main, shim) - stopped:
+        # Without root, a setuid program is out of reach. That must not save the others.
+        _signal(new, signal.SIGSTOP, PermissionError)
+        stopped |= new
+    _signal(stopped, signal.SIGKILL, PermissionError)
+
+
 def resume(main: int, shim: int) -> None:
     """Undo `pause`. Children go first, so that no shell finds them stopped."""
     _signal(sorted(_processes(main, shim), reverse=True), signal.SIGCONT)
@@ -56,9 +66,9 @@ def _mount_namespace(pid: int) -> str:
         return ""
 
 
-def _signal(pids: Iterable[int], number: signal.Signals) -> None:
+def _signal(pids: Iterable[int], number: signal.Signals, *ignored: type[OSError]) -> None:
     for pid in pids:
-        with suppress(ProcessLookupError):
+        with suppress(ProcessLookupError, *ignored):
             os.kill(pid, number)
 
 

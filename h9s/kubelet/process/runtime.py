@@ -229,7 +229,9 @@ class ProcessRuntime:
         self._signal(directory, stop_signal(config.get("stop_signal", "")))
 
     async def kill_container(self, container_id: str) -> None:
-        self._signal(self._directory(container_id), signal.SIGKILL, to_group=True)
+        if (pids := self._main_and_shim(container_id)) is not None:
+            with _as_failure(RuntimeFailureError, f"cannot kill container {container_id}"):
+                await asyncio.to_thread(pausing.kill, *pids)
 
     async def pause_container(self, container_id: str) -> None:
         pids = self._main_and_shim(container_id)

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import base64
 import errno
+import fcntl
 import hashlib
 import os
 import shutil
@@ -36,6 +37,9 @@ BLOCK_BYTES = 4096
 _SLOT_BYTES = 64 << 10
 #: The format, and the length and checksum of the message.
 _HEADER, _FORMAT = struct.Struct(">8sII"), b"h9scopy1"
+#: From linux/fs.h.
+_FS_IOC_SETFLAGS, _FS_NOCOW_FL = 0x40006602 | struct.calcsize("l") << 16, 0x800000
+_FS_IOC_GETFLAGS = 0x80006601 | struct.calcsize("l") << 16
 #: One bit of DRBD's bitmap stands for 4 KiB.
 _BITMAP_RATIO = 8 * 4096
 #: In ext4's superblock: the number of blocks, the magic number and the state.
@@ -85,8 +89,9 @@ class CopyFiles:
 
     def begin(self, record: ReplicatedVolume, copy_id: str) -> tuple[Path, CopyNote]:
         """Make the files of a new copy in a scratch folder, which `finish` takes."""
-        folder = self._scratch(record.metadata.name)
+        folder = self.free_scratch(record.metadata.name)
         folder.mkdir()
+        _overwrite_in_place(folder)
         self.allocate(folder, record.spec.size_bytes, flags=os.O_CREAT)
         _extend(folder / "note", 2 * _SLOT_BYTES, os.O_CREAT)
         key = X25519PrivateKey.generate().private_bytes_raw()
@@ -111,7 +116,7 @@ class CopyFiles:
     def remove(self, folder: Path) -> None:
         """Remove a copy in one step."""
         if folder.exists():
-            shutil.rmtree(folder.rename(self._scratch(folder.name)))
+            shutil.rmtree(folder.rename(self.free_scratch(folder.name)))
 
     def clear_scratch(self) -> None:
         """Remove what a crash has left of copies that were being made or removed."""
@@ -125,13 +130,27 @@ class CopyFiles:
         data.chmod(0o777)
         return data.parent
 
-    def _scratch(self, name: str) -> Path:
+    def free_scratch(self, name: str) -> Path:
+        """The path of the scratch folder for this name, which does not exist on return."""
         self.root.mkdir(exist_ok=True, mode=0o700)
         path = self.root / "scratch" / name
         path.parent.mkdir(exist_ok=True)
         if path.exists():
             shutil.rmtree(path)
         return path
+
+
+def _overwrite_in_place(folder: Path) -> None:
+    """Otherwise Btrfs needs free space for each write to the folder's files, preallocated or not."""
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        (flags,) = struct.unpack_from("I", fcntl.ioctl(descriptor, _FS_IOC_GETFLAGS, bytes(8)))
+        fcntl.ioctl(descriptor, _FS_IOC_SETFLAGS, struct.pack("I4x", flags | _FS_NOCOW_FL))
+    except OSError as error:
+        if error.errno not in (errno.ENOTTY, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS):
+            raise
+    finally:
+        os.close(descriptor)
 
 
 def _extend(path: Path, size_bytes: int, flags: int) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Mapping
 from ipaddress import IPv4Address
 
 TABLE = "h9s-replication"
@@ -11,9 +11,12 @@ table ip {TABLE} {{
 \tset ports {{ type inet_service; }}
 \tset peers {{ type ipv4_addr . inet_service; }}
 \tset frozen {{ type ipv4_addr; }}
+\tset frozen_ports {{ type inet_service; }}
 \tchain input {{
 \t\ttype filter hook input priority filter; policy accept;
 \t\ttcp dport @ports tcp flags & (syn | ack) == syn ip saddr . tcp dport != @peers drop
+\t\tmeta l4proto tcp th dport @frozen_ports drop
+\t\tmeta l4proto udp th dport @frozen_ports drop
 \t}}
 \tchain forward {{
 \t\ttype filter hook forward priority filter; policy accept;
@@ -29,18 +32,19 @@ table ip {TABLE} {{
 """
 
 
-def ruleset(peers: Mapping[int, str], frozen_pods: Iterable[str]) -> str:
+def ruleset(peers: Mapping[int, str], frozen_pods: Collection[str]) -> str:
     """The commands that create the table. `peers`: the address of each copy's peer, by port. `frozen_pods`:
-    their addresses. What is no address is left out."""
+    their addresses, or their ports on this machine. Anything else is left out."""
     return _EMPTY + renewal(peers, frozen_pods)
 
 
-def renewal(peers: Mapping[int, str], frozen_pods: Iterable[str]) -> str:
+def renewal(peers: Mapping[int, str], frozen_pods: Collection[str]) -> str:
     """The same for a table that exists."""
     sets = {
         "ports": ", ".join(map(str, peers)),
         "peers": ", ".join(f"{address} . {port}" for port, address in peers.items() if _is_address(address)),
         "frozen": ", ".join(filter(_is_address, frozen_pods)),
+        "frozen_ports": ", ".join(filter(str.isdecimal, frozen_pods)),
     }
     lines = [f"flush set ip {TABLE} {name}" for name in sets]
     lines += [f"add element ip {TABLE} {name} {{ {listed} }}" for name, listed in sets.items() if listed]

@@ -83,8 +83,14 @@ class ReplicationManager:
                 await is_set_within(self._changed, _RESTLESS_SECONDS if is_restless else _IDLE_SECONDS)
 
     async def shut_down(self) -> None:
-        """The machine shuts down, and its pods have ended: hand the volumes over, and detach all copies."""
-        for uid in self.uids():
+        """To be called when the pods have had their time to end. Hands volumes over, and detaches copies."""
+        try:
+            # The pods of a frozen volume have not ended, and must not see it thaw.
+            await self._users.kill(uids := self.uids())
+        except H9sError as error:
+            logger.warning("replicated volumes stay as they are, since pods may still run: %s", error.message)
+            return
+        for uid in uids:
             self.release(uid)
         workers = self._workers.values()
         await self._until(lambda: not any(map(self._has_successor, workers)), _SHUTDOWN_SECONDS)
@@ -234,7 +240,7 @@ class ReplicationManager:
                     claims.add((record.spec.claim_namespace, record.spec.claim_name))
                     pods.update(worker.copy.users)
         self._users.hold(claims)
-        self._host.guard(peers, self._users.addresses(pods))
+        self._host.guard(peers, self._users.endpoints(pods))
 
     async def _take_step(self, worker: VolumeWorker, step: Step, seen: Observed) -> None:
         copy = worker.copy
@@ -253,6 +259,10 @@ class ReplicationManager:
             worker.step_failed(step, error.message)
         except OSError as error:
             worker.step_failed(step, str(error) if error.filename else error.strerror or str(error))
+        except Exception as error:
+            # Whatever happens to one volume must not end the howbelet.
+            logger.exception("%s: unexpected error", copy.stack.resource)
+            worker.step_failed(step, repr(error))
         else:
             worker.step_done(step)
         self._changed.set()

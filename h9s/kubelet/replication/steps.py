@@ -97,7 +97,11 @@ class LocalCopy:
         record, stack = seen.record or ReplicatedVolume(), self.stack
         match step:
             case Step.CREATE:
-                await self._create(record, seen.node)
+                try:
+                    await self._create(record, seen.node)
+                except (StepError, OSError):
+                    await asyncio.to_thread(self._store.free_scratch, self._volume)
+                    raise
             case Step.SAVE_NOTE:
                 await self._save_note(record)
             case Step.GROW_FILE:

@@ -9,23 +9,29 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from h9s.kubelet.context import NodeContext
 from h9s.kubelet.pods.claim_holds import ClaimKey, Hold
 from h9s.kubelet.pods.pod_worker import PodWorker
-from h9s.kubelet.runtime import GoneError, Runtime
+from h9s.kubelet.runtime import GoneError
 
 
 class VolumeUsers:
     """Pods are named by their uids."""
 
-    def __init__(self, runtime: Runtime, workers: Mapping[str, PodWorker]) -> None:
-        self._runtime, self._workers = runtime, workers
+    def __init__(self, context: NodeContext, workers: Mapping[str, PodWorker]) -> None:
+        self._runtime, self._desired, self._workers = context.runtime, context.desired, workers
         #: Workers read this.
         self.holds: dict[ClaimKey, Hold] = {}
 
-    def addresses(self, uids: Collection[str]) -> list[str]:
-        """Those of these pods."""
-        pods = (self._workers[uid].observed for uid in uids if uid in self._workers)
-        return [sandbox.address for pod in pods for sandbox in pod.sandboxes]
+    def endpoints(self, uids: Collection[str]) -> list[str]:
+        """The addresses of these pods; for one in the host's network, the ports that it declares."""
+        found = []
+        for uid in uids:
+            if (pod := self._desired.get(uid)) is not None and pod.spec.host_network:
+                found += [str(port.container_port) for each in pod.spec.containers for port in each.ports]
+            elif uid in self._workers:
+                found += [sandbox.address for sandbox in self._workers[uid].observed.sandboxes]
+        return found
 
     def hold(self, claims: Collection[ClaimKey]) -> None:
         """From now on, exactly the pods of these claims are not probed: no restart would help them."""

@@ -191,6 +191,34 @@ async def test_volumes_on_different_machines_come_together_for_a_pod(machines):
     await machines.until_pods_on("n1", "n1")
 
 
+async def test_a_copy_goes_to_the_only_node_that_its_pod_selects(machines):
+    plane = machines.plane
+    await machines.add("n2")
+    _, first = await plane.apply(claim("a") + workload("first", "a"))
+    await machines.until_on("a", "n1", "n2")
+    await plane.client.delete(type(first), "first", "default")
+    await machines.add("n3")
+    await plane.apply(workload("tied", "a") + "      nodeSelector: {kubernetes.io/hostname: n3}")
+    await machines.until_pods_on("n3")
+    await machines.until_said("a node selector or a local volume keeps its pods from n1")
+
+
+async def test_a_volume_does_not_grow_past_a_quota_by_itself(machines):
+    plane = machines.plane
+    quota = """
+apiVersion: v1
+kind: ResourceQuota
+metadata: {name: team, namespace: default}
+spec: {hard: {requests.storage: 2Gi}}
+"""
+    limit, *_ = await plane.apply(quota + claim("a") + workload("db", "a"))
+    wishes = {replication.AUTO_GROW: "true", "h9s.io/needed-bytes": str(4 * GI)}
+    await plane.edit(Claim, "a", lambda each: each.metadata.annotations.update(wishes))
+    await machines.until_said("a quota counts only what its claim requests")
+    await plane.client.delete(type(limit), "team", "default")
+    await plane.until(lambda: machines.record("a").spec.size_bytes == 4 * GI)
+
+
 async def test_what_cannot_be_had_names_its_cause(machines):
     plane = machines.plane
     await plane.apply(claim("huge", "1Ti") + workload("huge", "huge"))

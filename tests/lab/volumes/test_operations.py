@@ -115,6 +115,16 @@ def test_a_deposed_primary_confirms_nothing_more_and_catches_up_with_a_larger_vo
     assert_nothing_lost(cluster, volume, second)
 
 
+def test_a_frozen_primary_that_shuts_down_confirms_nothing_more(cluster, volume, nodes):
+    first, second = nodes
+    with cut_off(cluster, first):
+        volume.await_pod_on(second)
+        cluster.shell(first, "h9s stop-pods")
+        assert not volume.device(first).is_primary
+    cluster.shell(first, "systemctl restart h9s")
+    assert_nothing_lost(cluster, volume, second)
+
+
 def test_a_full_disk_stops_neither_writes_nor_the_handler(cluster, volume, nodes):
     first, second = nodes
     write = f"dd if=/dev/urandom of={volume.mount_point()}/big bs=1M count=20 conv=fsync"

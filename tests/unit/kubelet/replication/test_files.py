@@ -91,9 +91,10 @@ def test_the_states_of_devices_are_read():
 
 
 def test_only_addresses_reach_nftables():
-    commands = guard.renewal({17400: "192.0.2.1", 17401: "}; flush ruleset"}, ["", "10.244.0.2"])
-    assert [line.partition("h9s-replication ")[2] for line in commands.splitlines()[3:]] == [
+    commands = guard.renewal({17400: "192.0.2.1", 17401: "}; flush ruleset"}, ["", "10.244.0.2", "5432"])
+    assert [line.partition("h9s-replication ")[2] for line in commands.splitlines()[4:]] == [
         "ports { 17400, 17401 }",
         "peers { 192.0.2.1 . 17400 }",
         "frozen { 10.244.0.2 }",
+        "frozen_ports { 5432 }",
     ]
