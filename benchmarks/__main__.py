@@ -25,6 +25,7 @@ from benchmarks.scale import ScaleSettings, run_scale
 from benchmarks.services import ServicesSettings, run_services
 from benchmarks.startup import StartupSettings, run_startup
 from benchmarks.store import StoreSettings, run_store
+from benchmarks.volumes import PARTS, VolumesSettings, run_volumes
 from benchmarks.web import WebSettings, run_web
 from h9s.errors import UsageError
 from h9s.programs.command_line import run_command
@@ -41,9 +42,22 @@ S = TypeVar(
     CliSettings,
     GatewaySettings,
     WebSettings,
+    VolumesSettings,
 )
 
-NAMES = ("store", "growth", "failover", "startup", "idle", "services", "scale", "cli", "gateway", "web")
+NAMES = (
+    "store",
+    "growth",
+    "failover",
+    "startup",
+    "idle",
+    "services",
+    "scale",
+    "cli",
+    "gateway",
+    "web",
+    "volumes",
+)
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
@@ -53,12 +67,12 @@ NAMES = ("store", "growth", "failover", "startup", "idle", "services", "scale", 
 @click.option(
     "--seconds",
     type=click.FloatRange(min=0.5),
-    help="store, idle, services, scale, gateway, web: how long each measurement takes.",
+    help="store, idle, services, scale, gateway, web, volumes: how long each measurement takes.",
 )
 @click.option(
     "--rounds",
     type=click.IntRange(min=1),
-    help="store, failover, startup, services, cli, gateway, web: how often.",
+    help="store, failover, startup, services, cli, gateway, web, volumes: how often.",
 )
 @click.option(
     "--objects",
@@ -85,6 +99,13 @@ NAMES = ("store", "growth", "failover", "startup", "idle", "services", "scale", 
     help="scale: how many pods at once on those nodes. gateway: how many in the long list. web: how many.",
 )
 @click.option(
+    "--part",
+    "parts",
+    multiple=True,
+    type=click.Choice(PARTS),
+    help="volumes: only this part; may be given several times.",
+)
+@click.option(
     "--soak",
     type=click.FloatRange(min=0),
     default=0.0,
@@ -106,6 +127,7 @@ def main(
     replicas: tuple[int, ...],
     nodes: tuple[int, ...],
     pods: tuple[int, ...],
+    parts: tuple[str, ...],
     soak: float,
     data_dir: Path | None,
 ) -> None:
@@ -118,7 +140,8 @@ def main(
     recorded cluster.
 
     In a laboratory of hosts, as root: idle: what h9s takes of an idle machine, one of three servers.
-    services: requests through services, and how quickly changes take effect.
+    services: requests through services, and how quickly changes take effect. volumes: replicated volumes
+    under faults, their speed and their idle cost, mostly in emulated guests.
     """
     parent = data_dir or Path.home() / ".cache" / "h9s"
     try:
@@ -137,6 +160,7 @@ def main(
             "listed_pods": max(pods, default=None),
             "recorded_nodes": max(nodes, default=None),
             "recorded_pods": max(pods, default=None),
+            "parts": parts or None,
             "soak_minutes": soak,
         }
         settings, measurement = _choose(benchmark, folder, peer=peer, requested=requested)
@@ -188,6 +212,9 @@ def _choose(
         case "web":
             web = _changed(WebSettings(), requested)
             return web, run_web(folder, web)
+        case "volumes":
+            volumes = _changed(VolumesSettings(), requested)
+            return volumes, run_volumes(volumes)
         case _:
             idle = _changed(IdleSettings(), requested)
             return idle, run_idle(idle)

@@ -112,12 +112,12 @@ class CommitRecorder:
         with self._connect(TIMEOUT, TIMEOUT) as session:
             return sorted(confirmed - set(map(int, session.query(f"SELECT id FROM {self._table}"))))
 
-    def run(self, stop: threading.Event, interval: float) -> None:
+    def run(self, stop: threading.Event, interval: float, answer_seconds: float) -> None:
         """Insert rows until `stop` is set. A row without an answer is not tried again."""
         rows = itertools.count()
         while not stop.is_set():
             try:
-                with self._connect(_CONNECT_SECONDS, _ANSWER_SECONDS) as session:
+                with self._connect(_CONNECT_SECONDS, answer_seconds) as session:
                     if not self.commits:
                         session.query(f"CREATE TABLE IF NOT EXISTS {self._table} (id bigint PRIMARY KEY)")
                     while not stop.wait(interval):
@@ -141,14 +141,18 @@ class CommitRecorder:
 
 @contextmanager
 def recording_commits(
-    cluster: VolumeCluster, name: str = "postgres", *, interval: float = 0.05
+    cluster: VolumeCluster,
+    name: str = "postgres",
+    *,
+    interval: float = 0.05,
+    answer_seconds: float = _ANSWER_SECONDS,
 ) -> Iterator[CommitRecorder]:
     """Write to the Service of `postgres_manifest` until the block ends, with `interval` seconds between rows.
     The database need not run yet. Raises MachineError if there is no such Service."""
     address = cluster.howbectl("get", "service", name, "-o", "jsonpath={.spec.clusterIP}").strip()
     recorder, stop = CommitRecorder(cluster, address), threading.Event()
     with ThreadPoolExecutor(1) as thread:
-        writing = thread.submit(recorder.run, stop, interval)
+        writing = thread.submit(recorder.run, stop, interval, answer_seconds)
         try:
             yield recorder
         finally:

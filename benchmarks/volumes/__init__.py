@@ -1,0 +1,49 @@
+"""Benchmark volumes: replicated volumes under faults, their speed, and their cost while nothing happens.
+
+Only guests have DRBD, and their processor is emulated. The part `share` shows h9s' decisions at full speed.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from benchmarks.report import Result
+from benchmarks.volumes.costs import measure_idle, measure_speed
+from benchmarks.volumes.faults import TRIALS, measure_faults
+from benchmarks.volumes.share import measure_share
+from cluster.lab.bare.volume_cluster import VolumeCluster, volume_cluster
+
+PARTS = ("idle", "speed", *TRIALS, "share")
+
+
+@dataclass(frozen=True)
+class VolumesSettings:
+    """`rounds`: of each fault. `seconds`: of each measurement of the idle cost."""
+
+    parts: tuple[str, ...] = PARTS
+    rounds: int = 2
+    speed_rounds: int = 9
+    seconds: float = 30.0
+    idle_volumes: int = 20
+
+
+async def run_volumes(settings: VolumesSettings) -> list[Result]:
+    """Measure in new laboratories. Raises H9sError."""
+    results = await measure_share(settings.rounds) if "share" in settings.parts else []
+    if set(settings.parts) - {"share"}:
+        with volume_cluster() as cluster:
+            results += await measure_in_guests(cluster, settings)
+    return results
+
+
+async def measure_in_guests(cluster: VolumeCluster, settings: VolumesSettings) -> list[Result]:
+    """The chosen parts that need DRBD. Each removes what it has made."""
+    results = []
+    # First, since a howbelet keeps memory that earlier volumes have needed.
+    if "idle" in settings.parts:
+        results += await measure_idle(cluster, settings.idle_volumes, settings.seconds)
+    if "speed" in settings.parts:
+        results += await measure_speed(cluster, settings.speed_rounds)
+    if trials := [name for name in TRIALS if name in settings.parts]:
+        results += await measure_faults(cluster, trials, settings.rounds)
+    return results

@@ -1,0 +1,118 @@
+"""What replicated volumes cost while nothing fails: speed, memory and processor time."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections import defaultdict
+from typing import NamedTuple
+
+from benchmarks.report import Result, at_least_times, at_most, compare
+from benchmarks.volumes.by_hand import DEVICE, Options, Side, begin, resource_by_hand
+from benchmarks.volumes.records import NAME, applied, await_objects, claim_manifest, is_whole
+from cluster.lab.bare.volume_cluster import VolumeCluster
+from h9s._pb.replication_pb2 import ReplicatedVolume
+
+_SIZE_MIB = 128
+_LOCAL, _BY_HAND = "a plain folder", "DRBD by hand"
+#: The operands of dd; how much that is, and the unit; what the aim refers to, and its factor.
+_LOADS = {
+    "sequential writes": (
+        "if=/dev/zero of={} bs=1M count=32 oflag=direct conv=notrunc,fsync",
+        32,
+        "MiB/s",
+        _BY_HAND,
+        0.95,
+    ),
+    "synced writes of 4 KiB": (
+        "if=/dev/zero of={} bs=4k count=100 oflag=direct,dsync conv=notrunc",
+        100,
+        "/s",
+        _BY_HAND,
+        0.95,
+    ),
+    "sequential reads": ("if={} of=/dev/null bs=1M count=32 iflag=direct", 32, "MiB/s", _LOCAL, 0.9),
+    "reads of 4 KiB": ("if={} of=/dev/null bs=4k count=500 iflag=direct", 500, "/s", _LOCAL, 0.9),
+}
+#: Prints the time; the howbelet's processor time, with that of its present and past children; their memory;
+#: and the kernel's. DRBD's pages have no counter, so that is what free memory, caches and processes leave.
+_USAGE = """
+cd /proc; own=$(pgrep -ox howbelet); all="$own $(cat $own/task/*/children)"
+cut -d' ' -f1 uptime
+awk '{n += $14 + $15 + $16 + $17} END {print n / 100}' $(printf '%s/stat ' $all)
+awk '/^Pss:/ {n += $2} END {print n / 1024}' $(printf '%s/smaps_rollup ' $all)
+awk '/^MemTotal:/ {n += $2} /^(MemFree|Active|Inactive|Unevictable|SReclaimable):/ {n -= $2}
+  /^ *count:/ {n -= 4 * $2} END {print n / 1024}' meminfo zoneinfo
+"""
+
+
+class _Cost(NamedTuple):
+    percent: float
+    memory_mib: float
+    kernel_mib: float
+
+
+async def measure_speed(cluster: VolumeCluster, rounds: int) -> list[Result]:
+    """Direct I/O on a volume, beside a plain folder on its primary's disk and DRBD with its defaults."""
+    async with applied(cluster, claim_manifest(0, _SIZE_MIB)) as client:
+        (record,) = await await_objects(client, ReplicatedVolume, is_whole)
+        names = sorted(
+            (each.node_name for each in record.status.copies), key=lambda name: name != record.status.primary
+        )
+        with resource_by_hand(cluster, names, Options(_SIZE_MIB)) as (primary, secondary):
+            begin(primary, secondary)
+            volume = primary.run(f"findmnt -nfo TARGET /dev/drbd{record.spec.port}")
+            primary.run(
+                f"mkfs.ext4 -q -T default -b 4096 -E nodiscard,lazy_itable_init,lazy_journal_init {DEVICE}"
+            )
+            primary.run(f"mkdir mounted; mount -o noinit_itable {DEVICE} mounted")
+            try:
+                return _compare_folders(
+                    primary, {NAME: f"{volume}/data", _LOCAL: ".", _BY_HAND: "mounted"}, rounds
+                )
+            finally:
+                primary.run("umount mounted")
+
+
+def _compare_folders(guest: Side, folders: dict[str, str], rounds: int) -> list[Result]:
+    results, order = [], list(folders)
+    for load, (operands, amount, unit, base, factor) in _LOADS.items():
+        rates = defaultdict(list)
+        for number in range(rounds + 1):
+            order.append(order.pop(0))
+            for place in order:
+                said = guest.run(f"LC_ALL=C dd {operands.format(f'{folders[place]}/file')}")
+                # The first round allocates the blocks, and lets the emulator translate the code.
+                if number:
+                    rates[place].append(amount / float(re.findall(r"copied, (\S+) s", said)[0]))
+        (other,) = {_LOCAL, _BY_HAND} - {base}
+        results += [
+            at_least_times(f"{load}, beside {base}", rates[NAME], unit, factor, rates[base], base),
+            compare(f"{load}, beside {other}", rates[NAME], unit, rates[other]),
+        ]
+    return results
+
+
+async def measure_idle(cluster: VolumeCluster, volumes: int, seconds: float) -> list[Result]:
+    """What so many volumes without pods add, each figure in the guest where it is most."""
+    without = await _idle_costs(cluster, seconds)
+    async with applied(cluster, *(claim_manifest(number, 32) for number in range(volumes))) as client:
+        await await_objects(client, ReplicatedVolume, is_whole, volumes)
+        pairs = list(zip(without, await _idle_costs(cluster, seconds), strict=True))
+    more = _Cost(*(max(new[field] - old[field] for old, new in pairs) for field in range(len(_Cost._fields))))
+    return [
+        Result("idle howbelet: processor", max(each.percent for each in without), "% of a core"),
+        at_most(f"idle howbelet: more processor with {volumes} volumes", more.percent, "% of a core", 0.5),
+        Result("idle howbelet: memory", max(each.memory_mib for each in without), "MiB"),
+        at_most(f"idle howbelet: more memory with {volumes} volumes", more.memory_mib, "MiB", 20.0),
+        Result(f"kernel: more memory with {volumes} volumes", more.kernel_mib, "MiB"),
+    ]
+
+
+async def _idle_costs(cluster: VolumeCluster, seconds: float) -> list[_Cost]:
+    def measure(name: str) -> _Cost:
+        said = cluster.shell(name, f"sleep {seconds / 3}{_USAGE}sleep {seconds}{_USAGE}")
+        start, used_before, _, _, end, used, memory, kernel = map(float, said.split())
+        return _Cost(100 * (used - used_before) / (end - start), memory, kernel)
+
+    return await asyncio.gather(*(asyncio.to_thread(measure, name) for name in cluster.guests))
