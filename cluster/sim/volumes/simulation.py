@@ -203,6 +203,11 @@ class Life:
         if not disks:
             return False
         best = max(disks, key=lambda name: len(disks[name].writes & data.confirmed))
+        for name, node in self.cluster.nodes.items():
+            if name != best and node.running:
+                # A primary that is alone confirms writes until it hears of the choice. No rule prevents that.
+                node.kill_pod()
+                self.world.pod = None
         data.confirmed &= disks[best].writes
         self.world.store("a person", [records.promoted_by_hand(record, best, self.world.timestamp)])
         return True
