@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections import defaultdict
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -49,7 +50,9 @@ async def measure_share(rounds: int) -> list[Result]:
     """Cut the power of a host that has one volume's primary and another's second copy."""
     seconds, ports = defaultdict(list), iter(replication.PORTS)
     async with temporary_laboratory(LabOptions(), progress=NoProgress()) as lab:
-        for leads in (False, True) * rounds:
+        waiting = [True, False] * rounds
+        while waiting:
+            leads = waiting[-1]
             async with open_lab_client(lab) as client:
                 leader = await _gather_leaders(lab, client)
                 other, survivor = sorted(set(lab.topology.hosts) - {leader})
@@ -61,6 +64,11 @@ async def measure_share(rounds: int) -> list[Result]:
                 _client_of(lab, survivor, lost) as own,
             ):
                 await asyncio.sleep(_REST_SECONDS)
+                async with open_lab_client(lab) as client:
+                    if await _leaders(lab, client) != (leader, leader):
+                        print("a leader has changed without a fault: the round begins again", file=sys.stderr)
+                        continue
+                waiting.pop()
                 # Or the kernel would close the connections of the killed processes, which is a warning.
                 lab.cut(lost)
                 ordered, fenced, _ = await asyncio.gather(
@@ -84,11 +92,18 @@ async def _gather_leaders(lab: Laboratory, client: Client) -> str:
         return await missing_from_control_plane(client, servers) or await missing_nodes(client, names)
 
     await wait_until(missing, what="all hosts", timeout=_TIMEOUT)
+    of_raft, of_controllers = await _leaders(lab, client)
+    if of_raft != of_controllers:
+        await client.members.transfer_leadership(lab.topology.host(of_controllers).replica_id)
+    return of_controllers
+
+
+async def _leaders(lab: Laboratory, client: Client) -> tuple[str, str]:
+    """The hosts that lead Raft and the controllers."""
     (lease,) = await await_objects(client, Lease, lambda each: each.metadata.name == COMPONENT)
-    host = lab.topology.host(lease.spec.holder_identity.partition(".")[0])
-    if (await await_leader(client, servers)).replica_id != host.replica_id:
-        await client.members.transfer_leadership(host.replica_id)
-    return host.name
+    replica = (await await_leader(client, api_addresses(lab.topology))).replica_id
+    (host,) = (each for each in lab.topology.control_plane if each.replica_id == replica)
+    return host.name, lease.spec.holder_identity.partition(".")[0]
 
 
 async def _plant(client: Client, port: int, primary: str, peer: str) -> ReplicatedVolume:
