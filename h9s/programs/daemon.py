@@ -14,6 +14,7 @@ import os
 import resource
 import signal
 import sys
+import threading
 import time
 import traceback
 from collections.abc import Callable, Coroutine
@@ -22,6 +23,7 @@ from typing import Any, NoReturn
 
 import uvloop
 
+from h9s.clock import thread_seconds
 from h9s.errors import H9sError, UsageError
 
 logger = logging.getLogger(__name__)
@@ -163,7 +165,7 @@ async def _supervise(main: Callable[[], Coroutine[Any, Any, None]], name: str) -
     previous_hook = sys.unraisablehook
     sys.unraisablehook = fail_unraisable
     freeze_startup_objects()
-    sys.setswitchinterval(_SWITCH_SECONDS)
+    sys.setswitchinterval(_switch_seconds())
     try:
         await task
     except asyncio.CancelledError:
@@ -212,6 +214,18 @@ NICE_HELP = "The process's nice value: with a higher one, it gets less CPU time 
 #: The kernel takes a session's value from processes without privileges only every tenth of a second, from all
 #: of them together: several are often started at once.
 _ATTEMPTS, _ATTEMPT_SECONDS = 20, 0.1
+
+
+def _switch_seconds() -> float:
+    """`_SWITCH_SECONDS`, or more on a machine so slow that threads would spend their time waking up: each one
+    that waits for the interpreter does so at this interval."""
+    costs, never = [], threading.Lock()
+    with never:
+        for _ in range(5):
+            began = thread_seconds()
+            never.acquire(timeout=10 * _SWITCH_SECONDS)
+            costs.append(thread_seconds() - began)
+    return 5 * min(costs) if min(costs) > _SWITCH_SECONDS else _SWITCH_SECONDS
 
 
 def renice(nice: int, *, autogroup: Path = Path("/proc/self/autogroup")) -> None:

@@ -50,6 +50,7 @@ spec:
     metadata:
       labels: {{app: {name}}}
     spec:
+      os: {{name: linux}}
       containers:
         - name: postgres
           image: postgres
@@ -58,6 +59,8 @@ spec:
             - {{name: POSTGRES_PASSWORD, value: {_PASSWORD}}}
             # Without it, initdb searches all time zones, which takes a guest seconds.
             - {{name: TZ, value: UTC}}
+          # The official image says this itself. With SIGTERM, PostgreSQL waits for its clients.
+          lifecycle: {{stopSignal: SIGINT}}
           readinessProbe:
             tcpSocket: {{port: {_PORT}}}
             periodSeconds: 2

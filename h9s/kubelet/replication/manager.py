@@ -231,7 +231,7 @@ class ReplicationManager:
 
     def _guard(self) -> None:
         """Admit the peers, and cut off the pods of volumes that stay frozen."""
-        peers, claims, pods = {}, set(), set()
+        peers, claims, pods = {}, set(), set[str]()
         for worker in self._workers.values():
             if (record := worker.seen.record) is not None and worker.copy.attachment is not None:
                 peer = replication.peer_of(record, self._node)

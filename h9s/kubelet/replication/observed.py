@@ -139,7 +139,7 @@ class Step(enum.Enum):
     DEMOTE = "demote the copy"
     THAW = "thaw the volume"
     #: Kills the users, then disconnects, drops the disk and thaws, so that all I/O fails.
-    DEPOSE = "end the pods of the deposed copy"
+    DEPOSE = "end all use of the copy"
     LIMIT_RATE = "limit the rate of the resync"
     COMPARE = "compare the copies"
     #: Ends by storing `formatted`.

@@ -145,7 +145,8 @@ class DeviceStack:
 
     async def grow(self, size_bytes: int, *, is_alone: bool) -> None:
         """Enlarge DRBD's device and the mounted file system. The new part is all zeros on both copies."""
-        await self.setup("resize", "--assume-clean", *(["--assume-peer-has-space"] if is_alone else []))
+        # DRBD takes --assume-clean only while it is connected.
+        await self.setup("resize", "--assume-peer-has-space" if is_alone else "--assume-clean")
         # The peer answers after drbdsetup has ended.
         for _ in range(100):
             if _size(self.device) >= size_bytes:

@@ -27,7 +27,13 @@ FOLDER = "/var/lib/h9s/howbelet/replicated"
 
 def eventually(condition: Callable[[], T | None]) -> T:
     """`block_until`, at a pace that leaves the processor to the guests."""
-    return block_until(lambda: condition() or time.sleep(0.3), seconds=TIMEOUT)
+
+    def paced() -> T | None:
+        if not (found := condition()):
+            time.sleep(0.3)
+        return found
+
+    return block_until(paced, seconds=TIMEOUT)
 
 
 def ask(cluster: VolumeCluster, question: Callable[[Client], Awaitable[T]]) -> T:

@@ -145,6 +145,7 @@ def test_a_copy_that_loses_its_source_during_a_resync_is_not_promoted(cluster, d
         for command in (("drain", db.first), ("delete", "node", db.first)):
             with pytest.raises(MachineError, match=db.volume.claim):
                 cluster.howbectl(*command)
+        cluster.howbectl("uncordon", db.first)
     db.volume.await_record(lambda record: any(each.report.seconds_left for each in record.status.copies))
     assert "%" in cluster.howbectl("volume", "describe", db.volume.claim)
     cluster.cut_power(db.first)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cluster.lab.bare.firewalls import Firewall, disable_firewall, enable_firewall
-from cluster.lab.bare.volume_cluster import SERVER
+from cluster.lab.bare.volume_cluster import SERVER, VolumeCluster
 from cluster.lab.machines import MachineError
 from h9s.api import replication
 from tests.lab.volumes.support import FOLDER, Volume, cut_off, eventually, is_ready
@@ -72,7 +72,7 @@ def nodes(cluster, volume) -> tuple[str, str]:
     return first, second
 
 
-def in_pod(cluster, script: str) -> str:
+def in_pod(cluster: VolumeCluster, script: str) -> str:
     return cluster.howbectl("exec", "writer-0", "--", "sh", "-ec", script)
 
 

@@ -42,7 +42,8 @@ def level_record(**status):
     fields: Any = {"epoch": 5, "primary": "n1", "link": "Open", "formatted": True} | status
     record.MergeFrom(ReplicatedVolume(status=fields))
     for number in (1, 2):
-        record.status.copies.add(node_name=f"n{number}", id=f"a{number}", state="Current")
+        added = record.status.copies.add(node_name=f"n{number}", id=f"a{number}", state="Current")
+        added.attachment = added.report.attachment = "first"
     record.status.retired.add(node_name="n3", id="a3", state="Stale")
     return record
 

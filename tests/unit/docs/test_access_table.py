@@ -105,6 +105,7 @@ def test_a_node_writes_only_events_of_others_and_reads_no_credentials():
         ("Event", "UPDATE"),
         ("Ingress", "UPDATE_STATUS"),
         ("LoadedImage", "UPDATE_STATUS"),
+        ("ReplicatedVolume", "UPDATE_STATUS"),
     }
     assert not {call.target for call in calls} & {"Secret", "ConfigMap", "JoinToken", "User"}
     methods = {call.action for call in beyond_every_user("node") if call.table == page.API_PORT}

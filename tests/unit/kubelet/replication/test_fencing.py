@@ -35,7 +35,8 @@ class Node:
     async def add(self, name: str, *, primary: str = "n1", group: str = "", restored: bool = False) -> None:
         port = 17400 + len(self.devices)
         self.devices[name] = port, FROZEN
-        new = ReplicatedVolume(metadata={"name": name}, spec={"port": port, "group": group})
+        new = ReplicatedVolume()
+        new.metadata.name, new.spec.port, new.spec.group = name, port, group
         record = await self.client.create(new)
         record.status.primary, record.status.link, record.status.restored = primary, "Open", restored
         for each in ("n1", "n2"):

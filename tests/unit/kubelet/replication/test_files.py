@@ -12,7 +12,8 @@ from h9s.kubelet.replication import drbd, files, guard
 from h9s.kubelet.replication.files import MIB, CopyFiles
 from h9s.kubelet.replication.observed import Device
 
-RECORD = ReplicatedVolume(metadata={"name": "pvc-1"}, spec={"size_bytes": 2 * MIB}, status={"epoch": 1})
+RECORD = ReplicatedVolume()
+RECORD.metadata.name, RECORD.spec.size_bytes, RECORD.status.epoch = "pvc-1", 2 * MIB, 1
 STATUS = """\
 version: 8.4.11 (api:1/proto:86-101)
  0: cs:Unconfigured
