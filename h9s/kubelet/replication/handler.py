@@ -13,7 +13,8 @@ GRANTED, DENIED = 7, 20
 #: What the howbelet sends each second until it has the verdict.
 WAIT = b"\0"
 SOCKET = "fence.sock"
-_SILENCE_SECONDS = 3.0
+#: A howbelet that is gone refuses at once. One that is only slow would be slower still beside COMMAND.
+_SILENCE_SECONDS = 15.0
 
 
 def ask_howbelet(folder: str, volume: str) -> int | None:
@@ -41,6 +42,9 @@ def main(folder: str, volume: str, *command: str) -> None:
     # One at a time: each takes some 50 MiB.
     lock = os.open(folder, os.O_RDONLY)
     fcntl.flock(lock, fcntl.LOCK_EX)
+    if (verdict := ask_howbelet(folder, volume)) is not None:
+        # It has come back while others had the lock.
+        os._exit(verdict)
     os.set_inheritable(lock, True)
     os.execv(command[0], [*command, volume])
 

@@ -202,7 +202,7 @@ def test_a_stale_copy_starts_only_when_a_person_promotes_it(cluster, volume, nod
         assert "timed out" in cluster.shell(SERVER, knock)
         assert not volume.device(second).is_primary
         for claim in (volume.claim, "more-writer-0"):
-            assert "stale" in cluster.howbectl("volume", "promote", claim, "--yes")
+            assert "stale since" in cluster.shell(SERVER, f"howbectl volume promote {claim} --yes 2>&1")
         volume.await_pod_on(second)
     finally:
         cluster.lab.mend(first)
