@@ -16,14 +16,12 @@ from h9s.api.kinds import REPLICATION_LEVEL
 from h9s.client import Client, operations
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.errors import H9sError
+from h9s.errors import H9sError, RefusedError
 from h9s.files.durable import replace_file
 from h9s.host.layout import Layout
 from h9s.host.settings import MachineSettings
 from h9s.kubelet.replication import support
-from h9s.machine.checks.finding import Finding, refuse
 from h9s.machine.checks.servers import open_client
-from h9s.machine.identity import SERVER
 from h9s.machine.pace import await_on_this_machine
 
 logger = logging.getLogger(__name__)
@@ -34,10 +32,7 @@ _RETRY_SECONDS = 1.0
 def require_possible(settings: MachineSettings) -> None:
     """Raise RefusedError if this server runs pods, and could not keep their default volumes. Blocks."""
     if settings.default_storage == replication.CLASS and settings.worker and (problem := support.problem()):
-        finding = Finding(
-            "it cannot keep replicated volumes", f"{problem}, or choose --default-storage local-path"
-        )
-        refuse([finding], role=SERVER)
+        raise RefusedError(f"--default-storage: this machine cannot keep replicated volumes: {problem}")
 
 
 def is_pending(name: str, layout: Layout) -> bool:

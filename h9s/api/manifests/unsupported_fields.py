@@ -17,13 +17,20 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
 
 from h9s._pb.core_pb2 import ContainerStatus, NodeStatus, NodeSystemInfo, PodStatus
-from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaimStatus, PersistentVolumeSpec, Volume
+from h9s._pb.volumes_pb2 import (
+    PersistentVolume,
+    PersistentVolumeClaimStatus,
+    PersistentVolumeSpec,
+    StorageClass,
+    Volume,
+)
+from h9s.api import replication
 from h9s.api.facts.table import json_fields, type_of
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests.json_writer import map_value
 
 _CLUSTERS = "the status is the cluster's to say"
-_CLOUD = "volumes are hostPath, local, nfs, or made by the local-path provisioner"
+_CLOUD = "volumes are hostPath, local, nfs, or made by a built-in provisioner"
 
 
 def _lacking(message: type[Message], reason: str) -> dict[str, str]:
@@ -111,8 +118,8 @@ IGNORED: dict[str, str] = {
     "ServiceSpec.ipFamilies": "services have IPv4 addresses",
     "ServiceSpec.ipFamilyPolicy": "services have one address",
     "ServiceSpec.trafficDistribution": "traffic goes to all endpoints, in all zones",
-    "StorageClass.allowVolumeExpansion": "volume sizes are not enforced",
-    "StorageClass.mountOptions": "directories are mounted as they are",
+    "StorageClass.allowVolumeExpansion": "only the provisioner h9s.io/replicated enforces sizes",
+    "StorageClass.mountOptions": "only the provisioner h9s.io/replicated uses them",
     "StorageClass.parameters": "the built-in provisioner has none",
     "VolumeMount.bindMountOptions": "mounts have the options of their volume",
     "VolumeMount.recursiveReadOnly": "mounts below the volume keep their own mode",
@@ -148,10 +155,12 @@ def ignored_fields(message: ApiObject) -> list[IgnoredField]:
     found: list[IgnoredField] = []
     if (reason := IGNORED.get(message.DESCRIPTOR.name)) is not None:
         return [IgnoredField(WHOLE_KIND, reason)]
+    if isinstance(message, StorageClass) and message.provisioner == replication.PROVISIONER:
+        return []
     if (
         isinstance(message, PersistentVolume)
         and message.spec.mount_options
-        and not message.spec.HasField("nfs")
+        and not (message.spec.HasField("nfs") or replication.is_replicated(message))
     ):
         found.append(IgnoredField("spec.mountOptions", "directories are mounted as they are"))
     _collect(message, "", found)

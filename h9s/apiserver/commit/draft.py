@@ -153,7 +153,7 @@ class Draft:
             and old is None
             and (why := claim_warning(new, self.keys, self.context.cluster_level()))
         ):
-            self.warnings.append(api_pb2.Warning(operation=index, path="spec", message=why))
+            self.warnings.append(api_pb2.Warning(operation=index, message=why))
         self._report(kind, new, ignored_fields.found_in(new, known), index)
 
     def report_unserved(self, index: int) -> None:

@@ -125,6 +125,9 @@ def _with_peer(observed: ObservedVolume, peer: VolumeCopy | None) -> ReplicatedV
     is_serving = own is not None and own.report.mounted and own.attachment == own.report.attachment
     if not is_serving or record.status.successor:
         return record
+    if peer.state == CURRENT and any(each.report.problem for each in record.status.copies if each != peer):
+        # It may be the only sound copy.
+        return record
     is_misplaced = _missing_nodes(observed) and peer.node_name not in placement.wanted_nodes(observed)
     is_overdue = False
     if seconds_until_replacement(observed) == 0:

@@ -63,7 +63,12 @@ def _phase(observed: ObservedVolume) -> tuple[str, str]:
     if not replication.current_nodes(record):
         return UNAVAILABLE, f"no copy is current: {way_out}"
     witnesses = [each for each in status.copies if not observed.is_silent(each.node_name)]
-    is_linked = bool(witnesses) and all(each.report.connection in ESTABLISHED for each in witnesses)
+    # A peer that is not ready could not take over, whatever the primary has last said about it.
+    is_linked = (
+        peer is not None
+        and observed.is_ready(peer.node_name)
+        and all(each.report.connection in ESTABLISHED for each in witnesses)
+    )
     if is_linked and len(replication.current_nodes(record)) == 2:
         return (UNAVAILABLE if own.report.problem and not own.report.mounted else REPLICATED), _catch(
             observed

@@ -165,9 +165,14 @@ class ReplicationManager:
             return f"it has no copy on this node, but on {stored.status.primary}"
         if worker is not None and worker.problem:
             return worker.problem
-        if stored.status.primary in ("", self._node):
-            return stored.status.message or "it is not mounted yet"
-        return stored.status.message or f"it is still in use on {stored.status.primary}"
+        status = stored.status
+        if status.message and status.phase != replication.REPLICATED:
+            return status.message
+        return (
+            "it is not mounted yet"
+            if status.primary in ("", self._node)
+            else f"{status.primary} still has it"
+        )
 
     async def _until(self, holds: Callable[[], bool], seconds: float) -> bool:
         with suppress(TimeoutError):

@@ -173,6 +173,10 @@ async def test_one_copy_says_so_until_a_second_machine_joins(machines):
     await plane.apply(workload("other", "a", replicas=2, prefers="n3"))
     await machines.until_pods_on("n1", "n1", "n1")
 
+    # The primary has not reported the loss.
+    await plane.silence("n3")
+    await plane.until(lambda: machines.record("a").status.phase == replication.DEGRADED)
+
 
 async def test_volumes_on_different_machines_come_together_for_a_pod(machines):
     plane = machines.plane

@@ -11,6 +11,7 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim, PersistentVolumeClaimSpec
 from h9s.api import storage
 from h9s.api.kinds import REPLICATION_LEVEL
+from h9s.api.manifests.unsupported_fields import ignored_fields
 from h9s.apiserver.admission.replicated_volumes import claim_warning
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.client.operations import create, delete, update, update_status
@@ -184,4 +185,5 @@ def test_a_claim_that_will_get_no_volume_is_warned(world):
     assert "not ReadWriteMany" in warning.message
     for fine in (claim(), claim("ReadWriteMany", storage_class_name="nfs")):
         assert not world.decide(create(fine)).warnings
+    assert not ignored_fields(replicated_class())
     assert "every server" in claim_warning(claim(), ReadWriteSet(world.machine.view()), REPLICATION_LEVEL - 1)

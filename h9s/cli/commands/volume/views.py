@@ -122,7 +122,8 @@ def _summary(seen: Storage, claim: PersistentVolumeClaim) -> _Summary:
     record, volume = seen.records.get(name), seen.volumes.get(name)
     condition = conditions.get(claim.status.conditions, replication.CONDITION)
     if not name:
-        return _Summary(status, NONE)
+        hint = "it gets its volume with its first pod: if there is one, `howbectl describe pod` says why not"
+        return _Summary(status, NONE, hint if status == "Pending" else "")
     if record is not None:
         phase = record.status.phase or replication.CREATING
         found = _Summary(phase, copies_of(record, seen.ready), record.status.message)

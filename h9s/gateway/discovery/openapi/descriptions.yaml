@@ -411,7 +411,7 @@ fields:
     capacity: The size, under the key storage.
     claimRef: The claim that it is bound to or reserved for.
     local: A directory on the node that nodeAffinity selects.
-    mountOptions: The options of an NFS mount, such as nfsvers=4.1. Other volumes have none.
+    mountOptions: The options of an NFS mount, such as nfsvers=4.1, or of a replicated volume.
     nodeAffinity: The nodes that can reach it.
     persistentVolumeReclaimPolicy: What happens when its claim is deleted. Retain or Delete.
   PodDisruptionBudgetSpec:
