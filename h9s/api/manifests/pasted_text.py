@@ -38,6 +38,11 @@ def is_compose_file(text: str) -> bool:
     return bool(keys & {"services", "include"}) and not keys & {"kind", "apiVersion"}
 
 
+def needs_quotes(text: str) -> bool:
+    """Whether `stray_character` could take a part of this value for a mistake."""
+    return not text.isascii() and _ANY_ODD.search(text) is not None
+
+
 def stray_character(text: str, loader: Any) -> tuple[int, str] | None:
     """The first line with a Markdown fence, or with an invisible character that changes how YAML is read,
     and what is wrong. In quotes and in `|` and `>` texts both are the user's own."""

@@ -14,7 +14,7 @@ from typing import Any
 
 import yaml
 
-from h9s.api.manifests.pasted_text import stray_character
+from h9s.api.manifests.pasted_text import needs_quotes, stray_character
 from h9s.api.manifests.source_positions import Mark, MarkedDict, location
 from h9s.errors import InvalidError
 
@@ -104,7 +104,8 @@ for _tag, _, _first in _SCALARS:
 
 
 def _represent_str(dumper: Any, text: str) -> Any:
-    return dumper.represent_scalar(_TAG + "str", text, style="|" if "\n" in text else None)
+    one_line = '"' if needs_quotes(text) else None
+    return dumper.represent_scalar(_TAG + "str", text, style="|" if "\n" in text else one_line)
 
 
 _Dumper.add_representer(str, _represent_str)

@@ -34,6 +34,14 @@ def test_what_is_written_is_read_alike_by_other_yaml_readers(message):
     assert yaml.safe_load(to_yaml(message)) == to_dict(message)
 
 
+@pytest.mark.parametrize("text", ["\xa0", "word\u200b", "\u3000word", "a\xad"])
+def test_invisible_characters_are_written_so_that_they_are_read_back(text):
+    pod = core_pb2.Pod()
+    pod.metadata.annotations[text] = text
+    pod.spec.containers.add(args=[text])
+    assert load_manifests(to_yaml(pod)) == [pod]
+
+
 class PythonLoader(yaml.SafeLoader):
     yaml_implicit_resolvers = yaml_text._Loader.yaml_implicit_resolvers
 
