@@ -14,13 +14,12 @@ from h9s.client.client import Client
 from h9s.conventions.last_copies import can_do_without, claims_of, has_data, ready_names
 from h9s.errors import H9sError, RefusedError
 from h9s.host.layout import HOWBELET, Layout
+from h9s.kubelet.replication import drbd
 from h9s.kubelet.replication.files import CopyFiles
 from h9s.kubelet.volumes.linux_mounts import mounts_below
 
 #: By the folders of the copies; None: the note cannot be read.
 Notes: TypeAlias = Mapping[Path, CopyNote | None]
-
-_DRBD_MAJOR = 147
 
 
 class Obstacle(NamedTuple):
@@ -76,7 +75,7 @@ def require_unmounted(layout: Layout) -> None:
     copy. Raises OSError."""
     for target in mounts_below(layout.data(HOWBELET)):
         device = target.stat().st_dev
-        if os.major(device) == _DRBD_MAJOR and os.minor(device) in replication.PORTS:
+        if os.major(device) == drbd.MAJOR and os.minor(device) in replication.PORTS:
             raise RefusedError(
                 f"no file was removed: a replicated volume is still mounted at {target}. End what uses it, "
                 "unmount it, and run this command again"

@@ -359,7 +359,7 @@ BUILT_IN = (
           " failure leads to."),
     _kind(snapshots_pb2.ClaimSnapshot, "h9s.io/v1", "claimsnapshots", rules="snapshots",
           feature_level=APPLICATIONS_LEVEL, access="edit",
-          description="The content of a local-path volume at one moment. Deleting it frees the disk."),
+          description="The content of a claim at one moment. Deleting it frees the disk."),
     _kind(snapshots_pb2.ClaimRestore, "h9s.io/v1", "claimrestores", rules="snapshots",
           feature_level=APPLICATIONS_LEVEL, access="edit",
           description="An order to give a claim the content of a ClaimSnapshot or of another claim."),
