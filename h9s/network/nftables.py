@@ -15,6 +15,9 @@ from h9s.errors import H9sError
 
 _LIBRARY = "libnftables.so.1"
 _JSON_OUTPUT, _TERSE_OUTPUT = 1 << 4, 1 << 11
+#: The library has state that all contexts share. For example, it lists sets with strtok(3), and aborts the
+#: process if two threads do that at once.
+_LOCK = threading.Lock()
 
 
 class NftablesError(H9sError):
@@ -23,14 +26,14 @@ class NftablesError(H9sError):
 
 class Nftables:
     """A libnftables context in the network namespace of the thread that creates it. May be used from any
-    thread; calls block, one at a time, without the interpreter lock."""
+    thread; calls block, one at a time in the whole process, without the interpreter lock."""
 
     def __init__(self) -> None:
         """Raises NftablesError if the library is missing."""
         library = _load()
         self._library = library
-        self._lock = threading.Lock()
-        self._handle: int | None = library.nft_ctx_new(0)
+        with _LOCK:
+            self._handle: int | None = library.nft_ctx_new(0)
         if not self._handle:
             raise NftablesError("libnftables cannot be used here")
         library.nft_ctx_buffer_output(self._handle)
@@ -38,12 +41,12 @@ class Nftables:
 
     def run(self, commands: str) -> str:
         """Run nft commands as one transaction. Returns their output. Raises NftablesError."""
-        with self._lock:
+        with _LOCK:
             return self._run(commands)
 
     def check(self, commands: str) -> None:
         """Check whether library and kernel accept these commands. Raises NftablesError."""
-        with self._lock:
+        with _LOCK:
             self._library.nft_ctx_set_dry_run(self._handle, True)
             try:
                 self._run(commands)
@@ -53,7 +56,7 @@ class Nftables:
     def list_json(self, command: str, *, terse: bool = False) -> list[dict[str, Any]]:
         """What a `list` command finds, as nft's JSON objects (`{"map": {...}}`). `terse`: without the
         elements of sets and maps. Raises NftablesError."""
-        with self._lock:
+        with _LOCK:
             self._library.nft_ctx_output_set_flags(
                 self._handle, _JSON_OUTPUT | (_TERSE_OUTPUT if terse else 0)
             )
@@ -67,7 +70,7 @@ class Nftables:
 
     def close(self) -> None:
         """Free the context."""
-        with self._lock:
+        with _LOCK:
             if self._handle:
                 self._library.nft_ctx_free(self._handle)
             self._handle = None

@@ -44,6 +44,8 @@ def lab() -> Iterator[Laboratory]:
 
 @pytest.fixture
 def howbectl(lab: Laboratory) -> Howbectl:
+    # Nothing restarts a component that has crashed. Its log says more than a timeout in every later test.
+    lab.check_alive()
     return Howbectl(lab)
 
 

@@ -3,6 +3,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from ipaddress import IPv4Address, IPv4Network
 
 import pytest
@@ -98,6 +99,20 @@ def test_a_context_works_after_an_error_and_from_any_thread(nftables):
     with ThreadPoolExecutor(1) as executor:
         executor.submit(nftables.run, TABLE).result()
         assert "h9s-test" in executor.submit(nftables.run, "list tables").result()
+
+
+def test_two_contexts_work_at_the_same_time(nftables, namespace):
+    """As in a proxy that restarts, and finds its two tables."""
+    kind = ["ipv4_addr", "inet_proto", "inet_service", "mark"]
+    nftables.run("add table ip own")
+    for number in range(100):
+        nftables.run(f"add set ip own set{number} {{ type {' . '.join(kind)}; }}")
+
+    def list_kinds(context: Nftables) -> list[list[str]]:
+        return [each["set"]["type"] for _ in range(50) for each in context.list_json("list sets ip")[1:]]
+
+    with closing(namespace.call(Nftables)) as other, ThreadPoolExecutor(2) as executor:
+        assert list(executor.map(list_kinds, (nftables, other))) == [[kind] * 5000] * 2
 
 
 def test_lists_are_returned_as_objects(nftables):
