@@ -32,8 +32,6 @@ RESTORE_PHASES = (
 
 #: On a Node whose howbelet takes and restores snapshots. Earlier versions do not.
 NODE_SUPPORT = "h9s.io/volume-snapshots"
-#: On a Node whose howbelet takes part in moves of volumes. Earlier versions do not.
-MOVE_SUPPORT = "h9s.io/volume-moves"
 #: On a volume that its claim is about to leave: the uid of the restore. No container starts on it.
 CLOSED_BY = "h9s.io/closed-by"
 #: On the record of a replicated volume: the uid of the restore that has asked for another primary.

@@ -41,7 +41,7 @@ def start(state: RestoreState) -> Decision:
         return Decision((operations.update_status(done),))
     for name in (current, status.node_name):
         around.require_nodes(name)
-        if snapshots.MOVE_SUPPORT not in around.nodes[name].metadata.annotations:
+        if replication.is_outdated(around.nodes[name]):
             raise RefusedError(f"node {name!r} runs a version of h9s that moves no volumes: upgrade it")
     if keeps_class and around.record is not None:
         return _start_switch(state, around.record)

@@ -14,7 +14,7 @@ from typing import NoReturn
 
 import h9s
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import conditions, loaded_images, snapshots, stacks, storage, token_volume
+from h9s.api import conditions, loaded_images, replication, snapshots, stacks, storage, token_volume
 from h9s.api.components import PRESSURE_FEATURE
 from h9s.client.retry import is_retriable
 from h9s.concurrency.time_limit import is_set_within
@@ -78,6 +78,7 @@ def node_status(
             loaded_images.NODE_FEATURE,
             PRESSURE_FEATURE,
             stacks.NODE_FEATURE,
+            replication.NODE_FEATURE,
         ],
         addresses=[
             core_pb2.NodeAddress(type="InternalIP", address=settings.address),
@@ -125,8 +126,7 @@ def network_condition(problem: str) -> meta_pb2.Condition:
 def node_annotations(settings: HowbeletSettings) -> dict[str, str]:
     """The node's annotations."""
     directory = settings.local_path_directory
-    support = dict.fromkeys((snapshots.NODE_SUPPORT, snapshots.MOVE_SUPPORT), "true")
-    return {storage.LOCAL_PATH_DIRECTORY: directory, **support} if directory else {}
+    return {storage.LOCAL_PATH_DIRECTORY: directory, snapshots.NODE_SUPPORT: "true"} if directory else {}
 
 
 class NodeStatusManager:

@@ -35,7 +35,8 @@ class Story:
         around = surroundings()
         self.nodes = around.nodes
         for node in self.nodes.values():
-            node.metadata.annotations[snapshots.MOVE_SUPPORT] = "true"
+            node.status.node_info.kubelet_version = "v1"
+            node.status.declared_features.append(replication.NODE_FEATURE)
             node.metadata.annotations[replication.NODE_OFFER] = replication.Offer("", 9 * GI).annotation()
             node.status.addresses.add(type="InternalIP", address="10.0.0.1")
         assert around.claim is not None
@@ -158,7 +159,7 @@ def test_a_replicated_volume_is_switched_over_unless_that_is_cancelled(story: St
         (lambda s: s.pod.spec.MergeFrom(make_pod("", "logs").spec), "its claim 'logs' is not there"),
         (lambda s: s.pinned.add("owner"), "has a nodeName"),
         (lambda s: s.claim.spec.access_modes.append("ReadWriteMany"), "not ReadWriteMany"),
-        (lambda s: s.nodes["n1"].metadata.annotations.pop(snapshots.MOVE_SUPPORT), "moves no volumes"),
+        (lambda s: s.nodes["n1"].status.declared_features.pop(), "moves no volumes"),
         (lambda s: s.nodes["n2"].metadata.annotations.update({replication.NODE_OFFER: "{}"}), "not for 3Gi"),
     ],
 )
