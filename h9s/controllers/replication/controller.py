@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import ClassVar
 
-from h9s._pb import core_pb2, volumes_pb2
+from h9s._pb import config_pb2, core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import cluster_network, pods, replication, storage
 from h9s.client.informer import Index, Key, key_of
@@ -16,7 +16,11 @@ from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
 from h9s.controllers.replication.decide import awaits_release, decide
 from h9s.controllers.replication.observed import Member, ObservedVolume
+from h9s.controllers.replication.sizes import next_size
 from h9s.controllers.storage.changes import operations_to, without_finalizer
+
+#: How often a volume that a LimitRange holds back looks again. The cache does not have that kind.
+_LIMITS_SECONDS = 10.0
 
 
 class ReplicatedVolumeController(Controller[str]):
@@ -63,7 +67,15 @@ class ReplicatedVolumeController(Controller[str]):
         if (absent := observed.absent_copy) is not None:
             self._absent[key] = known if known is not None and known[0] == absent.id else (absent.id, now)
             observed = replace(observed, absent_seconds=now - self._absent[key][1])
-        return decide(observed)
+        if record.spec.auto_grow and next_size(observed).size_bytes > record.spec.size_bytes:
+            observed = replace(observed, limits=await self._limits(record.spec.claim_namespace))
+        decision = decide(observed)
+        return replace(decision, requeue_after=_LIMITS_SECONDS) if observed.limits else decision
+
+    async def _limits(self, namespace: str) -> tuple[str, ...]:
+        ranges = (await self._client.list(config_pb2.LimitRange, namespace)).items
+        items = (item for each in ranges for item in each.spec.limits if item.type == "PersistentVolumeClaim")
+        return tuple(item.max["storage"] for item in items if "storage" in item.max)
 
     def _observe(self, record: ReplicatedVolume) -> ObservedVolume:
         cluster, name = self._cluster, record.metadata.name

@@ -48,6 +48,8 @@ class ObservedVolume:
     local_nodes: frozenset[str] = frozenset()
     #: Whether a quota limits the storage of its claim's namespace.
     has_quota: bool = False
+    #: While it wants to grow by itself: the largest requests that the LimitRanges there allow a claim.
+    limits: tuple[str, ...] = ()
     is_wireguard: bool = False
     #: For how long this controller has seen its `absent_copy`.
     absent_seconds: float = 0.0
@@ -93,6 +95,7 @@ def is_broken(copy: VolumeCopy) -> bool:
     return bool(copy.failure or (copy.report.problem and not copy.report.attachment))
 
 
-def _seniority(member: Member) -> tuple[bool, int, str]:
-    metadata = member.record.metadata
-    return not member.pod_nodes, metadata.creation_timestamp.seconds, metadata.name
+def _seniority(member: Member) -> tuple[int, int, str]:
+    """A volume that was in use stays first when a pod that shares it is bound, halfway through the move."""
+    metadata, users = member.record.metadata, sum(bool(pod.spec.node_name) for pod in member.pods)
+    return -users, metadata.creation_timestamp.seconds, metadata.name

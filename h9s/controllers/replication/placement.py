@@ -13,6 +13,7 @@ from h9s.controllers.replication.observed import ObservedVolume, is_broken
 from h9s.placement import filters, volume_matching
 from h9s.placement.node import ObservedNode, observed_node
 from h9s.placement.pod_requirements import requirements_of
+from h9s.placement.taints import untolerated
 
 
 def obstacle(observed: ObservedVolume, name: str) -> str:
@@ -48,11 +49,19 @@ def wanted_nodes(observed: ObservedVolume) -> list[str]:
 
 
 def suits_pods(observed: ObservedVolume, name: str) -> bool:
-    """Whether the selectors and local volumes of the volume's pods allow the node."""
+    """Whether the selectors, tolerations and local volumes of the volume's pods allow the node."""
     if name not in observed.nodes or not observed.local_nodes <= {name}:
         return False
     node = ObservedNode(name, observed.nodes[name].metadata.labels)
-    return all(filters.matches_node_affinity(requirements_of(pod), node) for pod in observed.pods)
+    # Those for a node's conditions pass by themselves.
+    taints = [
+        each for each in observed.nodes[name].spec.taints if not each.key.startswith("node.kubernetes.io/")
+    ]
+    return all(
+        filters.matches_node_affinity(requirements_of(pod), node)
+        and (pod.spec.node_name == name or untolerated(pod.spec.tolerations, taints) is None)
+        for pod in observed.pods
+    )
 
 
 def _nodes_of_group(observed: ObservedVolume) -> list[str]:

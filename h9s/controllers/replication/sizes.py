@@ -34,6 +34,8 @@ def next_size(observed: ObservedVolume) -> Size:
     needed = storage.needed_bytes(claim) if record.spec.auto_grow else 0
     if wanted <= size and needed <= size and not is_full:
         return Size(size)
+    if observed.storage_class.metadata.name and not observed.storage_class.allow_volume_expansion:
+        return Size(size, f"{replication.CANNOT_GROW}: its class does not say `allowVolumeExpansion: true`")
     offers = {
         name: replication.offer_of(observed.nodes[name])
         for name in replication.current_nodes(record)
@@ -43,9 +45,13 @@ def next_size(observed: ObservedVolume) -> Size:
         if observed.has_quota:
             why = "a quota counts only what its claim requests, so raise that"
             return Size(size, f"{replication.CANNOT_GROW} by itself: {why}")
-        limit = byte_count(claim.spec.resources.limits.get("storage") or str(replication.LARGEST_BYTES))
+        own = claim.spec.resources.limits.get("storage") or str(replication.LARGEST_BYTES)
+        limit = min(map(byte_count, (own, *observed.limits)))
         if limit <= size:
-            return Size(size, f"it fills up, and has reached its limit of {format_bytes(limit)}")
+            return Size(
+                size,
+                f"{replication.CANNOT_GROW} by itself: it has reached its limit of {format_bytes(limit)}",
+            )
         step = min(size, _LARGEST_STEP, *(offer.free_bytes // 2 for offer in offers.values()))
         wanted = replication.volume_bytes(min(size + max(step, _SMALLEST_STEP, needed - size), limit))
     for name, offer in offers.items():

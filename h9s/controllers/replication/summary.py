@@ -17,7 +17,7 @@ from h9s.api.replication import (
     UNAVAILABLE,
 )
 from h9s.controllers.decision import format_names
-from h9s.controllers.replication import placement, sizes
+from h9s.controllers.replication import copies, placement, sizes
 from h9s.controllers.replication.observed import ObservedVolume, is_broken
 from h9s.conventions import volume_records as records
 from h9s.syntax.quantity import format_bytes
@@ -98,7 +98,7 @@ def _catch(observed: ObservedVolume) -> str:
         )
     for each in status.copies:
         if each.node_name in observed.nodes and not placement.suits_pods(observed, each.node_name):
-            return f"a node selector or a local volume keeps its pods from {each.node_name}"
+            return f"a taint, a node selector or a local volume keeps its pods from {each.node_name}"
     return ""
 
 
@@ -108,7 +108,9 @@ def _about_peer(observed: ObservedVolume, own: VolumeCopy, peer: VolumeCopy | No
     if own.report.connection in CONNECTED:
         return f"the one on {peer.node_name} is catching up"
     if peer.state == CURRENT or not observed.is_ready(peer.node_name):
-        return f"{peer.node_name} is away"
+        is_overdue = copies.seconds_until_replacement(observed) == 0
+        why = _without_node(observed, ", and no other node can take its place") if is_overdue else ""
+        return f"{peer.node_name} is away{why}"
     return f"it is not connected to {peer.node_name} (TCP port {observed.record.spec.port} at {peer.address})"
 
 

@@ -207,6 +207,25 @@ async def test_a_copy_goes_to_the_only_node_that_its_pod_selects(machines):
     await machines.until_said("a node selector or a local volume keeps its pods from n1")
 
 
+async def test_a_taint_that_would_keep_a_pod_from_the_second_copy_is_named(machines):
+    plane = machines.plane
+    await machines.add("n2")
+    await plane.apply(claim("a") + workload("db", "a"))
+    await machines.until_on("a", "n1", "n2")
+    await plane.edit(core_pb2.Node, "n2", lambda node: node.spec.taints.add(key="own", effect="NoSchedule"))
+    await machines.until_said("keeps its pods from n2")
+
+
+async def test_a_node_that_went_back_to_an_earlier_version_gets_no_copy(machines):
+    plane = machines.plane
+    await machines.add("n2")
+    node = await plane.client.get(core_pb2.Node, "n2")
+    node.metadata.resource_version, node.status.node_info.kubelet_version = "", "v0.3.0"
+    await plane.client.update_status(node)
+    await plane.apply(claim("a") + workload("db", "a"))
+    await machines.until_said("n2: its version of h9s has no replicated volumes")
+
+
 async def test_a_volume_does_not_grow_past_a_quota_by_itself(machines):
     plane = machines.plane
     quota = """
@@ -221,6 +240,33 @@ spec: {hard: {requests.storage: 2Gi}}
     await machines.until_said("a quota counts only what its claim requests")
     await plane.client.delete(type(limit), "team", "default")
     await plane.until(lambda: machines.record("a").spec.size_bytes == 4 * GI)
+
+
+async def test_a_volume_grows_only_as_its_class_and_a_limit_range_allow(machines):
+    plane = machines.plane
+    limits = """
+apiVersion: v1
+kind: LimitRange
+metadata: {name: team, namespace: default}
+spec: {limits: [{type: PersistentVolumeClaim, max: {storage: 2Gi}}]}
+"""
+
+    async def allow(value: bool) -> None:
+        found = await plane.client.get(volumes_pb2.StorageClass, replication.CLASS)
+        found.allow_volume_expansion = value
+        await plane.client.update(found)
+
+    await machines.add("n2")
+    await plane.apply(limits + claim("a") + workload("db", "a"))
+    await machines.until_on("a", "n1", "n2")
+    await allow(False)
+    wishes = {replication.AUTO_GROW: "true", "h9s.io/needed-bytes": str(4 * GI)}
+    await plane.edit(Claim, "a", lambda each: each.metadata.annotations.update(wishes))
+    await machines.until_said("its class does not say `allowVolumeExpansion: true`")
+    assert machines.record("a").spec.size_bytes == GI
+    await allow(True)
+    await machines.until_said("it has reached its limit of 2Gi")
+    assert machines.record("a").spec.size_bytes == 2 * GI
 
 
 async def test_what_cannot_be_had_names_its_cause(machines):
