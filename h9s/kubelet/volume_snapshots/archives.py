@@ -35,10 +35,10 @@ _ESCAPE = re.compile(rb"\\([0-7]{3}|.)")
 _FICLONE = 0x40049409
 
 
-def require_space(directory: Path) -> None:
-    """Raises DiskFullError if only the reserve of the directory's disk is free."""
+def require_space(directory: Path, size_bytes: int = 0) -> None:
+    """Raises DiskFullError if only the reserve of the directory's disk is free, beside so many bytes."""
     usage = shutil.disk_usage(directory)
-    if usage.free < min(usage.total * _RESERVED_SHARE, _MOST_RESERVED_BYTES):
+    if usage.free - size_bytes < min(usage.total * _RESERVED_SHARE, _MOST_RESERVED_BYTES):
         raise _disk_full()
 
 

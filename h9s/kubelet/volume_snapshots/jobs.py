@@ -29,6 +29,7 @@ from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
 from h9s.kubelet.volumes import linux_mounts, local_path
 from h9s.kubelet.volumes.remove_tree import remove_tree
+from h9s.syntax.quantity import format_bytes
 
 logger = logging.getLogger(__name__)
 
@@ -95,10 +96,10 @@ class Jobs:
         work = await in_thread(self._store.new_work_directory, order.metadata.uid)
         try:
             if isinstance(order, ClaimRestore):
-                step = {snapshots.MEASURING: self._measure, snapshots.STOPPING: self._stop}.get(
-                    order.status.phase
-                )
-                return await (self._restore(order, work) if step is None else step(order))
+                if order.status.phase == snapshots.MEASURING:
+                    return await self._measure(order)
+                step = self._stop if order.status.phase == snapshots.STOPPING else self._restore
+                return await step(order, work)
             if order.status.phase == snapshots.TAKING:
                 return await self._take(order, work)
             return await self._copy(order, work)
@@ -216,10 +217,20 @@ class Jobs:
         measured.status.replicated_bytes = max(restore.status.replicated_bytes, needed)
         return measured
 
-    async def _stop(self, restore: ClaimRestore) -> ClaimRestore:
+    async def _require_room_for_archive(self, restore: ClaimRestore, work: Path) -> None:
+        async with self._opened(await self._volume(restore, restore.status.old_volume_name)) as directory:
+            size, _ = await in_thread(archives.measure, directory)
+        try:
+            archives.require_space(work, size)
+        except DiskFullError:
+            raise RefusedError(f"its disk has no room for an archive of the files ({format_bytes(size)})") from None
+
+    async def _stop(self, restore: ClaimRestore, work: Path) -> ClaimRestore:
         """Stop the pods of a closed volume. They stay stopped, because they have seen that it is closed."""
         uid, name = restore.metadata.uid, restore.status.old_volume_name
         claim = restore.metadata.namespace, restore.spec.claim_name
+        if restore.spec.move:
+            await self._require_room_for_archive(restore, work)
         try:
             while True:
                 seen = await self._objects.get(volumes_pb2.PersistentVolume, "", name, user=uid)

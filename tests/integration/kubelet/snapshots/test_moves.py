@@ -18,6 +18,7 @@ from h9s.cli.errors import CommandError
 from h9s.cli.resources.transfers import Transfer
 from h9s.errors import ForbiddenError
 from h9s.kubelet.replication.manager import ReplicationManager
+from h9s.kubelet.volume_snapshots import archives
 from tests.integration.controllers.test_replicated_volumes import Machines
 from tests.integration.kubelet.snapshots.test_snapshots import POD, Claim, Gate, World
 from tests.integration.kubelet.snapshots.test_snapshots import world as world
@@ -89,6 +90,16 @@ async def test_pods_with_an_owner_follow_to_another_node(world: World):
     assert not world.n1.running()
     assert world.note().is_relative_to(world.n2.folder)
     assert world.note().read_text() == "old"
+
+
+async def test_no_pod_is_stopped_for_a_move_whose_archive_would_not_fit(
+    world: World, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr(archives, "measure", lambda _: (1 << 50, 1))
+    before = world.n1.running()
+    await world.plane.apply(OTHER)
+    assert "no room for an archive of the files (1Pi)" in await move(world, storage_class_name="other")
+    assert world.n1.running() == before
 
 
 async def test_a_volume_that_no_node_can_replicate_is_measured_and_stays_in_use(world: World):
