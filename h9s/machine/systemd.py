@@ -22,7 +22,7 @@ _SERVICE = """\
 [Unit]
 Description=h9s, a container orchestrator
 Wants=network-online.target
-After=network-online.target docker.service
+After=network-online.target docker.service drbd.service
 # By default, systemd gives up after five starts within 10 s.
 StartLimitIntervalSec=0
 
@@ -48,7 +48,7 @@ WantedBy=multi-user.target
 _SHUTDOWN_SERVICE = """\
 [Unit]
 Description=End the pods of h9s before this machine shuts down
-After=h9s.service docker.service network-online.target
+After=h9s.service docker.service drbd.service network-online.target
 
 [Service]
 Type=oneshot

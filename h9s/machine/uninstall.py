@@ -87,7 +87,7 @@ class Uninstallation:
             was_running = stop_pods(self._layout, clock=self._clock)
             step.result = "ended" if was_running else "h9s does not run"
         if not keep_copies:
-            self._leave_volumes(node, allow_last_copy=allow_last_copy)
+            self._leave_volumes(node, is_server=is_server, allow_last_copy=allow_last_copy)
         if identity is not None and is_server:
             with self._progress.step("node") as step:
                 step.result = asyncio.run(self._delete_node(node, allow_last_copy=allow_last_copy))
@@ -112,14 +112,15 @@ class Uninstallation:
                 step.result = self._remove_context()
         self._remove_files(keep_copies=keep_copies)
 
-    def _leave_volumes(self, node: str, *, allow_last_copy: bool) -> None:
+    def _leave_volumes(self, node: str, *, is_server: bool, allow_last_copy: bool) -> None:
         """Wait for switchovers, and ask again: the other copy may have been lost while the pods ended."""
         if not volume_copies.read_notes(self._layout):
             return
         with self._progress.step("replicated volumes") as step:
             found = asyncio.run(self._needed_copies(node, seconds=_SWITCH_SECONDS * slowness()))
             if not allow_last_copy:
-                _refuse_last(found, "no file was removed, and `systemctl restart h9s` serves them again")
+                outcome = "no file was removed, and `systemctl restart h9s` serves them again"
+                _refuse_last(found, outcome + ", but this server has left the control plane" * is_server)
             given_up = "; ".join(each.text for each in found)
             step.result = f"given up: {given_up}" if found else "go on with their other copies"
 

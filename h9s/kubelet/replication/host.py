@@ -91,6 +91,7 @@ class ReplicationHost:
     async def run(self, on_event: Callable[[], None]) -> NoReturn:
         """Run until cancelled. `on_event` is called whenever a device may have changed."""
         await self._has_copies.wait()
+        await self.is_usable.wait()
         async with asyncio.TaskGroup() as group:
             group.create_task(self.fences.run(), name="fence handlers")
             group.create_task(drbd.follow_events(on_event), name="events of DRBD")
@@ -108,6 +109,8 @@ class ReplicationHost:
     async def before(self, step: Step) -> None:
         """Make sure of what the step needs of the machine. Raises StepError, OSError."""
         if step is Step.ATTACH:
+            if not self.is_usable.is_set():
+                raise drbd.StepError(self.offer.problem)
             await self._install_helper()
         elif step is Step.CONNECT and not await is_set_within(self._is_guarded, 5 * _RETRY_SECONDS):
             raise drbd.StepError("its port is not guarded by nftables: see the howbelet's log")

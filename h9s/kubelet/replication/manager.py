@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import Counter
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -70,7 +71,9 @@ class ReplicationManager:
         """Run until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._survey(), name="survey of copies")
-            await self._host.is_usable.wait()
+            # A copy has to report that it cannot be attached, or its report of an earlier boot would stand.
+            if not self._workers:
+                await self._host.is_usable.wait()
             self._records.add_handler(self._on_record)
             group.create_task(self._follow_records(), name="records of volumes")
             group.create_task(self._records.synced.wait()).add_done_callback(lambda _: self._changed.set())
@@ -94,12 +97,20 @@ class ReplicationManager:
             self.release(uid)
         workers = self._workers.values()
         await self._until(lambda: not any(map(self._has_successor, workers)), _SHUTDOWN_SECONDS)
+        followers = [
+            each for each in workers if each.seen.device.is_level and not each.seen.device.is_primary
+        ]
         self._is_leaving = True
         self._changed.set()
         if not await self._until(
             lambda: not any(each.copy.attachment for each in workers), _SHUTDOWN_SECONDS
         ):
             logger.warning("not all copies of replicated volumes could be detached")
+        # Their primaries are frozen until they have recorded the loss, for which they may need this server.
+        await self._until(lambda: not any(map(self._is_current, followers)), _COMMIT_SECONDS)
+
+    def _is_current(self, worker: VolumeWorker) -> bool:
+        return worker.seen.record is not None and self._node in replication.current_nodes(worker.seen.record)
 
     def _has_successor(self, worker: VolumeWorker) -> bool:
         record = worker.seen.record
@@ -110,6 +121,7 @@ class ReplicationManager:
     async def acquire(self, volume: str, user: str, *, seconds: float = _MOUNT_SECONDS) -> Path:
         """The volume's folder. It is not handed over before `release`. Raises VolumeError if it is not
         mounted here in time; a pod is woken when that may have changed."""
+        self._notice_unmounts()
         await self._until(lambda: not self._obstacle(volume), 0.0 if user in self._waiting else seconds)
         if why := self._obstacle(volume):
             self._waiting[user] = volume, why
@@ -203,13 +215,20 @@ class ReplicationManager:
     def _observe(self) -> None:
         devices = self._host.devices() if self._workers else {}
         resyncs = sum(each.connection in RESYNCING for each in devices.values())
+        sources = self._sources() if resyncs else Counter()
         for name in self._host.fences.waiting_volumes() & self._workers.keys():
             self._workers[name].keep_waiting()
         for name, worker in list(self._workers.items()):
             stored, is_listed = self._records.get("", name), self._records.has_synced
-            worker.observe(stored, devices, is_listed=is_listed, is_leaving=self._is_leaving, resyncs=resyncs)
+            sharing = max(resyncs, sources[stored.status.primary] if stored is not None else 0)
+            worker.observe(stored, devices, is_listed=is_listed, is_leaving=self._is_leaving, resyncs=sharing)
             if not (worker.seen.copy_id or worker.running or worker.hanging or self._is_named(stored)):
                 del self._workers[name]
+
+    def _sources(self) -> Counter[str]:
+        """How many resyncs each node feeds. Their targets set the pace, so they share its limit too."""
+        copies = (each for record in self._records.items() for each in record.status.copies)
+        return Counter(each.node_name for each in copies if each.report.connection == "SyncSource")
 
     def _run_round(self, tasks: asyncio.TaskGroup) -> None:
         self._observe()
@@ -308,6 +327,7 @@ class ReplicationManager:
     async def _survey(self) -> NoReturn:
         while True:
             await asyncio.sleep(_SURVEY_SECONDS)
+            self._notice_unmounts()
             before = [(each.copy, each.copy.files) for each in self._workers.values() if not each.running]
             results = await asyncio.to_thread(list, (copy.examine() for copy, _ in before)) if before else []
             for (copy, files), result in zip(before, results, strict=True):
@@ -315,6 +335,14 @@ class ReplicationManager:
                     copy.damage, copy.needs_repair = result
                     self._changed.set()
             await self._renew_offer()
+
+    def _notice_unmounts(self) -> None:
+        """When the service of drbd-utils stops, it unmounts all of DRBD's devices."""
+        for copy in (each.copy for each in self._workers.values() if not (each.running or each.hanging)):
+            if copy.is_mounted and not copy.stack.is_mounted():
+                logger.warning("%s: another program has unmounted it", copy.stack.resource)
+                copy.is_mounted = False
+                self._changed.set()
 
     async def _renew_offer(self) -> None:
         copies = [each.copy for each in self._workers.values() if each.seen.copy_id]

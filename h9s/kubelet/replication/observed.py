@@ -91,7 +91,7 @@ class Observed:
     waited: float = 0.0
     #: How often in a row DRBD has given up a connection by itself.
     refusals: int = 0
-    #: How many devices of the node resync or compare.
+    #: How many devices of the node resync or compare; or how many the primary feeds, if those are more.
     resyncs: int = 0
     #: The machine shuts down, and waits for no successor any more.
     is_leaving: bool = False

@@ -121,8 +121,11 @@ class DeviceStack:
             await asyncio.to_thread(self.mount_point.rmdir)
 
     def is_mounted(self) -> bool:
-        """Whether it is at its mount point. Does not touch the file system."""
-        return self.mount_point in linux_mounts.mounts_of_device(drbd.MAJOR, self.minor)
+        """Whether it is at its mount point. The kernel answers from memory, even while it is frozen."""
+        try:
+            return self.mount_point.stat().st_dev == os.makedev(drbd.MAJOR, self.minor)
+        except OSError:
+            return self.mount_point in linux_mounts.mounts_of_device(drbd.MAJOR, self.minor)
 
     def has_errors(self) -> bool:
         """Whether the kernel has found errors in the mounted file system."""

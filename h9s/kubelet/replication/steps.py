@@ -80,7 +80,7 @@ class LocalCopy:
         try:
             found = os.statvfs(self.stack.mount_point)
         except OSError:
-            # Somebody else has unmounted it.
+            # It was just unmounted.
             return False
         is_short = found.f_bavail < min(found.f_blocks // 2, _ENOUGH_BYTES // found.f_frsize)
         return is_short or found.f_ffree < found.f_files // 2

@@ -57,6 +57,9 @@ def stored_feature_level(layout: Layout) -> int:
 def ask(program: Path, *, feature_level: int, claims: Sequence[str] = ()) -> None:
     """Ask another installed version. Raises RefusedError with its reasons. `claims`: those of which
     this machine keeps copies."""
+    if claims:
+        # Nobody should convert volumes only to be refused for another reason.
+        ask(program, feature_level=feature_level)
     command = [
         str(program),
         "check-files",
@@ -72,7 +75,8 @@ def ask(program: Path, *, feature_level: int, claims: Sequence[str] = ()) -> Non
         if _COPIES in reason:
             reason = (
                 f"it has no replicated volumes, and this machine keeps copies of {', '.join(claims)}. First "
-                "convert each with `howbectl volume move CLAIM --class local-path`, or delete it"
+                "convert each with `howbectl volume move CLAIM --class local-path`, or delete it. "
+                "`h9s doctor` lists copies without a claim"
             )
         raise RefusedError(f"that version cannot take over this machine; nothing was changed: {reason}")
 

@@ -170,6 +170,25 @@ def test_a_file_system_with_errors_waits_for_its_repair(cluster, volume, nodes):
     assert_nothing_lost(cluster, volume, first)
 
 
+def test_a_volume_that_another_program_unmounts_is_mounted_again(cluster, volume, nodes):
+    cluster.shell(nodes[0], f"umount {volume.mount_point()}")
+    eventually(lambda: volume.mount_point() in cluster.shell(nodes[0], "cat /proc/mounts"))
+    assert_nothing_lost(cluster, volume, nodes[0])
+
+
+def test_a_machine_that_comes_back_without_the_tools_says_so(cluster, volume, nodes):
+    first, second = nodes
+    tool = cluster.shell(second, "command -v drbdmeta").strip()
+    cluster.shell(second, "h9s stop-pods")
+    assert replication.current_nodes(volume.record()) == [first]
+    try:
+        cluster.shell(second, f"chmod -x {tool}; systemctl restart h9s")
+        volume.await_message(f"node {second}: cannot attach the copy: it needs the package drbd-utils")
+    finally:
+        cluster.shell(second, f"chmod +x {tool}")
+    assert volume.await_replicated() == nodes
+
+
 def test_a_restored_backup_learns_from_the_copies_which_is_current(cluster, volume, nodes):
     first, second = nodes
     cluster.shell(SERVER, "rm -f /var/lib/h9s/backups/*; h9s backup; cp /var/lib/h9s/backups/* /root/backup")
