@@ -34,12 +34,14 @@ _LOADS = {
     "sequential reads": ("if={} of=/dev/null bs=1M count=32 iflag=direct", 32, "MiB/s", _LOCAL, 0.9),
     "reads of 4 KiB": ("if={} of=/dev/null bs=4k count=500 iflag=direct", 500, "/s", _LOCAL, 0.9),
 }
-#: Prints the time; the howbelet's processor time, with that of its present and past children; their memory;
-#: and the kernel's. DRBD's pages have no counter, so that is what free memory, caches and processes leave.
+#: Prints the time; the howbelet's processor time, with that of its present and past children; the proxy's;
+#: the howbelet's memory; and the kernel's. DRBD's pages have no counter, so that is what free memory, caches
+#: and processes leave.
 _USAGE = """
 cd /proc; own=$(pgrep -ox howbelet); all="$own $(cat $own/task/*/children)"
 cut -d' ' -f1 uptime
 awk '{n += $14 + $15 + $16 + $17} END {print n / 100}' $(printf '%s/stat ' $all)
+awk '{print ($14 + $15) / 100}' $(pgrep -ox proxy)/stat
 awk '/^Pss:/ {n += $2} END {print n / 1024}' $(printf '%s/smaps_rollup ' $all)
 awk '/^MemTotal:/ {n += $2} /^(MemFree|Active|Inactive|Unevictable|SReclaimable):/ {n -= $2}
   /^ *count:/ {n -= 4 * $2} END {print n / 1024}' meminfo zoneinfo
@@ -48,6 +50,7 @@ awk '/^MemTotal:/ {n += $2} /^(MemFree|Active|Inactive|Unevictable|SReclaimable)
 
 class _Cost(NamedTuple):
     percent: float
+    proxy_percent: float
     memory_mib: float
     kernel_mib: float
 
@@ -103,6 +106,8 @@ async def measure_idle(cluster: VolumeCluster, volumes: int, seconds: float) -> 
     return [
         Result("idle howbelet: processor", max(each.percent for each in without), "% of a core"),
         at_most(f"idle howbelet: more processor with {volumes} volumes", more.percent, "% of a core", 0.5),
+        # It knows nothing of volumes. But in a guest, DRBD's pings make every process slower.
+        Result(f"idle proxy: more processor with {volumes} volumes", more.proxy_percent, "% of a core"),
         Result("idle howbelet: memory", max(each.memory_mib for each in without), "MiB"),
         at_most(f"idle howbelet: more memory with {volumes} volumes", more.memory_mib, "MiB", 20.0),
         Result(f"kernel: more memory with {volumes} volumes", more.kernel_mib, "MiB"),
@@ -112,7 +117,8 @@ async def measure_idle(cluster: VolumeCluster, volumes: int, seconds: float) -> 
 async def _idle_costs(cluster: VolumeCluster, seconds: float) -> list[_Cost]:
     def measure(name: str) -> _Cost:
         said = cluster.shell(name, f"sleep {seconds / 3}{_USAGE}sleep {seconds}{_USAGE}")
-        start, used_before, _, _, end, used, memory, kernel = map(float, said.split())
-        return _Cost(100 * (used - used_before) / (end - start), memory, kernel)
+        start, used_before, proxy_before, _, _, end, used, proxy, memory, kernel = map(float, said.split())
+        scale = 100 / (end - start)
+        return _Cost((used - used_before) * scale, (proxy - proxy_before) * scale, memory, kernel)
 
     return await asyncio.gather(*(asyncio.to_thread(measure, name) for name in cluster.guests))
