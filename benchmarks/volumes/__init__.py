@@ -22,7 +22,7 @@ class VolumesSettings:
 
     parts: tuple[str, ...] = PARTS
     rounds: int = 2
-    speed_rounds: int = 15
+    speed_rounds: int = 9
     seconds: float = 30.0
     idle_volumes: int = 20
 

@@ -15,7 +15,7 @@ import grpc.aio
 
 from h9s._pb import core_pb2
 from h9s.apiserver.nodes.node_health import ProbeResult
-from h9s.client.grpc_transport import DrainingChannels, open_channel
+from h9s.client.grpc_transport import BULK_OPTIONS, DrainingChannels, open_channel
 from h9s.concurrency.time_limit import time_limit
 from h9s.config import ClientConfig
 from h9s.conventions.node_addresses import TUNNEL_PREFIX, addresses_of
@@ -30,11 +30,11 @@ _HANDSHAKES = 32
 
 
 class HowbeletChannels:
-    """One channel per address, kept open. Without a CA there is no TLS."""
+    """Channels by address, kept open. Without a CA there is no TLS."""
 
     def __init__(self, *, ca: bytes, credential: Credential) -> None:
         self.config = ClientConfig(servers=(), ca=ca, certificate=credential.certificate, key=credential.key)
-        self._channels: dict[str, grpc.aio.Channel] = {}
+        self._channels: dict[tuple[str, bool], grpc.aio.Channel] = {}
         self._retired = DrainingChannels()
 
     def use(self, *, ca: bytes, credential: Credential) -> None:
@@ -43,12 +43,14 @@ class HowbeletChannels:
         channels, self._channels = self._channels, {}
         self._retired.add(channels.values())
 
-    def to(self, address: str) -> grpc.aio.Channel:
-        """The channel to "host:port"; it connects when it is used."""
-        channel = self._channels.get(address)
+    def to(self, address: str, *, bulk: bool = False) -> grpc.aio.Channel:
+        """The channel to "host:port"; it connects when it is used. `bulk`: the one for sending files, which
+        waits longer for a busy machine."""
+        channel = self._channels.get((address, bulk))
         if channel is None:
-            channel = open_channel(address, self.config, target_name=HOWBELET_NAME)
-            self._channels[address] = channel
+            options = BULK_OPTIONS if bulk else ()
+            channel = open_channel(address, self.config, target_name=HOWBELET_NAME, changed_options=options)
+            self._channels[address, bulk] = channel
         return channel
 
     async def try_connecting(self, address: str) -> None:

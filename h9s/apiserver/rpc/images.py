@@ -33,7 +33,7 @@ class _Receiver:
     def __init__(self, node: core_pb2.Node, channels: HowbeletChannels) -> None:
         self.node = node
         self._address = address_of(node)
-        self._call = images_pb2_grpc.ImagesStub(channels.to(self._address)).UploadImage()
+        self._call = images_pb2_grpc.ImagesStub(channels.to(self._address, bulk=True)).UploadImage()
 
     async def exchange(self, request: UploadImageRequest | None) -> UploadImageResponse | H9sError:
         """The answer to a request; to None, the first one."""

@@ -188,7 +188,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         the stub that it is given."""
         node = _node(view, pod)
         address = address_of(node)
-        call = ask(api_pb2_grpc.PodsStub(self.channels.to(address)))
+        call = ask(api_pb2_grpc.PodsStub(self.channels.to(address, bulk=True)))
         try:
             async for response in call:
                 await context.write(response)

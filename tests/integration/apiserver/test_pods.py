@@ -1,14 +1,15 @@
 """Logs, exec and connections, forwarded to a howbelet over real gRPC."""
 
 import asyncio
-from contextlib import asynccontextmanager
+import socket
+from contextlib import asynccontextmanager, closing, suppress
 
 import grpc
 import grpc.aio
 import pytest
 
 from h9s import pki
-from h9s._pb import api_pb2, api_pb2_grpc
+from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
 from h9s.apiserver.auth.authentication import CertificateHolders
 from h9s.client import operations
 from h9s.client.grpc_errors import error_of_call
@@ -276,6 +277,41 @@ async def test_an_exec_starts_with_its_start():
     async with with_howbelet() as (_, stub, _):
         with pytest.raises(InvalidError, match="must have start"):
             await collect(stub.Exec(iter([api_pb2.ExecRequest(stdin=b"x")])))
+
+
+async def test_much_input_waits_for_a_machine_that_takes_nothing_for_two_seconds():
+    async def pump(reader, writer, stalls_after=None):
+        count = 0
+        with closing(writer), suppress(ConnectionError):
+            while data := await reader.read(4096):
+                writer.write(data)
+                count += len(data)
+                if stalls_after is not None and count > stalls_after:
+                    stalls_after = None
+                    await asyncio.sleep(2.0)
+
+    async def relay(reader, writer):
+        far_reader, far_writer = await asyncio.open_connection("127.0.0.1", port)
+        pumps.create_task(pump(reader, far_writer, 100_000))
+        pumps.create_task(pump(far_reader, writer))
+
+    listener = socket.create_server(("127.0.0.1", 0))
+    listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8192)
+    async with (
+        asyncio.TaskGroup() as pumps,
+        await asyncio.start_server(relay, sock=listener, limit=4096),
+        with_howbelet() as (_, stub, api),
+        api.client() as client,
+    ):
+        place = await client.get(core_pb2.Node, "n1")
+        endpoint = place.status.daemon_endpoints.kubelet_endpoint
+        port, endpoint.port = endpoint.port, listener.getsockname()[1]
+        place.metadata.resource_version = ""
+        await client.update_status(place)
+        start = api_pb2.ExecRequest.Start(namespace="default", pod="web", container="main", command=["cat"])
+        pieces = [api_pb2.ExecRequest(stdin=b"x" * 50_000)] * 10
+        answers = await collect(stub.Exec(iter([api_pb2.ExecRequest(start=start), *pieces])))
+        assert b"".join(each.stdout for each in answers) == b"X" * 500_000
 
 
 async def test_an_unreachable_howbelet_is_named():
