@@ -1,4 +1,4 @@
-"""A server and two guests for each file of tests."""
+"""A server and two guests for each file of tests, unless the file sets GUESTS."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.lab.machines.support import print_journals
 @pytest.fixture(scope="module")
 def cluster(request: pytest.FixtureRequest) -> Iterator[VolumeCluster]:
     failed = request.session.testsfailed
-    with volume_cluster() as made:
+    with volume_cluster(getattr(request.module, "GUESTS", 2)) as made:
         yield made
         if request.session.testsfailed > failed:
             print_journals(made.lab)
