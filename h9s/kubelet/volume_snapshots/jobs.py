@@ -223,7 +223,9 @@ class Jobs:
         try:
             archives.require_space(work, size)
         except DiskFullError:
-            raise RefusedError(f"its disk has no room for an archive of the files ({format_bytes(size)})") from None
+            raise RefusedError(
+                f"its disk has no room for an archive of the files ({format_bytes(size)})"
+            ) from None
 
     async def _stop(self, restore: ClaimRestore, work: Path) -> ClaimRestore:
         """Stop the pods of a closed volume. They stay stopped, because they have seen that it is closed."""
