@@ -53,7 +53,7 @@ def suits_pods(observed: ObservedVolume, name: str) -> bool:
     if name not in observed.nodes or not observed.local_nodes <= {name}:
         return False
     node = ObservedNode(name, observed.nodes[name].metadata.labels)
-    # Those for a node's conditions pass by themselves.
+    # The taints for a node's conditions are temporary.
     taints = [
         each for each in observed.nodes[name].spec.taints if not each.key.startswith("node.kubernetes.io/")
     ]
