@@ -90,8 +90,7 @@ class Scheduler:
                 self._recorder.record(pod, "Warning", "FailedScheduling", why.explanation())
                 group.create_task(self._write_condition(pod, why.summary(), UNSCHEDULABLE))
         for pod in decided.gated:
-            if unscheduled_message(pod) != GATED_MESSAGE:
-                group.create_task(self._write_condition(pod, GATED_MESSAGE, GATED))
+            group.create_task(self._write_condition(pod, GATED_MESSAGE, GATED))
 
     def _retry(self, pod: core_pb2.Pod) -> None:
         """The pod could not be bound."""
@@ -99,7 +98,7 @@ class Scheduler:
         self._wake()
 
     async def _write_condition(self, pod: core_pb2.Pod, message: str, reason: str) -> None:
-        """Write why the pod is pending, unless it has changed since."""
+        """Write why the pod is pending, unless it has changed since: that change starts another round."""
         now = now_timestamp(self._client.clock)
         try:
             await self._client.commit([set_unscheduled(pod, message, now, reason=reason)])

@@ -25,6 +25,7 @@ from h9s.placement.schedule import Unschedulable, schedule_pods
 from h9s.placement.volume_binding import ClaimBinding, PodClaims, VolumeBinding, claims_of_pod
 from h9s.scheduler.assigned_pods import AssignedPods, affects_other_pods
 from h9s.scheduler.binding import Binding
+from h9s.scheduler.pod_status import GATED_MESSAGE, unscheduled_message
 from h9s.scheduler.storage_cache import StorageCache, is_relevant
 
 #: `spec.schedulerName` of the pods that are scheduled here.
@@ -35,7 +36,7 @@ MAX_PODS_PER_ROUND = 500
 
 
 class SchedulingCycle(NamedTuple):
-    """The decisions of one round. `gated`: pods with scheduling gates, each in one round only."""
+    """The decisions of one round. `gated`: pods with scheduling gates whose condition does not say so."""
 
     bindings: list[Binding]
     unschedulable: list[tuple[core_pb2.Pod, Unschedulable]]
@@ -53,6 +54,8 @@ class _PendingPod:
     #: Whether it depends on other pods where it can go.
     depends_on_pods: bool = False
     owner: str = ""
+    #: What its condition is to say while it fits nowhere.
+    message: str = ""
 
 
 @dataclass(frozen=True)
@@ -147,7 +150,7 @@ class SchedulingState:
         elif new.spec.scheduler_name not in SCHEDULER_NAMES:
             return
         elif new.spec.scheduling_gates:
-            if old is None or not old.spec.scheduling_gates:
+            if unscheduled_message(new) != GATED_MESSAGE:
                 self._gated[key] = new
         else:
             self._gated.pop(key, None)
@@ -195,7 +198,7 @@ class SchedulingState:
         for key, pending in queue:
             name = result.nodes.get(key)
             if name is None:
-                self._unschedulable[key] = pending
+                self._unschedulable[key] = replace(pending, message=result.unschedulable[key].summary())
                 unschedulable.append((pending.pod, result.unschedulable[key]))
             else:
                 claim_bindings = volume_binding.claim_bindings(key) if volume_binding is not None else ()
@@ -259,7 +262,9 @@ class SchedulingState:
         queues = (self._assumed, self._unschedulable, self._waiting)
         queue = next((each for each in queues if key in each), self._waiting)
         known = queue.get(key)
-        if known is not None and not _may_fit_now(known.pod, pod):
+        # Any change, also the write of an earlier message, makes the write of the last one fail.
+        is_unexplained = queue is self._unschedulable and unscheduled_message(pod) != queue[key].message
+        if known is not None and not is_unexplained and not _may_fit_now(known.pod, pod):
             queue[key] = replace(known, pod=pod)
             return
         sequence = next(self._sequence) if known is None else known.sequence

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from h9s.scheduler.pod_status import GATED_MESSAGE, POD_SCHEDULED
 from h9s.scheduler.state import MAX_PODS_PER_ROUND, SchedulingCycle
 from tests.unit.scheduler.builders import (
     bound,
@@ -11,6 +12,11 @@ from tests.unit.scheduler.builders import (
     make_pod,
     make_state,
 )
+
+
+def with_message(pod, message):
+    condition = {"type": POD_SCHEDULED, "status": "False", "message": message}
+    return changed(pod, lambda each: each.status.conditions.add(**condition))
 
 
 def test_a_pod_without_a_node_is_placed():
@@ -42,6 +48,30 @@ def test_a_pod_that_fits_nowhere_waits_for_a_change():
     assert state.unschedulable_count == 1
 
 
+def test_a_reason_is_reported_again_if_the_write_of_an_older_one_got_in_its_way():
+    pod = make_pod("a", cpu="2")
+    state = make_state(pod)
+    ((_, older),) = state.schedule().unschedulable
+    state.observe_node(None, make_node(cpu="1"))
+    ((_, newer),) = state.schedule().unschedulable
+    outdated = with_message(pod, older.summary())
+    state.observe_pod(pod, outdated)
+    assert state.schedule().unschedulable == [(outdated, newer)]
+    state.observe_pod(outdated, with_message(pod, newer.summary()))
+    assert state.waiting_count == 0
+
+
+def test_a_gate_is_reported_until_the_pod_tells_of_it():
+    pod = changed(make_pod("a"), lambda each: each.spec.scheduling_gates.add(name="later"))
+    state = make_state(pod)
+    assert state.schedule().gated == [pod]
+    labelled = changed(pod, lambda each: each.metadata.labels.update(queue="first"))
+    state.observe_pod(pod, labelled)
+    assert state.schedule().gated == [labelled]
+    state.observe_pod(labelled, with_message(labelled, GATED_MESSAGE))
+    assert state.waiting_count == 0
+
+
 def test_a_new_node_is_a_change():
     state = make_state(make_pod("a"))
     state.schedule()
@@ -69,8 +99,8 @@ def test_a_pod_that_tolerates_more_than_before_is_looked_at_again():
     node, pod = make_node(), make_pod("a")
     node.spec.taints.add(key="gpu", effect="NoSchedule")
     state = make_state(node, pod)
-    assert failed(state.schedule()) == ["a"]
-    told = changed(pod, lambda each: setattr(each.status, "message", "it fits nowhere"))
+    ((_, why),) = state.schedule().unschedulable
+    told = with_message(pod, why.summary())
     state.observe_pod(pod, told)
     assert state.waiting_count == 0
     tolerant = changed(told, lambda each: each.spec.tolerations.add(key="gpu", operator="Exists"))
