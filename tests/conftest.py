@@ -61,6 +61,8 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.collect()
         gc.freeze()
+        # About as seldom as in daemons.
+        gc.set_threshold(10_000, 5, 100)
         gc.enable()
 
 

@@ -24,12 +24,16 @@ async def until(condition: Callable[[], T | None], *, seconds: float = ...) -> T
 async def until(condition: Callable[[], Any], *, seconds: float = TIMEOUT_SECONDS) -> Any:
     """Return the first true result of a function or coroutine function. Raises TimeoutError. The time is the
     event loop's, which may be virtual."""
+    now = asyncio.get_running_loop().time
+    begin = now()
     async with asyncio.timeout(seconds):
         while True:
             asks_others = inspect.isawaitable(found := condition())
             if found := await found if asks_others else found:
                 return found
-            await asyncio.sleep(0.02 if asks_others else 0.005)
+            # Asking takes the processor from what is awaited, so a long wait asks less often.
+            least = 0.02 if asks_others else 0.005
+            await asyncio.sleep(min(max((now() - begin) / 10, least), 4 * least))
 
 
 def block_until(condition: Callable[[], T | None], *, seconds: float = TIMEOUT_SECONDS) -> T:

@@ -77,6 +77,8 @@ async def _run_test(lab: Laboratory, suite: Suite, test: str, options: RunOption
     command = [
         # kubectl keeps a cache in HOME.
         *("env", f"HOME={lab.layout.state_dir}", f"KUBECONFIG={lab.layout.kubeconfig}", "NO_PROXY=*"),
+        # Fewer garbage collections: each process first builds the whole suite.
+        "GOGC=400",
         # On SIGINT a test deletes its namespace.
         *("timeout", "--foreground", "--signal=INT", "--kill-after=30", str(options.timeout)),
         str(suite.programs / "e2e.test"),

@@ -29,6 +29,8 @@ class Program:
             context["context"]["namespace"] = namespace
         own = self.write("kubeconfig", yaml.safe_dump(config), mode=0o600)
         self.environment = {"HOME": str(home), "KUBECONFIG": str(own), "PATH": f"{home}/bin:{os.defpath}"}
+        # By default, Go's garbage collector takes a third of such a short run.
+        self.environment["GOGC"] = "800"
 
     def __call__(self, arguments: str, stdin: str = "", *, code: int = 0) -> str:
         """The output of a run that must end with this exit code."""

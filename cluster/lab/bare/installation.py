@@ -11,6 +11,16 @@ from cluster.lab.machines import pipe_through
 _CHECKOUT = "/tmp/h9s"
 #: Where `scripts/install` writes.
 _INSTALLED = ("opt/h9s", "usr/local/bin")
+#: This checkout, as the first laboratory of this process has installed it.
+_installations: list[bytes] = []
+
+
+def install_everywhere(lab: BareLaboratory) -> None:
+    """Install this checkout on all hosts. Raises MachineError."""
+    if _installations:
+        copy_installation(lab, lab.topology.hosts, _installations[0])
+    else:
+        _installations.append(install(lab, lab.topology.hosts))
 
 
 def install(lab: BareLaboratory, names: Iterable[str], wheel: str = "") -> bytes:

@@ -15,7 +15,7 @@ from pathlib import Path
 from cluster.images.published import BUSYBOX, own_name
 from cluster.images.self_hosted import POSTGRES
 from cluster.lab.bare.guests import provide_guest_system
-from cluster.lab.bare.installation import install
+from cluster.lab.bare.installation import install_everywhere
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.lifecycle import start_bare_laboratory
 from cluster.lab.bare.system import cached
@@ -94,7 +94,7 @@ def install_cluster(
     """Make a cluster of a laboratory whose guests have never run. Raises H9sError."""
     cluster = VolumeCluster(lab)
     with progress.step("installation"):
-        install(lab, lab.topology.hosts)
+        install_everywhere(lab)
         for name in cluster.guests:
             create_engine_data(_provide_images(), lab.layout.engine_dir(name))
     with ThreadPoolExecutor() as pool:

@@ -6,9 +6,10 @@ from collections.abc import Iterator
 
 import pytest
 
+from cluster.lab.bare.installation import install_everywhere
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.lifecycle import temporary_bare_laboratory
-from tests.lab.machines.support import install_everywhere, print_journals
+from tests.lab.machines.support import print_journals
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,9 @@ from collections.abc import Iterable, Mapping
 import pytest
 import yaml
 
+from cluster.lab.bare.installation import copy_installation
 from cluster.lab.bare.laboratory import BareLaboratory
+from cluster.lab.machines import pipe_through
 from h9s import pki
 from h9s.config import ClientConfig
 from tests.conftest import ROOT
@@ -38,15 +40,17 @@ def install_old_version(lab: BareLaboratory, names: Iterable[str]) -> None:
     )
     if archive.returncode != 0:
         pytest.skip(f"this copy has no commit {COMMIT}: {archive.stderr.decode().strip()}")
-    for name in names:
-        python = python_of(lab, name)
-        lab.run(name, "mkdir", "-p", "/opt/old/bin")
-        unpack = lab.command(name, ["tar", "--extract", "--directory=/opt/old"])
-        subprocess.run(unpack, input=archive.stdout, check=True)
-        for program, module in PROGRAMS.items():
-            text = _PROGRAM.format(python=python, module=module)
-            lab.run(name, "tee", f"/opt/old/bin/{program}", text=text)
-        lab.run(name, "sh", "-c", "chmod +x /opt/old/bin/*")
+    first, *others = names
+    python = python_of(lab, first)
+    lab.run(first, "mkdir", "-p", "/opt/old/bin")
+    pipe_through(lab.command(first, ["tar", "--extract", "--directory=/opt/old"]), archive.stdout)
+    for program, module in PROGRAMS.items():
+        lab.run(first, "tee", f"/opt/old/bin/{program}", text=_PROGRAM.format(python=python, module=module))
+    lab.run(first, "sh", "-c", "chmod +x /opt/old/bin/*")
+    # Otherwise, all programs on all hosts would do this at the same time.
+    lab.run(first, python, "-m", "compileall", "-q", "-j0", "/opt/old/h9s")
+    compiled = pipe_through(lab.command(first, ["tar", "--create", "--directory=/", "opt/old"]))
+    copy_installation(lab, others, compiled)
 
 
 def python_of(lab: BareLaboratory, name: str) -> str:

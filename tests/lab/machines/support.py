@@ -10,7 +10,7 @@ from itertools import pairwise
 from cluster.failover.evidence import Evidence, StoredObject
 from cluster.failover.verdict import judge
 from cluster.failover.writer import Writer
-from cluster.lab.bare.installation import copy_installation, install
+from cluster.lab.bare.installation import install_everywhere
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.lifecycle import start_guests, temporary_bare_laboratory
 from h9s._pb import coordination_pb2, core_pb2
@@ -22,16 +22,6 @@ from h9s.config import ClientConfig
 
 SERVERS = ("h1", "h2", "h3")
 WORKER = "h4"
-#: What the first laboratory has installed; the others copy it.
-_installations: list[bytes] = []
-
-
-def install_everywhere(lab: BareLaboratory) -> None:
-    """Install this checkout on all hosts."""
-    if _installations:
-        copy_installation(lab, lab.topology.hosts, _installations[0])
-    else:
-        _installations.append(install(lab, lab.topology.hosts))
 
 
 @contextmanager

@@ -11,7 +11,8 @@ from cluster.lab.bare.laboratory import BareLaboratory
 from h9s import pki
 from h9s.client.client import Client
 from h9s.clock import SystemClock, system_random
-from tests.e2e.support import await_ready_pods
+from h9s.host.probes import missing_from_control_plane
+from tests.e2e.support import await_ready_pods, until
 from tests.lab.machines.old_version import FOLDER, OldCluster, install_old_version, python_of
 from tests.lab.machines.rest_api import nodes_seen_on, roots_kubeconfig
 from tests.lab.machines.support import longest_write_pause, new_writer, require_all_stored
@@ -112,6 +113,7 @@ async def test_servers_and_workers_are_adopted_while_the_cluster_serves(hosts: B
             start(hosts, host, program, arguments, is_service=host == "h1")
 
     async with open_client(cluster) as client:
+        await until(lambda: missing_from_control_plane(client, cluster.addresses), "the old servers")
         howbectl = ("howbectl", "--config", f"{FOLDER}/admin.yaml")
         hosts.run("h1", *howbectl, "apply", "-f", "-", text=PODS)
         await await_ready_pods(client, "app=sleeper", 4)

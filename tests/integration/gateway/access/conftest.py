@@ -19,5 +19,4 @@ def _collecting_garbage_as_daemons_do():
     thresholds = gc.get_threshold()
     freeze_startup_objects()
     yield
-    gc.unfreeze()
     gc.set_threshold(*thresholds)
