@@ -7,7 +7,6 @@ uses neither threads nor gRPC.
 from __future__ import annotations
 
 import ctypes
-import gc
 import importlib
 import logging
 import os
@@ -19,6 +18,7 @@ from h9s.errors import H9sError
 from h9s.host.layout import MACHINE_CONTROLLER, PROXY
 from h9s.host.plan import PROGRAMS, Component
 from h9s.monitoring.metrics import REGISTRY
+from h9s.programs.daemon import freeze_startup_objects
 
 logger = logging.getLogger(__name__)
 
@@ -31,8 +31,7 @@ def preload(components: Iterable[Component]) -> None:
     for component in components:
         importlib.import_module(component.module)
     # A garbage collection writes to every object that it sees, and would end the sharing of its memory.
-    gc.collect()
-    gc.freeze()
+    freeze_startup_objects()
 
 
 def fork(work: Callable[[], object], *, failure: str) -> int:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import importlib
 import sys
 
@@ -58,7 +59,11 @@ def cli() -> None:
 
 def main() -> None:
     """Run the process's command line and exit."""
-    sys.exit(run_command(cli, name="h9s", interrupted="interrupted"))
+    # As in howbectl: there is no garbage to find while modules load, or worth finding at the end.
+    gc.set_threshold(100_000)
+    code = run_command(cli, name="h9s", interrupted="interrupted")
+    gc.freeze()
+    sys.exit(code)
 
 
 if __name__ == "__main__":

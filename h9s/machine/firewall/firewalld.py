@@ -6,11 +6,13 @@ policy adds to every zone. With a positive priority it comes after the zone's ow
 
 from __future__ import annotations
 
+import asyncio
 import re
 import shlex
 import tempfile
-from collections.abc import Hashable, Iterator
+from collections.abc import Awaitable, Hashable, Iterator
 from pathlib import Path
+from typing import Any
 
 from h9s.machine.firewall.firewall import Difference, Run, change_times
 from h9s.machine.firewall.needs import Needs, Opening, PortRange, port_range
@@ -162,17 +164,10 @@ class Firewalld:
 
     async def apply(self, needs: Needs) -> list[str]:
         """See `Firewall`."""
-        done = []
-        saved = await self._run([*_PERMANENT, "--list-all-policies"])
-        for policy in sorted(_EGRESS_ZONES.keys() - settings_in(saved).keys()):
-            await self._create(policy)
-            done.append(f"new policy {policy}")
-        done += await self._set_rules(_PERMANENT, saved, needs)
-        for command in (_PERMANENT, _RUNTIME):
-            if devices := await self._unnamed_devices(command, needs):
-                await self._run([*command, *(f"--add-{each}" for each in devices)])
-                done.append(f"add {', '.join(devices)} to the default zone")
-        running = await self._run([*_RUNTIME, "--list-all-policies"])
+        saved, named, running = await _together(
+            self._save_rules(needs), self._name_devices(needs), self._run([*_RUNTIME, "--list-all-policies"])
+        )
+        done = saved + named
         if _EGRESS_ZONES.keys() <= settings_in(running).keys():
             done += await self._set_rules(_RUNTIME, running, needs)
         else:
@@ -199,6 +194,22 @@ class Firewalld:
             await self._reload()
             return True
         return bool(saved)
+
+    async def _save_rules(self, needs: Needs) -> list[str]:
+        done = []
+        saved = await self._run([*_PERMANENT, "--list-all-policies"])
+        for policy in sorted(_EGRESS_ZONES.keys() - settings_in(saved).keys()):
+            await self._create(policy)
+            done.append(f"new policy {policy}")
+        return done + await self._set_rules(_PERMANENT, saved, needs)
+
+    async def _name_devices(self, needs: Needs) -> list[str]:
+        done = []
+        for command in (_PERMANENT, _RUNTIME):
+            if devices := await self._unnamed_devices(command, needs):
+                await self._run([*command, *(f"--add-{each}" for each in devices)])
+                done.append(f"add {', '.join(devices)} to the default zone")
+        return done
 
     async def _unnamed_devices(self, command: tuple[str, ...], needs: Needs) -> list[str]:
         """The administrator may move them to another zone."""
@@ -244,13 +255,20 @@ class Firewalld:
 
     async def _running_settings(self) -> dict[str, list[str]]:
         """By the option that selects each zone or policy."""
-        zones = settings_in(await self._run([*_RUNTIME, "--list-all-zones"]))
-        policies = settings_in(await self._run([*_RUNTIME, "--list-all-policies"]))
+        listings = (self._run([*_RUNTIME, f"--list-all-{kind}"]) for kind in ("zones", "policies"))
+        zones, policies = map(settings_in, await _together(*listings))
         return {
             # Docker fills its zone again by itself.
             **{f"--zone={name}": found for name, found in zones.items() if name != "docker"},
             **{f"--policy={name}": found for name, found in policies.items() if name not in _EGRESS_ZONES},
         }
+
+
+async def _together(*work: Awaitable[Any]) -> list[Any]:
+    """Each firewall-cmd spends most of its time starting. A failure is raised once all have ended."""
+    tasks = [asyncio.ensure_future(each) for each in work]
+    await asyncio.gather(*tasks, return_exceptions=True)
+    return [task.result() for task in tasks]
 
 
 def _is_firewalld(process: Path) -> bool:
