@@ -38,14 +38,13 @@ class FakeHowbelet(api_pb2_grpc.PodsServicer):
                 detail.message,
                 (("h9s-error-bin", detail.SerializeToString()),),
             )
+        if request.follow:
+            # Only the caller ends such a call, and may do so while this generator is at a `yield`.
+            context.add_done_callback(lambda _: setattr(self, "cancelled", True))
         yield api_pb2.LogsResponse(data=b"one\n")
         yield api_pb2.LogsResponse(data=b"two\n")
-        try:
-            while request.follow:
-                await asyncio.sleep(0.05)
-        except asyncio.CancelledError:
-            self.cancelled = True
-            raise
+        if request.follow:
+            await asyncio.Future()
 
     async def Exec(self, request_iterator, context):
         async for request in request_iterator:
