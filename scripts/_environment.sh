@@ -41,6 +41,21 @@ create_environment() {
   "$python" -m venv "$folder" || fail "$python -m venv $folder failed"
 }
 
+# install_packages KIND FOLDER ARGUMENT...
+install_packages() {
+  local kind=$1 python=$2/bin/python
+  shift 2
+  local pip=("$python" -m pip --disable-pip-version-check)
+  # uv takes seconds where pip takes minutes, but it does not read where pip is told to get packages.
+  if [ "$kind" = runtime ] || [[ $("${pip[@]}" config list) =~ \.(index-url|no-index|proxy)= ]]; then
+    "${pip[@]}" install "$@"
+  else
+    "${pip[@]}" install --constraint "$root/h9s/constraints.txt" uv &&
+      UV_HTTP_TIMEOUT=180 "$python" -m uv pip install --python "$python" \
+        --system-certs --no-cache --compile-bytecode "$@"
+  fi
+}
+
 ensure_environment() {
   local kind=$1 folder=$venv what marker wanted log
   case $kind in
@@ -61,12 +76,12 @@ ensure_environment() {
   [ -e "$folder" ] || create_environment "$folder"
   echo "installing ${what[*]: -1} and what it needs into $folder ..." >&2
   log=$folder/install.log
-  "$folder/bin/python" -m pip install --disable-pip-version-check "${what[@]}" >"$log" 2>&1 || {
+  install_packages "$kind" "$folder" "${what[@]}" >"$log" 2>&1 || {
     tail -n 20 "$log" >&2
-    fail "pip could not install ${what[*]: -1}; the whole log is $log"
+    fail "${what[*]: -1} could not be installed; the whole log is $log"
   }
   # Whoever runs h9s may not be allowed to write bytecode, and would wait for it every time.
-  [ "$kind" = lowest ] || "$folder/bin/python" -m compileall -q "$root/h9s" >/dev/null || true
+  [ "$kind" = lowest ] || "$folder/bin/python" -m compileall -q -j0 "$root/h9s" >/dev/null || true
   echo "$wanted" >"$marker"
   # What the checks need includes what running needs.
   [ "$kind" != dev ] || echo "$wanted" >"$folder/.h9s-runtime"
