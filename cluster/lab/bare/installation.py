@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
 
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.wheels import HOSTS_WHEELS, SOURCE
@@ -40,12 +41,16 @@ def install(lab: BareLaboratory, names: Iterable[str], wheel: str = "") -> bytes
 
 def copy_installation(lab: BareLaboratory, names: Iterable[str], archive: bytes) -> None:
     """Copy what `install` returned, maybe in another laboratory, to these hosts. Raises MachineError."""
-    for name in names:
+
+    def copy(name: str) -> None:
         if lab.topology.host(name).guest and not lab.has_own_disk(name):
             # Before its first start, this machine can do that for a guest, and much faster.
             pipe_through(["tar", "--extract", f"--directory={lab.layout.host_dir(name)}/upper"], archive)
         else:
             pipe_through(lab.command(name, ["tar", "--extract", "--directory=/"]), archive)
+
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(copy, names))
 
 
 def _copy_checkout(lab: BareLaboratory, name: str) -> None:
