@@ -427,17 +427,21 @@ async def test_a_mutation_that_cannot_be_applied_refuses_the_write(client, expre
 
 @pytest.mark.parametrize("workers", [WorkerProcesses])
 async def test_an_endless_policy_is_stopped_and_holds_up_no_other(client, monkeypatch):
+    real_limit = evaluation.SECONDS
     monkeypatch.setattr(evaluation, "SECONDS", 0.3)
     slow = {"expression": "[lists.range(9999)].all(l, l.all(a, l.all(b, a + b >= 0)))"}
     named = {"resourceRules": [{**CONFIG_MAPS, "resourceNames": ["slow"]}]}
+    other = {"resourceRules": [{**CONFIG_MAPS, "resourceNames": ["c"]}]}
     await create(
         client,
         *policy("Validating", "slow", validations=[slow] * 9, matchConstraints=named),
-        *validating("true"),
+        *validating("true", matchConstraints=other),
     )
     endless = [asyncio.create_task(refusal(client.create(config_map("slow")))) for _ in range(20)]
     done, waiting = await asyncio.wait(endless, return_when=asyncio.FIRST_COMPLETED)
     assert done.pop().result() == "the evaluation was stopped: it needs more than 0.3 s of processor time"
+    # The first job of a worker also loads CEL, which alone can take as long as the short limit.
+    monkeypatch.setattr(evaluation, "SECONDS", real_limit)
     await client.create(config_map())
     assert not all(task.done() for task in waiting)
     for task in waiting:
