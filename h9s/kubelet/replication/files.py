@@ -5,6 +5,9 @@
     replicated/copies/VOLUME.ID/note   a CopyNote, twice; overwritten in place, which needs no free space
     replicated/mounts/VOLUME/data      on the primary: what pods mount
 
+While a volume has a snapshot, `snapshot-*` beside `data` is its store, which gets the old content of each
+block that changes. The snapshot is mounted at `replicated/snapshots/VOLUME`.
+
 All methods block, and raise OSError.
 """
 
@@ -20,6 +23,7 @@ import struct
 import threading
 import zlib
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -27,13 +31,17 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X
 
 from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
 from h9s.api.replication import Offer
+from h9s.errors import DiskFullError
 from h9s.files.durable import PRIVATE, sync_paths
 
 #: The subfolder that pods get, since `lost+found` keeps databases from starting.
 DATA = "data"
 MIB = 1 << 20
 BLOCK_BYTES = 4096
+#: How the name of a snapshot's store begins.
+SNAPSHOT = "snapshot-"
 
+_SMALLEST_STORE_BYTES = 64 * MIB
 _SLOT_BYTES = 64 << 10
 #: The format, and the length and checksum of the message.
 _HEADER, _FORMAT = struct.Struct(">8sII"), b"h9scopy1"
@@ -82,10 +90,15 @@ class CopyFiles:
             for folder, note in found.items()
         }
 
-    def free_bytes(self) -> int:
-        """What copies may still take."""
+    def free_bytes(self, *, without_snapshots: bool = False) -> int:
+        """What copies may still take. `without_snapshots`: once those have given way."""
         disk = os.statvfs(self.root if self.root.exists() else self.root.parent)
-        return max(disk.f_bavail * disk.f_frsize - self._reserve(disk.f_blocks * disk.f_frsize), 0)
+        free = disk.f_bavail * disk.f_frsize - self._reserve(disk.f_blocks * disk.f_frsize)
+        if without_snapshots:
+            # One may just be removed.
+            with suppress(FileNotFoundError):
+                free += sum(each.stat().st_size for each in self.root.glob(f"copies/*/{SNAPSHOT}*"))
+        return max(free, 0)
 
     def begin(self, record: ReplicatedVolume, copy_id: str) -> tuple[Path, CopyNote]:
         """Make the files of a new copy in a scratch folder, which `finish` takes."""
@@ -112,6 +125,29 @@ class CopyFiles:
                 raise OSError(errno.ENOSPC, why)
             _extend(folder / "meta", (size_bytes // _BITMAP_RATIO // MIB + 2) * MIB, flags)
             _extend(folder / DATA, size_bytes, flags)
+
+    def allocate_snapshot(self, path: Path, volume_bytes: int) -> int:
+        """Make a snapshot's store, and return its size: the volume's, with which it cannot overflow, or else
+        half of the free room. Raises DiskFullError."""
+        with self._allocating:
+            free = self.free_bytes() // MIB
+            size_bytes = min(volume_bytes, max(free // 2 * MIB, _SMALLEST_STORE_BYTES))
+            if not (why := Offer(free_bytes=free * MIB).obstacle(size_bytes)):
+                try:
+                    _extend(path, size_bytes, os.O_CREAT)
+                except OSError as error:
+                    if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                        raise
+                    why = "its disk is full"
+        if why:
+            raise DiskFullError(f"the node cannot keep a snapshot: {why}. Free room for {self.root}")
+        return size_bytes
+
+    def remove_snapshot(self, folder: Path) -> None:
+        """Remove a copy's store, even one that is still being made for a caller that was cancelled."""
+        with self._allocating:
+            for path in folder.glob(f"{SNAPSHOT}*"):
+                path.unlink()
 
     def remove(self, folder: Path) -> None:
         """Remove a copy in one step."""

@@ -83,6 +83,10 @@ class ReplicationHost:
         copies = {name: self.new_copy(name) for name in notes.keys() | attached.keys()}
         for name, copy in copies.items():
             await asyncio.to_thread(copy.adopt, notes.get(name), attached.get(name))
+            try:
+                await copy.stack.remove_snapshot()
+            except (OSError, drbd.StepError) as error:
+                logger.warning("%s: an old snapshot cannot be removed: %s", copy.stack.resource, error)
             if copy.users:
                 copy.update(users=tuple(each for each in copy.users if not each.startswith(JOB)))
         await self.renew_offer({each.stack.minor for each in copies.values()}, ())
@@ -115,6 +119,10 @@ class ReplicationHost:
         elif step is Step.CONNECT and not await is_set_within(self._is_guarded, 5 * _RETRY_SECONDS):
             raise drbd.StepError("its port is not guarded by nftables: see the howbelet's log")
 
+    def needs_room_of_snapshots(self, size_bytes: int) -> bool:
+        """Whether a copy gets so many more bytes only if they give way. Blocks, and raises OSError."""
+        return self._store.free_bytes() < size_bytes <= self._store.free_bytes(without_snapshots=True)
+
     def guard(self, peers: Mapping[int, str], frozen_pods: Collection[str]) -> None:
         """Have the table made as `guard.ruleset` says."""
         wanted = peers, sorted(set(frozen_pods) - {self._settings.worker.host_ip})
@@ -140,7 +148,7 @@ class ReplicationHost:
         if not self.is_usable.is_set() and (problem := support.problem()):
             return Offer(problem)
         try:
-            free = self._store.free_bytes() // MIB
+            free = self._store.free_bytes(without_snapshots=True) // MIB
         except OSError as error:
             return Offer(f"its disk cannot be measured: {error.strerror}")
         dropped = max(free.bit_length() - _ROOM_DIGITS, 0)

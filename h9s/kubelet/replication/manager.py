@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import NoReturn
+from weakref import WeakValueDictionary
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import replication
@@ -27,6 +28,7 @@ from h9s.kubelet.replication import decide
 from h9s.kubelet.replication.files import DATA
 from h9s.kubelet.replication.host import ReplicationHost
 from h9s.kubelet.replication.observed import RESYNCING, Commit, Observed, Step
+from h9s.kubelet.replication.snapshot import BlockSnapshot
 from h9s.kubelet.replication.steps import JOB
 from h9s.kubelet.replication.users import VolumeUsers
 from h9s.kubelet.replication.worker import VolumeWorker
@@ -43,6 +45,8 @@ _CUT_OFF_SECONDS = 4.0
 _COMMIT_SECONDS = 5.0
 #: How long a pod waits for its volume before it gets an event.
 _MOUNT_SECONDS = 5.0
+#: How long a snapshot waits for its volume.
+_SNAPSHOT_SECONDS = 60.0
 #: When the machine shuts down: how long it waits for successors, and then for its devices.
 _SHUTDOWN_SECONDS = 15.0
 
@@ -61,6 +65,8 @@ class ReplicationManager:
         #: Set and replaced after each round.
         self._round = asyncio.Event()
         self._is_leaving = False
+        #: By volume: held for the life of a snapshot.
+        self._snapshots: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def prepare(self) -> None:
         """Adopt what an earlier howbelet has left. To be called before anything else."""
@@ -162,6 +168,20 @@ class ReplicationManager:
                 raise VolumeError(f"replicated volume {volume!r} has left this node meanwhile")
         finally:
             self.release(user)
+
+    @asynccontextmanager
+    async def block_snapshot(self, name: str) -> AsyncIterator[BlockSnapshot]:
+        """Prepare a snapshot of a volume while its pods run, and remove it after the block. It waits for an
+        earlier one of that volume to end, so enter those of several volumes in the order of their names.
+
+        Raises UnsupportedError without dm-snapshot, DiskFullError, another H9sError, OSError. If the snapshot
+        has overflowed or given way, the end raises RefusedError, also in place of such an error of the block.
+        """
+        async with self._snapshots.setdefault(name, asyncio.Lock()):
+            async with self.mounted(name, seconds=_SNAPSHOT_SECONDS):
+                snapshot = BlockSnapshot(name, self._workers[name].copy.stack, lambda: self._obstacle(name))
+            async with snapshot.prepared(f"{self._context.client.rng.getrandbits(64):x}"):
+                yield snapshot
 
     def _obstacle(self, volume: str) -> str:
         """Why the volume cannot be used here now; "" if it can."""
@@ -272,6 +292,8 @@ class ReplicationManager:
         logger.log(level, "%s: %s", copy.stack.resource, step.value)
         try:
             await self._host.before(step)
+            if step in (Step.CREATE, Step.GROW_FILE):
+                await self._make_room(seen)
             await copy.carry_out(step, seen)
             if step in (Step.FORMAT, Step.GROW_VOLUME):
                 self._observe()
@@ -290,6 +312,13 @@ class ReplicationManager:
         else:
             worker.step_done(step)
         self._changed.set()
+
+    async def _make_room(self, seen: Observed) -> None:
+        assert seen.record is not None
+        missing = seen.record.spec.size_bytes - (seen.files.size_bytes if seen.files else 0)
+        for stack in [each.copy.stack for name, each in self._workers.items() if name in self._snapshots]:
+            if await asyncio.to_thread(self._host.needs_room_of_snapshots, missing):
+                await stack.remove_snapshot("a volume needed its room on the node's disk")
 
     async def _commit(self, commit: Commit, members: Sequence[VolumeWorker] = ()) -> None:
         first = commit.records[0].metadata

@@ -10,6 +10,7 @@ import asyncio
 import dataclasses
 import json
 import os
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -17,7 +18,7 @@ from pathlib import Path
 from h9s.files.durable import replace_file
 from h9s.kubelet.replication import drbd, files
 from h9s.kubelet.replication.drbd import StepError, run
-from h9s.kubelet.replication.files import DATA, MIB, CopyFiles
+from h9s.kubelet.replication.files import DATA, MIB, SNAPSHOT, CopyFiles
 from h9s.kubelet.replication.observed import STAND_ALONE, Attachment, Device
 from h9s.kubelet.volumes import linux_mounts
 
@@ -27,6 +28,11 @@ _BLOCK = Path("/sys/block")
 _SECTOR = 512
 #: For what takes longer with a volume's size, or with what its pods have left to write.
 _LONG_SECONDS = 3600.0
+#: With sectors of 4 KiB, direct I/O works on every disk.
+_NEW_LOOP = ("losetup", "--find", "--show", "--direct-io=on", "--sector-size=4096")
+_NO_UDEV = ("--noudevsync", "--noudevrules")
+#: A snapshot copies pieces of 64 KiB, and lists them only in memory: nobody needs it after a reboot.
+_SNAPSHOT_OPTIONS = "N 128"
 
 
 def attachments() -> list[Attachment]:
@@ -61,18 +67,21 @@ class DeviceStack:
         self.resource = drbd.PREFIX + volume
         self.minor = minor
         self.device = f"/dev/drbd{minor}"
+        self.snapshot_point = store.root / "snapshots" / volume
+        #: Held while a table changes. The caller holds it to add, start, mount or check a snapshot.
+        self.changing = asyncio.Lock()
+        #: What `remove_snapshot` was last told.
+        self.why_no_snapshot = ""
+        self._store, self._snapshot, self._is_origin = store, "", False
 
     async def attach(self, resync_rate: int) -> None:
         """Build all devices, in place of what an earlier attempt has left."""
         await self.remove_devices()
         if self.minor in drbd.minors():
             raise StepError(f"another program has the DRBD device {self.device}")
-        # With sectors of 4 KiB, direct I/O works on every disk.
-        setup = ("losetup", "--find", "--show", "--direct-io=on", "--sector-size=4096")
-        data, meta = [(await run(*setup, self.folder / name)).strip() for name in (DATA, "meta")]
-        await run(
-            "dmsetup", "create", "--noudevsync", "--noudevrules", self.resource, "--table", _table(data)
-        )
+        data, meta = [(await run(*_NEW_LOOP, self.folder / name)).strip() for name in (DATA, "meta")]
+        table = _table(_size(data), f"linear {data} 0")
+        await run("dmsetup", "create", *_NO_UDEV, self.resource, "--table", table)
         mapped = self._mapped()
         # fstrim would punch holes into the preallocated file.
         (_BLOCK / mapped / "queue/discard_max_bytes").write_text("0")
@@ -138,12 +147,17 @@ class DeviceStack:
 
     async def follow_files(self) -> None:
         """Give the devices below DRBD the size that the files have now."""
-        loops = self._loops()
-        for device in loops:
-            await run("losetup", "--set-capacity", device)
-        for device in (each for each, name in loops.items() if name == DATA):
-            await run("dmsetup", "reload", self.resource, "--table", _table(device))
-            await run("dmsetup", "resume", "--noudevsync", "--noudevrules", "--nolockfs", self.resource)
+        async with self.changing:
+            for device in self._loops():
+                await run("losetup", "--set-capacity", device)
+            if data := self._loop(DATA):
+                await self._remap(_size(data))
+
+    async def _remap(self, size_bytes: int) -> None:
+        data = self._loop(DATA)
+        target = f"snapshot-origin {data}" if self._is_origin else f"linear {data} 0"
+        await _replace_table(self.resource, _table(size_bytes, target))
+        if not self._is_origin:
             (_BLOCK / self._mapped() / "queue/discard_max_bytes").write_text("0")
 
     async def grow(self, size_bytes: int, *, is_alone: bool) -> None:
@@ -171,11 +185,85 @@ class DeviceStack:
 
     async def remove_devices(self) -> None:
         """Undo `attach`, or as much of it as was done."""
+        await self.remove_snapshot("the volume's copy on this node was detached")
         if loops := self._loops():
             await run("drbdsetup", "down", self.resource)
             if self._mapped():
                 await run("dmsetup", "remove", "--noudevsync", "--retry", self.resource)
             await run("losetup", "--detach", *loops)
+
+    # -- the snapshot
+
+    async def flush(self) -> None:
+        """Write all that the file system has only in memory."""
+        await run("sync", "--file-system", self.mount_point, seconds=_LONG_SECONDS)
+
+    async def add_snapshot(self, unique: str) -> int:
+        """Build its devices, which see no write yet. Returns the size of its store."""
+        path, size_bytes = self.folder / f"{SNAPSHOT}{unique}", _size(self._mapped())
+        self._snapshot, self.why_no_snapshot = drbd.PREFIX + path.name, ""
+        store_bytes = await asyncio.to_thread(self._store.allocate_snapshot, path, size_bytes)
+        await run(*_NEW_LOOP, path)
+        await run("dmsetup", "create", *_NO_UDEV, self._snapshot, "--table", self._snapshot_table())
+        return store_bytes
+
+    def _snapshot_table(self) -> str:
+        store = self._loop(self._snapshot.removeprefix(drbd.PREFIX))
+        return _table(_size(self._mapped()), f"snapshot {self._loop(DATA)} {store} {_SNAPSHOT_OPTIONS}")
+
+    async def start_snapshot(self) -> None:
+        """From now on, each block goes to the store before it first changes."""
+        size_bytes = _size(self._mapped())
+        if _size(self._mapped(self._snapshot)) != size_bytes:
+            # The volume has grown. The kernel lets only one table at a time have the store.
+            await _replace_table(self._snapshot, _table(size_bytes, "error"))
+            await _replace_table(self._snapshot, self._snapshot_table())
+        self._is_origin = True
+        await self._remap(size_bytes)
+
+    async def mount_snapshot(self) -> None:
+        """This replays the journal, into the store."""
+        await asyncio.to_thread(self.snapshot_point.mkdir, parents=True, exist_ok=True)
+        device, options = f"/dev/{self._mapped(self._snapshot)}", "ro,nodev,nosuid,noexec,errors=continue"
+        await run("mount", "-t", "ext4", "-o", options, device, self.snapshot_point)
+
+    def is_snapshot_mounted(self) -> bool:
+        """Also true of one that cannot be read any more."""
+        return self.snapshot_point in linux_mounts.mounts_below(self.snapshot_point.parent)
+
+    async def is_snapshot_valid(self) -> bool:
+        """The kernel gives up a snapshot whose store takes no more, and lets the volume's write pass."""
+        return re.search(r" snapshot \d+/", await run("dmsetup", "status", self._snapshot)) is not None
+
+    async def remove_snapshot(self, why: str = "it has ended") -> None:
+        """Remove all that there is of one, also of an earlier howbelet. It waits for no reader: those get
+        errors, and keep only an empty device, which goes with the last of them."""
+        self.why_no_snapshot = why
+        async with self.changing:
+            for loop, name in self._loops().items():
+                if name.startswith(SNAPSHOT):
+                    await self._remove_snapshot_device(drbd.PREFIX + name)
+                    await run("losetup", "--detach", loop)
+            # This also takes the mount from other namespaces that have inherited it.
+            if await asyncio.to_thread(os.path.exists, self.snapshot_point):
+                await asyncio.to_thread(self.snapshot_point.rmdir)
+            await asyncio.to_thread(self._store.remove_snapshot, self.folder)
+
+    async def _remove_snapshot_device(self, name: str) -> None:
+        # First, or a reader would take the volume's newer blocks for the snapshot's.
+        if mapped := self._mapped(name):
+            await _replace_table(name, _table(max(_size(mapped), MIB), "error"))
+        # A device that never got a table is not in /sys.
+        if mapped or name in (await run("dmsetup", "ls")).split():
+            await run("dmsetup", "remove", "--noudevsync", "--deferred", name)
+        self._is_origin = False
+        if self._mapped():
+            await self._remap(_size(self._mapped()))
+        if self.is_snapshot_mounted():
+            await run("umount", "--lazy", "--no-canonicalize", self.snapshot_point)
+
+    def _loop(self, file: str) -> str:
+        return next((device for device, name in self._loops().items() if name == file), "")
 
     def _loops(self) -> dict[str, str]:
         """The names of the copy's files, even deleted ones, by their loop devices."""
@@ -184,8 +272,8 @@ class DeviceStack:
         }
         return {f"/dev/{name}": path.name for name, path in paths.items() if path.parent == self.folder}
 
-    def _mapped(self) -> str:
-        return next((name for name, text in _read("dm-", "dm/name") if text == self.resource), "")
+    def _mapped(self, name: str = "") -> str:
+        return next((each for each, text in _read("dm-", "dm/name") if text == (name or self.resource)), "")
 
 
 def _read(prefix: str, attribute: str) -> list[tuple[str, str]]:
@@ -202,5 +290,11 @@ def _size(device: str) -> int:
     return int((_BLOCK / Path(device).name / "size").read_bytes()) * _SECTOR
 
 
-def _table(loop: str) -> str:
-    return f"0 {_size(loop) // MIB * MIB // _SECTOR} linear {loop} 0"
+def _table(size_bytes: int, target: str) -> str:
+    return f"0 {size_bytes // MIB * MIB // _SECTOR} {target}"
+
+
+async def _replace_table(name: str, table: str) -> None:
+    """The device is suspended only within one call to the kernel."""
+    await run("dmsetup", "reload", name, "--table", table)
+    await run("dmsetup", "resume", *_NO_UDEV, "--nolockfs", name)

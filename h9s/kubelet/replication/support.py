@@ -32,14 +32,21 @@ def problem() -> str:
     if not _is_beside_the_kernel():
         return "h9s runs in a container, where the kernel's module drbd cannot be used"
     for module in _MODULES:
-        try:
-            if not Path("/sys/module", module).exists():
-                run_to_end(["modprobe", module])
-        except (H9sError, OSError):
-            extra = f"linux-modules-extra-{os.uname().release}"
-            return f"`modprobe {module}` fails: Debian's kernels have that module, Ubuntu's need {extra}"
+        if why := load_module(module):
+            return why
     if not drbd.status_text().startswith("version: 8.4."):
         return "its module drbd is not version 8.4, which comes with Linux"
+    return ""
+
+
+def load_module(module: str) -> str:
+    """Why the kernel cannot have it, with the remedy; "" if it has it now. Blocks."""
+    try:
+        if not Path("/sys/module", module).exists():
+            run_to_end(["modprobe", module])
+    except (H9sError, OSError):
+        extra = f"linux-modules-extra-{os.uname().release}"
+        return f"`modprobe {module}` fails: Debian's kernels have that module, Ubuntu's need {extra}"
     return ""
 
 
