@@ -1,6 +1,6 @@
 # Sourced by scripts/test, after _network.sh: the programs that backups are tested with.
 #
-# provide_backup_programs installs the distribution's restic and OpenSSH, and conda-forge's restic and rclone, or
+# provide_backups installs the distribution's restic and OpenSSH, and conda-forge's restic and rclone, or
 # says why it cannot (backups_missing). Tests find them with tests/backup_programs.py.
 
 backups_missing=''
@@ -30,7 +30,7 @@ install_current_backup_programs() {
     restic rclone >&2 </dev/null
 }
 
-provide_backup_programs() {
+provide_backups() {
   install_current_backup_programs || backups_missing="micromamba is missing, or could not get restic and rclone"
   install_backup_packages || backups_missing="install the packages restic, openssh-client and openssh-server"
   [ -z "$backups_missing" ]

@@ -69,7 +69,7 @@ def run_test_script(folder: Path, *arguments: str) -> tuple[list[str], list[str]
     for tool in (*(tools / name for name in ("python", "ruff", "mypy", "lint-imports")), scripts / "proto"):
         tool.write_text(_SPY)
         tool.chmod(0o755)
-    for what in ("browser", "docker", "network"):
+    for what in ("backups", "browser", "compose", "docker", "network"):
         with (scripts / f"_{what}.sh").open("a") as file:
             file.write(f"provide_{what}() {{ echo provide_{what} >>{tools}/calls; }}\n")
     environment = {"PATH": "/usr/bin:/bin", "HOME": "/home/user", "H9S_PYTHON": str(tools / "python")}
