@@ -60,6 +60,7 @@ from h9s.kubelet.settings import HowbeletSettings
 from h9s.kubelet.stats.log_links import LogLinks
 from h9s.kubelet.status.status_manager import StatusManager
 from h9s.kubelet.status.termination_messages import sweep as sweep_messages
+from h9s.kubelet.volume_snapshots.captures import Captures
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from h9s.kubelet.volume_snapshots.jobs import Jobs
 from h9s.kubelet.volume_snapshots.manager import VolumeSnapshotManager
@@ -242,10 +243,18 @@ class Howbelet:
         self.claim_users = ClaimUsers(self.context, self._workers.values)
         self._local_paths: LocalPathProvisioner | None = None
         self._snapshots: VolumeSnapshotManager | None = None
+        self.captures: Captures | None = None
         if directory := self._settings.local_path_directory:
             self._local_paths = LocalPathProvisioner(client, node_name=node_name, root=Path(directory))
             store = VolumeSnapshotStore(Path(directory))
-            jobs = Jobs(self.context, store, self.claim_users, self._objects, self._replication)
+            self.captures = Captures(
+                self.context, store, self.claim_users, self._replication, is_gone=self._local_paths.is_gone
+            )
+            if self._evictions is not None:
+                self._evictions.reclaim_copies = self.captures.give_way
+            jobs = Jobs(
+                self.context, store, self.claim_users, self._objects, self._replication, self.captures
+            )
             self._snapshots = VolumeSnapshotManager(client, store, jobs, node_name=node_name)
 
     async def image_id(self, uid: str, name: str) -> str:
@@ -306,6 +315,8 @@ class Howbelet:
                 group.create_task(self._probe.run(), name="path probe")
             if self._snapshots is not None:
                 group.create_task(self._run_snapshots(self._snapshots), name="snapshots")
+            if self.captures is not None:
+                group.create_task(self.captures.run(), name="staging copies")
             group.create_task(self.usage_history.run(), name="usage history")
             group.create_task(self._log_links.run(), name="links to logs")
             if self._image_gc is not None:

@@ -401,6 +401,10 @@ class Runtime(Protocol):
         """Let a paused container continue. Does nothing if it is not paused."""
         ...
 
+    def unpause_command(self, container_ids: Sequence[str]) -> list[str]:
+        """A program that lets these containers continue without the howbelet."""
+        ...
+
     async def remove_container(self, container_id: str) -> None:
         """Remove a container with its log; kill it if it runs. Does nothing if it is gone."""
         ...

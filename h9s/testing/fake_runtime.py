@@ -181,6 +181,9 @@ class FakeRuntime:
         self._begin("pause_container")
         self.paused.add(container_id)
 
+    def unpause_command(self, container_ids: Sequence[str]) -> list[str]:
+        return ["true", *container_ids]
+
     async def unpause_container(self, container_id: str) -> None:
         self._begin("unpause_container")
         self.paused.discard(container_id)

@@ -11,11 +11,12 @@ several requests later. So a refusal that contradicts a recent change is not bel
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+import sys
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Literal, NamedTuple, TypeVar
 from weakref import WeakValueDictionary
 
-from h9s.clock import Clock
+from h9s.clock import Clock, SystemClock
 from h9s.kubelet.docker.client import DockerClient, says_not_running
 from h9s.kubelet.runtime import GoneError, RuntimeFailureError
 
@@ -71,6 +72,10 @@ class Pauses:
         """As `Runtime.unpause_container`."""
         await self._change("unpause", container_id, unless="is not paused")
 
+    def unpause_command(self, container_ids: Sequence[str]) -> list[str]:
+        """As `Runtime.unpause_command`."""
+        return [sys.executable, "-P", "-m", __name__, self._engine.address, *container_ids]
+
     def _lock(self, container_id: str) -> asyncio.Lock:
         return self._locks.setdefault(container_id, asyncio.Lock())
 
@@ -123,3 +128,22 @@ class Pauses:
 
     def _recent(self, change: _Change | None) -> _Action | None:
         return change.action if change and self._clock.monotonic() < change.settled_at else None
+
+
+async def _unpause_all(address: str, *container_ids: str) -> None:
+    engine = DockerClient(address, clock=SystemClock())
+    try:
+        await engine.connect()
+        unpause = Pauses(engine, clock=SystemClock()).unpause
+        for error in await asyncio.gather(*map(unpause, container_ids), return_exceptions=True):
+            if error and not isinstance(error, GoneError):
+                raise error
+    finally:
+        await engine.close()
+
+
+if __name__ == "__main__":
+    try:
+        asyncio.run(_unpause_all(*sys.argv[1:]))
+    except RuntimeFailureError as failure:
+        sys.exit(f"containers cannot be thawed yet: {failure.message}")

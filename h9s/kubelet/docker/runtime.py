@@ -213,6 +213,9 @@ class DockerRuntime:
     async def pause_container(self, container_id: str) -> None:
         await self._pauses.pause(container_id)
 
+    def unpause_command(self, container_ids: Sequence[str]) -> list[str]:
+        return self._pauses.unpause_command(container_ids)
+
     async def unpause_container(self, container_id: str) -> None:
         await self._pauses.unpause(container_id)
 

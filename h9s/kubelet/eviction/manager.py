@@ -78,6 +78,8 @@ class EvictionManager:
         self._clock = context.clock
         self._workers = workers
         self._reclaim_images = reclaim_images
+        #: Removes the staging copies of volumes, and says whether there were any.
+        self.reclaim_copies: Callable[[], Awaitable[bool]] | None = None
         self._on_change = on_change
         #: The last measurement.
         self.reading = Reading({})
@@ -236,6 +238,8 @@ class EvictionManager:
     async def _evict_one(self, condition: str) -> PodWorker | None:
         if not self.reading.has_pods:
             return None
+        if condition == DISK_PRESSURE and self.reclaim_copies is not None and await self.reclaim_copies():
+            await self._until_changed(condition, _SETTLE_SECONDS[condition])
         if condition == DISK_PRESSURE and self._reclaim_images is not None:
             # How many inodes an image has is not known: all that can go, go.
             goals = [

@@ -4,17 +4,29 @@ from __future__ import annotations
 
 import os
 import signal
+import sys
 import time
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
 from h9s.kubelet.process.kill_session import session_members
+from h9s.kubelet.process.records import is_alive, read_json
 
+#: Resumes the containers whose directories follow.
+RESUME = (sys.executable, "-P", "-m", __name__)
 #: A process stops only when its system call is over: wait ten seconds at most.
 _ROUNDS, _ROUND_SECONDS = 1000, 0.01
 #: A parent waits in vfork(2), uninterruptibly, until its stopped child goes on. After a second it counts.
 _ROUNDS_FOR_WAITING = 100
+
+
+def main_and_shim(directory: Path) -> tuple[int, int] | None:
+    """Their pids; None if the container with this directory does not run."""
+    main, shim = read_json(directory / "start.json"), read_json(directory / "shim.json")
+    if main is None or shim is None or not is_alive(main):
+        return None
+    return int(main["pid"]), int(shim["pid"])
 
 
 def pause(main: int, shim: int) -> bool:
@@ -79,3 +91,8 @@ def _is_in(pid: int, states: bytes) -> bool:
     except (FileNotFoundError, ProcessLookupError):
         return False
     return all(stat.rpartition(b")")[2].split()[0] in states for stat in stats)
+
+
+if __name__ == "__main__":
+    for running in filter(None, map(main_and_shim, map(Path, sys.argv[1:]))):
+        resume(*running)

@@ -239,18 +239,18 @@ class ProcessRuntime:
             if pids is not None and not await asyncio.to_thread(pausing.pause, *pids):
                 raise RuntimeFailureError(f"the processes of container {container_id} do not pause")
 
+    def unpause_command(self, container_ids: Sequence[str]) -> list[str]:
+        parsed = map(ContainerId.parse, container_ids)
+        found = (PodDirectory(self._root, each.pod_uid).container(each.name, each.attempt) for each in parsed)
+        return [*pausing.RESUME, *map(str, found)]
+
     async def unpause_container(self, container_id: str) -> None:
         if (pids := self._main_and_shim(container_id)) is not None:
             with _as_failure(RuntimeFailureError, f"cannot unpause container {container_id}"):
                 await asyncio.to_thread(pausing.resume, *pids)
 
     def _main_and_shim(self, container_id: str) -> tuple[int, int] | None:
-        """Their pids; None if the container does not run."""
-        directory = self._directory(container_id)
-        main, shim = read_json(directory / "start.json"), read_json(directory / "shim.json")
-        if main is None or shim is None or not records.is_alive(main):
-            return None
-        return int(main["pid"]), int(shim["pid"])
+        return pausing.main_and_shim(self._directory(container_id))
 
     async def remove_container(self, container_id: str) -> None:
         parsed = ContainerId.parse(container_id)

@@ -8,12 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import fcntl
 import hashlib
 import os
 import re
 import shutil
-import tempfile
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
 from functools import partial
@@ -21,6 +19,7 @@ from pathlib import Path
 
 from h9s.errors import DiskFullError, RefusedError, UnsupportedError
 from h9s.kubelet.images.threads import in_thread
+from h9s.kubelet.volume_snapshots.staging import LONGEST_PATH_BYTES
 
 #: ACLs are extended attributes too, and as such keep their numeric ids. Labels of SELinux belong to a node.
 _FAITHFUL = ("--numeric-owner", "--xattrs", "--xattrs-include=*", "--xattrs-exclude=security.selinux")
@@ -28,37 +27,23 @@ _FAITHFUL = ("--numeric-owner", "--xattrs", "--xattrs-include=*", "--xattrs-excl
 _RESERVED_SHARE, _MOST_RESERVED_BYTES = 0.1, 2**30
 _SPACE_CHECK_SECONDS = 0.02
 _PIECE_BYTES = 2**20
-#: The kernel takes no longer path, so tar could pack it but not unpack it.
-_LONGEST_PATH_BYTES = 4095
 _ESCAPE = re.compile(rb"\\([0-7]{3}|.)")
-#: From linux/fs.h.
-_FICLONE = 0x40049409
+
+
+def reserve(disk_bytes: int) -> int:
+    """How much stays free on a disk of this size."""
+    return min(int(disk_bytes * _RESERVED_SHARE), _MOST_RESERVED_BYTES)
 
 
 def require_space(directory: Path, size_bytes: int = 0) -> None:
     """Raises DiskFullError if only the reserve of the directory's disk is free, beside so many bytes."""
     usage = shutil.disk_usage(directory)
-    if usage.free - size_bytes < min(usage.total * _RESERVED_SHARE, _MOST_RESERVED_BYTES):
+    if usage.free - size_bytes < reserve(usage.total):
         raise _disk_full()
 
 
 def _disk_full() -> DiskFullError:
     return DiskFullError("the disk is full")
-
-
-def has_reflinks(directory: Path) -> bool:
-    """Whether files in the directory can share their blocks, as on XFS and Btrfs."""
-    with tempfile.TemporaryFile(dir=directory) as one, tempfile.TemporaryFile(dir=directory) as other:
-        try:
-            fcntl.ioctl(other, _FICLONE, one.fileno())
-        except OSError:
-            return False
-    return True
-
-
-async def clone(directory: Path, target: Path) -> None:
-    """Copy a directory to `target`, which does not exist, with reflinks where they work."""
-    await _run("cp", "--archive", "--reflink=auto", "--", str(directory), str(target), beside=target)
 
 
 async def pack(directory: Path, archive: Path, label: str) -> None:
@@ -89,9 +74,9 @@ def _check_index(index: Path) -> int:
     with index.open("rb") as lines:
         for line in lines:
             count += 1
-            if len(_ESCAPE.sub(b"?", line.rstrip(b"/\n"))) > _LONGEST_PATH_BYTES:
+            if len(_ESCAPE.sub(b"?", line.rstrip(b"/\n"))) > LONGEST_PATH_BYTES:
                 start = line[:40].decode(errors="replace")
-                raise RefusedError(f"the path {start}... is longer than {_LONGEST_PATH_BYTES} bytes")
+                raise RefusedError(f"the path {start}... is longer than {LONGEST_PATH_BYTES} bytes")
     return count
 
 

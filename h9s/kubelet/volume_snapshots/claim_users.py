@@ -1,21 +1,30 @@
 """Freezes or stops the pods that use a claim, for as long as its volume is read or replaced.
 
 A container is noted on disk before it is paused, so that the next howbelet thaws what a crashed one froze.
+A guard process does so too, in case no howbelet comes. It has its own session, and neither the supervisor nor
+systemd ends it with the howbelet.
 """
 
 from __future__ import annotations
 
 import asyncio
+import fcntl
+import json
 import logging
+import subprocess
+import sys
+import threading
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
-from typing import NoReturn
+from typing import BinaryIO, NoReturn
 from urllib.parse import quote, unquote
 from weakref import WeakValueDictionary
 
 from h9s.api import pods, storage
 from h9s.concurrency.tasks import shielded
+from h9s.concurrency.time_limit import time_limit
 from h9s.conventions.stack_volumes import is_helper
 from h9s.errors import RefusedError
 from h9s.kubelet.context import NodeContext
@@ -23,11 +32,27 @@ from h9s.kubelet.pods.claim_holds import ClaimKey, Hold
 from h9s.kubelet.pods.pod_worker import PodWorker
 from h9s.kubelet.pods.restart_policy import restart_policy
 from h9s.kubelet.runtime import GoneError, RuntimeFailureError
+from h9s.kubelet.volume_snapshots import thaw_guard
 
 logger = logging.getLogger(__name__)
 
 _THAW_RETRY_SECONDS = 1.0
 _STOP_CHECK_SECONDS = 0.05
+#: How long after the limit the guard leaves the thaw to the howbelet.
+_GUARD_DELAY_SECONDS = 1.0
+_EARLIER_GUARD_SECONDS = 30.0
+_NOT_THAWED = "a pod could not be thawed yet after the last snapshot"
+
+
+class FreezeLimitError(RefusedError):
+    """The work was not done when the pods had to go on."""
+
+
+@dataclass
+class Freeze:
+    """`seconds`: from the first pause to the last thaw; known when that is done."""
+
+    seconds: float = 0.0
 
 
 class ClaimUsers:
@@ -59,31 +84,77 @@ class ClaimUsers:
             await self._thaw(list(self._leftovers))
 
     @asynccontextmanager
-    async def frozen(self, claim: ClaimKey) -> AsyncIterator[None]:
-        """Within the block, no container of the claim's pods runs. Raises RuntimeFailureError, OSError."""
-        async with self._held(claim, Hold.FROZEN):
-            ids = await self._running(claim)
+    async def frozen(self, claims: Collection[ClaimKey], *, seconds: float | None) -> AsyncIterator[Freeze]:
+        """Within the block, no container of the pods of these claims of one namespace runs. After `seconds`
+        they go on, and it ends with FreezeLimitError. Raises RuntimeFailureError, OSError."""
+        freeze, now = Freeze(), self._context.clock.monotonic
+        async with self._held(claims, Hold.FROZEN) as namespace:
+            ids = await self._running(claims)
             if self._leftovers.intersection(ids):
-                raise RuntimeFailureError("a pod could not be thawed yet after the last snapshot")
-            self._notes.mkdir(exist_ok=True)
-            for container_id in ids:
-                self._note(container_id).touch()
-            pausing = asyncio.gather(*map(self._pause, ids), return_exceptions=True)
-            try:
-                errors = await shielded(pausing)
-                for error in filter(None, errors):
-                    raise error
+                raise RuntimeFailureError(_NOT_THAWED)
+            async with self._guarded(namespace, ids, seconds) as began:
+                for container_id in ids:
+                    self._note(container_id).touch()
+                pausing = asyncio.gather(*map(self._pause, ids), return_exceptions=True)
+                try:
+                    async with self._limited(began, seconds if ids else None):
+                        errors = await shielded(pausing)
+                        for error in filter(None, errors):
+                            raise error
+                        yield freeze
+                finally:
+                    # A pause that is still on its way must not arrive after the thaw.
+                    await pausing
+                    await self._thaw(ids)
+                    freeze.seconds = now() - began
+
+    @asynccontextmanager
+    async def _limited(self, began: float, seconds: float | None) -> AsyncIterator[None]:
+        try:
+            async with time_limit(seconds) as limit:
                 yield
-            finally:
-                # A pause that is still on its way must not arrive after the thaw.
-                await pausing
-                await self._thaw(ids)
+        except TimeoutError:
+            if not limit.expired():
+                raise
+        # A howbelet that has hung may find the work done before its timer, but the guard has thawed the pods.
+        if seconds is not None and (limit.expired() or self._context.clock.monotonic() - began > seconds):
+            raise FreezeLimitError(
+                f"the volumes were not taken within the {seconds:g}s that pods may be frozen"
+            )
+
+    @asynccontextmanager
+    async def _guarded(self, namespace: str, ids: list[str], seconds: float | None) -> AsyncIterator[float]:
+        """Start a guard for the containers. Gives a moment that is before the start of its timer."""
+        locks = self._context.data_dir / "thaw-guards"
+        for folder in (self._notes, locks):
+            folder.mkdir(exist_ok=True)
+        order = (
+            None if seconds is None else seconds + _GUARD_DELAY_SECONDS,
+            [str(self._note(each)) for each in ids],
+            self._context.runtime.unpause_command(ids),
+        )
+        # A guard holds it for life, so that none of an earlier freeze can thaw this one.
+        with (locks / namespace).open("wb") as lock:
+            await _acquire(lock)
+            began = self._context.clock.monotonic()
+            # Not through asyncio, which kills its children when it ends.
+            guard = subprocess.Popen(  # noqa: ASYNC220
+                [sys.executable, "-IS", thaw_guard.__file__, json.dumps(order)],
+                stdin=subprocess.PIPE,
+                stdout=lock,
+                start_new_session=True,
+            )
+        try:
+            yield began
+        finally:
+            # Closes its input, and waits for its end.
+            threading.Thread(target=guard.communicate, daemon=True).start()
 
     @asynccontextmanager
     async def stopped(self, claim: ClaimKey) -> AsyncIterator[None]:
         """Within the block, the claim's pods have no container that runs, and no sandbox. Raises RefusedError
         if that would end a pod for good, RuntimeFailureError."""
-        async with self._held(claim, Hold.STOPPED):
+        async with self._held([claim], Hold.STOPPED):
             for worker in self._users(claim):
                 await self._wait_until_stopped(worker.uid)
             yield
@@ -118,25 +189,29 @@ class ClaimUsers:
                 )
 
     @asynccontextmanager
-    async def _held(self, claim: ClaimKey, hold: Hold) -> AsyncIterator[None]:
-        """Within the block, all workers act on the hold: what they had begun before is done."""
-        async with self._locks.setdefault(claim[0], asyncio.Lock()):
+    async def _held(self, claims: Collection[ClaimKey], hold: Hold) -> AsyncIterator[str]:
+        """Within the block, all workers act on the hold: what they had begun before is done. Gives the
+        namespace."""
+        (namespace,) = {claim[0] for claim in claims}
+        async with self._locks.setdefault(namespace, asyncio.Lock()):
             if hold is Hold.STOPPED:
-                self.require_restartable(claim)
-            self.holds[claim] = hold
+                for claim in claims:
+                    self.require_restartable(claim)
+            self.holds.update(dict.fromkeys(claims, hold))
             try:
-                await asyncio.gather(*(worker.next_round() for worker in self._users(claim)))
-                yield
+                await asyncio.gather(*(worker.next_round() for worker in self._users(*claims)))
+                yield namespace
             finally:
-                del self.holds[claim]
-                for worker in self._users(claim):
+                for claim in claims:
+                    del self.holds[claim]
+                for worker in self._users(*claims):
                     worker.wake()
 
-    def _users(self, claim: ClaimKey) -> list[PodWorker]:
-        return [worker for worker in self._workers() if claim in worker.claims]
+    def _users(self, *claims: ClaimKey) -> list[PodWorker]:
+        return [worker for worker in self._workers() if not worker.claims.isdisjoint(claims)]
 
-    async def _running(self, claim: ClaimKey) -> list[str]:
-        observed = [await self._context.runtime.observe(worker.uid) for worker in self._users(claim)]
+    async def _running(self, claims: Collection[ClaimKey]) -> list[str]:
+        observed = [await self._context.runtime.observe(worker.uid) for worker in self._users(*claims)]
         return [container.id for pod in observed for container in pod.running]
 
     async def _pause(self, container_id: str) -> None:
@@ -166,3 +241,12 @@ class ClaimUsers:
 
     def _note(self, container_id: str) -> Path:
         return self._notes / quote(container_id, safe="")
+
+
+async def _acquire(lock: BinaryIO) -> None:
+    for _ in range(round(_EARLIER_GUARD_SECONDS / _STOP_CHECK_SECONDS)):
+        with suppress(BlockingIOError):
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return
+        await asyncio.sleep(_STOP_CHECK_SECONDS)
+    raise RuntimeFailureError(_NOT_THAWED)

@@ -11,6 +11,7 @@ import errno
 import logging
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Protocol
 
@@ -25,6 +26,7 @@ from h9s.errors import ConflictError, DiskFullError, H9sError, NotFoundError, Re
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.images.threads import in_thread
 from h9s.kubelet.volume_snapshots import archives, transfer
+from h9s.kubelet.volume_snapshots.captures import Captures
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
 from h9s.kubelet.volumes import linux_mounts, local_path
@@ -68,15 +70,16 @@ class Jobs:
         users: ClaimUsers,
         objects: ObjectReader,
         replicated: ReplicatedMounts,
+        captures: Captures,
     ) -> None:
         """`objects`: where the node's pods read their volumes."""
         self._objects = objects
         self._replicated = replicated
+        self._captures = captures
         self._client = context.client
         self._store = store
         self._users = users
         self._node_name = context.settings.node_name
-        self._clock = context.clock
 
     async def run(self, order: Order) -> None:
         """Do this node's part, and report how it went, however long the apiservers are unavailable."""
@@ -130,20 +133,10 @@ class Jobs:
 
     async def _take(self, snapshot: ClaimSnapshot, work: Path) -> ClaimSnapshot:
         volume = await self._volume(snapshot, snapshot.status.volume_name)
-        archive, clone = work / "snapshot.tar", work / "clone"
+        archive = work / "snapshot.tar"
         namespace, claim = snapshot.metadata.namespace, snapshot.spec.claim_name
         label = f"snapshot {snapshot.metadata.name} of claim {claim} in namespace {namespace}"
-        archives.require_space(work)
-        # A clone takes no time for the data, only for the files.
-        is_cloned = storage.is_local_path(volume) and await in_thread(archives.has_reflinks, work)
-        async with self._opened(volume) as directory, self._users.frozen((namespace, claim)):
-            began = self._clock.monotonic()
-            await (
-                archives.clone(directory, clone) if is_cloned else archives.pack(directory, archive, label)
-            )
-        frozen_seconds = self._clock.monotonic() - began
-        if is_cloned:
-            await archives.pack(clone, archive, label)
+        frozen_seconds = await self._pack(volume, archive, label)
         files = await archives.check_paths(archive)
         is_complete = snapshots.nodes_of(snapshot) == [self._node_name]
         taken = snapshots.with_phase(snapshot, snapshots.READY if is_complete else snapshots.COPYING)
@@ -151,6 +144,24 @@ class Jobs:
         taken.status.size_bytes, taken.status.sha256 = archive.stat().st_size, await archives.sha256(archive)
         await in_thread(self._store.keep, archive, snapshot.metadata.uid)
         return taken
+
+    async def _pack(self, volume: volumes_pb2.PersistentVolume, archive: Path, label: str) -> float:
+        """Returns for how long the pods were frozen."""
+        # The pods of a volume that moves are stopped, and a copy would only keep them waiting.
+        if snapshots.CLOSED_BY not in volume.metadata.annotations:
+            taking = self._captures.taken([volume], freeze_seconds=None, keep=False, for_archive=True)
+            try:
+                async with taking as capture:
+                    await archives.pack(capture.folders[volume.metadata.name], archive, label)
+                return capture.frozen_seconds
+            except (H9sError, OSError) as error:
+                logger.warning("%s: pods are frozen until all is packed: %s", label, _cause(error))
+                await in_thread(partial(archive.unlink, missing_ok=True))
+        archives.require_space(archive.parent)
+        claim = volume.spec.claim_ref.namespace, volume.spec.claim_ref.name
+        async with self._opened(volume) as directory, self._users.frozen([claim], seconds=None) as freeze:
+            await archives.pack(directory, archive, label)
+        return freeze.seconds
 
     async def _copy(self, snapshot: ClaimSnapshot, work: Path) -> ClaimSnapshot:
         archive = await self._archive_from(snapshot.status.node_name, snapshot, work)

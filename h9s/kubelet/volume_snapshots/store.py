@@ -2,6 +2,7 @@
 
     .snapshots/archives/UID.tar    complete snapshots
     .snapshots/work/UID.RANDOM/    what is being written for the snapshot or restore with this uid
+    .snapshots/staging/VOLUME/     a copy of a volume, from which a snapshot or a backup is read
     .snapshots/unbound/VOLUME      marks a restored directory whose PersistentVolume may never be created
     .snapshots/unknown/UID.tar     snapshots that a restored backup of the cluster lacks; they stay
     .snapshots/revision            the revision at which archives and objects were last compared
@@ -15,6 +16,7 @@ from __future__ import annotations
 import ctypes
 import os
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 
 from h9s.files.durable import ORDINARY, replacing, sync_paths
@@ -71,6 +73,20 @@ class VolumeSnapshotStore:
     def work_directories(self) -> dict[Path, str]:
         """All of them, each with its uid."""
         return {path: path.stem for path in self._list("work")}
+
+    def staging_copy(self, name: str) -> Path:
+        """The directory for a staging copy, with what an earlier one of this name has left."""
+        home = self._folder("staging") / name
+        home.mkdir(exist_ok=True)
+        return home
+
+    def staging_copies(self) -> list[tuple[float, Path]]:
+        """Their directories with the times of their last passes, the oldest first."""
+        found = []
+        for home in self._list("staging"):
+            with suppress(FileNotFoundError):
+                found.append((home.stat().st_mtime, home))
+        return sorted(found)
 
     def exchange(self, content: Path, volume: Path) -> None:
         """Swap two directories in one step, durably."""

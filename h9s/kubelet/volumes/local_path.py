@@ -70,6 +70,10 @@ class LocalPathProvisioner:
             while True:
                 await self._remove_volume(await self._deleted.get())
 
+    def is_gone(self, name: str) -> bool:
+        """Whether the node is known to have no such volume."""
+        return self._informer.has_synced and self._informer.get("", name) is None
+
     def _observe(
         self, _: volumes_pb2.PersistentVolume | None, new: volumes_pb2.PersistentVolume | None
     ) -> None:

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from h9s.clock import SystemClock
 from h9s.errors import RefusedError, UnsupportedError
-from h9s.kubelet.volume_snapshots import archives
+from h9s.kubelet.volume_snapshots import archives, staging
 from h9s.kubelet.volumes.remove_tree import remove_tree
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root sets owners and makes device nodes")
@@ -81,7 +82,12 @@ async def through_an_archive(volume: Path, copy: Path) -> None:
     await archives.unpack(archive, copy)
 
 
-@pytest.mark.parametrize("copy_by", [through_an_archive, archives.clone])
+async def through_staging(volume: Path, copy: Path) -> None:
+    staging.Stager(volume, copy.parent, staging.Reserve(0, 0), SystemClock(), is_frozen=False).copy()
+    copy.with_name("content").rename(copy)
+
+
+@pytest.mark.parametrize("copy_by", [through_an_archive, through_staging])
 async def test_everything_comes_back_and_nothing_outside_is_touched(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, copy_by: Callable[[Path, Path], Awaitable[None]]
 ):

@@ -16,7 +16,7 @@ from h9s._pb.volumes_pb2 import PersistentVolume
 from h9s.api import pods, replication, storage
 from h9s.cli.errors import CommandError
 from h9s.cli.resources.transfers import Transfer
-from h9s.errors import ForbiddenError
+from h9s.errors import ForbiddenError, UnsupportedError
 from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.volume_snapshots import archives
 from tests.integration.controllers.test_replicated_volumes import Machines
@@ -137,6 +137,10 @@ async def test_the_content_passes_through_replicated_volumes(
     async def acquire(_: object, volume: str, user: str) -> Path:
         return tmp_path / volume
 
+    def no_block_snapshot(*_: object) -> None:
+        raise UnsupportedError("the kernel has no dm-snapshot")
+
+    monkeypatch.setattr(ReplicationManager, "block_snapshot", no_block_snapshot)
     monkeypatch.setattr(replication, "offer_of", lambda _: replication.Offer("", 8 << 30))
     monkeypatch.setattr(ReplicationManager, "_is_named", lambda *_: False)
     monkeypatch.setattr(ReplicationManager, "acquire", acquire)

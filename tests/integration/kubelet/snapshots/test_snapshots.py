@@ -96,6 +96,8 @@ class Node:
         howbelet = Howbelet(
             self.client, self.runtime, clock=SystemClock(), data_dir=self.folder, settings=self.settings
         )
+        assert howbelet.captures is not None
+        self.captures = howbelet.captures
         self.plane.start(self.name, howbelet.run(await self.runtime.prepare()))
         return howbelet
 
@@ -160,12 +162,12 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 
 
 class Gate:
-    """Makes a function of `archives` wait before it works."""
+    """Makes a function wait before it works."""
 
-    def __init__(self, monkeypatch: pytest.MonkeyPatch, *names: str) -> None:
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, *names: str, of: object = archives) -> None:
         self.reached, self.opened = asyncio.Event(), asyncio.Event()
         for name in names:
-            monkeypatch.setattr(archives, name, partial(self._call, getattr(archives, name)))
+            monkeypatch.setattr(of, name, partial(self._call, getattr(of, name)))
 
     async def _call(self, function: Any, *arguments: Any) -> None:
         self.reached.set()
@@ -189,7 +191,7 @@ def small_disk(directory: Path) -> Iterator[None]:
 async def test_pods_are_frozen_and_none_starts_while_a_snapshot_is_taken(
     world: World, monkeypatch: pytest.MonkeyPatch
 ):
-    gate, node = Gate(monkeypatch, "pack", "clone"), world.n1
+    gate, node = Gate(monkeypatch, "_take", of=world.n1.captures), world.n1
     before = node.running()
     order = await world.order_snapshot()
     await world.until(gate.reached.is_set)
@@ -209,7 +211,7 @@ async def test_pods_are_frozen_and_none_starts_while_a_snapshot_is_taken(
 async def test_a_deleted_snapshot_and_a_new_howbelet_thaw_the_pods(
     world: World, monkeypatch: pytest.MonkeyPatch
 ):
-    gate, node = Gate(monkeypatch, "pack", "clone"), world.n1
+    gate, node = Gate(monkeypatch, "_take", of=world.n1.captures), world.n1
     await world.order_snapshot("deleted")
     await world.until(gate.reached.is_set)
     await world.client.delete(ClaimSnapshot, "deleted", "default")

@@ -1,0 +1,299 @@
+"""Takes volumes at one instant, and freezes their pods as briefly as it can.
+
+A folder is copied while its pods run, so that only what has changed since is left for the freeze. A
+replicated volume gives a block snapshot. Staging copies are a cache: they go before any pod is evicted.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import json
+import logging
+import os
+import sys
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NoReturn, Protocol
+from weakref import WeakValueDictionary
+
+from h9s._pb.volumes_pb2 import PersistentVolume
+from h9s.api import replication
+from h9s.concurrency.time_limit import is_set_within, time_limit
+from h9s.errors import DiskFullError, RefusedError
+from h9s.kubelet.context import NodeContext
+from h9s.kubelet.eviction.policy import Signal
+from h9s.kubelet.images.threads import in_thread
+from h9s.kubelet.volume_snapshots import archives, staging
+from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
+from h9s.kubelet.volume_snapshots.claim_users import FreezeLimitError as FreezeLimitError
+from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
+from h9s.kubelet.volumes import local_path
+from h9s.syntax.quantity import format_bytes
+
+logger = logging.getLogger(__name__)
+
+#: Long enough for weekly backups.
+_UNUSED_SECONDS = 8 * 24 * 3600
+_SWEEP_SECONDS = 10.0
+#: After a pass as short as this, another one would leave no less for the freeze.
+_SHORT_PASS_SECONDS = 1.0
+#: Copies stop this far above the thresholds of eviction.
+_HEADROOM = 1.25
+#: How long an eviction waits for a capture to end.
+_GIVE_WAY_SECONDS = 30.0
+
+
+class BlockSnapshot(Protocol):
+    """Of one replicated volume; prepared, but not taken yet."""
+
+    async def take(self) -> None:
+        """The quick step, while the pods are frozen."""
+        ...
+
+    async def open(self) -> Path:
+        """The read-only folder with what was taken."""
+        ...
+
+
+class BlockSnapshots(Protocol):
+    """The replicated volumes of this node."""
+
+    def block_snapshot(self, name: str, /) -> AbstractAsyncContextManager[BlockSnapshot]:
+        """Raises H9sError, also at the end of the block if the snapshot has overflowed."""
+        ...
+
+
+@dataclass(frozen=True)
+class Capture:
+    """`folders`: by the names of the volumes. They must only be read."""
+
+    folders: dict[str, Path]
+    frozen_seconds: float
+
+
+class Copier:
+    """The process that works on one staging copy."""
+
+    def __init__(self, name: str, process: asyncio.subprocess.Process, reserve: staging.Reserve) -> None:
+        self._name, self._process, self._reserve = name, process, reserve
+
+    def begin(self, order: str) -> None:
+        """Begin a pass."""
+        assert self._process.stdin is not None
+        # Else `end` says that it is gone.
+        if not self._process.stdin.is_closing():
+            self._process.stdin.write(order.encode())
+
+    async def end(self) -> None:
+        """Wait for the end of the pass. Raises DiskFullError, RefusedError."""
+        assert self._process.stdout is not None
+        if line := await self._process.stdout.readline():
+            number, cause = json.loads(line)
+        else:
+            number, cause = errno.EIO, f"the process has ended with code {await self._process.wait()}"
+        if number in (errno.ENOSPC, errno.EDQUOT):
+            raise DiskFullError(
+                f"the disk has no room for a staging copy of volume {self._name!r}, beside the "
+                f"{format_bytes(self._reserve.size_bytes)} and {self._reserve.inodes} inodes that stay free"
+            )
+        if number in (errno.EPERM, errno.EACCES) and os.geteuid():
+            cause += " (for files of other users, h9s must run as root)"
+        if number:
+            raise RefusedError(f"volume {self._name!r} cannot be copied: {cause}")
+
+
+class Captures:
+    """Of one node."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        store: VolumeSnapshotStore,
+        users: ClaimUsers,
+        replicated: BlockSnapshots,
+        *,
+        is_gone: Callable[[str], bool],
+    ) -> None:
+        """`is_gone`: whether the node is known to have no local volume of this name."""
+        self._clock, self._policy = context.clock, context.settings.eviction
+        self._store, self._users, self._replicated, self._is_gone = store, users, replicated, is_gone
+        #: By the name of a staging copy: held while it is used or removed.
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        #: For each staging copy in use: what ends its capture, and what tells that it has ended.
+        self._in_use: dict[asyncio.Timeout, asyncio.Event] = {}
+        self._dropping = asyncio.Lock()
+
+    @asynccontextmanager
+    async def taken(
+        self,
+        volumes: Sequence[PersistentVolume],
+        *,
+        freeze_seconds: float | None,
+        keep: bool,
+        hooks: Callable[[], AbstractAsyncContextManager[object]] | None = None,
+        for_archive: bool = False,
+    ) -> AsyncIterator[Capture]:
+        """Within the block, the folders have what these volumes of one namespace had at one instant.
+
+        `keep`: the next capture has the same paths, where unchanged files are untouched. `hooks` surrounds
+        the freeze. `for_archive`: the disk must have room for the content once more. Raises FreezeLimitError,
+        DiskFullError (also in the middle of the block, if pods need the room), other H9sErrors, OSError.
+        """
+        # In one order, so that no two captures wait for each other.
+        by_name = {each.metadata.name: each for each in sorted(volumes, key=lambda each: each.metadata.name)}
+        claims = {(each.spec.claim_ref.namespace, each.spec.claim_ref.name) for each in volumes}
+        folders: dict[str, Path] = {}
+        copiers: list[Copier] = []
+        async with AsyncExitStack() as stack:
+            async with AsyncExitStack() as processes:
+                for name, volume in by_name.items():
+                    if not replication.is_replicated(volume):
+                        home = await stack.enter_async_context(self._home(name, keep=keep))
+                        folders[name] = home / "content"
+                        copiers.append(await self._start(processes, volume, home, for_archive=for_archive))
+                began = self._clock.monotonic()
+                await self._copy_ahead(copiers)
+                blocks = {
+                    name: await stack.enter_async_context(self._replicated.block_snapshot(name))
+                    for name in by_name
+                    if name not in folders
+                }
+                async with hooks() if hooks else nullcontext():
+                    if hooks or self._clock.monotonic() - began > _SHORT_PASS_SECONDS:
+                        await self._copy_ahead(copiers)
+                    async with self._users.frozen(claims, seconds=freeze_seconds) as freeze:
+                        await self._take(copiers, list(blocks.values()))
+            for name, block in blocks.items():
+                folders[name] = await block.open()
+            yield Capture(folders, freeze.seconds)
+
+    async def _copy_ahead(self, copiers: list[Copier]) -> None:
+        for copier in copiers:
+            copier.begin(staging.RUNNING)
+            try:
+                await copier.end()
+            except DiskFullError:
+                if not await self.drop_kept():
+                    raise
+                copier.begin(staging.RUNNING)
+                await copier.end()
+
+    @staticmethod
+    async def _take(copiers: list[Copier], blocks: list[BlockSnapshot]) -> None:
+        for copier in copiers:
+            copier.begin(staging.FROZEN)
+        for block in blocks:
+            await block.take()
+        for copier in copiers:
+            await copier.end()
+
+    async def _start(
+        self, stack: AsyncExitStack, volume: PersistentVolume, home: Path, *, for_archive: bool
+    ) -> Copier:
+        source = local_path.directory_of(volume, self._store.root)
+        await in_thread(local_path.ensure, volume)
+        reserve = await in_thread(self._reserve)
+        process = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-P", "-m", staging.__name__),
+            *map(str, (source, home, *reserve, int(for_archive))),
+            stdin=asyncio.subprocess.PIPE,
+            stdout=asyncio.subprocess.PIPE,
+        )
+
+        @stack.push_async_callback
+        async def end() -> None:
+            with suppress(ProcessLookupError):
+                process.kill()
+            await process.communicate()
+
+        return Copier(volume.metadata.name, process, reserve)
+
+    @asynccontextmanager
+    async def _home(self, volume: str, *, keep: bool) -> AsyncIterator[Path]:
+        # No volume has such a name, so the sweep takes what a crash leaves.
+        name = volume if keep else f"{volume}~"
+        async with self._locks.setdefault(name, asyncio.Lock()):
+            home, ended = await in_thread(self._store.staging_copy, name), asyncio.Event()
+            try:
+                async with time_limit(None) as limit:
+                    self._in_use[limit] = ended
+                    yield home
+            except TimeoutError:
+                if limit.expired():
+                    message = f"the disk ran short, so the staging copy of volume {volume!r} had to go"
+                    raise DiskFullError(message) from None
+                raise
+            finally:
+                del self._in_use[limit]
+                try:
+                    if not keep or limit.expired() or isinstance(sys.exception(), DiskFullError):
+                        await _remove(home)
+                finally:
+                    ended.set()
+
+    def _reserve(self) -> staging.Reserve:
+        disk = os.statvfs(self._store.root)
+        size = disk.f_blocks * disk.f_frsize
+        space = max(self._policy.threshold(each, size) for each in (Signal.NODE_BYTES, Signal.IMAGE_BYTES))
+        inodes = max(
+            self._policy.threshold(each, disk.f_files) for each in (Signal.NODE_INODES, Signal.IMAGE_INODES)
+        )
+        return staging.Reserve(max(int(space * _HEADROOM), archives.reserve(size)), int(inodes * _HEADROOM))
+
+    # -- removing staging copies
+
+    async def run(self) -> NoReturn:
+        """Sweep until cancelled."""
+        while True:
+            try:
+                await self.sweep()
+            except OSError as error:
+                logger.warning("staging copies cannot be looked at: %s", error)
+            await asyncio.sleep(_SWEEP_SECONDS)
+
+    async def sweep(self) -> bool:
+        """Remove kept copies that are needless or in the way. Returns whether any went. Raises OSError."""
+        oldest = self._clock.wall() - _UNUSED_SECONDS
+        return await self.drop_kept(lambda name, used: used < oldest or self._is_gone(name))
+
+    async def drop_kept(self, is_needless: Callable[[str, float], bool] = lambda *_: True) -> bool:
+        """Remove copies that are not in use: the needless ones, by their names and times of last use, and
+        others while the disk is short. Returns whether any went. Raises OSError."""
+        has_dropped = False
+        async with self._dropping:
+            for used, home in await in_thread(self._store.staging_copies):
+                lock = self._locks.setdefault(home.name, asyncio.Lock())
+                if (is_needless(home.name, used) or await in_thread(self._is_short)) and not lock.locked():
+                    async with lock:
+                        logger.info("removing the staging copy %s", home)
+                        has_dropped |= await _remove(home)
+        return has_dropped
+
+    async def give_way(self) -> bool:
+        """Free the disk before a pod is evicted, if need be by ending captures. Returns whether any copy
+        went. Raises OSError."""
+        has_dropped = self._dropping.locked() | await self.sweep()
+        if not (self._in_use and await in_thread(self._is_short)):
+            return has_dropped
+        # One at a time: a capture with several copies must be cancelled only once.
+        for limit, ended in list(self._in_use.items()):
+            if limit in self._in_use and not limit.expired():
+                limit.reschedule(0)
+            await is_set_within(ended, _GIVE_WAY_SECONDS)
+        await self.sweep()
+        return True
+
+    def _is_short(self) -> bool:
+        return not self._reserve().is_left(self._store.root)
+
+
+async def _remove(home: Path) -> bool:
+    try:
+        await in_thread(staging.remove, home)
+    except OSError as error:
+        logger.warning("%s will be removed later: %s", home, error)
+        return False
+    return True

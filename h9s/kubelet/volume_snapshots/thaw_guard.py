@@ -1,0 +1,36 @@
+"""Thaws containers in place of a howbelet that has died or hangs. Standalone: one starts with each freeze.
+
+Its argument is JSON: the seconds after which it acts (or null), the notes of the paused containers, and the
+command that thaws them. It also acts when its input closes. It ends as soon as the notes are gone.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import select
+import signal
+import subprocess
+import sys
+import time
+
+#: It thaws several times, since a pause may still be on its way, and waits for an engine that is away.
+_SUCCESSES, _ATTEMPTS, _ROUND_SECONDS = 10, 600, 1.0
+
+
+def main(seconds: float | None, notes: list[str], command: list[str]) -> None:
+    """Wait, and thaw if the howbelet has not."""
+    # `systemctl kill` signals all processes of the service.
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        signal.signal(number, signal.SIG_IGN)
+    select.select([sys.stdin], [], [], seconds)
+    successes = 0
+    for _ in range(_ATTEMPTS):
+        if successes == _SUCCESSES or not any(map(os.path.exists, notes)):
+            return
+        successes += subprocess.call(command) == 0
+        time.sleep(_ROUND_SECONDS)
+
+
+if __name__ == "__main__":
+    main(*json.loads(sys.argv[1]))
