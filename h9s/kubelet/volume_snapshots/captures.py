@@ -276,7 +276,7 @@ class Captures:
         """Free the disk before a pod is evicted, if need be by ending captures. Returns whether any copy
         went. Raises OSError."""
         has_dropped = self._dropping.locked() | await self.sweep()
-        if not (self._in_use and await in_thread(self._is_short)):
+        if not self._in_use or not await in_thread(self._is_short):
             return has_dropped
         # One at a time: a capture with several copies must be cancelled only once.
         for limit, ended in list(self._in_use.items()):
@@ -285,6 +285,13 @@ class Captures:
             await is_set_within(ended, _GIVE_WAY_SECONDS)
         await self.sweep()
         return True
+
+    async def require_room(self) -> None:
+        """Raises DiskFullError if the disk of the volumes is short even without the kept copies."""
+        if await in_thread(self._is_short):
+            await self.sweep()
+            if await in_thread(self._is_short):
+                raise DiskFullError("its disk is too full")
 
     def _is_short(self) -> bool:
         return not self._reserve().is_left(self._store.root)

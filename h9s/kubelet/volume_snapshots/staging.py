@@ -55,6 +55,8 @@ _NICENESS = 10
 _FICLONE, _WRITE_AND_WAIT = 0x40049409, 7
 #: What a pod causes by removing or replacing something that was just listed.
 _RACES = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ESTALE)
+#: Labels of SELinux belong to a node. The others are second names that XFS has for ACLs.
+_LEFT_OUT = {"security.selinux", "trusted.SGI_ACL_FILE", "trusted.SGI_ACL_DEFAULT"}
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
 _Stamp = tuple[int, ...]
@@ -191,7 +193,8 @@ class Stager:
                     os.symlink(os.readlink("", dir_fd=handle), name, dir_fd=copy)
                 else:
                     os.mknod(name, kind | 0o600, seen.st_rdev, dir_fd=copy)
-                _copy_attributes(_at(source, name), _at(copy, name), seen)
+                # This path leads to the entry itself, even if that is a link.
+                _copy_attributes(f"/proc/self/fd/{handle}", _at(copy, name), seen)
             if self._is_frozen and _stamp(os.fstat(handle)) != _stamp(seen):
                 raise OSError(errno.EBUSY, "something other than the frozen pods writes to it")
         return _stamp(seen) if is_settled else None
@@ -355,23 +358,22 @@ def _no_write_back(_: int) -> bool:
     return False
 
 
-def _extended_attributes(file: int | str) -> dict[str, bytes]:
-    """ACLs are among them. Labels of SELinux belong to a node."""
-    found, is_open = {}, isinstance(file, int)
+def _extended_attributes(file: int | str, *, is_open: bool = True) -> dict[str, bytes]:
+    """ACLs are among them."""
+    found = {}
     try:
         names = os.listxattr(file, follow_symlinks=is_open)
     except OSError as error:
         if error.errno != errno.ENOTSUP:
             raise
         names = []
-    for name in names:
+    for name in set(names) - _LEFT_OUT:
         try:
             found[name] = os.getxattr(file, name, follow_symlinks=is_open)
         except OSError as error:
             # Else a pod has just removed it.
             if error.errno != errno.ENODATA:
                 raise
-    found.pop("security.selinux", None)
     return found
 
 
@@ -381,7 +383,7 @@ def _copy_attributes(source: int | str, copy: int | str, seen: os.stat_result) -
     there = os.stat(copy, follow_symlinks=is_open)
     if has_other_owner := (there.st_uid, there.st_gid) != (seen.st_uid, seen.st_gid):
         os.chown(copy, seen.st_uid, seen.st_gid, follow_symlinks=is_open)
-    wanted, found = _extended_attributes(source), _extended_attributes(copy)
+    wanted, found = _extended_attributes(source), _extended_attributes(copy, is_open=is_open)
     if wanted != found:
         for name in found.keys() - wanted.keys():
             os.removexattr(copy, name, follow_symlinks=is_open)

@@ -14,6 +14,7 @@ from h9s.kubelet.eviction.decisions import Level, Reading
 from h9s.kubelet.eviction.policy import GI, MI, Signal
 from h9s.kubelet.runtime import ContainerSample
 from h9s.kubelet.stats.model import DiskUse
+from h9s.kubelet.volume_snapshots.captures import Captures
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node
 from tests.unit.kubelet.world import make_pod
@@ -97,6 +98,24 @@ async def test_a_hog_is_killed_at_once_and_the_pressure_outlasts_it(tmp_path):
         await node.start()
         await asyncio.sleep(20)
         assert (node.running(), node.status("hog")) == ({"main-other-0"}, status)
+
+
+@virtual
+async def test_staging_copies_go_before_a_pod(tmp_path, monkeypatch):
+    node = Machine(tmp_path)
+
+    async def give_way(_) -> bool:
+        node.foreign = 0
+        return True
+
+    monkeypatch.setattr(Captures, "run", lambda _: asyncio.Event().wait())
+    monkeypatch.setattr(Captures, "give_way", give_way)
+    await node.start(local_path_directory=str(tmp_path / "local-path"))
+    node.foreign = 5 * GI
+    await node.run("big", disk=14 * GI)
+    await asyncio.sleep(30)
+    await node.stop()
+    assert (node.foreign, node.phase("big")) == (0, "Running")
 
 
 @virtual
