@@ -14,6 +14,7 @@ import re
 import shutil
 import subprocess
 import sys
+import sysconfig
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from importlib.util import find_spec
@@ -239,9 +240,22 @@ class Pip:
 
     def _run(self, *arguments: str) -> None:
         if not self._python:
-            _run([sys.executable, "-m", "venv", f"{self._scratch}/pip"])
+            _create_pip_environment(self._scratch / "pip")
             self._python = f"{self._scratch}/pip/bin/python"
         _run([self._python, "-m", "pip", *arguments, *self._options], hint=_NO_NETWORK)
+
+
+def _create_pip_environment(folder: Path) -> None:
+    """Create a virtual environment with Python's own pip. Unpacking that takes seconds less than letting it
+    install itself, which remains for a Python that keeps the wheel elsewhere."""
+    place = sysconfig.get_config_var("WHEEL_PKG_DIR") or f"{sysconfig.get_path('stdlib')}/ensurepip/_bundled"
+    wheels = list(Path(place).glob("pip-*.whl"))
+    if len(wheels) != 1:
+        _run([sys.executable, "-m", "venv", str(folder)])
+        return
+    _run([sys.executable, "-m", "venv", "--without-pip", str(folder)])
+    (packages,) = folder.glob("lib/python*/site-packages")
+    shutil.unpack_archive(wheels[0], packages, "zip")
 
 
 def _link_packages(source: Path, target: Path) -> None:
