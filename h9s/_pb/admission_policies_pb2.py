@@ -30,7 +30,7 @@ DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fh9s/v1/admissi
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
-_builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'h9s.v1.admission_policies_pb2', _globals)
+_builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'h9s._pb.admission_policies_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_VALIDATINGADMISSIONPOLICY']._serialized_start=86

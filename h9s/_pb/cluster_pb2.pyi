@@ -242,6 +242,7 @@ class ClusterStatusResponse(_message.Message):
     FEATURE_LEVEL_FIELD_NUMBER: _builtins.int
     WALL_TIME_MS_FIELD_NUMBER: _builtins.int
     RECENT_FIELD_NUMBER: _builtins.int
+    LOOKS_FOR_SUCCESSOR_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     replica_id: _builtins.str
     role: _builtins.str
@@ -263,6 +264,8 @@ class ClusterStatusResponse(_message.Message):
     """What every replica's version understands, as the log records it."""
     wall_time_ms: _builtins.int
     """The replica's clock, in milliseconds since 1970."""
+    looks_for_successor: _builtins.bool
+    """It has just started, and still asks other machines whether a restored cluster has replaced its own."""
     @_builtins.property
     def replicas(self) -> _containers.RepeatedCompositeFieldContainer[Global___Replica]:
         """Every member, this one included."""
@@ -296,10 +299,11 @@ class ClusterStatusResponse(_message.Message):
         feature_level: _builtins.int = ...,
         wall_time_ms: _builtins.int = ...,
         recent: Global___RecentActivity | None = ...,
+        looks_for_successor: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["recent", b"recent", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "cluster_id", b"cluster_id", "commit_index", b"commit_index", "compact_revision", b"compact_revision", "feature_level", b"feature_level", "journal_bytes", b"journal_bytes", "last_log_index", b"last_log_index", "leader_id", b"leader_id", "objects", b"objects", "recent", b"recent", "replica_id", b"replica_id", "replicas", b"replicas", "revision", b"revision", "role", b"role", "state_hash", b"state_hash", "term", b"term", "usage", b"usage", "version", b"version", "wall_time_ms", b"wall_time_ms", "watchers", b"watchers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "cluster_id", b"cluster_id", "commit_index", b"commit_index", "compact_revision", b"compact_revision", "feature_level", b"feature_level", "journal_bytes", b"journal_bytes", "last_log_index", b"last_log_index", "leader_id", b"leader_id", "looks_for_successor", b"looks_for_successor", "objects", b"objects", "recent", b"recent", "replica_id", b"replica_id", "replicas", b"replicas", "revision", b"revision", "role", b"role", "state_hash", b"state_hash", "term", b"term", "usage", b"usage", "version", b"version", "wall_time_ms", b"wall_time_ms", "watchers", b"watchers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -208,6 +208,7 @@ class ClaimRestoreSpec(_message.Message):
     NODE_NAME_FIELD_NUMBER: _builtins.int
     MOVE_FIELD_NUMBER: _builtins.int
     STORAGE_CLASS_NAME_FIELD_NUMBER: _builtins.int
+    BACKUP_RESTORE_UID_FIELD_NUMBER: _builtins.int
     snapshot_name: _builtins.str
     """The source: exactly one of these two, unless it is a move."""
     source_claim_name: _builtins.str
@@ -220,6 +221,8 @@ class ClaimRestoreSpec(_message.Message):
     move: _builtins.bool
     """The claim keeps its content, and gets it on node_name, or in a volume of storage_class_name."""
     storage_class_name: _builtins.str
+    backup_restore_uid: _builtins.str
+    """The source is a backup: the uid of the BackupRestore that has made this object and its status.backup."""
     def __init__(
         self,
         *,
@@ -230,10 +233,11 @@ class ClaimRestoreSpec(_message.Message):
         node_name: _builtins.str = ...,
         move: _builtins.bool = ...,
         storage_class_name: _builtins.str = ...,
+        backup_restore_uid: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["claim_name", b"claim_name", "create_only", b"create_only", "move", b"move", "node_name", b"node_name", "snapshot_name", b"snapshot_name", "source_claim_name", b"source_claim_name", "storage_class_name", b"storage_class_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_restore_uid", b"backup_restore_uid", "claim_name", b"claim_name", "create_only", b"create_only", "move", b"move", "node_name", b"node_name", "snapshot_name", b"snapshot_name", "source_claim_name", b"source_claim_name", "storage_class_name", b"storage_class_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -253,6 +257,7 @@ class ClaimRestoreStatus(_message.Message):
     OLD_VOLUME_NAME_FIELD_NUMBER: _builtins.int
     OLD_NODE_NAME_FIELD_NUMBER: _builtins.int
     REPLICATED_BYTES_FIELD_NUMBER: _builtins.int
+    BACKUP_FIELD_NUMBER: _builtins.int
     phase: _builtins.str
     """Empty at first; then Unpacking, Replacing (the content of a volume) or Binding (a new volume), and Succeeded or Failed.
     Moves and replicated volumes also have Measuring, Preparing, Stopping, Reading and Switching.
@@ -272,6 +277,8 @@ class ClaimRestoreStatus(_message.Message):
     old_node_name: _builtins.str
     replicated_bytes: _builtins.int
     """The size of the new volume, if it is replicated."""
+    @_builtins.property
+    def backup(self) -> Global___BackedUpClaim: ...
     def __init__(
         self,
         *,
@@ -285,14 +292,58 @@ class ClaimRestoreStatus(_message.Message):
         old_volume_name: _builtins.str = ...,
         old_node_name: _builtins.str = ...,
         replicated_bytes: _builtins.int = ...,
+        backup: Global___BackedUpClaim | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["claim_uid", b"claim_uid", "inode", b"inode", "message", b"message", "node_name", b"node_name", "old_node_name", b"old_node_name", "old_volume_name", b"old_volume_name", "phase", b"phase", "replicated_bytes", b"replicated_bytes", "snapshot_uid", b"snapshot_uid", "volume_name", b"volume_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "claim_uid", b"claim_uid", "inode", b"inode", "message", b"message", "node_name", b"node_name", "old_node_name", b"old_node_name", "old_volume_name", b"old_volume_name", "phase", b"phase", "replicated_bytes", b"replicated_bytes", "snapshot_uid", b"snapshot_uid", "volume_name", b"volume_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ClaimRestoreStatus: _TypeAlias = ClaimRestoreStatus  # noqa: Y015
+
+@_typing.final
+class BackedUpClaim(_message.Message):
+    """What a claim gets from a backup."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CLAIM_FIELD_NUMBER: _builtins.int
+    NEEDED_BYTES_FIELD_NUMBER: _builtins.int
+    RECLAIM_POLICY_FIELD_NUMBER: _builtins.int
+    MAY_STOP_FIELD_NUMBER: _builtins.int
+    STOPPED_FIELD_NUMBER: _builtins.int
+    MAY_BIND_FIELD_NUMBER: _builtins.int
+    needed_bytes: _builtins.int
+    """The size that a replicated volume needs."""
+    reclaim_policy: _builtins.str
+    may_stop: _builtins.bool
+    """Several claims change together: their pods may stop when all have their content, and the new volumes may be
+    bound when all pods have stopped.
+    """
+    stopped: _builtins.bool
+    may_bind: _builtins.bool
+    @_builtins.property
+    def claim(self) -> _volumes_pb2.PersistentVolumeClaim:
+        """It is created if there is none."""
+
+    def __init__(
+        self,
+        *,
+        claim: _volumes_pb2.PersistentVolumeClaim | None = ...,
+        needed_bytes: _builtins.int = ...,
+        reclaim_policy: _builtins.str = ...,
+        may_stop: _builtins.bool = ...,
+        stopped: _builtins.bool = ...,
+        may_bind: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["claim", b"claim"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claim", b"claim", "may_bind", b"may_bind", "may_stop", b"may_stop", "needed_bytes", b"needed_bytes", "reclaim_policy", b"reclaim_policy", "stopped", b"stopped"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackedUpClaim: _TypeAlias = BackedUpClaim  # noqa: Y015
 
 @_typing.final
 class FetchSnapshotRequest(_message.Message):

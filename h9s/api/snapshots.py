@@ -6,7 +6,7 @@ moves the phase on. Each of these writes fails if the object has changed.
 A restore passes these phases. Those in brackets are only for a new volume that is replicated.
 
     into the local volume that the claim has   Unpacking, Replacing
-    into a new volume                          (Preparing), Unpacking, Binding, (Stopping, Binding)
+    into a new volume, also from a backup      (Preparing), Unpacking, Binding, (Stopping, Binding)
     a move that copies the files               (Measuring), Preparing, Stopping, Reading, Unpacking, Binding
     a move of a replicated volume's primary    Switching
 """

@@ -210,9 +210,9 @@ def _elected_components(
     """Yield the schedulers or controller managers: one leads, the others stand by."""
     elections = [lease for lease in leases if lease.metadata.name == name]
     holder = elections[0].spec.holder_identity if elections else ""
-    leads = bool(holder) and _is_renewed(elections[0], now)
+    leads = bool(holder) and is_renewed(elections[0], now)
     running: Mapping[str, bool] = {
-        lease.spec.holder_identity: _is_renewed(lease, now)
+        lease.spec.holder_identity: is_renewed(lease, now)
         for lease in leases
         if lease.metadata.labels.get(COMPONENT_LABEL) == name
     }
@@ -230,7 +230,8 @@ def _gateway_component(gateway: ApiEndpoint) -> Component:
     return Component("howbe-gateway", f"{gateway.address}:{gateway.port}", *state)
 
 
-def _is_renewed(lease: coordination_pb2.Lease, now: float) -> bool:
+def is_renewed(lease: coordination_pb2.Lease, now: float) -> bool:
+    """Whether the holder of the Lease has renewed it in time."""
     return now - lease.spec.renew_time.ToSeconds() <= lease.spec.lease_duration_seconds + 1
 
 
@@ -327,14 +328,20 @@ def format_size(count: int) -> str:
     return f"{value:.4g}TiB"
 
 
-def format_status(view: ClusterView, found: Iterable[Component], output: str) -> str:
-    """Return the status of all replicas (null for one that does not answer) and components, as yaml or
-    json."""
+def format_status(
+    view: ClusterView, found: Iterable[Component], output: str, *, backups: list[dict[str, Any]] | None
+) -> str:
+    """Return the status of all replicas (null for one that does not answer), components and backup targets
+    (null if they cannot be read), as yaml or json."""
     replicas = [
         {"address": address, "status": None if answer is None else _to_dict(answer)}
         for address, answer in sorted(view.answers.items())
     ]
-    plain = {"replicas": replicas, "components": [dataclasses.asdict(component) for component in found]}
+    plain = {
+        "replicas": replicas,
+        "components": [dataclasses.asdict(component) for component in found],
+        "backupTargets": backups,
+    }
     if output == "json":
         return json.dumps(plain, indent=2) + "\n"
     import yaml

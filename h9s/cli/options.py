@@ -126,7 +126,9 @@ class HowbectlCommand(click.Command):
 
     def __init__(self, *args: Any, **attributes: Any) -> None:
         super().__init__(*args, **attributes)
-        self.params.extend(global_options(hidden=True))
+        # `backup restore` has an --as of its own.
+        own = {name for each in self.params for name in each.opts} & {"--as"}
+        self.params.extend(each for each in global_options(hidden=True) if own.isdisjoint(each.opts))
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Rewrite `-o=yaml` and `--wait=false`, then parse."""

@@ -54,6 +54,7 @@ _SECTIONS: dict[str, dict[str, str]] = {
         "events": "List events",
         "notify": "Send a message to a webhook when something stays unwell",
         "volume": "List, save, restore, copy and move volumes",
+        "backup": "Back up everything to another place, and restore it",
     },
     "Look at the history": {
         "history": "Show the changes of an object: when, who and what",

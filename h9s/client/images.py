@@ -36,6 +36,11 @@ async def load_archive(
     for a bad archive, RefusedError if no node takes it, and UploadBrokenError.
     """
     specs = await _upload(client, chunks, UploadImageRequest.Start(name=name, size_bytes=size_bytes))
+    return await name_images(client, specs)
+
+
+async def name_images(client: Client, specs: Sequence[LoadedImageSpec]) -> list[LoadedImage]:
+    """Write the LoadedImages for an archive that a node has just got."""
     for spec in specs:
         spec.load_time.FromMilliseconds(wall_ms(client.clock))
 

@@ -22,6 +22,7 @@ import click
 import grpc.aio
 
 from h9s import __version__
+from h9s.api.stacks import SERVER_LABEL
 from h9s.client.batching import BatchingClient
 from h9s.client.certificate_renewal import CertificateRenewal
 from h9s.client.configuration import cluster_label, load_checked
@@ -30,11 +31,13 @@ from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.errors import UsageError, usage_error_from_os
 from h9s.kubelet.arguments import Arguments, click_options
+from h9s.kubelet.backups.service import BackupJobsServer
 from h9s.kubelet.eviction.gauges import Gauges
 from h9s.kubelet.howbelet import Howbelet
 from h9s.kubelet.network.network_syncer import clean_up
 from h9s.kubelet.node.join import config_path, join, read_token
 from h9s.kubelet.node.reset import remove_all_pods, remove_all_volumes
+from h9s.kubelet.node.restored_cluster import follow_restores
 from h9s.kubelet.replication.host import detach_all
 from h9s.kubelet.runtime import RuntimeInfo
 from h9s.kubelet.runtime_choice import ChosenRuntime, open_runtime
@@ -161,6 +164,10 @@ async def _serve(
                     group.create_task(renewal.run(), name="certificate"),
                     group.create_task(howbelet.run(prepared.info), name="howbelet"),
                 ]
+                # A replaced server keeps its pods and volumes; another machine may have its name by now.
+                if config.ca and SERVER_LABEL not in settings.node_labels:
+                    following = follow_restores(client, renewal, suspicion=transport.met_stranger)
+                    tasks.append(group.create_task(following, name="restores"))
                 await machine_shuts_down.wait()
                 await howbelet.shut_down()
                 for task in tasks:
@@ -183,7 +190,9 @@ async def _start_server(howbelet: Howbelet, info: RuntimeInfo) -> grpc.aio.Serve
         image_id=howbelet.image_id,
     )
     store = VolumeSnapshotStore(Path(settings.local_path_directory))
+    assert howbelet.storage is not None
     others = (
+        BackupJobsServer(howbelet.storage, is_secure=is_secure),
         ImagesServer(images.store, on_upload=images.uploaded, is_secure=is_secure),
         SnapshotsServer(client, store, node_name=settings.node_name, is_secure=is_secure),
     )

@@ -26,6 +26,7 @@ from h9s.clock import Clock
 from h9s.concurrency.time_limit import is_set_within, time_limit
 from h9s.errors import H9sError, NotFoundError
 from h9s.kubelet import metrics
+from h9s.kubelet.backups.transfers import NodeStorage
 from h9s.kubelet.containers.cluster_dns import ClusterNamesWatch
 from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.containers.run_options_generator import RunOptionsGenerator
@@ -244,6 +245,7 @@ class Howbelet:
         self._local_paths: LocalPathProvisioner | None = None
         self._snapshots: VolumeSnapshotManager | None = None
         self.captures: Captures | None = None
+        self.storage: NodeStorage | None = None
         if directory := self._settings.local_path_directory:
             self._local_paths = LocalPathProvisioner(client, node_name=node_name, root=Path(directory))
             store = VolumeSnapshotStore(Path(directory))
@@ -254,6 +256,9 @@ class Howbelet:
                 self._evictions.reclaim_copies = self.captures.give_way
             jobs = Jobs(
                 self.context, store, self.claim_users, self._objects, self._replication, self.captures
+            )
+            self.storage = NodeStorage(
+                self.context, store, self.captures, self._volumes, self.loaded_images, jobs
             )
             self._snapshots = VolumeSnapshotManager(client, store, jobs, node_name=node_name)
 
@@ -350,6 +355,8 @@ class Howbelet:
         """Only pods that have a worker are frozen or stopped, so all of them get one first."""
         await self._informer.synced.wait()
         self._pods.wake_all(self.desired.uids())
+        assert self.storage is not None
+        await self.storage.start()
         await manager.run()
 
     async def shut_down(self) -> None:

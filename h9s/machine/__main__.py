@@ -24,6 +24,7 @@ _COMMANDS: dict[str, str] = {
     "status": "Describe this machine: what runs, and what the cluster says of it.",
     "doctor": "Find out what is wrong with this machine, and what to do.",
     "backup": "Back up the cluster and its keys, or list this server's backups.",
+    "run-backups": "Carry out `howbectl backup` for the local cluster.",
     "image": "Make a container image of the installed version.",
 }
 #: Only programs call these.

@@ -27,6 +27,7 @@ from h9s.host.settings import MachineSettings
 from h9s.machine.adoption.adoption import Adoption
 from h9s.machine.adoption.local_cluster import LocalClusterAdoption
 from h9s.machine.adoption.machine import stop_old_processes
+from h9s.machine.backups.from_target import TargetBackup
 from h9s.machine.backups.restore import require_new, restore
 from h9s.machine.checks.finding import refuse
 from h9s.machine.checks.preflight import preflight
@@ -53,7 +54,7 @@ class StartRequest:
     settings: MachineSettings
     layout: Layout
     #: A new cluster gets the state and keys of this backup.
-    backup: Path | None = None
+    backup: Path | TargetBackup | None = None
     #: What a new machine takes over.
     adoption: Adoption | None = None
     #: Whether the user's kubeconfig gets a context; None: as before.
@@ -100,7 +101,7 @@ class StartRequest:
         if adoption is not None:
             return adoption.read_tokens(read_tokens(settings))
         if role == SERVER:
-            return read_tokens(settings, restores=self.backup is not None)
+            return read_tokens(settings, restores=isinstance(self.backup, Path))
         return JoinTokens(server="", worker=read_token(settings.token_file, prompt="Join token"))
 
     async def set_up(self, tokens: JoinTokens) -> MachineIdentity:
@@ -108,6 +109,10 @@ class StartRequest:
         settings, layout, clock, rng = self.settings, self.layout, SystemClock(), system_random()
         if self.adoption is not None:
             return await self.adoption.set_up(settings, layout, tokens, clock=clock, rng=rng)
+        if isinstance(self.backup, TargetBackup):
+            return await self.backup.restore(
+                settings=settings, layout=layout, tokens=tokens, clock=clock, rng=rng
+            )
         if self.backup is not None:
             restoring = partial(restore, self.backup, settings=settings, layout=layout, tokens=tokens)
             return await asyncio.to_thread(restoring, clock=clock, rng=rng)

@@ -20,6 +20,7 @@ from h9s.host.settings import MachineSettings, load_settings
 from h9s.machine import default_storage, environment, systemd
 from h9s.machine.adoption.adoption import Adoption, add_options, find_adoption
 from h9s.machine.adoption.replacement import await_replacement
+from h9s.machine.backups.from_target import TargetBackup
 from h9s.machine.checks.engine import ask_engine, engine_address, without_live_restore
 from h9s.machine.checks.finding import refuse
 from h9s.machine.checks.preflight import ingress_findings, uses_engine
@@ -44,7 +45,7 @@ def start(
     options: machine_pb2.MachineConfiguration,
     *,
     install: bool,
-    backup: Path | None = None,
+    backup: Path | TargetBackup | None = None,
     adopt: Path | None = None,
     kubeconfig: bool | None = None,
 ) -> None:

@@ -11,6 +11,7 @@ from h9s._pb import extensions_pb2
 from h9s.api.kinds.descriptions import ADMISSION_GROUP as ADMISSION_GROUP
 from h9s.api.kinds.descriptions import ALL_KINDS_LEVEL as ALL_KINDS_LEVEL
 from h9s.api.kinds.descriptions import APPLICATIONS_LEVEL as APPLICATIONS_LEVEL
+from h9s.api.kinds.descriptions import BACKUPS_LEVEL as BACKUPS_LEVEL
 from h9s.api.kinds.descriptions import BUILT_IN
 from h9s.api.kinds.descriptions import EXTENSIONS_LEVEL as EXTENSIONS_LEVEL
 from h9s.api.kinds.descriptions import RBAC_GROUP as RBAC_GROUP

@@ -17,6 +17,7 @@ from h9s._pb import (
     apps_pb2,
     autoscaling_pb2,
     batch_pb2,
+    cluster_backups_pb2,
     cluster_pb2,
     config_pb2,
     coordination_pb2,
@@ -90,6 +91,9 @@ ApiObject: TypeAlias = (
     | cluster_pb2.JoinToken
     | network_pb2.ClusterNetwork
     | network_pb2.Allocation
+    | cluster_backups_pb2.BackupTarget
+    | cluster_backups_pb2.ClusterBackup
+    | cluster_backups_pb2.BackupRestore
 )
 
 RBAC_GROUP = "rbac.authorization.k8s.io"
@@ -102,6 +106,8 @@ EXTENSIONS_LEVEL = 5
 APPLICATIONS_LEVEL = 7
 #: The feature level that brought replicated volumes.
 REPLICATION_LEVEL = 9
+#: The feature level that brought backups to a target.
+BACKUPS_LEVEL = 10
 
 
 # There is one of each: comparing and hashing them field by field would take long for nothing.
@@ -379,6 +385,17 @@ BUILT_IN = (
     _kind(replication_pb2.ReplicatedVolume, "h9s.io/v1", "replicatedvolumes", namespaced=False,
           rules="replication", feature_level=REPLICATION_LEVEL,
           description="Says where the copies of a replicated volume are, and which of them are current."),
+    _kind(cluster_backups_pb2.BackupTarget, "h9s.io/v1", "backuptargets", namespaced=False, rules="backups",
+          feature_level=BACKUPS_LEVEL, name_format="label",
+          columns={"URL": "spec.url", "Schedule": "spec.schedule", "Status": "status.phase"},
+          description="A place outside the cluster for backups, with their schedule and retention."),
+    _kind(cluster_backups_pb2.ClusterBackup, "h9s.io/v1", "clusterbackups", namespaced=False, rules="backups",
+          feature_level=BACKUPS_LEVEL, columns={"Target": "spec.target_name", "Status": "status.phase"},
+          description="A backup of the cluster's objects, keys, volumes and loaded images."),
+    _kind(cluster_backups_pb2.BackupRestore, "h9s.io/v1", "backuprestores", namespaced=False, rules="backups",
+          feature_level=BACKUPS_LEVEL,
+          columns={"Backup": "spec.backup_name", "Status": "status.phase", "Message": "status.message"},
+          description="An order to bring a namespace, a stack or a claim back from a ClusterBackup."),
 )
 # fmt: on
 

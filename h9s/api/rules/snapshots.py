@@ -21,7 +21,10 @@ def restore_errors(restore: ClaimRestore) -> FieldErrors:
     spec = restore.spec
     errors = check.reference("spec.claimName", spec.claim_name)
     errors += check.subdomain("spec.storageClassName", spec.storage_class_name)
-    if spec.move:
+    if spec.backup_restore_uid:
+        if spec.snapshot_name or spec.source_claim_name or spec.move:
+            errors += check.error("spec.backupRestoreUid", "excludes any other source")
+    elif spec.move:
         if spec.snapshot_name or spec.source_claim_name or spec.create_only:
             errors += check.error("spec", "a move has none of snapshotName, sourceClaimName and createOnly")
         if not (spec.node_name or spec.storage_class_name):

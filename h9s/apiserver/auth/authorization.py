@@ -4,7 +4,7 @@ them: `authorizer` decides about those.
 - admin: everything, but only the apiserver writes Allocations.
 - component (scheduler, controllers, other clients of the control plane): everything but join tokens, and
   writing the ClusterNetwork or orders to upgrade machines; a list or watch of all kinds leaves out Secrets.
-  Users, and what intercepts requests (webhooks, policies, ...), it may only delete or release. h9s's own
+  Users, backups, and what intercepts requests (webhooks, ...), it may only delete or release. h9s's own
   components have only the permissions that they need (`component_permissions`), and write no roles either.
 - node (a howbelet, and what serves beside it: howbe-proxy, howbe-ingress): reads everything but join
   tokens, and of ConfigMaps and Secrets only those, by name, that a pod bound to it refers to, Secrets that
@@ -27,6 +27,7 @@ from collections.abc import Sequence
 from h9s._pb import (
     access_pb2,
     api_pb2,
+    cluster_backups_pb2,
     cluster_pb2,
     config_pb2,
     coordination_pb2,
@@ -76,6 +77,12 @@ _ADMINISTRATORS = frozenset({*_UNRESTRICTED, ROLE_USER})
 _USER_KIND = kind_of(access_pb2.User)
 _API_KINDS = (kind_of(extensions_pb2.CustomResourceDefinition), kind_of(extensions_pb2.APIService))
 _IMAGE_KIND = kind_of(images_pb2.LoadedImage)
+#: Who writes them decides where the cluster's keys go, and which data is replaced.
+_BACKUP_KINDS = (
+    kind_of(cluster_backups_pb2.BackupTarget),
+    kind_of(cluster_backups_pb2.ClusterBackup),
+    kind_of(cluster_backups_pb2.BackupRestore),
+)
 #: Kinds that give permissions, send the requests of others to a service, or decide what their pods run.
 _PRIVILEGED_KINDS = frozenset(
     {
@@ -302,6 +309,8 @@ def _may_write(caller: Identity, verb: api_pb2.Operation.Verb.ValueType, kind: K
     """Whether a caller that may write most kinds may write this one."""
     if kind is _ALLOCATION_KIND:
         return caller.role == SYSTEM.role
+    if kind in _BACKUP_KINDS and verb not in (api_pb2.Operation.DELETE, api_pb2.Operation.UPDATE_OWNERS):
+        return caller.role in _UNRESTRICTED
     if is_upgrade_order(kind, name) and verb != api_pb2.Operation.DELETE:
         return caller.role in _UNRESTRICTED
     if kind in _PRIVILEGED_KINDS and verb in (api_pb2.Operation.CREATE, api_pb2.Operation.UPDATE):

@@ -10,7 +10,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, log_pb2
 from h9s._pb.extensions_pb2 import CustomObject
-from h9s.api.kinds import REPLICATION_LEVEL
+from h9s.api.kinds import ALL_KINDS_LEVEL
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.auth.tokens import Tokens
 from h9s.apiserver.commit.deferred_calls import DeferredCalls
@@ -67,7 +67,7 @@ class Context(NamedTuple):
     #: Whether the value of a key must be encrypted again with its next update.
     is_outdated: Callable[[str], bool] = lambda _: False
     #: The feature level that every replica has.
-    cluster_level: Callable[[], int] = lambda: REPLICATION_LEVEL
+    cluster_level: Callable[[], int] = lambda: ALL_KINDS_LEVEL
     #: None: there are no custom kinds, webhooks or policies.
     extensions: Extensions | None = None
     #: The answers so far. None: no build of this commit has needed one.

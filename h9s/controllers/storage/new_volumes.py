@@ -51,6 +51,8 @@ def claim_to_bind(state: RestoreState) -> volumes_pb2.PersistentVolumeClaim:
     restore, snapshot, old = state.restore, state.snapshot, state.around.claim
     if old is not None:
         claim, moved = copy.deepcopy(old), restore.spec.storage_class_name or storage.moved_class(old)
+    elif restore.spec.backup_restore_uid:
+        claim, moved = copy.deepcopy(restore.status.backup.claim), restore.spec.storage_class_name
     else:
         assert snapshot is not None
         claim = volumes_pb2.PersistentVolumeClaim(spec=snapshot.status.claim_spec)
@@ -182,6 +184,8 @@ def bind(state: RestoreState, node_name: str) -> Decision:
     if old is not None and left is not None and storage.refers_to(left, old):
         # Somebody may have set Retain on the volume itself.
         volume.spec.persistent_volume_reclaim_policy = left.spec.persistent_volume_reclaim_policy
+    elif policy := done.status.backup.reclaim_policy:
+        volume.spec.persistent_volume_reclaim_policy = policy
     if around.record is not None:
         further.append(operations.unchanged(around.record))
     if conditions.remove(claim.status.conditions, replication.CONDITION):

@@ -6,6 +6,7 @@ claim ever has a part of the content.
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import ClassVar
@@ -39,6 +40,8 @@ def decide(state: RestoreState) -> Decision:
         _require_no_rival(state)
         if restore.status.phase != snapshots.PENDING:
             decision = _follow(state)
+        elif restore.spec.backup_restore_uid:
+            decision = _start_from_backup(state)
         else:
             decision = moves.start(state) if restore.spec.move else _start(state)
     except RefusedError as error:
@@ -51,7 +54,8 @@ def _require_no_rival(state: RestoreState) -> None:
     restore = state.restore
     for rival in state.rivals:
         is_exclusive = rival.spec.move or rival.status.replicated_bytes
-        if restore.spec.move or (is_exclusive and restore.status.phase == snapshots.PENDING):
+        has_backup = rival.spec.backup_restore_uid or restore.spec.backup_restore_uid
+        if restore.spec.move or ((is_exclusive or has_backup) and restore.status.phase == snapshots.PENDING):
             raise RefusedError(
                 f"claim {restore.spec.claim_name!r} is being {'moved' if rival.spec.move else 'restored'}: "
                 f"wait for that, or delete claimrestore/{rival.metadata.name}"
@@ -90,6 +94,21 @@ def _start(state: RestoreState) -> Decision:
         status.claim_uid = around.claim.metadata.uid
         if node == current and not size:
             status.volume_name = around.claim.spec.volume_name
+    return Decision((operations.update_status(started),))
+
+
+def _start_from_backup(state: RestoreState) -> Decision:
+    """Always into a new volume, so that the claim keeps its own until the whole BackupRestore can succeed."""
+    restore, around = state.restore, state.around
+    if not restore.status.HasField("backup"):
+        raise RefusedError("only a BackupRestore reads backups: see `howbectl backup restore --help`")
+    around.require_nodes(restore.spec.node_name)
+    started = snapshots.with_phase(restore, snapshots.UNPACKING)
+    status = started.status
+    status.node_name, status.volume_name = restore.spec.node_name, snapshots.new_volume_name(restore)
+    status.claim_uid = "" if around.claim is None else around.claim.metadata.uid
+    if size := new_volumes.size_for(state, status.backup.needed_bytes):
+        status.phase, status.replicated_bytes = snapshots.PREPARING, size
     return Decision((operations.update_status(started),))
 
 
@@ -201,8 +220,19 @@ def _bind(state: RestoreState) -> Decision:
         return NOTHING_TO_DO
     # Pods on the node of the new volume are not deleted, and would run on with the old one.
     is_in_use = around.record is not None and not around.node_problem(around.record.status.primary)
+    backup = restore.status.backup if restore.spec.backup_restore_uid else None
+    if backup is not None and around.volume is not None:
+        if restore.spec.create_only:
+            raise RefusedError(f"claim {restore.spec.claim_name!r} has got a volume meanwhile")
+        is_in_use = not around.node_problem(around.volume_node(restore.spec.claim_name))
+    if backup is not None and not backup.may_stop:
+        return NOTHING_TO_DO
     if is_in_use and not restore.status.old_node_name:
         return new_volumes.close_old_volume(state, restore)
+    if backup is not None and not backup.may_bind:
+        stopped = copy.deepcopy(restore)
+        stopped.status.backup.stopped = True
+        return NOTHING_TO_DO if backup.stopped else Decision((operations.update_status(stopped),))
     moves.require_pods_can_follow(state, node)
     return new_volumes.bind(state, node)
 

@@ -20,11 +20,12 @@ from pathlib import Path
 import click
 
 from h9s import pki
-from h9s.client.configuration import load_checked
+from h9s.client.configuration import load_checked, with_generation
 from h9s.client.joining import JoinClient
 from h9s.client.retry import DEFAULT_POLICY, RetryPolicy
 from h9s.clock import Clock
 from h9s.config import ClientConfig
+from h9s.conventions import generations
 from h9s.errors import H9sError, UsageError
 from h9s.monitoring.certificates import CertificateInfo, date_of
 
@@ -93,9 +94,16 @@ async def _join(
     client = JoinClient(addresses, clock=clock, rng=rng, retry=retry)
     config = (await client.join_node(token_text, node_name=node_name)).config
     _require_name(config, node_name, path)
+    _require_not_replaced(config, path)
     config.save(path)
     logger.info("joined the cluster as node %s", node_name)
-    return replace(config, path=path)
+    return with_generation(replace(config, path=path))
+
+
+def _require_not_replaced(config: ClientConfig, path: Path) -> None:
+    before = load_checked(path) if path.exists() else config
+    if generations.of_certificate(config.certificate) < generations.of_certificate(before.certificate):
+        raise UsageError("that cluster was replaced by a restored one: let --join name one of its servers")
 
 
 def _require_name(config: ClientConfig, node_name: str, path: Path) -> None:

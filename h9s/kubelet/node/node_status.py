@@ -14,7 +14,7 @@ from typing import NoReturn
 
 import h9s
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import conditions, loaded_images, replication, snapshots, stacks, storage, token_volume
+from h9s.api import backups, conditions, loaded_images, replication, snapshots, stacks, storage, token_volume
 from h9s.api.components import PRESSURE_FEATURE
 from h9s.client.retry import is_retriable
 from h9s.concurrency.time_limit import is_set_within
@@ -79,6 +79,7 @@ def node_status(
             PRESSURE_FEATURE,
             stacks.NODE_FEATURE,
             replication.NODE_FEATURE,
+            backups.NODE_FEATURE,
         ],
         addresses=[
             core_pb2.NodeAddress(type="InternalIP", address=settings.address),

@@ -28,6 +28,7 @@ from h9s.kubelet.images.threads import in_thread
 from h9s.kubelet.volume_snapshots import archives, transfer
 from h9s.kubelet.volume_snapshots.captures import Captures
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
+from h9s.kubelet.volume_snapshots.deliveries import Deliveries
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
 from h9s.kubelet.volumes import linux_mounts, local_path
 from h9s.kubelet.volumes.remove_tree import remove_tree
@@ -79,6 +80,7 @@ class Jobs:
         self._client = context.client
         self._store = store
         self._users = users
+        self.deliveries = Deliveries()
         self._node_name = context.settings.node_name
 
     async def run(self, order: Order) -> None:
@@ -159,7 +161,7 @@ class Jobs:
                 await in_thread(partial(archive.unlink, missing_ok=True))
         archives.require_space(archive.parent)
         claim = volume.spec.claim_ref.namespace, volume.spec.claim_ref.name
-        async with self._opened(volume) as directory, self._users.frozen([claim], seconds=None) as freeze:
+        async with self.opened(volume) as directory, self._users.frozen([claim], seconds=None) as freeze:
             await archives.pack(directory, archive, label)
         return freeze.seconds
 
@@ -186,10 +188,10 @@ class Jobs:
     async def _restore(self, restore: ClaimRestore, work: Path) -> ClaimRestore:
         content = work / "content"
         if restore.status.replicated_bytes:
-            await self._fill(snapshots.new_volume_name(restore), await self._intact_archive(restore, work))
+            await self._fill(restore, work)
             return snapshots.with_phase(restore, snapshots.BINDING)
         if snapshots.makes_volume(restore):
-            await archives.unpack(await self._intact_archive(restore, work), content)
+            await self._make(content, restore, work)
             await in_thread(self._store.add_volume, content, restore.status.volume_name)
             return snapshots.with_phase(restore, snapshots.BINDING)
         directory = await self._directory(await self._volume(restore, restore.status.volume_name))
@@ -199,17 +201,28 @@ class Jobs:
             self._users.require_restartable(claim)
             for mount in linux_mounts.mounts_below(directory):
                 raise RefusedError(f"the content cannot be replaced while {mount} is a mount point")
-            await archives.unpack(await self._intact_archive(restore, work), content)
+            await self._make(content, restore, work)
             async with self._users.stopped(claim):
                 restore = await self._announce_replacement(restore, content)
                 await in_thread(self._store.exchange, content, directory)
         return snapshots.with_phase(restore, snapshots.SUCCEEDED)
 
-    async def _fill(self, name: str, archive: Path) -> None:
-        """Unpack into a new replicated volume, in place of what an earlier attempt has left there."""
+    async def _make(self, content: Path, restore: ClaimRestore, work: Path) -> None:
+        if restore.spec.backup_restore_uid:
+            await self.deliveries.receive(restore.metadata.uid, content)
+        else:
+            await archives.unpack(await self._intact_archive(restore, work), content)
+
+    async def _fill(self, restore: ClaimRestore, work: Path) -> None:
+        """Fill a new replicated volume, in place of what an earlier attempt has left there."""
+        name = snapshots.new_volume_name(restore)
+        archive = None if restore.spec.backup_restore_uid else await self._intact_archive(restore, work)
         async with self._replicated.mounted(name, seconds=_MOUNT_SECONDS) as directory:
             if (await self._client.look_up(volumes_pb2.PersistentVolume, name))[0] is not None:
                 raise RefusedError(f"volume {name!r} is in use already")
+            if archive is None:
+                await self._make(directory, restore, work)
+                return
             with suppress(FileNotFoundError):
                 await in_thread(remove_tree, directory)
             try:
@@ -229,7 +242,7 @@ class Jobs:
         return measured
 
     async def _require_room_for_archive(self, restore: ClaimRestore, work: Path) -> None:
-        async with self._opened(await self._volume(restore, restore.status.old_volume_name)) as directory:
+        async with self.opened(await self._volume(restore, restore.status.old_volume_name)) as directory:
             size, _ = await in_thread(archives.measure, directory)
         try:
             archives.require_space(work, size)
@@ -298,7 +311,8 @@ class Jobs:
         return volume
 
     @asynccontextmanager
-    async def _opened(self, volume: volumes_pb2.PersistentVolume) -> AsyncIterator[Path]:
+    async def opened(self, volume: volumes_pb2.PersistentVolume) -> AsyncIterator[Path]:
+        """The folder that the volume's pods use."""
         if replication.is_replicated(volume):
             async with self._replicated.mounted(volume.metadata.name, seconds=_MOUNT_SECONDS) as directory:
                 yield directory

@@ -10,11 +10,10 @@ from typing import Any, NoReturn
 from h9s._pb import volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api import snapshots
-from h9s.api.kinds import is_unknown_kind
 from h9s.api.revisions import may_be_restored
 from h9s.client.client import Client
-from h9s.client.informer import Informer
-from h9s.errors import H9sError, InvalidError, NotFoundError
+from h9s.client.informer import Informer, follow_new_kind
+from h9s.errors import H9sError, NotFoundError
 from h9s.kubelet.volume_snapshots.jobs import Jobs, job_of
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
 from h9s.kubelet.volumes.remove_tree import remove_tree
@@ -54,7 +53,7 @@ class VolumeSnapshotManager:
         async with asyncio.TaskGroup() as group:
             for informer in informers:
                 informer.add_handler(lambda _old, _new: self._changed.set())
-                group.create_task(_follow(informer), name=informer.cls.__name__)
+                group.create_task(follow_new_kind(informer), name=informer.cls.__name__)
             # Before that, every archive would look like garbage.
             for informer in informers:
                 await informer.synced.wait()
@@ -142,15 +141,3 @@ class VolumeSnapshotManager:
 
 def _current(informer: Informer[snapshots.S]) -> list[snapshots.S]:
     return [each for each in informer.items() if not snapshots.is_from_backup(each, informer.revision)]
-
-
-async def _follow(informer: Informer[Any]) -> NoReturn:
-    """Run the informer, also while apiservers of an earlier version do not know its kind."""
-    while True:
-        try:
-            await informer.run()
-        except InvalidError as error:
-            if not is_unknown_kind(error):
-                raise
-            logger.debug("the apiservers do not know %s yet", informer.cls.__name__)
-        await asyncio.sleep(_RETRY_SECONDS)

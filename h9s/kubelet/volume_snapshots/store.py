@@ -3,6 +3,7 @@
     .snapshots/archives/UID.tar    complete snapshots
     .snapshots/work/UID.RANDOM/    what is being written for the snapshot or restore with this uid
     .snapshots/staging/VOLUME/     a copy of a volume, from which a snapshot or a backup is read
+    .snapshots/scratch/            what a trial restore has downloaded
     .snapshots/unbound/VOLUME      marks a restored directory whose PersistentVolume may never be created
     .snapshots/unknown/UID.tar     snapshots that a restored backup of the cluster lacks; they stay
     .snapshots/revision            the revision at which archives and objects were last compared
@@ -32,6 +33,7 @@ class VolumeSnapshotStore:
     def __init__(self, root: Path) -> None:
         self.root = root
         self._own = root / ".snapshots"
+        self.scratch = self._own / "scratch"
 
     def archive(self, uid: str) -> Path:
         """Where the archive of this snapshot is, if the node has it."""
@@ -69,6 +71,10 @@ class VolumeSnapshotStore:
     def new_work_directory(self, uid: str) -> Path:
         """An empty directory. A tar that has outlived its howbelet may still write to an earlier one."""
         return Path(tempfile.mkdtemp(prefix=f"{uid}.", dir=self._folder("work")))
+
+    def make_scratch(self) -> Path:
+        """Create `scratch`."""
+        return self._folder(self.scratch.name)
 
     def work_directories(self) -> dict[Path, str]:
         """All of them, each with its uid."""

@@ -53,7 +53,7 @@ class EmptyDirs:
 
     def _resize(self, volumes: Iterable[tuple[core_pb2.Pod, volumes_pb2.Volume]]) -> None:
         for pod, volume in volumes:
-            path = self._path(pod, volume)
+            path = self.path(pod, volume)
             if not os.path.ismount(path) or (found := kernel.file_system(path)) is None:
                 continue
             size = self.tmpfs_size(pod, volume, used=found.used_bytes)
@@ -79,8 +79,9 @@ class EmptyDirs:
     def _volumes(self, pod: core_pb2.Pod) -> Iterator[tuple[str, Path, bool]]:
         for volume in pod.spec.volumes:
             if volume.HasField("empty_dir"):
-                path = self._path(pod, volume)
+                path = self.path(pod, volume)
                 yield volume.name, path, volume.empty_dir.medium == "Memory" and os.path.ismount(path)
 
-    def _path(self, pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> Path:
+    def path(self, pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> Path:
+        """Where one of them is."""
         return self._folder / pod.metadata.uid / "volumes" / volume.name

@@ -11,13 +11,15 @@ removed recursively.
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import logging
 import os
 import re
 import shutil
 import sys
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -109,6 +111,7 @@ class NfsMounts:
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         #: Pods whose folder could not be removed so far.
         self._stuck: set[str] = set()
+        self._borrowed: list[str] = []
 
     def path(self, uid: str, volume: str) -> Path:
         """Where a volume is mounted. The caller must not touch it."""
@@ -116,7 +119,21 @@ class NfsMounts:
 
     def uids(self) -> set[str]:
         """The pods that have something here."""
-        return set(os.listdir(self._folder)) if self._folder.exists() else set()
+        return set(os.listdir(self._folder)) - {*self._borrowed} if self._folder.exists() else set()
+
+    @asynccontextmanager
+    async def borrowed(self, export: Export) -> AsyncIterator[Path]:
+        """Mount an export without a pod, always at the same path. After the block, `uids` lists it like a pod
+        that is gone. Raises VolumeError."""
+        name = f"borrowed-{hashlib.sha256(repr(export).encode()).hexdigest()[:16]}"
+        self._borrowed.append(name)
+        try:
+            if name in self._removals:
+                await asyncio.wait([self._removals[name]])
+            await self._prepare(name, "", {"content": export}, (Use(0, "content", ""),))
+            yield self.path(name, "content")
+        finally:
+            self._borrowed.remove(name)
 
     async def prepare(
         self, uid: str, container: str, exports: Mapping[str, Export], uses: tuple[Use, ...]

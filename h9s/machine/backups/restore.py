@@ -16,7 +16,8 @@ from h9s.apiserver.commands.verify import described
 from h9s.apiserver.rpc.join_token_file import format_tokens
 from h9s.apiserver.secret_encryption import format_keys, load_keys
 from h9s.client.join_tokens import JoinTokens, require_valid_pair
-from h9s.clock import Clock
+from h9s.clock import Clock, wall_ms
+from h9s.conventions.generations import restored_id
 from h9s.errors import DamagedError, RefusedError, UsageError, usage_error_from_os
 from h9s.files.backup_file import read_keys
 from h9s.host.layout import Layout
@@ -66,7 +67,7 @@ def restore(
     if encrypted is not None and keys.state_sha256 != summary.sha256:
         raise DamagedError(f"{file}: the keys belong to another state: the file was changed")
     cluster = Cluster(
-        id=new_cluster_id(rng),
+        id=restored_id(new_cluster_id(rng), former_id=summary.header.cluster_id, now_ms=wall_ms(clock)),
         ca=Credential(certificate=keys.ca_certificate_pem, key=keys.ca_key_pem),
         secret_keys=keys.secret_keys,
         join_tokens=format_tokens(tokens),

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Any
 
 import click
 
+from h9s.api.backups import url_problem
 from h9s.api.cluster_network import TRANSPORTS
 from h9s.host.settings import STATE_METRICS, STORAGE_CLASSES
+from h9s.machine.backups.from_target import TargetBackup
 from h9s.machine.identity import SERVER
 from h9s.machine.options import configuration_of, shared_options
 from h9s.machine.start import start
+from h9s.restic.credentials import ask_for_missing, credential_options, read_files
+from h9s.restic.process import require_program
 
 
 @click.command()
@@ -54,10 +59,18 @@ from h9s.machine.start import start
 )
 @click.option(
     "--restore",
-    type=click.Path(path_type=Path, dir_okay=False, exists=True),
-    metavar="FILE",
-    help="Found a new cluster from this backup. Needs the old cluster's token for servers.",
+    metavar="URL|FILE",
+    help="Found a new cluster from a backup target, with all volumes. Or from a FILE of `h9s backup`, which "
+    "needs the old cluster's token for servers.",
 )
+@click.option("--backup", metavar="NAME", help="Which of the target's backups.  [default: the newest]")
+@click.option(
+    "--wait-for-nodes",
+    type=click.IntRange(1, 10_000),
+    metavar="N",
+    help="Restore the volumes when so many nodes are ready.  [default: as many as the backup had]",
+)
+@credential_options
 @click.option(
     "--adopt",
     type=click.Path(path_type=Path, exists=True),
@@ -66,7 +79,7 @@ from h9s.machine.start import start
     "in this state directory.",
 )
 def command(
-    install: bool, kubeconfig: bool | None, restore: Path | None, adopt: Path | None, **options: Any
+    install: bool, kubeconfig: bool | None, restore: str | None, adopt: Path | None, **options: Any
 ) -> None:
     """Run a server: apiserver, gateway, scheduler and controller manager, and pods too.
 
@@ -77,6 +90,27 @@ def command(
         raise click.UsageError("--restore founds a cluster, --join joins one: give one of them")
     if adopt is not None and (restore is not None or options["join"]):
         raise click.UsageError("--adopt goes on with a cluster that there is: leave out --join and --restore")
+    backup = _backup_of(restore, options)
     start(
-        SERVER, configuration_of(options), install=install, backup=restore, adopt=adopt, kubeconfig=kubeconfig
+        SERVER, configuration_of(options), install=install, backup=backup, adopt=adopt, kubeconfig=kubeconfig
     )
+
+
+def _backup_of(restore: str | None, options: dict[str, Any]) -> Path | TargetBackup | None:
+    """Takes the options for a target out."""
+    keys, name, nodes = read_files(options), options.pop("backup"), options.pop("wait_for_nodes")
+    if restore is None or (os.path.exists(restore) and not os.path.isdir(restore)):
+        if keys or name or nodes:
+            raise click.UsageError(
+                "--backup, --wait-for-nodes and a target's keys are only for --restore URL"
+            )
+        return None if restore is None else Path(restore)
+    if os.path.isdir(restore):
+        restore = os.path.abspath(restore)
+    elif ":" not in restore.partition("/")[0]:
+        raise click.UsageError(f"--restore: {restore!r} does not exist")
+    if problem := url_problem(restore):
+        raise click.UsageError(f"the URL of --restore {problem}")
+    require_program()
+    ask_for_missing(restore, keys, is_new=False)
+    return TargetBackup(restore, keys, name or "", nodes)

@@ -17,6 +17,8 @@ def size_of(snapshot: ClaimSnapshot) -> str:
 
 def _source(restore: ClaimRestore) -> str:
     spec = restore.spec
+    if spec.backup_restore_uid:
+        return "backup"
     if spec.move:
         return f"claim/{spec.claim_name}"
     return f"snapshot/{spec.snapshot_name}" if spec.snapshot_name else f"claim/{spec.source_claim_name}"

@@ -11,7 +11,10 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s._pb import cluster_pb2, coordination_pb2, core_pb2, services_pb2
+from h9s._pb.cluster_backups_pb2 import BackupTarget
+from h9s.api.kinds import is_unknown_kind
 from h9s.api.services import SERVICE_NAME_LABEL
+from h9s.cli import backup_status
 from h9s.cli.cluster_status import (
     ClusterView,
     Component,
@@ -25,11 +28,11 @@ from h9s.cli.cluster_status import (
 from h9s.cli.commands.cluster import members
 from h9s.cli.errors import CommandError
 from h9s.cli.options import group, output_option, pass_session
-from h9s.cli.printers.tables import align
+from h9s.cli.printers.tables import align, printable
 from h9s.cli.session import Session
 from h9s.concurrency.time_limit import time_limit
 from h9s.conventions.gateways import API_NAMESPACE, API_SERVICE, gateways_in
-from h9s.errors import H9sError
+from h9s.errors import ForbiddenError, H9sError
 from h9s.files.backup_file import MAGIC, BackupCheck, BackupSummary, encode_frame
 from h9s.files.durable import replacing
 
@@ -61,28 +64,33 @@ cluster_command.add(members.transfer_leader_command)
 def _status(session: Session, output: str | None) -> None:
     """Ask every replica for its status; fails if no leader has a majority.
 
-    Also shows the other components; in a large cluster only the unhealthy ones. LAG: how many log entries a
-    replica is behind. -o wide: all components, the use of all limited resources, and when each certificate
-    expires.
+    Also shows the age of backups, and the other components; in a large cluster only the unhealthy ones. LAG:
+    how many log entries a replica is behind. -o wide: all components, the use of all limited resources, and
+    when each certificate expires.
     """
 
     from h9s.cli.commands.cluster.certificates import Certificates, read_certificates
 
-    async def work(client: Client) -> tuple[ClusterView, list[Component], Certificates | None]:
+    async def work(
+        client: Client,
+    ) -> tuple[ClusterView, list[Component], Certificates | None, list[BackupTarget] | None]:
         view = await read_cluster_view(
             client, tuple(dict.fromkeys((*session.config.servers, *client.servers)))
         )
         answering = [address for address, answer in view.answers.items() if answer is not None]
         if not answering:
-            return view, [], None
+            return view, [], None, None
         certificates = await read_certificates(client, answering, timeout=_REPLICA_TIMEOUT)
-        return view, await list_components(client), certificates
+        found, targets = await asyncio.gather(list_components(client), _list_backup_targets(client))
+        # A replica that has started without the others may have no objects yet.
+        return view, found, certificates, targets if targets or view.is_healthy else None
 
-    view, found, certificates = session.run(work)
+    view, found, certificates, targets = session.run(work)
     if not any(view.answers.values()):
         raise CommandError(f"no replica answers (tried {', '.join(view.answers)}); is the cluster running?")
     if output in ("yaml", "json"):
-        click.echo(format_status(view, found, output), nl=False)
+        backups = None if targets is None else [backup_status.document(one, session.now) for one in targets]
+        click.echo(format_status(view, found, output, backups=backups), nl=False)
     else:
         click.echo(align(view.rows()), nl=False)
         rows = component_rows(found, everything=output == "wide")
@@ -103,6 +111,8 @@ def _status(session: Session, output: str | None) -> None:
         for ending in certificates.warnings(session.now):
             click.echo(f"warning: {ending}", err=True)
         click.echo(certificates.summary(session.now), err=True)
+    if targets is not None:
+        click.echo("\n".join(map(printable, backup_status.lines(targets, session.now))), err=True)
     if not view.is_healthy:
         raise CommandError(view.summary())
     click.echo(view.summary(), err=True)
@@ -176,6 +186,21 @@ async def list_components(client: Client) -> list[Component]:
         click.echo(f"warning: the other components are not shown: {why}", err=True)
         return []
     return components_of(nodes.items, leases.items, gateways_in(slices.items), now=client.clock.wall())
+
+
+async def _list_backup_targets(client: Client) -> list[BackupTarget] | None:
+    """From any replica. None if they cannot be read, or the apiserver is too old to have any."""
+    try:
+        async with time_limit(_COMPONENTS_TIMEOUT):
+            return (await client.list(BackupTarget, stale_ok=True)).items
+    except TimeoutError:
+        why = "no replica can list them now"
+    except H9sError as error:
+        if is_unknown_kind(error):
+            return None
+        why = "you may not list backuptargets" if isinstance(error, ForbiddenError) else error.message
+    click.echo(f"backups are not shown: {why}", err=True)
+    return None
 
 
 async def _read_statuses(

@@ -19,6 +19,10 @@ class Observation:
     existing: Set[Subject]
     kinds: Set[str]
 
+    def has(self, subject: Subject) -> bool:
+        """Whether the subject exists. For NAME/TOPIC, the object NAME counts."""
+        return subject in self.existing or subject._replace(name=subject.name.split("/")[0]) in self.existing
+
 
 @dataclass(frozen=True)
 class Alert:
@@ -54,7 +58,7 @@ class AlertTracker:
             if subject not in firing and now - self._unwell_since[subject][0] >= self._wait(subject, problem)
         ]
         alerts += [
-            Alert(subject, is_firing=False, cause="" if subject in seen.existing else "it no longer exists")
+            Alert(subject, is_firing=False, cause="" if seen.has(subject) else "it no longer exists")
             for subject, since in self._well_since.items()
             if now - since >= self._short
         ]

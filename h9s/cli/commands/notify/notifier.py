@@ -9,15 +9,20 @@ from __future__ import annotations
 
 import asyncio
 import copy
+import hashlib
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NoReturn
 
-from h9s._pb import config_pb2
+from h9s._pb import config_pb2, meta_pb2
 from h9s.cli.commands.notify.alerts import Alert, AlertTracker, Observation
+from h9s.cli.commands.notify.observer import Observer
 from h9s.cli.commands.notify.problems import CLUSTER, Problem, Subject
-from h9s.cli.commands.notify.webhook import TIMEOUT_SECONDS, DeliveryError
+from h9s.cli.commands.notify.webhook import TIMEOUT_SECONDS, DeliveryError, Webhook, message, sentence
+from h9s.cli.printers.tables import printable
 from h9s.client.client import Client
+from h9s.client.election import NAMESPACE
 from h9s.client.retry import is_retriable
+from h9s.conventions.notifications import Setting
 from h9s.errors import AlreadyExistsError, ConflictError, DiskFullError, H9sError, NotFoundError
 
 _FIRING, _SENDER = "firing", "sender"
@@ -143,6 +148,35 @@ class Notifier:
 
     def _now(self) -> float:
         return self._client.clock.monotonic()
+
+
+def notifier_for(
+    client: Client,
+    setting: Setting,
+    namespace: str = "",
+    *,
+    on_sent: Callable[[str], None],
+    warn: Callable[[str], None],
+) -> Notifier:
+    """Those with the same URL and namespace share their ConfigMap. Raises UsageError for a bad URL."""
+    webhook = Webhook(setting.url)
+    digest = hashlib.sha256(f"{namespace} {setting.url}".encode()).hexdigest()[:12]
+    metadata = meta_pb2.ObjectMeta(name=f"notify-{digest}", namespace=namespace or NAMESPACE)
+
+    async def send(alerts: Sequence[Alert]) -> None:
+        await webhook.send(message(alerts, cluster=setting.cluster))
+        for alert in alerts:
+            on_sent(printable(sentence(alert)))
+
+    return Notifier(
+        client,
+        state=config_pb2.ConfigMap(metadata=metadata),
+        cluster=setting.cluster,
+        after=setting.after,
+        observe=Observer(client, namespace=namespace, warn=warn).observe,
+        send=send,
+        warn=warn,
+    )
 
 
 def _firing(state: config_pb2.ConfigMap) -> set[Subject]:

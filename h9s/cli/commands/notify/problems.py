@@ -8,9 +8,11 @@ from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
 from h9s._pb import apps_pb2, batch_pb2, config_pb2, core_pb2, meta_pb2, volumes_pb2
-from h9s.api import components, conditions, pods, replication
+from h9s._pb.cluster_backups_pb2 import BackupTarget
+from h9s.api import backups, components, conditions, pods, replication
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import controller_of
+from h9s.cli.backup_status import ages
 from h9s.cli.commands.cluster.certificates import Certificates
 from h9s.errors import InvalidError
 from h9s.monitoring.certificates import CertificateInfo, date_of
@@ -92,6 +94,17 @@ def claim_problems(claims: Iterable[volumes_pb2.PersistentVolumeClaim]) -> dict[
             state = "" if condition.status == "True" else f"its volume is {condition.reason}"
             found[subject_of(claim)] = Problem(": ".join(filter(None, (state, condition.message))))
     return found
+
+
+def backup_problems(targets: Iterable[BackupTarget], *, now: float) -> dict[Subject, Problem]:
+    """The subjects are called TARGET/TOPIC, so that one problem of a target does not hide the next."""
+    return {
+        subject_of(target)._replace(name=f"{target.metadata.name}/{topic}"): Problem(
+            f"{ages(target, now)}; {cause}", is_final=topic in ("complete", "proven")
+        )
+        for target in targets
+        for topic, cause in backups.problems(target, now).items()
+    }
 
 
 def secret_problems(secrets: Iterable[config_pb2.Secret], *, now: float) -> dict[Subject, Problem]:

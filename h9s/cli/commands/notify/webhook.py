@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import html
+import re
 from collections.abc import Sequence
 from typing import Any
 from urllib.parse import urlsplit
@@ -65,10 +66,13 @@ class Webhook:
             parts = urlsplit(self._url)
             self.host = f"{parts.hostname}:{parts.port}" if parts.port else parts.hostname or ""
         except ValueError as error:
-            raise UsageError(f"--webhook is no URL: {error}") from error
+            raise UsageError("--webhook is no URL: its host or port is invalid") from error
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise UsageError("--webhook must begin with https:// or http://, followed by a host")
+        if "\n" in self._url:
+            raise UsageError("--webhook must be one line, with nothing but the URL")
         self._timeout = timeout
+        self._secret = f"{parts.password or ''} {parts.path} {parts.query}"
 
     async def send(self, body: dict[str, Any]) -> None:
         """POST the body. Raises DeliveryError unless the answer is 2xx."""
@@ -80,6 +84,8 @@ class Webhook:
             ):
                 if answer.status // 100 != 2:
                     text = (await answer.content.read(_LONGEST_ANSWER)).decode(errors="replace")
+                    # Error pages often repeat the path.
+                    text = re.sub(r"\w{4,}", lambda word: "*" if word[0] in self._secret else word[0], text)
                     raise self._failure(f"answers {answer.status} {' '.join(text.split())}".rstrip())
         except TimeoutError as error:
             raise self._failure(f"has not answered within {self._timeout:g} s") from error

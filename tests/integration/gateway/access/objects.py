@@ -33,6 +33,9 @@ _POLICY = {"matchConstraints": {"resourceRules": [_NOTHING]}}
 _MUTATION = {"patchType": "JSONPatch", "jsonPatch": {"expression": "[]"}}
 _DIGEST = "sha256:" + 64 * "0"
 _SPECS = {
+    "BackupRestore": {"backupName": NAME},
+    "BackupTarget": {"url": "/backups"},
+    "ClusterBackup": {"targetName": NAME},
     "ClaimRestore": {"snapshotName": NAME, "claimName": NAME},
     "ClaimSnapshot": {"claimName": NAME},
     "CronJob": {"schedule": "@daily", "jobTemplate": {"spec": _JOB}},

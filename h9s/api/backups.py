@@ -1,0 +1,117 @@
+"""BackupTargets, ClusterBackups and BackupRestores: their phases, and what all programs agree on. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+from h9s._pb.cluster_backups_pb2 import BackupPart, BackupTarget, ClusterBackup
+from h9s.syntax.durations import human_duration
+
+PENDING, RUNNING, FAILED = "", "Running", "Failed"
+READY = "Ready"
+COMPLETE, PARTIAL, DAMAGED = "Complete", "Partial", "Damaged"
+PLANNED, SUCCEEDED = "Planned", "Succeeded"
+CLAIM, FOLDER, IMAGE = "Claim", "Folder", "Image"
+REPLACE, KEEP = "Replace", "Keep"
+#: The schedule of a target that has none.
+NEVER = "never"
+#: Among the declared features of a node whose howbelet runs backup jobs.
+NODE_FEATURE = "Backups"
+#: Of the targets' Secrets, and of the coordinator's Lease.
+NAMESPACE, LEASE = "h9s-system", "backups"
+
+#: On a claim: "false" leaves it out. "true" includes one that h9s has not provisioned. "live" reads its files
+#: while the pods run, without a copy.
+INCLUDE, LIVE = "h9s.io/backup", "live"
+#: On a pod: the names of volumes, with commas between them.
+INCLUDED_VOLUMES = ("h9s.io/backup-volumes", "backup.velero.io/backup-volumes")
+EXCLUDED_VOLUMES = "backup.velero.io/backup-volumes-excludes"
+#: A label on a claim, its volume or its namespace.
+EXCLUDED = "velero.io/exclude-from-backup"
+#: On a pod: shell commands for its first container.
+BEFORE, AFTER = "h9s.io/before-backup", "h9s.io/after-backup"
+#: How Velero's annotations for the same begin.
+VELERO_BEFORE, VELERO_AFTER = "pre.hook.backup.velero.io/", "post.hook.backup.velero.io/"
+
+_URL = re.compile(r"(/|s3:|rest:https?://|sftp://\w[\w.@:\[\]-]*/|sftp:\w[\w.@-]*:)[^\x00-\x1f\x7f]+")
+_PASSWORD = re.compile(r"[a-z0-9]+:(https?:)?//[^/:]*:.*@|s3:.*@")
+
+
+def secret_name(target_name: str) -> str:
+    """The Secret with a target's password and keys."""
+    return f"backup-target-{target_name}"
+
+
+def url_problem(url: str) -> str:
+    """Why this cannot be the URL of a target; "" if it can. It never repeats the URL."""
+    if _PASSWORD.match(url):
+        return (
+            "must have no password in it: put RESTIC_REST_USERNAME and RESTIC_REST_PASSWORD, or the keys for "
+            "S3, into the file of --env-file"
+        )
+    if not _URL.fullmatch(url):
+        return "must be s3:https://HOST/BUCKET, sftp:USER@HOST:/PATH, rest:https://HOST/ or an absolute path"
+    return ""
+
+
+def is_unfinished(backup: ClusterBackup) -> bool:
+    """Whether it is being made, or waits for that."""
+    return backup.status.phase in (PENDING, RUNNING)
+
+
+def is_proven(backup: ClusterBackup) -> bool:
+    """Whether it is complete, and has passed its last trial restore."""
+    status = backup.status
+    return status.phase == COMPLETE and status.HasField("trial") and not status.trial.problem
+
+
+def newest_first(backups: Iterable[ClusterBackup]) -> list[ClusterBackup]:
+    """Backups of one owner. Revisions give the order, since a clock may have been wrong."""
+    return sorted(
+        backups, key=lambda each: (each.status.revision, each.status.start_time.seconds), reverse=True
+    )
+
+
+def find_part(backup: ClusterBackup, namespace: str, name: str) -> BackupPart | None:
+    """The part, whether it has arrived or not."""
+    found = (part for part in backup.status.parts if (part.namespace, part.name) == (namespace, name))
+    return next(found, None)
+
+
+def has_part(backup: ClusterBackup, namespace: str, name: str) -> bool:
+    """Whether the part can be had from this backup."""
+    part = find_part(backup, namespace, name)
+    return backup.status.phase in (COMPLETE, PARTIAL) and part is not None and bool(part.snapshot)
+
+
+def problem_of(backup: ClusterBackup) -> str:
+    """What is wrong with it; "" if nothing is."""
+    name, status = backup.metadata.name, backup.status
+    if state := {PARTIAL: "is PARTIAL. It lacks", FAILED: "has failed:", DAMAGED: "is DAMAGED:"}.get(
+        status.phase
+    ):
+        return f"backup {name} {state} {status.message}"
+    return f"the trial restore of {name} has failed: {status.trial.problem}" if status.trial.problem else ""
+
+
+def part_name(part: BackupPart) -> str:
+    """What messages call it: `claim shop/data`."""
+    if part.type == IMAGE:
+        return f"image archive {part.name[7:19]}"
+    return f"{'volume' if '/' in part.name else 'claim'} {part.namespace}/{part.name}"
+
+
+def problems(target: BackupTarget, now: float) -> dict[str, str]:
+    """What is overdue or wrong, by topic: complete, proven, target, backup, cleanup."""
+    status, found = target.status, {}
+    for topic, last, due in (
+        ("complete", status.last_complete_time, status.complete_due_time),
+        ("proven", status.last_proven_time, status.proven_due_time),
+    ):
+        if 0 < due.seconds < now:
+            age = human_duration(now - last.seconds)
+            state = f"the last one is {age} old" if last.seconds else "there is none"
+            found[topic] = f"a {topic} backup is overdue: {state}"
+    others = {"target": status.message, "backup": status.backup_problem, "cleanup": status.cleanup_problem}
+    return found | {topic: problem for topic, problem in others.items() if problem}

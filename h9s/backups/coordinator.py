@@ -1,0 +1,179 @@
+"""Runs on every server. While the cluster has a target, the one that holds a Lease does the work."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Awaitable, Callable
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
+from h9s._pb.core_pb2 import Namespace, Node, Pod
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
+from h9s.api import backups, loaded_images, pods, storage
+from h9s.api.backups import LEASE
+from h9s.api.revisions import REVISION_GAP
+from h9s.backups import records
+from h9s.backups.keeper import Keeper
+from h9s.backups.restore import Restoration
+from h9s.backups.target import Target
+from h9s.backups.tasks import Tasks
+from h9s.client import operations
+from h9s.client.client import Client
+from h9s.client.election import LeaderElection, LeaseTimings
+from h9s.client.events import EventRecorder
+from h9s.client.informer import Informer, follow_new_kind
+from h9s.concurrency.time_limit import is_set_within
+from h9s.syntax.durations import DAY
+
+#: Longer than the scheduler's: to lose it is to begin a backup again.
+TIMINGS = LeaseTimings(duration=20.0, renew_deadline=16.0, renew_interval=5.0, longest_duration=40.0)
+_ADVICE_SECONDS = 15.0
+
+
+class Coordinator:
+    """`client`: an administrator's. `apiserver_config` names the cluster's keys."""
+
+    def __init__(
+        self, client: Client, recorder: EventRecorder, *, server: str, apiserver_config: Path
+    ) -> None:
+        self._client, self._recorder = client, recorder
+        self._server, self._apiserver_config = server, apiserver_config
+        self._targets = Informer(client, BackupTarget)
+        self._backups = Informer(client, ClusterBackup)
+        self._restores = Informer(client, BackupRestore)
+        self._informers: tuple[Informer[Any], ...] = (self._targets, self._backups, self._restores)
+        #: By the uids of their targets.
+        self._keepers: dict[str, Keeper] = {}
+        self._changed, self._has_work = asyncio.Event(), asyncio.Event()
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        election = LeaderElection(self._client, LEASE, self._server, timings=TIMINGS)
+        for informer in self._informers:
+            informer.add_handler(self._wake)
+        async with Tasks(self._changed) as tasks:
+            while True:
+                self._changed.clear()
+                for informer in self._informers:
+                    tasks.start(informer.cls.__name__, partial(follow_new_kind, informer))
+                if any(informer.items() for informer in self._informers):
+                    tasks.start(LEASE, partial(election.run, self._lead))
+                else:
+                    await tasks.stop(LEASE)
+                await self._changed.wait()
+
+    def _wake(self, _old: object, _new: object) -> None:
+        for event in (self._changed, self._has_work, *(keeper.woken for keeper in self._keepers.values())):
+            event.set()
+
+    async def _lead(self) -> None:
+        for informer in self._informers:
+            await informer.synced.wait()
+        owner, self._keepers = await self._owner(), {}
+        async with Tasks(self._has_work) as tasks:
+            while True:
+                self._has_work.clear()
+                wanted = self._work(owner)
+                for name in tasks.running() - wanted.keys():
+                    await tasks.stop(name)
+                for name, work in wanted.items():
+                    tasks.start(name, work)
+                await is_set_within(self._has_work, DAY)
+
+    def _work(self, owner: str) -> dict[str, Callable[[], Awaitable[object]]]:
+        """What has to run now, by the uid of its object."""
+        self._keepers = {
+            each.metadata.uid: self._keepers.get(each.metadata.uid)
+            or Keeper(
+                Target(self._client, each),
+                owner=owner,
+                server=self._server,
+                apiserver_config=self._apiserver_config,
+                is_rebuilding=self._is_rebuilding,
+            )
+            for each in self._targets.items()
+        }
+        targets = {each.target.record.metadata.name: each.target for each in self._keepers.values()}
+        work: dict[str, Callable[[], Awaitable[object]]] = {uid: it.run for uid, it in self._keepers.items()}
+        for backup in self._backups.items():
+            if backup.spec.target_name not in targets and (
+                backup.status.phase != backups.FAILED or backup.status.owner
+            ):
+                work[backup.metadata.uid] = partial(self._settle_orphan, backup)
+        for restore in self._restores.items():
+            age = self._client.clock.wall() - restore.metadata.creation_timestamp.seconds
+            if restore.status.phase in (backups.PENDING, backups.RUNNING) or (
+                restore.status.phase == backups.PLANNED and restore.spec.confirmed
+            ):
+                work[restore.metadata.uid] = Restoration(self._client, restore, targets).run
+            elif age > 7 * DAY:
+                work[restore.metadata.uid] = partial(self._client.commit, [operations.delete(restore)])
+        return work | {"advice": self._advise}
+
+    def _is_rebuilding(self) -> bool:
+        whole = (each for each in self._restores.items() if each.spec.confirmed and not each.spec.namespace)
+        return any(each.status.phase not in (backups.SUCCEEDED, backups.FAILED) for each in whole)
+
+    async def _owner(self) -> str:
+        """Clusters may share an id, and a restored one has the objects of the first. None shares all
+        three."""
+        status = await self._client.cluster_status()
+        namespace, revision = await self._client.look_up(Namespace, backups.NAMESPACE)
+        mark = f"{status.cluster_id} {namespace and namespace.metadata.uid} {revision // REVISION_GAP}"
+        return f"h9s-{hashlib.sha256(mark.encode()).hexdigest()[:12]}"
+
+    async def _settle_orphan(self, backup: ClusterBackup) -> None:
+        """The objects of a deleted target go with it. Its data stays."""
+        name = backup.spec.target_name
+        if (await self._client.look_up(BackupTarget, name))[0] is not None:
+            return
+        if backup.status.owner:
+            await self._client.commit([operations.delete(backup)])
+        else:
+            await records.note(
+                self._client, backup, phase=backups.FAILED, message=f"there is no target {name!r}"
+            )
+
+    async def _advise(self) -> None:
+        """Tell the pods that wait for a lost volume how to get it back."""
+        await asyncio.sleep(_ADVICE_SECONDS)
+        if self._is_rebuilding() or not self._backups.items():
+            return
+        client = self._client
+        ready = {node.metadata.name for node in loaded_images.ready_nodes((await client.list(Node)).items)}
+        volumes = {each.metadata.name: each for each in (await client.list(PersistentVolume)).items}
+        for claim in (await client.list(PersistentVolumeClaim)).items:
+            namespace, name, volume = (
+                claim.metadata.namespace,
+                claim.metadata.name,
+                volumes.get(claim.spec.volume_name),
+            )
+            node = volume.metadata.labels.get(storage.HOSTNAME_LABEL) if volume else None
+            is_lost = (
+                storage.is_local_path(volume) and node not in ready
+                if volume
+                else claim.status.phase == "Lost"
+            )
+            if not is_lost:
+                continue
+            owners = {each.status.owner for each in self._targets.items()}
+            having = (each for each in self._backups.items() if backups.has_part(each, namespace, name))
+            if best := max(
+                having, key=lambda it: (it.status.owner in owners, it.status.revision), default=None
+            ):
+                cause = (
+                    f"is on node {node!r}, which is away. If that will not return"
+                    if node
+                    else "is lost. For a new one"
+                )
+                advice = (
+                    f"the volume of claim {name!r} {cause}, go back to "
+                    f"{best.status.start_time.ToJsonString()} with "
+                    f"`howbectl backup restore {best.metadata.name} -n {namespace} --claim {name} --replace`"
+                )
+                for pod in (await client.list(Pod, namespace)).items:
+                    if name in storage.claim_names(pod) and not pods.is_terminal(pod):
+                        self._recorder.record(pod, "Warning", "VolumeInBackup", advice)

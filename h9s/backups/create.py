@@ -1,0 +1,176 @@
+"""Makes one backup."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import logging
+import shutil
+from functools import partial
+from pathlib import Path
+
+from h9s import __version__
+from h9s._pb.cluster_backups_pb2 import (
+    BackupJobRequest,
+    BackupJobResponse,
+    BackupPart,
+    ClusterBackup,
+)
+from h9s.api import backups
+from h9s.api.kinds import ALL_KINDS_LEVEL
+from h9s.api.loaded_images import size_text
+from h9s.backups import records, schedule
+from h9s.backups.inventory import Group, Inventory, has_hooks
+from h9s.backups.state import (
+    ARCHIVE,
+    DESCRIPTION,
+    NAME_TAG,
+    PHASE_TAG,
+    REVISION_TAG,
+    UID_TAG,
+    SavedState,
+    take_state,
+)
+from h9s.backups.target import Target
+from h9s.backups.trial import give_up_repository
+from h9s.clock import now_timestamp
+from h9s.concurrency.bounded import gather_bounded
+from h9s.errors import DamagedError, H9sError, RefusedError
+from h9s.kubelet.images.threads import in_thread
+from h9s.restic.failures import is_targets_fault
+from h9s.restic.repository import Repository
+
+logger = logging.getLogger(__name__)
+
+_ATTEMPTS = 3
+
+
+class Creation:
+    """One attempt at a backup. If its server is lost, the next one begins again, and uploads nothing
+    twice."""
+
+    def __init__(self, target: Target, backup: ClusterBackup, apiserver_config: Path) -> None:
+        self._target, self._client = target, target.client
+        self._backup = copy.deepcopy(backup)
+        self._apiserver_config = apiserver_config
+        self._tags = (NAME_TAG + backup.metadata.name, UID_TAG + backup.metadata.uid)
+        #: By the position of a group.
+        self._bytes_read: dict[int, int] = {}
+        self._parts: list[BackupPart] = []
+        #: Why nodes cannot use the target. No further pod of theirs is frozen in vain.
+        self._given_up: dict[str, str] = {}
+
+    async def run(self) -> None:
+        """Record how it went. Raises H9sError if that cannot be done."""
+        backup, target = self._backup, self._target.record
+        status = backup.status
+        status.phase, status.owner, status.message = backups.RUNNING, target.status.owner, ""
+        status.version, status.feature_level = __version__, ALL_KINDS_LEVEL
+        status.revision, status.attempts = int(backup.metadata.resource_version), status.attempts + 1
+        status.start_time.CopyFrom(now_timestamp(self._client.clock))
+        await self._record()
+        try:
+            if status.attempts > _ATTEMPTS:
+                raise RefusedError(f"it was interrupted {_ATTEMPTS} times: are the servers overloaded?")
+            if target.status.phase != backups.READY:
+                raise RefusedError(target.status.message)
+            if status.attempts > 1:
+                status.warnings.append("it was begun again, because the server that was making it was lost")
+            async with records.showing(self._client, backup, self._progress):
+                await self._make()
+        except (H9sError, OSError) as error:
+            status.phase, status.message = backups.FAILED, str(error)
+            del status.parts[:], status.not_covered[:]
+        logger.info("backup %s: %s %s", backup.metadata.name, status.phase, status.message)
+        await self._record()
+
+    async def _record(self) -> None:
+        await records.change(self._client, self._backup, lambda it: it.status.CopyFrom(self._backup.status))
+
+    def _progress(self) -> str:
+        done = sum(bool(part.snapshot or part.problem) for part in self._parts)
+        read = size_text(sum(self._bytes_read.values()))
+        return f"{done} of {len(self._parts)} volumes and images, {read}"
+
+    async def _make(self) -> None:
+        status = self._backup.status
+        status.repository = schedule.volumes_repository(self._target.record)
+        repository = await self._target.for_nodes(status.repository, may_create=True)
+        state = await take_state(self._client, self._apiserver_config)
+        status.revision, status.objects = state.summary.header.revision, state.summary.objects
+        inventory = await asyncio.to_thread(Inventory, state)
+        self._parts = inventory.parts
+
+        async def upload_all_of(node: str) -> None:
+            for number, group in enumerate(inventory.groups):
+                if group.parts[0].node_name == node:
+                    await self._upload(number, group, repository)
+
+        await gather_bounded(map(upload_all_of, {group.parts[0].node_name for group in inventory.groups}))
+        status.parts.extend(inventory.parts)
+        status.not_covered[:] = records.at_most(inventory.not_covered)
+        status.warnings[:] = records.at_most(list(dict.fromkeys((*status.warnings, *inventory.warnings))))
+        missing = [f"{backups.part_name(part)}: {part.problem}" for part in status.parts if not part.snapshot]
+        status.phase = backups.PARTIAL if missing else backups.COMPLETE
+        status.message = "; ".join(records.at_most(missing, 3))
+        status.snapshot = await self._store(state)
+
+    async def _upload(self, number: int, group: Group, repository: Repository) -> None:
+        arrived: dict[str, BackupPart] = {}
+
+        def on_news(news: BackupJobResponse) -> None:
+            if news.HasField("part"):
+                arrived[news.part.name] = news.part
+            elif news.warning:
+                self._backup.status.warnings.append(news.warning)
+            elif news.bytes_done:
+                self._bytes_read[number] = news.bytes_done
+
+        upload = BackupJobRequest.Upload(
+            parts=group.parts,
+            owner=self._backup.status.owner,
+            tags=self._tags,
+            freeze_seconds=self._target.record.spec.freeze_seconds,
+            pod_uids=[pod.metadata.uid for pod in group.pods if has_hooks(pod)],
+        )
+        node = group.parts[0].node_name
+        job = partial(self._target.run_job, node, BackupJobRequest(upload=upload), on_news)
+        problem = self._given_up.get(node, "the node has not reported it")
+        try:
+            if node not in self._given_up:
+                await self._target.locked(repository, job)
+        except H9sError as error:
+            problem = error.message
+            if isinstance(error, DamagedError):
+                await give_up_repository(self._target, self._backup)
+            elif is_targets_fault(problem):
+                self._given_up[node] = problem
+        for part in group.parts:
+            # A node says how it went, and nothing else.
+            result = arrived.get(part.name) or BackupPart(problem=problem)
+            for name in (
+                "snapshot",
+                "path",
+                "problem",
+                "size_bytes",
+                "files",
+                "added_bytes",
+                "frozen_milliseconds",
+            ):
+                setattr(part, name, getattr(result, name))
+
+    async def _store(self, state: SavedState) -> str:
+        # Beside the keys themselves, so that a crash leaves them in no new place.
+        folder = self._apiserver_config.absolute().with_name(f"backup-{self._target.record.metadata.name}")
+        shutil.rmtree(folder, ignore_errors=True)
+        folder.mkdir(0o700)
+        try:
+            await in_thread(state.write, self._backup, folder)
+            names, status = (DESCRIPTION, ARCHIVE), self._backup.status
+            tags = (*self._tags, PHASE_TAG + status.phase, f"{REVISION_TAG}{status.revision}")
+            stored = await self._target.locked(
+                self._target.repository(), lambda it: it.back_up(folder, names, host=status.owner, tags=tags)
+            )
+        finally:
+            shutil.rmtree(folder)
+        return stored.id

@@ -1,0 +1,259 @@
+"""What a backup has to take, which node takes it, and what it leaves out. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from h9s._pb.apps_pb2 import Deployment, StatefulSet
+from h9s._pb.batch_pb2 import CronJob
+from h9s._pb.cluster_backups_pb2 import BackupPart
+from h9s._pb.core_pb2 import Namespace, Node, Pod, PodSpec
+from h9s._pb.images_pb2 import LoadedImage
+from h9s._pb.snapshots_pb2 import ClaimSnapshot
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Volume
+from h9s.api import backups, conditions, loaded_images, pods, replication, storage
+from h9s.api.kinds import ApiObject
+from h9s.api.objects import controller_of
+from h9s.backups.state import SavedState
+from h9s.conventions.stack_volumes import is_helper, may_hold_data
+from h9s.placement.node_affinity import matches_any
+from h9s.placement.volume_matching import node_affinity_terms
+
+_NEVER_COVERED = (
+    "images from registries, logs, and what containers write outside their volumes",
+    "the history of objects, and the machines' settings in /etc/h9s",
+)
+_HOOKS = (
+    *(backups.BEFORE, backups.AFTER, "hook.backup.velero.io/command"),
+    *(f"{backups.VELERO_BEFORE}command", f"{backups.VELERO_AFTER}command"),
+)
+
+
+@dataclass
+class Group:
+    """Parts that belong together because pods share them, and those pods."""
+
+    parts: list[BackupPart]
+    pods: list[Pod]
+
+
+def node_problem(node: Node | None, name: str) -> str:
+    """Why the node cannot run a job; "" if it can."""
+    if node is None:
+        return f"there is no node {name!r}"
+    if not conditions.is_true(node.status.conditions, "Ready"):
+        return f"node {name!r} is not ready"
+    if backups.NODE_FEATURE not in node.status.declared_features:
+        return f"node {name!r} runs a version of h9s without backups: upgrade it"
+    return ""
+
+
+def is_provisioned(volume: PersistentVolume) -> bool:
+    """Whether h9s has made it, and can make it again."""
+    return storage.is_local_path(volume) or replication.is_replicated(volume)
+
+
+def has_hooks(pod: Pod) -> bool:
+    """Whether it runs, and wants a command to run."""
+    return pod.status.phase == "Running" and any(name in pod.metadata.annotations for name in _HOOKS)
+
+
+def uses(pod: Pod, part: BackupPart) -> bool:
+    """Whether the pod mounts the part."""
+    owner, is_of_pod, _ = part.name.partition("/")
+    if pod.metadata.namespace != part.namespace:
+        return False
+    if not is_of_pod:
+        return part.name in storage.claim_names(pod)
+    is_near = part.source.HasField("nfs") or pod.spec.node_name == part.node_name
+    is_shared = bool(part.source.ByteSize()) and is_near and part.source in map(_source_of, pod.spec.volumes)
+    return is_shared or pod.metadata.name == owner
+
+
+def groups_of(parts: Iterable[BackupPart], all_pods: Sequence[Pod]) -> list[Group]:
+    """Each is on one node. A node's images are one group."""
+    near: dict[tuple[str, str], list[Pod]] = {}
+    for pod in filter(pods.is_active, all_pods):
+        near.setdefault((pod.spec.node_name, pod.metadata.namespace), []).append(pod)
+    found: dict[tuple[str, str], list[Group]] = {}
+    for part in parts:
+        place = part.node_name, part.namespace
+        group = Group([part], [pod for pod in near.get(place, ()) if uses(pod, part)])
+        others = found.setdefault(place, [])
+        for other in list(others):
+            if part.type == backups.IMAGE or any(uses(pod, part) for pod in other.pods):
+                others.remove(other)
+                group.parts[:0] = other.parts
+                group.pods += [pod for pod in other.pods if pod not in group.pods]
+        others.append(group)
+    return [group for groups in found.values() for group in groups]
+
+
+class Inventory:
+    """Every volume of the state is among `parts` or named in `not_covered`."""
+
+    def __init__(self, state: SavedState) -> None:
+        self._state = state
+        self._nodes = {node.metadata.name: node for node in state.of(Node)}
+        self._able = [name for name, node in self._nodes.items() if not node_problem(node, name)]
+        #: Those that cannot be taken have their problem already.
+        self.parts: list[BackupPart] = []
+        self.warnings: list[str] = []
+        active = [pod for pod in state.of(Pod) if pods.is_active(pod) and not is_helper(pod)]
+        left_out = [*self._claims(active), *self._pod_volumes(active), *self._leftovers(), *_NEVER_COVERED]
+        self.not_covered = list(dict.fromkeys(left_out))
+        self._images()
+        for part in self.parts:
+            part.problem = part.problem or node_problem(self._nodes.get(part.node_name), part.node_name)
+        self.groups = groups_of((part for part in self.parts if not part.problem), active)
+        served = {pod.metadata.uid for group in self.groups for pod in group.pods}
+        self.warnings += [
+            f"the commands of {_title(pod)} were not run: its node takes none of its volumes"
+            for pod in active
+            if has_hooks(pod) and pod.metadata.uid not in served
+        ]
+
+    def _claims(self, active: Sequence[Pod]) -> Iterator[str]:
+        mounts: dict[tuple[str, str], list[tuple[Pod, str]]] = {}
+        for pod in active:
+            for each in pod.spec.volumes:
+                key = pod.metadata.namespace, each.persistent_volume_claim.claim_name
+                mounts.setdefault(key, []).append((pod, each.name))
+        for claim in self._state.of(PersistentVolumeClaim):
+            part = BackupPart(
+                type=backups.CLAIM, namespace=claim.metadata.namespace, name=claim.metadata.name
+            )
+            if why := self._add_claim(part, claim, mounts.get((part.namespace, part.name), [])):
+                yield f"{backups.part_name(part)}: {why}"
+
+    def _add_claim(
+        self, part: BackupPart, claim: PersistentVolumeClaim, mounts: list[tuple[Pod, str]]
+    ) -> str:
+        """Returns why it is left out, if it is."""
+        wish = claim.metadata.annotations.get(backups.INCLUDE, "").lower()
+        volume = self._state.find(PersistentVolume, "", claim.spec.volume_name)
+        labelled = (claim, volume, self._state.find(Namespace, "", part.namespace))
+        if wish not in ("", "true", "false", backups.LIVE):
+            self.warnings.append(f"{backups.part_name(part)}: {backups.INCLUDE} must be true, false or live")
+        if wish == "false" or (
+            mounts and all(name in _listed(pod, backups.EXCLUDED_VOLUMES) for pod, name in mounts)
+        ):
+            return "an annotation excludes it"
+        if any(each and each.metadata.labels.get(backups.EXCLUDED) == "true" for each in labelled):
+            return f"the label {backups.EXCLUDED} excludes it"
+        if storage.BIND_COMPLETED not in claim.metadata.annotations and volume is None:
+            return "it has no volume yet"
+        if (owner := controller_of(claim)) is not None and owner.kind == "Pod":
+            return "it ends with its pod"
+        if volume is None or not storage.refers_to(volume, claim):
+            part.problem = "it has lost its volume"
+        elif is_provisioned(volume):
+            part.volume_name, part.live = volume.metadata.name, wish == backups.LIVE
+            part.node_name = volume.metadata.labels.get(storage.HOSTNAME_LABEL, "")
+        elif wish or any(name in _listed(pod, *backups.INCLUDED_VOLUMES) for pod, name in mounts):
+            part.type = backups.FOLDER
+            part.source.CopyFrom(volume.spec)
+            part.node_name, part.problem = self._reader_of(
+                volume, {pod.spec.node_name for pod, _ in mounts} - {""}
+            )
+        else:
+            return f"{_place(volume.spec)}; the claim's annotation {backups.INCLUDE}=true includes it"
+        self.parts.append(part)
+        return ""
+
+    def _reader_of(self, volume: PersistentVolume, users: set[str]) -> tuple[str, str]:
+        """A node, or a problem."""
+        terms = node_affinity_terms(volume)
+        nodes = sorted(users) or [
+            name
+            for name, node in self._nodes.items()
+            if terms is None or matches_any(terms, name, node.metadata.labels)
+        ]
+        if nodes and (volume.spec.HasField("nfs") or len(nodes) == 1):
+            return max(nodes, key=lambda name: name in self._able), ""
+        return "", "it is not clear which node has its files: give its volume a nodeAffinity"
+
+    def _pod_volumes(self, active: Sequence[Pod]) -> Iterator[str]:
+        for pod in active:
+            wanted = _listed(pod, *backups.INCLUDED_VOLUMES) - _listed(pod, backups.EXCLUDED_VOLUMES)
+            for name in sorted(wanted - {each.name for each in pod.spec.volumes}):
+                self.warnings.append(f"{_title(pod)} has no volume {name[:63]!r}, which its annotation names")
+            for each in pod.spec.volumes:
+                if not (
+                    each.HasField("empty_dir") or each.HasField("nfs") or may_hold_data(each.host_path.path)
+                ):
+                    continue
+                source = _source_of(each)
+                if each.name not in wanted:
+                    cure = f"the pod's annotation {backups.INCLUDED_VOLUMES[0]}={each.name} includes it"
+                    yield f"volume {each.name} of {_title(pod)}: {_place(source)}; {cure}"
+                elif not (source.ByteSize() and any(p.source == source and uses(pod, p) for p in self.parts)):
+                    part = BackupPart(type=backups.FOLDER, node_name=pod.spec.node_name, source=source)
+                    part.namespace, part.name = pod.metadata.namespace, f"{pod.metadata.name}/{each.name}"
+                    part.problem = "" if part.node_name else "its pod has no node"
+                    self.parts.append(part)
+
+    def _leftovers(self) -> Iterator[str]:
+        """Also the folders of workloads that have no pod now."""
+        claimed = {claim.spec.volume_name for claim in self._state.of(PersistentVolumeClaim)}
+        for volume in self._state.of(PersistentVolume):
+            if volume.metadata.name not in claimed:
+                yield f"volume {volume.metadata.name}: no claim has it"
+        for snapshot in self._state.of(ClaimSnapshot):
+            yield f"the volume snapshots in namespace {snapshot.metadata.namespace}"
+        idle: list[tuple[ApiObject, PodSpec]] = [
+            *((each, each.spec.job_template.spec.template.spec) for each in self._state.of(CronJob)),
+            *(
+                (each, each.spec.template.spec)
+                for each in self._state.of(Deployment)
+                if not each.status.replicas
+            ),
+            *(
+                (each, each.spec.template.spec)
+                for each in self._state.of(StatefulSet)
+                if not each.status.replicas
+            ),
+        ]
+        for owner, spec in idle:
+            title = f"{type(owner).__name__} {owner.metadata.namespace}/{owner.metadata.name}"
+            for each in spec.volumes:
+                if each.HasField("nfs") or may_hold_data(each.host_path.path):
+                    yield f"volume {each.name} of {title}, while it has no pod: {_place(_source_of(each))}"
+
+    def _images(self) -> None:
+        for image in {each.spec.archive: each for each in self._state.of(LoadedImage)}.values():
+            holder = min(set(loaded_images.holders(image)).intersection(self._able), default="")
+            problem = "" if holder else f"no ready node of this version has {image.spec.image}"
+            self.parts.append(
+                BackupPart(type=backups.IMAGE, name=image.spec.archive, node_name=holder, problem=problem)
+            )
+
+
+def _listed(pod: Pod, *annotations: str) -> set[str]:
+    texts = (pod.metadata.annotations.get(each, "") for each in annotations)
+    return {name.strip() for text in texts for name in text.split(",")} - {""}
+
+
+def _source_of(volume: Volume) -> PersistentVolumeSpec:
+    source = PersistentVolumeSpec()
+    if volume.HasField("nfs"):
+        source.nfs.server, source.nfs.path = volume.nfs.server, volume.nfs.path
+    elif volume.HasField("host_path"):
+        source.host_path.path = volume.host_path.path
+    return source
+
+
+def _place(source: PersistentVolumeSpec) -> str:
+    if source.HasField("nfs"):
+        return f"NFS {storage.nfs_export(source.nfs)}"
+    path = source.host_path.path or source.local.path
+    return f"host path {path}" if path else "emptyDir"
+
+
+def _title(pod: Pod) -> str:
+    """The same for all pods of a workload."""
+    owner, namespace = controller_of(pod), pod.metadata.namespace
+    return (
+        f"pod {namespace}/{pod.metadata.name}" if owner is None else f"{owner.kind} {namespace}/{owner.name}"
+    )

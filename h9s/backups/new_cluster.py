@@ -1,0 +1,159 @@
+"""The state with which a cluster begins when all of its machines are lost.
+
+It is changed before any component runs: a new machine may have an old one's name, and would otherwise start
+that one's pods on empty folders. Claims stay, without their volumes, so their pods wait for the restore.
+"""
+
+from __future__ import annotations
+
+import copy
+import random
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import UTC, datetime
+
+from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
+from h9s._pb.config_pb2 import Secret
+from h9s._pb.coordination_pb2 import Lease
+from h9s._pb.core_pb2 import Node, Pod, PodStatus
+from h9s._pb.images_pb2 import LoadedImage
+from h9s._pb.log_pb2 import Transaction
+from h9s._pb.network_pb2 import Allocation
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
+from h9s.api import backups, pods
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.objects import controller_of, encode, object_key
+from h9s.apiserver.commit.object_metadata import new_uid
+from h9s.apiserver.secret_encryption import SecretEncryption
+from h9s.backups.inventory import is_provisioned, uses
+from h9s.backups.objects import BINDING
+from h9s.backups.restore import GATE
+from h9s.backups.state import NAME_TAG, PHASE_TAG, REVISION_TAG, UID_TAG, SavedState, read_description
+from h9s.errors import RefusedError
+from h9s.restic.repository import Repository, Snapshot
+from h9s.store.keyspace import KeyspaceEditor
+from h9s.store.model import KeyValue
+from h9s.store.snapshot import StateSnapshot
+
+_LISTED = 10
+
+
+async def choose_backup(repository: Repository, name: str) -> ClusterBackup:
+    """The one of this name or snapshot id, or else the newest. It does not guess between clusters, nor
+    between a partial backup and an older one. Raises H9sError."""
+    stored = [each for each in await repository.snapshots() if each.tag(UID_TAG)]
+    # By the clusters' revisions, since a clock may have been wrong.
+    stored.sort(key=lambda each: (int(each.tag(REVISION_TAG) or 0), each.time), reverse=True)
+    if not stored:
+        raise RefusedError("the target has no backups")
+    named = [each for each in stored if name in ("", each.id, each.tag(NAME_TAG))]
+    if not named:
+        raise _undecided(f"the target has no backup {name!r}", stored)
+    if len({each.host for each in named}) > 1:
+        raise _undecided("the target has backups of several clusters", named)
+    backup = await read_description(repository, named[0].id)
+    if not name and (problem := backups.problem_of(backup)):
+        raise _undecided(f"the newest {problem}", stored)
+    return backup
+
+
+def _undecided(cause: str, stored: Sequence[Snapshot]) -> RefusedError:
+    lines = [
+        f"  {each.id}  {datetime.fromtimestamp(each.time, UTC):%F %R} UTC  {host}  "
+        f"{each.tag(PHASE_TAG):8}  {each.tag(NAME_TAG)}"
+        for host in dict.fromkeys(each.host for each in stored)
+        for each in [each for each in stored if each.host == host][:_LISTED]
+    ]
+    return RefusedError("\n".join((f"{cause}. Choose one with --backup, by its name or id:", *lines)))
+
+
+def without_machines(
+    state: SavedState,
+    backup: ClusterBackup,
+    *,
+    url: str,
+    keys: Mapping[str, bytes],
+    nodes: int,
+    now: float,
+    rng: random.Random,
+) -> StateSnapshot:
+    """The state, with an order to restore all volumes and images when so many `nodes` are ready. The target
+    gets the `url` and `keys` with which it has just been read: it may be a copy."""
+    name = backup.spec.target_name
+    target, secret = (
+        state.find(BackupTarget, "", name),
+        state.find(Secret, backups.NAMESPACE, backups.secret_name(name)),
+    )
+    if target is None or secret is None:
+        raise RefusedError(
+            "the backup's target was being deleted when it was made: choose another with --backup"
+        )
+    target.spec.url, target.status.phase = url, backups.PENDING
+    secret.data.clear()
+    secret.data.update(keys)
+    restore, backup = BackupRestore(), copy.deepcopy(backup)
+    restore.metadata.name, restore.metadata.uid = "new-cluster", new_uid(rng)
+    restore.metadata.creation_timestamp.seconds = backup.metadata.creation_timestamp.seconds = int(now)
+    restore.spec.backup_name, restore.spec.nodes, restore.spec.confirmed = backup.metadata.name, nodes, True
+    transaction = Transaction()
+    for obj in _gone(state):
+        transaction.mutations.add(key=_key(obj))
+    for obj in (*_changed(state, backup), target, secret, backup, restore):
+        transaction.mutations.add(key=_key(obj), value=encode(obj))
+    SecretEncryption(state.secret_keys, rng=rng).encrypt_transaction(transaction)
+    editor, count, revision = (
+        KeyspaceEditor(state.snapshot.groups),
+        state.snapshot.objects,
+        state.snapshot.revision,
+    )
+    for mutation in transaction.mutations:
+        count += mutation.HasField("value") - (editor.get(mutation.key) is not None)
+        if mutation.HasField("value"):
+            editor.set(mutation.key, KeyValue(mutation.key, mutation.value, revision, revision))
+        else:
+            editor.delete(mutation.key)
+    return state.snapshot._replace(groups=editor.finish(), objects=count)
+
+
+def _gone(state: SavedState) -> Iterator[ApiObject]:
+    for cls in (Node, ReplicatedVolume, ClaimSnapshot, ClaimRestore, ClusterBackup, BackupRestore):
+        yield from state.of(cls)
+    yield from filter(is_provisioned, state.of(PersistentVolume))
+    yield from (each for each in state.of(Allocation) if each.spec.owner.kind == "Node")
+    yield from (each for each in state.of(Lease) if each.metadata.namespace == backups.NAMESPACE)
+    # Jobs may still have to count those that have ended.
+    yield from (each for each in state.of(Pod) if not pods.is_terminal(each))
+
+
+def _changed(state: SavedState, backup: ClusterBackup) -> Iterator[ApiObject]:
+    for image in state.of(LoadedImage):
+        image.ClearField("status")
+        yield image
+    taken = {(part.namespace, part.name) for part in backup.status.parts}
+    for claim in state.of(PersistentVolumeClaim):
+        volume = state.find(PersistentVolume, "", claim.spec.volume_name)
+        if (claim.metadata.namespace, claim.metadata.name) not in taken and (
+            volume is None or is_provisioned(volume)
+        ):
+            # It was left out on purpose, and gets an empty volume.
+            claim.ClearField("status")
+            claim.spec.volume_name, claim.status.phase = "" if volume else claim.spec.volume_name, "Pending"
+            for key in BINDING:
+                claim.metadata.annotations.pop(key, "")
+            yield claim
+    folders = [part for part in backup.status.parts if part.snapshot and part.source.ByteSize()]
+    for pod in filter(pods.is_active, state.of(Pod)):
+        waits = any(uses(pod, part) for part in folders)
+        # The others are made anew by their owners.
+        if waits or controller_of(pod) is None:
+            if waits:
+                pod.spec.scheduling_gates.add(name=GATE)
+            pod.spec.ClearField("ephemeral_containers")
+            pod.status.CopyFrom(PodStatus(phase="Pending", qos_class=pod.status.qos_class))
+            pod.spec.node_name = ""
+            yield pod
+
+
+def _key(obj: ApiObject) -> str:
+    return object_key(kind_of(obj), obj.metadata.namespace, obj.metadata.name)

@@ -1,0 +1,200 @@
+"""Which objects a restore of a namespace, a stack or a claim wants, and in which form. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from google.protobuf.message import Message
+
+from h9s._pb import batch_pb2, config_pb2, core_pb2, rbac_pb2, services_pb2, volumes_pb2
+from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec
+from h9s._pb.extensions_pb2 import CustomResourceDefinition
+from h9s._pb.images_pb2 import LoadedImage
+from h9s.api import loaded_images, pods, storage
+from h9s.api.kinds import ADMISSION_GROUP, ApiObject, M, is_custom_group, kind_of
+from h9s.api.objects import controller_of, object_name
+from h9s.api.patch.undo import new_from_old
+from h9s.api.rules.jobs import JOB_UID_LABELS
+from h9s.backups.inventory import is_provisioned
+from h9s.client.operations import creation_order
+from h9s.conventions.stack_volumes import is_helper, may_hold_data
+from h9s.errors import RefusedError
+from h9s.stacks.members import stack_of
+from h9s.stacks.ports import published_ports
+
+_TRANSIENT = frozenset({"Event", "Lease", "ClaimSnapshot", "ClaimRestore"})
+_HELM_NAMESPACE, _HELM_RELEASE = "meta.helm.sh/release-namespace", "helm.sh/release.v1"
+#: These tie a claim to a volume that is not restored as it was.
+BINDING = (
+    *(storage.BIND_COMPLETED, storage.BOUND_BY_CONTROLLER, storage.SELECTED_NODE),
+    *(storage.RESTORED_VOLUME, storage.MOVED_TO_CLASS),
+)
+
+
+def select(saved: Sequence[ApiObject], spec: BackupRestoreSpec, remarks: list[str]) -> list[ApiObject]:
+    """The objects that are asked for, and those of the cluster's own that they need, in the order in which
+    they can be created. `saved`: those of the namespace and the cluster's own. Raises RefusedError."""
+    inside = [each for each in saved if each.metadata.namespace]
+    if spec.claim_name:
+        claims = (each for each in inside if isinstance(each, volumes_pb2.PersistentVolumeClaim))
+        inside = [each for each in claims if each.metadata.name == spec.claim_name]
+    elif spec.stack:
+        inside = [each for each in inside if stack_of(each) == spec.stack]
+    if not inside:
+        what = (
+            f"claim {spec.claim_name!r} in "
+            if spec.claim_name
+            else f"stack {spec.stack!r} in " * bool(spec.stack)
+        )
+        raise RefusedError(f"the backup has no {what}namespace {spec.namespace!r}")
+    selecting = {
+        each.metadata.name for each in inside if isinstance(each, services_pb2.Service) and each.spec.selector
+    }
+    chosen = []
+    for each in inside:
+        if _comes_by_itself(each, selecting):
+            continue
+        if spec.copy_to and (why := _why_not_copied(each)):
+            remarks.append(f"leave out {object_name(each)}: {why}")
+        else:
+            chosen.append(each)
+    names = {("Namespace", spec.namespace), *(name for each in inside for name in _references(each))}
+    kinds = {(kind_of(each).group, kind_of(each).kind) for each in chosen}
+    outside = (each for each in saved if not each.metadata.namespace)
+    return sorted((*chosen, *(each for each in outside if _is_needed(each, spec, names, kinds))), key=_order)
+
+
+def _comes_by_itself(obj: ApiObject, selecting: set[str]) -> bool:
+    """Or is of no use any more. What an operator has made is restored: it may hold passwords."""
+    kind, owner, name = kind_of(obj).built_in_name, controller_of(obj), obj.metadata.name
+    if isinstance(obj, core_pb2.Pod):
+        return owner is not None or not pods.is_active(obj) or is_helper(obj)
+    if kind == "PersistentVolumeClaim":
+        return owner is not None and owner.kind == "Pod"
+    return (
+        kind in _TRANSIENT
+        or obj.metadata.HasField("deletion_timestamp")
+        or (
+            owner is not None
+            and kind != "Secret"
+            and not is_custom_group(owner.api_version.rpartition("/")[0])
+        )
+        or (kind == "Endpoints" and name in selecting)
+        or (kind, name) == ("ConfigMap", "kube-root-ca.crt")
+        or (obj.metadata.namespace, name) == ("default", "kubernetes")
+    )
+
+
+def _why_not_copied(obj: ApiObject) -> str:
+    if kind_of(obj).built_in_name == "Ingress":
+        return "its hosts belong to the original"
+    if isinstance(obj, config_pb2.Secret) and obj.type == _HELM_RELEASE:
+        return "with it, Helm could change the original's objects"
+    for spec in _pod_specs(obj):
+        mounts = (mount for each in (*spec.init_containers, *spec.containers) for mount in each.volume_mounts)
+        written = {mount.name for mount in mounts if not mount.read_only}
+        for volume in spec.volumes:
+            is_shared = may_hold_data(volume.host_path.path) or (
+                volume.HasField("nfs") and not volume.nfs.read_only
+            )
+            if is_shared and volume.name in written:
+                return f"it would write to the original's files in volume {volume.name!r}"
+    return ""
+
+
+def _pod_specs(message: Message) -> Iterator[core_pb2.PodSpec]:
+    if isinstance(message, core_pb2.PodSpec):
+        yield message
+    for field, value in message.ListFields():
+        if field.name in ("spec", "template", "job_template") and isinstance(value, Message):
+            yield from _pod_specs(value)
+
+
+def _references(obj: ApiObject) -> Iterator[tuple[str, str]]:
+    """Kinds and names. Old ReplicaSets name the images of earlier rollouts."""
+    if isinstance(obj, volumes_pb2.PersistentVolumeClaim):
+        yield "PersistentVolume", obj.spec.volume_name
+    if isinstance(obj, rbac_pb2.RoleBinding):
+        yield obj.role_ref.kind, obj.role_ref.name
+    for spec in () if kind_of(obj).built_in_name == "ReplicaSet" and controller_of(obj) else _pod_specs(obj):
+        yield from (("PriorityClass", spec.priority_class_name), ("RuntimeClass", spec.runtime_class_name))
+        for container in (*spec.init_containers, *spec.containers):
+            yield LoadedImage.__name__, loaded_images.object_name(container.image)
+
+
+def _is_needed(
+    obj: ApiObject, spec: BackupRestoreSpec, names: set[tuple[str, str]], kinds: set[tuple[str, str]]
+) -> bool:
+    if isinstance(obj, volumes_pb2.PersistentVolume) and (spec.copy_to or is_provisioned(obj)):
+        return False
+    if isinstance(obj, CustomResourceDefinition) and (obj.spec.group, obj.spec.names.kind) in kinds:
+        return True
+    is_whole = not (spec.copy_to or spec.stack or spec.claim_name)
+    is_of_release = is_whole and obj.metadata.annotations.get(_HELM_NAMESPACE) == spec.namespace
+    return is_of_release or (kind_of(obj).built_in_name, obj.metadata.name) in names
+
+
+def _order(obj: ApiObject) -> tuple[object, ...]:
+    """Webhooks have no server yet, and a quota has not counted yet. Operators find what they had made."""
+    kind = kind_of(obj)
+    is_last = kind.group == ADMISSION_GROUP or kind.built_in_name in ("ResourceQuota", "APIService")
+    return is_last, kind.is_custom, any(_pod_specs(obj)), creation_order(obj), kind.kind != "ServiceAccount"
+
+
+def renewed(saved: M, spec: BackupRestoreSpec, remarks: list[str]) -> M:
+    """The object as it is created: without what the old cluster had given it, and harmless if it is a
+    copy."""
+    new = new_from_old(saved, existing_owners=())
+    if isinstance(new, volumes_pb2.PersistentVolumeClaim):
+        for key in BINDING:
+            new.metadata.annotations.pop(key, "")
+    elif isinstance(new, volumes_pb2.PersistentVolume):
+        new.spec.claim_ref.uid = new.spec.claim_ref.resource_version = ""
+    elif isinstance(new, services_pb2.Service) and new.spec.cluster_ip != "None":
+        new.spec.cluster_ip = ""
+        del new.spec.cluster_ips[:]
+    elif isinstance(new, batch_pb2.Job) and not new.spec.manual_selector:
+        new.spec.ClearField("selector")
+        for label in JOB_UID_LABELS:
+            new.metadata.labels.pop(label, "")
+            new.spec.template.metadata.labels.pop(label, "")
+    if spec.copy_to:
+        _make_copy(new, spec, remarks)
+    return new
+
+
+def _make_copy(new: ApiObject, spec: BackupRestoreSpec, remarks: list[str]) -> None:
+    if isinstance(new, core_pb2.Namespace):
+        new.metadata.name = spec.copy_to
+        new.metadata.labels.pop("kubernetes.io/metadata.name", "")
+    elif new.metadata.namespace:
+        new.metadata.namespace = spec.copy_to
+        if _HELM_NAMESPACE in new.metadata.annotations:
+            new.metadata.annotations[_HELM_NAMESPACE] = spec.copy_to
+    if isinstance(new, batch_pb2.CronJob):
+        new.spec.suspend = True
+        remarks.append(f"suspend {object_name(new)}")
+    elif isinstance(new, rbac_pb2.RoleBinding):
+        for subject in new.subjects:
+            subject.namespace = spec.copy_to if subject.namespace == spec.namespace else subject.namespace
+    elif isinstance(new, services_pb2.Service) and published_ports(new):
+        give_up_addresses(new)
+        outside: Any = new.spec
+        for field in (
+            "external_ips",
+            "external_traffic_policy",
+            "allocate_load_balancer_node_ports",
+            "load_balancer_class",
+            "load_balancer_source_ranges",
+        ):
+            outside.ClearField(field)
+        new.spec.type = "ClusterIP"
+        remarks.append(f"do not publish {object_name(new)}: its ports belong to the original")
+
+
+def give_up_addresses(service: services_pb2.Service) -> None:
+    """Let the cluster choose its node ports and the address of its load balancer, in place."""
+    service.spec.health_check_node_port, service.spec.load_balancer_ip = 0, ""
+    for port in service.spec.ports:
+        port.node_port = 0

@@ -1,0 +1,360 @@
+"""What a restore creates and replaces, and which nodes get its volumes. Pure; raises RefusedError."""
+
+from __future__ import annotations
+
+import copy
+import hashlib
+from collections import Counter
+from collections.abc import Container, Mapping, Sequence
+from dataclasses import dataclass
+from typing import cast
+
+from h9s._pb.api_pb2 import Operation
+from h9s._pb.batch_pb2 import Job
+from h9s._pb.cluster_backups_pb2 import BackupPart, BackupRestore, ClusterBackup
+from h9s._pb.config_pb2 import Secret, ServiceAccount
+from h9s._pb.core_pb2 import Namespace, Node, Pod
+from h9s._pb.images_pb2 import LoadedImage
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.services_pb2 import Service
+from h9s._pb.snapshots_pb2 import ClaimRestore
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
+from h9s.api import backups, conditions, loaded_images, replication, storage, tokens
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.loaded_images import size_text
+from h9s.api.objects import new_controller_ref, object_name
+from h9s.api.patch.undo import new_from_old, restored
+from h9s.apiserver.allocations import required_allocations
+from h9s.backups import objects
+from h9s.backups.inventory import Group, groups_of, is_provisioned, node_problem, uses
+from h9s.backups.state import SavedState
+from h9s.client import operations
+from h9s.errors import RefusedError
+from h9s.placement import filters
+from h9s.placement.node import observed_node
+from h9s.placement.node_affinity import matches_any
+from h9s.placement.pod_requirements import requirements_of
+from h9s.placement.volume_matching import node_affinity_terms
+from h9s.stacks.members import stack_of
+
+_REVISION = "deployment.kubernetes.io/revision"
+
+
+@dataclass(frozen=True)
+class Present:
+    """The cluster as it is. `objects`: by the uids of the saved ones of the same names. The rest by name."""
+
+    objects: Mapping[str, ApiObject]
+    nodes: Mapping[str, Node]
+    classes: Mapping[str, StorageClass]
+    volumes: Mapping[str, PersistentVolume]
+    allocations: Container[str]
+    #: Those that an earlier attempt has made.
+    orders: Mapping[str, ClaimRestore]
+
+
+@dataclass
+class Delivery:
+    """A part, and the node that gets it. `order`: if it becomes a claim's new volume."""
+
+    part: BackupPart
+    node: str = ""
+    order: ClaimRestore | None = None
+
+
+class Plan:
+    """`chosen`: saved objects; for a restore of all that is lost, the claims and LoadedImages."""
+
+    def __init__(
+        self,
+        restore: BackupRestore,
+        backup: ClusterBackup,
+        state: SavedState,
+        chosen: Sequence[ApiObject],
+        present: Present,
+    ) -> None:
+        self._restore, self._spec, self._backup = restore, restore.spec, backup
+        self._state, self._present = state, present
+        #: For people.
+        self.steps: list[str] = []
+        #: The data that would be replaced.
+        self.replaced: list[str] = []
+        #: What is lost and stays so.
+        self.missing: list[str] = []
+        self.unplaced: list[BackupPart] = []
+        self.namespace: Namespace | None = None
+        #: Those that ClaimRestores will create.
+        self.new_claims: list[PersistentVolumeClaim] = []
+        #: Those of each object.
+        self.writes: list[list[Operation]] = []
+        self.images: dict[str, list[LoadedImage]] = {}
+        self._deliveries: dict[tuple[str, str], Delivery] = {}
+        self._homes: dict[str, str] = {}
+        #: The nodes of volumes that exist, by their saved claims.
+        self._places: dict[tuple[str, str], str] = {}
+        if self._spec.storage_class_name and not self._provisioner(self._spec.storage_class_name):
+            raise RefusedError(
+                f"there is no class {self._spec.storage_class_name!r} of local or replicated volumes"
+            )
+        for saved in chosen:
+            self._add(saved, present.objects.get(saved.metadata.uid))
+        pods = state.of(Pod)
+        self._add_folders(pods)
+        groups = groups_of((part for part in backup.status.parts if part.type != backups.IMAGE), pods)
+        # Nodes that are still there keep their own volumes, before others are spread.
+        groups.sort(key=lambda group: group.parts[0].node_name not in present.nodes)
+        #: Those of each belong to the same pods.
+        self.groups = [placed for group in groups if (placed := self._place(group))]
+
+    def _add(self, saved: ApiObject, current: ApiObject | None) -> None:
+        if current is not None and current.metadata.HasField("deletion_timestamp") and self._spec.namespace:
+            raise RefusedError(f"{object_name(current)} is being deleted: wait until it is gone")
+        new = objects.renewed(saved, self._spec, self.steps)
+        if current is None and not self._spec.namespace:
+            return
+        if isinstance(saved, PersistentVolumeClaim):
+            self._add_claim(
+                saved, cast("PersistentVolumeClaim", new), cast("PersistentVolumeClaim | None", current)
+            )
+        elif isinstance(new, LoadedImage):
+            self._add_image(new, cast("LoadedImage | None", current))
+        elif current is None:
+            self._create(new, saved)
+        elif isinstance(current, PersistentVolume) and current.status.phase == "Released":
+            # Its claim comes back with another uid.
+            freed = copy.deepcopy(current)
+            freed.spec.claim_ref.uid = ""
+            self.writes.append([operations.update(freed)])
+        elif new.metadata.namespace:
+            self._replace(new, current)
+
+    def _create(self, new: ApiObject, saved: ApiObject, remark: str = "") -> None:
+        if isinstance(new, Service) and any(
+            each in self._present.allocations for each in required_allocations(new)
+        ):
+            objects.give_up_addresses(new)
+            remark = ": with other node ports or another address, because its own are taken"
+        is_built_in = isinstance(new, ServiceAccount) and new.metadata.name == "default"
+        writes = [operations.update(new) if is_built_in and self.namespace else operations.create(new)]
+        if isinstance(saved, Job) and any(
+            conditions.is_true(saved.status.conditions, end) for end in ("Complete", "Failed")
+        ):
+            writes.append(operations.update_status(Job(metadata=new.metadata, status=saved.status)))
+            remark = ": as finished, so it does not run again"
+        self.steps.append(f"create {object_name(new)}{remark}")
+        if isinstance(new, Namespace):
+            self.namespace = new
+        else:
+            self.writes.append(writes)
+
+    def _replace(self, new: ApiObject, current: ApiObject) -> None:
+        if isinstance(new, Pod | Job) or (isinstance(new, Secret) and new.type == tokens.SECRET_TYPE):
+            self.steps.append(f"keep {object_name(new)}: it cannot be changed")
+            return
+        if isinstance(new, Service) and isinstance(current, Service):
+            new.spec.cluster_ip, new.spec.cluster_ips[:] = current.spec.cluster_ip, current.spec.cluster_ips
+            ports = {(each.port, each.protocol): each.node_port for each in current.spec.ports}
+            for port in new.spec.ports:
+                port.node_port = port.node_port and ports.get((port.port, port.protocol), 0)
+        if _REVISION in current.metadata.annotations:
+            new.metadata.annotations[_REVISION] = current.metadata.annotations[_REVISION]
+        wanted = restored(current, new, kind_of(current))
+        if wanted != current and self._may_replace(new):
+            self.steps.append(f"replace {object_name(new)}")
+            # Controllers write its status while the volumes are downloaded.
+            wanted.metadata.resource_version = ""
+            self.writes.append([operations.update(wanted, uid=current.metadata.uid)])
+
+    def _may_replace(self, new: ApiObject) -> bool:
+        """After a failover, the restore finds what it has made itself."""
+        is_resumed = self._restore.status.phase == backups.RUNNING
+        if self._spec.existing == backups.KEEP or (is_resumed and not self._spec.existing):
+            self.steps.append(f"keep {object_name(new)}")
+            return False
+        self.replaced.append(object_name(new))
+        return True
+
+    def _add_image(self, new: LoadedImage, current: LoadedImage | None) -> None:
+        name = f"image {new.spec.image}"
+        if current is not None and current.spec.archive != new.spec.archive:
+            if current.spec.platforms != new.spec.platforms:
+                self.steps.append(f"keep {name}: it differs from the backup's, but all namespaces share it")
+        elif current is None or not self._present.nodes.keys() & loaded_images.holders(current):
+            part = backups.find_part(self._backup, "", new.spec.archive)
+            if part is None or not part.snapshot:
+                self.missing.append(f"{name}: load it again")
+            else:
+                self.images.setdefault(part.name, []).append(new)
+                self.steps.append(f"load {name}")
+
+    def _add_claim(
+        self, saved: PersistentVolumeClaim, new: PersistentVolumeClaim, current: PersistentVolumeClaim | None
+    ) -> None:
+        key, present = (saved.metadata.namespace, saved.metadata.name), self._present
+        part, old = (
+            backups.find_part(self._backup, *key),
+            self._state.find(PersistentVolume, "", saved.spec.volume_name),
+        )
+        volume = None if current is None else present.volumes.get(current.spec.volume_name)
+        if volume is not None:
+            self._places[key] = volume.metadata.labels.get(storage.HOSTNAME_LABEL, "")
+        if old is not None and not is_provisioned(old) and not self._spec.copy_to:
+            if part is not None and part.snapshot:
+                self._deliveries[key] = Delivery(part)
+            if current is None:
+                self._create(new, saved)
+            return
+        new.spec.volume_name = ""
+        new.spec.ClearField("selector")
+        name = "backup-" + hashlib.sha256(f"{self._restore.metadata.uid} {key}".encode()).hexdigest()[:16]
+        if part is None or not part.snapshot:
+            self._add_empty_claim(new, current, part, has_volume=volume is not None)
+        elif name in present.orders:
+            self._deliveries[key] = Delivery(part, present.orders[name].spec.node_name, present.orders[name])
+        elif volume is None or (self._spec.namespace and self._may_replace(new)):
+            if volume is not None and not is_provisioned(volume):
+                raise RefusedError(
+                    f"{object_name(new)} now has a volume that h9s has not made: delete the claim first"
+                )
+            order = ClaimRestore()
+            order.metadata.namespace, order.metadata.name = new.metadata.namespace, name
+            order.metadata.owner_references.append(new_controller_ref(self._restore))
+            order.spec.claim_name, order.spec.backup_restore_uid = key[1], self._restore.metadata.uid
+            order.spec.create_only = volume is None
+            order.spec.storage_class_name = (
+                self._spec.storage_class_name or storage.class_of(current or saved) or ""
+            )
+            record = self._state.find(ReplicatedVolume, "", saved.spec.volume_name)
+            order.status.backup.claim.CopyFrom(new)
+            order.status.backup.needed_bytes = (
+                record.spec.size_bytes if record else storage.room_for(part.size_bytes, part.files)
+            )
+            if old is not None and not self._spec.copy_to:
+                order.status.backup.reclaim_policy = old.spec.persistent_volume_reclaim_policy
+            self._deliveries[key] = Delivery(part, order=order)
+            self.new_claims += [new] if current is None else []
+
+    def _add_empty_claim(
+        self,
+        new: PersistentVolumeClaim,
+        current: PersistentVolumeClaim | None,
+        part: BackupPart | None,
+        *,
+        has_volume: bool,
+    ) -> None:
+        """A database must not start on an empty volume because its part has not arrived."""
+        is_lost = current is None or (bool(current.spec.volume_name) and not has_volume)
+        if self._spec.claim_name or (part is not None and is_lost):
+            self.missing.append(
+                f"claim {new.metadata.namespace}/{new.metadata.name} "
+                f"({part.problem if part else 'not covered'}): "
+                "restore it from another backup with --claim, or create it anew"
+            )
+        elif current is None:
+            if new.spec.storage_class_name not in self._present.classes:
+                new.spec.ClearField("storage_class_name")
+            self._create(new, new, ": empty, because the backup does not cover it")
+        elif self._spec.namespace:
+            self.steps.append(f"keep {object_name(new)}: the backup does not have its data")
+
+    def _add_folders(self, pods: Sequence[Pod]) -> None:
+        spec = self._spec
+        members = [
+            pod
+            for pod in pods
+            if spec.namespace in ("", pod.metadata.namespace) and spec.stack in ("", stack_of(pod))
+        ]
+        for part in self._backup.status.parts:
+            if "/" in part.name and not spec.claim_name and any(uses(pod, part) for pod in members):
+                if part.snapshot and part.source.ByteSize() and not spec.copy_to:
+                    self._deliveries[part.namespace, part.name] = Delivery(part)
+                else:
+                    why = part.problem or "`howbectl backup get` has its files"
+                    self.steps.append(f"leave out {backups.part_name(part)}: {why}")
+
+    # -- nodes and classes
+
+    def _place(self, group: Group) -> list[Delivery]:
+        """What was on one node stays together, and what was apart stays apart, as far as the nodes allow. So
+        the pods' affinities hold again."""
+        keys = [(part.namespace, part.name) for part in group.parts]
+        deliveries = [self._deliveries[key] for key in keys if key in self._deliveries]
+        if not deliveries:
+            return []
+        obstacles = {name: self._obstacle(node, group) for name, node in self._present.nodes.items()}
+        if wanted := self._spec.node_name:
+            obstacles = {wanted: obstacles.get(wanted, "there is no such node")}
+        able = [name for name, why in obstacles.items() if not why]
+        if not able:
+            causes = "; ".join(f"{name}: {why}" for name, why in list(obstacles.items())[:3])
+            self.missing.append(
+                f"a node for {backups.part_name(group.parts[0])} ({causes or 'there is none'})"
+            )
+            self.unplaced += group.parts
+            return []
+        old, load = group.parts[0].node_name, Counter(self._homes.values())
+        fixed = {*(each.node for each in deliveries), *(self._places.get(key) for key in keys)}
+
+        def rank(name: str) -> tuple[object, ...]:
+            fallbacks = sum(
+                self._class_on(name, each.order) != each.order.spec.storage_class_name
+                for each in deliveries
+                if each.order
+            )
+            return name not in fixed, fallbacks, name != self._homes.get(old, old), load[name], name
+
+        node = self._homes[old] = min(able, key=rank)
+        for each in deliveries:
+            self._assign(each, each.node or node)
+        return deliveries
+
+    def _obstacle(self, node: Node, group: Group) -> str:
+        name = node.metadata.name
+        if problem := node_problem(node, name):
+            return problem
+        if self._spec.node_name:
+            return ""
+        for part in () if self._spec.copy_to else group.parts:
+            terms = node_affinity_terms(PersistentVolume(spec=part.source))
+            if terms is not None and not matches_any(terms, name, node.metadata.labels):
+                return "the volume's nodeAffinity excludes it"
+        for pod in group.pods:
+            wishes = requirements_of(new_from_old(pod, existing_owners=()))
+            for reason in (
+                each for check in filters.STATIC_FILTERS for each in check(wishes, observed_node(node))
+            ):
+                return reason.detail
+        return "it is cordoned" if node.spec.unschedulable else ""
+
+    def _assign(self, delivery: Delivery, node: str) -> None:
+        delivery.node, order, size = node, delivery.order, size_text(delivery.part.size_bytes)
+        if order is None:
+            self.steps.append(f"fill {backups.part_name(delivery.part)} if it is empty: {size} on {node}")
+            return
+        spec, wanted = order.spec, order.spec.storage_class_name
+        spec.node_name, spec.storage_class_name = node, self._class_on(node, order)
+        step = (
+            f"{'create' if spec.create_only else 'replace the data of'} claim "
+            f"{order.metadata.namespace}/{spec.claim_name}"
+        )
+        remark = f", because {node} cannot give it class {wanted!r}" * (wanted != spec.storage_class_name)
+        self.steps.append(f"{step}: {size} on {node}, class {spec.storage_class_name}{remark}")
+
+    def _class_on(self, node: str, order: ClaimRestore) -> str:
+        """The one that is asked for, or else the default, or else a local one."""
+        default = storage.default_class(self._present.classes.values()) or StorageClass()
+        lacks_drbd = replication.offer_of(self._present.nodes[node]).problem or replication.refusal(
+            order.status.backup.claim
+        )
+        for name in (order.spec.storage_class_name, default.metadata.name):
+            provisioner = self._provisioner(name)
+            if self._spec.storage_class_name or (
+                provisioner and not (provisioner == replication.PROVISIONER and lacks_drbd)
+            ):
+                return name
+        return storage.LOCAL_PATH_CLASS
+
+    def _provisioner(self, class_name: str) -> str:
+        """ "Empty unless it is built in."""
+        found = self._present.classes.get(class_name, StorageClass()).provisioner
+        return found if found in (replication.PROVISIONER, *storage.LOCAL_PATH_PROVISIONERS) else ""

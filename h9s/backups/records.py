@@ -1,0 +1,76 @@
+"""Writes what the coordinator knows into the status of targets, backups and restores."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import logging
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+from typing import Any, TypeVar
+
+from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
+from h9s.client.client import Client
+from h9s.client.updates import read_merge_write
+from h9s.concurrency.tasks import cancel_and_wait
+from h9s.errors import H9sError, NotFoundError
+
+logger = logging.getLogger(__name__)
+
+R = TypeVar("R", BackupTarget, ClusterBackup, BackupRestore)
+
+#: Each report is a revision in the history, so they become rarer.
+_FIRST_REPORT_SECONDS, _REPORT_SECONDS, _SLOWDOWN = 1.0, 15.0, 1.1
+#: An object has room for about a megabyte.
+_MOST_LINES = 1500
+
+
+async def change(client: Client, obj: R, edit: Callable[[R], None]) -> R:
+    """Let `edit` change the current status in place. Raises NotFoundError if the object is gone."""
+
+    async def write(current: R) -> R:
+        if current.metadata.uid != obj.metadata.uid:
+            raise NotFoundError(f"{obj.metadata.name!r} was deleted meanwhile")
+        changed = copy.deepcopy(current)
+        edit(changed)
+        return current if changed == current else await client.update_status(changed)
+
+    return await read_merge_write(client, lambda: client.get(type(obj), obj.metadata.name), write)
+
+
+async def note(client: Client, obj: R, **fields: object) -> R:
+    """Replace these fields of the status."""
+
+    def edit(current: R) -> None:
+        status: Any = current.status
+        for name in fields:
+            status.ClearField(name)
+        status.MergeFrom(type(status)(**fields))
+
+    return await change(client, obj, edit)
+
+
+@asynccontextmanager
+async def showing(client: Client, obj: R, progress: Callable[[], str]) -> AsyncIterator[None]:
+    """Within the block, the object's message is the progress."""
+
+    async def report() -> None:
+        pause = _FIRST_REPORT_SECONDS
+        while True:
+            await asyncio.sleep(pause)
+            pause = min(pause * _SLOWDOWN, _REPORT_SECONDS)
+            try:
+                await note(client, obj, message=progress())
+            except H9sError as error:
+                logger.info("the progress of %s was not written: %s", obj.metadata.name, error.message)
+
+    reporting = asyncio.create_task(report())
+    try:
+        yield
+    finally:
+        await cancel_and_wait(reporting)
+
+
+def at_most(lines: Sequence[str], count: int = _MOST_LINES) -> list[str]:
+    """The first lines, and the number of the others."""
+    return [*lines[:count], f"and {len(lines) - count} more"] if len(lines) > count else list(lines)

@@ -1,0 +1,391 @@
+"""Carries out a BackupRestore. After a failover it is planned again, and finds its ClaimRestores by name.
+
+Nothing that exists changes before all data has arrived and the apiservers have agreed to all objects. Then
+the pods of the claims that are replaced stop, the objects are written, and those claims get their volumes:
+so no program meets the data of another version.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import logging
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+
+from h9s._pb.api_pb2 import Operation
+from h9s._pb.cluster_backups_pb2 import (
+    BackupJobRequest,
+    BackupJobResponse,
+    BackupPart,
+    BackupRestore,
+    ClusterBackup,
+)
+from h9s._pb.config_pb2 import ConfigMap, Secret
+from h9s._pb.core_pb2 import Namespace, Node, Pod
+from h9s._pb.images_pb2 import LoadedImage
+from h9s._pb.meta_pb2 import OwnerReference
+from h9s._pb.network_pb2 import Allocation
+from h9s._pb.services_pb2 import Service
+from h9s._pb.snapshots_pb2 import ClaimRestore
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
+from h9s.api import backups, snapshots, storage
+from h9s.api.kinds import ApiObject, M, is_unknown_kind, kind_of
+from h9s.api.loaded_images import size_text
+from h9s.api.objects import kind_of_any
+from h9s.backups import objects, records
+from h9s.backups.inventory import node_problem, uses
+from h9s.backups.plan import Delivery, Plan, Present
+from h9s.backups.target import Target
+from h9s.backups.trial import download, download_anywhere
+from h9s.client import operations
+from h9s.client.client import Client
+from h9s.client.images import name_images
+from h9s.client.updates import read_merge_write
+from h9s.concurrency.bounded import gather_bounded
+from h9s.errors import DamagedError, H9sError, InvalidError, NotFoundError, RefusedError, TimeoutExpiredError
+
+logger = logging.getLogger(__name__)
+
+#: On the pods of a restored cluster whose NFS volumes or host paths are not filled yet.
+GATE = "h9s.io/restore"
+_NODES_SECONDS = 600.0
+_FIRST_POLL_SECONDS, _POLL_SECONDS = 0.02, 1.0
+#: A transaction has room for twice as much.
+_COMMIT_OBJECTS, _COMMIT_BYTES = 200, 700_000
+#: Others are checked against objects of these kinds.
+_PREREQUISITES = ("CustomResourceDefinition", "ServiceAccount", "PriorityClass", "RuntimeClass")
+
+
+class Restoration:
+    """`targets`: by name."""
+
+    def __init__(self, client: Client, restore: BackupRestore, targets: Mapping[str, Target]) -> None:
+        self._client, self._restore, self._targets = client, restore, targets
+        self._bytes_done: dict[tuple[str, str], int] = {}
+        self._steps: list[str] = []
+        self._has_changed = False
+
+    async def run(self) -> None:
+        """Plan it, and carry it out if it is confirmed. Raises H9sError if the apiservers fail."""
+        restore = self._restore = await self._client.get(BackupRestore, self._restore.metadata.name)
+        phase = restore.status.phase
+        if phase in (backups.SUCCEEDED, backups.FAILED) or (phase and not restore.spec.confirmed):
+            return
+        try:
+            self._backup = await self._client.get(ClusterBackup, restore.spec.backup_name)
+            if (target := self._targets.get(self._backup.spec.target_name)) is None:
+                raise RefusedError(f"there is no target {self._backup.spec.target_name!r}")
+            self._target = target
+            async with target.reading():
+                await self._plan_and_act()
+            phase, message = backups.SUCCEEDED if restore.spec.confirmed else backups.PLANNED, ""
+        except TimeoutExpiredError:
+            # The apiservers are away. It goes on when they are back.
+            raise
+        except (H9sError, OSError) as error:
+            outcome = "A part was restored: run it again" if self._has_changed else "Nothing was restored"
+            phase, message = backups.FAILED, f"{error}. {outcome}"
+            await self._take_back()
+        logger.info("restore %s: %s %s", restore.metadata.name, phase, message)
+        await self._note(phase=phase, message=message, steps=records.at_most(self._steps))
+
+    async def _note(self, **fields: object) -> None:
+        status = (await records.note(self._client, self._restore, **fields)).status
+        self._restore = BackupRestore(metadata=self._restore.metadata, spec=self._restore.spec, status=status)
+
+    async def _plan_and_act(self) -> None:
+        spec = self._restore.spec
+        state = await self._target.state_of(self._backup)
+        if spec.nodes and self._restore.status.phase != backups.RUNNING:
+            await self._await_nodes()
+        chosen: Sequence[ApiObject] = [*state.of(PersistentVolumeClaim), *state.of(LoadedImage)]
+        if spec.namespace:
+            saved = await asyncio.to_thread(list, state.objects("", spec.namespace))
+            chosen = objects.select(saved, spec, self._steps)
+        present = await self._present(chosen)
+        plan = await asyncio.to_thread(Plan, self._restore, self._backup, state, chosen, present)
+        self._steps[:0] = plan.steps
+        if spec.namespace:
+            await self._check(plan)
+        if not spec.confirmed:
+            return
+        made = self._restore.status.made_namespace or plan.namespace is not None
+        await self._note(
+            phase=backups.RUNNING, message="", steps=records.at_most(self._steps), made_namespace=made
+        )
+        total = sum(each.part.size_bytes for group in plan.groups for each in group)
+
+        def progress() -> str:
+            return f"{size_text(sum(self._bytes_done.values()))} of {size_text(total)}"
+
+        async with records.showing(self._client, self._restore, progress):
+            if spec.namespace:
+                await self._restore_together(plan)
+                await self._restore_owners(chosen)
+            else:
+                await self._restore_each(plan)
+
+    async def _await_nodes(self) -> None:
+        """Otherwise the first machine of a new cluster would get all volumes."""
+        clock, wanted = self._client.clock, self._restore.spec.nodes
+        deadline = clock.monotonic() + _NODES_SECONDS
+        while (count := len(await self._able_nodes())) < (wanted if clock.monotonic() < deadline else 1):
+            await self._note(
+                message=f"{count} of {wanted} nodes are ready; it waits up to 10 minutes for the others"
+            )
+            await asyncio.sleep(_POLL_SECONDS)
+
+    async def _able_nodes(self) -> list[str]:
+        """A node that has just become ready still has the taint that says otherwise."""
+        return [
+            name
+            for name, node in (await self._by_name(Node)).items()
+            if not node_problem(node, name)
+            if not any(
+                taint.key.endswith(("/not-ready", "/unreachable", "/network-unavailable"))
+                for taint in node.spec.taints
+            )
+        ]
+
+    async def _present(self, chosen: Sequence[ApiObject]) -> Present:
+        current = zip(chosen, await gather_bounded(map(self._current, chosen)), strict=True)
+        return Present(
+            {saved.metadata.uid: each for saved, each in current if each is not None},
+            await self._by_name(Node),
+            await self._by_name(StorageClass),
+            await self._by_name(PersistentVolume),
+            await self._by_name(Allocation),
+            await self._orders(),
+        )
+
+    async def _current(self, saved: ApiObject) -> ApiObject | None:
+        metadata = objects.renewed(saved, self._restore.spec, []).metadata
+        try:
+            return (await self._client.look_up(kind_of(saved), metadata.name, metadata.namespace))[0]
+        except InvalidError as error:
+            if is_unknown_kind(error):
+                return None
+            raise
+
+    async def _by_name(self, cls: type[M]) -> dict[str, M]:
+        return {each.metadata.name: each for each in (await self._client.list(cls)).items}
+
+    async def _orders(self) -> dict[str, ClaimRestore]:
+        """Only those with the status that this restore gave them: others may create such objects too."""
+        return {
+            each.metadata.name: each
+            for each in (await self._client.list(ClaimRestore)).items
+            if each.spec.backup_restore_uid == self._restore.metadata.uid and each.status.HasField("backup")
+        }
+
+    async def _check(self, plan: Plan) -> None:
+        if plan.missing:
+            raise RefusedError(f"it lacks {'; '.join(records.at_most(plan.missing, 3))}")
+        if plan.replaced and self._restore.spec.existing != backups.REPLACE:
+            raise RefusedError(
+                f"it would replace {', '.join(records.at_most(plan.replaced, 3))}: say --replace, "
+                "--keep-existing, or --as NAMESPACE for a copy"
+            )
+        first = [] if plan.namespace is None else [operations.create(plan.namespace)]
+        claims = [[operations.create(claim)] for claim in plan.new_claims]
+        for commit in _commits([*claims, *plan.writes]):
+            await self._client.commit([*first, *commit], dry_run=True)
+            first += [each for each in commit if kind_of_any(each.object).built_in_name in _PREREQUISITES]
+
+    # -- a namespace
+
+    async def _restore_together(self, plan: Plan) -> None:
+        if plan.namespace is not None:
+            await self._client.create(plan.namespace)
+        deliveries = [each for group in plan.groups for each in group]
+        await self._deliver([each for each in deliveries if each.order])
+        for digest, images in plan.images.items():
+            await self._load(digest, images)
+        await self._deliver([each for each in deliveries if not each.order])
+        orders = [each.order for each in deliveries if each.order]
+        await self._allow(orders, "may_stop", lambda order: order.status.backup.stopped)
+        self._has_changed = True
+        # Before the objects: a StatefulSet would make itself an empty claim.
+        await self._allow([each for each in orders if each.spec.create_only], "may_bind", snapshots.is_over)
+        for commit in _commits(plan.writes):
+            await self._client.commit(commit)
+        await self._allow(
+            [each for each in orders if not each.spec.create_only], "may_bind", snapshots.is_over
+        )
+
+    async def _restore_owners(self, chosen: Sequence[ApiObject]) -> None:
+        """Owners have new uids."""
+        by_uid = {each.metadata.uid: each for each in chosen}
+        for saved in chosen:
+            references = [
+                copy.deepcopy(each) for each in saved.metadata.owner_references if each.uid in by_uid
+            ]
+            for reference in references:
+                owner = await self._current(by_uid[reference.uid])
+                reference.uid = "" if owner is None else owner.metadata.uid
+
+            async def write(current: ApiObject | None, owners: Sequence[OwnerReference] = references) -> None:
+                if current is not None and not current.metadata.owner_references:
+                    current.metadata.owner_references.extend(each for each in owners if each.uid)
+                    await self._client.commit([operations.update_owners(current)])
+
+            if references:
+                await read_merge_write(self._client, partial(self._current, saved), write)
+
+    async def _take_back(self) -> None:
+        """Nodes remove the volumes of deleted orders, and closed volumes open again."""
+        for order in (await self._orders()).values():
+            await self._client.commit([operations.delete(order)])
+        name = self._restore.spec.copy_to or self._restore.spec.namespace
+        if self._restore.status.made_namespace and not self._has_changed:
+            # Somebody may have begun to use it during the download.
+            for kind in (Pod, PersistentVolumeClaim, Secret, Service):
+                if (await self._client.list(kind, name)).items:
+                    return
+            if len((await self._client.list(ConfigMap, name)).items) <= 1:
+                with suppress(NotFoundError):
+                    await self._client.delete(Namespace, name)
+
+    # -- all that is lost
+
+    async def _restore_each(self, plan: Plan) -> None:
+        """One application that cannot be restored does not keep the others down."""
+        problems, unfilled = [f"it lacks {each}" for each in plan.missing], list(plan.unplaced)
+
+        async def attempt(work: Awaitable[None]) -> bool:
+            try:
+                await work
+            except (RefusedError, DamagedError) as error:
+                problems.append(error.message)
+                return False
+            self._has_changed = True
+            return True
+
+        async def restore_group(group: Sequence[Delivery]) -> None:
+            await self._deliver(group)
+            orders = [each.order for each in group if each.order]
+            await self._allow(orders, "may_stop", lambda order: order.status.backup.stopped)
+            await self._allow(orders, "may_bind", snapshots.is_over)
+
+        async def restore_on(node: str) -> None:
+            for group in plan.groups:
+                if group[0].node == node and not await attempt(restore_group(group)):
+                    unfilled.extend(each.part for each in group)
+
+        for digest, images in plan.images.items():
+            await attempt(self._load(digest, images))
+        await gather_bounded(map(restore_on, {group[0].node for group in plan.groups}))
+        for pod in (await self._client.list(Pod)).items:
+            if any(gate.name == GATE for gate in pod.spec.scheduling_gates):
+                await self._release(pod, plan, unfilled)
+        if problems:
+            raise RefusedError("; ".join(records.at_most(problems, 5)))
+
+    async def _release(self, pod: Pod, plan: Plan, unfilled: Sequence[BackupPart]) -> None:
+        """Let a gated pod start where its host paths were filled."""
+        name, namespace = pod.metadata.name, pod.metadata.namespace
+        saved = (await self._target.state_of(self._backup)).find(Pod, namespace, name) or pod
+        if any(uses(saved, part) for part in unfilled):
+            return
+
+        async def write(current: Pod) -> None:
+            gates = [gate for gate in current.spec.scheduling_gates if gate.name != GATE]
+            del current.spec.scheduling_gates[:]
+            current.spec.scheduling_gates.extend(gates)
+            for each in (each for group in plan.groups for each in group):
+                if each.part.source.HasField("host_path") and uses(saved, each.part):
+                    current.spec.node_selector.setdefault(storage.HOSTNAME_LABEL, each.node)
+            await self._client.update(current)
+
+        await read_merge_write(self._client, partial(self._client.get, Pod, name, namespace), write)
+
+    # -- parts
+
+    async def _deliver(self, deliveries: Sequence[Delivery]) -> None:
+        async def deliver_to(node: str) -> None:
+            for each in deliveries:
+                if each.node == node:
+                    await self._download(each)
+
+        await gather_bounded(map(deliver_to, {each.node for each in deliveries}))
+
+    async def _download(self, delivery: Delivery) -> None:
+        part, order = delivery.part, delivery.order
+        job, key = BackupJobRequest.Download(part=part), (part.namespace, part.name)
+
+        def on_news(news: BackupJobResponse) -> None:
+            if news.warning:
+                self._steps.append(news.warning)
+            elif news.bytes_done:
+                self._bytes_done[key] = min(news.bytes_done, part.size_bytes)
+
+        if order is not None:
+            if not order.metadata.uid:
+                await self._client.commit([operations.create(order), operations.update_status(order)])
+            order = await self._until(
+                order, lambda it: it.status.phase not in (snapshots.PENDING, snapshots.PREPARING)
+            )
+            job.restore_uid = order.metadata.uid
+        if order is None or order.status.phase == snapshots.UNPACKING:
+            await download(self._target, self._backup, delivery.node, job, on_news)
+        if order is not None:
+            await self._until(order, lambda it: it.status.phase != snapshots.UNPACKING)
+        self._bytes_done[key] = part.size_bytes
+
+    async def _load(self, digest: str, images: Sequence[LoadedImage]) -> None:
+        """One node gets the archive, and the others fetch it from there."""
+        part = backups.find_part(self._backup, "", digest)
+        assert part is not None
+        await download_anywhere(self._target, self._backup, BackupJobRequest.Download(part=part))
+        await name_images(self._client, [image.spec for image in images])
+
+    async def _allow(
+        self, orders: Sequence[ClaimRestore], step: str, is_done: Callable[[ClaimRestore], bool]
+    ) -> None:
+        """Let all of them take the step at one revision, and wait until they have."""
+
+        async def read() -> list[ClaimRestore]:
+            return [await self._until(order, lambda _: True) for order in orders]
+
+        async def write(current: list[ClaimRestore]) -> None:
+            for order in current:
+                setattr(order.status.backup, step, True)
+            await self._client.commit([operations.update_status(order) for order in current])
+
+        if orders:
+            await read_merge_write(self._client, read, write)
+        for order in orders:
+            await self._until(order, is_done)
+
+    async def _until(self, order: ClaimRestore, condition: Callable[[ClaimRestore], bool]) -> ClaimRestore:
+        """It needs no time limit: the order's controller fails it when its node is lost."""
+        pause, metadata = _FIRST_POLL_SECONDS, order.metadata
+        while True:
+            current, _ = await self._client.look_up(ClaimRestore, metadata.name, metadata.namespace)
+            if (
+                current is None
+                or current.status.phase == snapshots.FAILED
+                or not current.status.HasField("backup")
+            ):
+                cause = (current and current.status.message) or "its ClaimRestore was deleted"
+                raise RefusedError(f"claim {metadata.namespace}/{order.spec.claim_name}: {cause}")
+            if condition(current):
+                return current
+            await asyncio.sleep(pause)
+            pause = min(pause * 1.2, _POLL_SECONDS)
+
+
+def _commits(writes: Sequence[Sequence[Operation]]) -> Iterator[list[Operation]]:
+    """As few transactions as can hold them; usually one."""
+    commit: list[Operation] = []
+    size = 0
+    for write in writes:
+        more = sum(each.ByteSize() for each in write)
+        if commit and (len(commit) >= _COMMIT_OBJECTS or size + more > _COMMIT_BYTES):
+            yield commit
+            commit, size = [], 0
+        commit, size = [*commit, *write], size + more
+    if commit:
+        yield commit

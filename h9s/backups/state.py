@@ -1,0 +1,130 @@
+"""The objects and keys of a backup: one snapshot in the repository "cluster", which is written last.
+
+    backup.json       the ClusterBackup, which names the snapshots of all parts
+    cluster.tar.gz    cluster.backup as `howbectl cluster backup` writes it, and the files of the keys
+
+Compressed, the archive shares no data with earlier ones, so damage to one backup does not reach the next.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import tarfile
+from collections.abc import Iterator, Mapping
+from contextlib import aclosing
+from pathlib import Path
+from typing import cast
+
+from google.protobuf import json_format
+
+from h9s._pb.cluster_backups_pb2 import ClusterBackup
+from h9s.api import backups
+from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, M, kind_of
+from h9s.api.objects import decode, object_key, parse_key
+from h9s.apiserver.secret_encryption import SecretEncryption, load_keys
+from h9s.apiserver.settings import Settings
+from h9s.client.client import Client
+from h9s.errors import DamagedError, RefusedError, UnsupportedError
+from h9s.files.backup_file import MAGIC, BackupReader, encode_frame
+from h9s.files.durable import write_private
+from h9s.restic.process import in_memory
+from h9s.restic.repository import Repository
+from h9s.store import backup as backup_format
+from h9s.store.keyspace import KeyspaceView
+
+DESCRIPTION, ARCHIVE = "backup.json", "cluster.tar.gz"
+OBJECTS, CA, CA_KEY = "cluster.backup", "ca.crt", "ca.key"
+SECRET_KEYS, JOIN_TOKENS = "secret-keys.yaml", "join-tokens.yaml"
+#: How the tags of its snapshot begin. Those of the parts have the first two.
+NAME_TAG, UID_TAG, PHASE_TAG, REVISION_TAG = "backup=", "uid=", "status=", "revision="
+
+
+class SavedState:
+    """The content of the archive. All but `find` and `of` take long, and belong in a thread."""
+
+    def __init__(self, files: Mapping[str, bytes]) -> None:
+        """Checks the objects against their checksum. Raises DamagedError, UnsupportedError."""
+        self.files = files
+        reader = BackupReader(io.BytesIO(files.get(OBJECTS, b"")), name=OBJECTS)
+        self.snapshot, self.summary = backup_format.decode(reader), reader.summary
+        with in_memory(files.get(SECRET_KEYS, b"")) as path:
+            self.secret_keys = load_keys(Path(path)) if SECRET_KEYS in files else ()
+        self._stored = KeyspaceView(self.snapshot.groups, revision=self.snapshot.revision)
+        self._encryption = SecretEncryption(self.secret_keys)
+
+    def find(self, cls: type[M], namespace: str, name: str) -> M | None:
+        """One object."""
+        found = self._stored.get(object_key(kind_of(cls), namespace, name))
+        return None if found is None else cast("M", cls.FromString(self._encryption.decrypt(found).value))
+
+    def of(self, cls: type[M]) -> list[M]:
+        """All objects of a kind, but not Secrets."""
+        return [cast("M", cls.FromString(each.value)) for each in self._stored.scan(kind_of(cls).key_prefix)]
+
+    def objects(self, *namespaces: str) -> Iterator[ApiObject]:
+        """All objects, or those of some namespaces, where "" stands for the cluster's own."""
+        for each in self._stored.scan("/"):
+            kind, namespace, _ = parse_key(each.key)
+            if not namespaces or namespace in namespaces:
+                yield decode(kind, self._encryption.decrypt(each).value, 0)
+
+    def write(self, backup: ClusterBackup, folder: Path) -> None:
+        """Write both files of the snapshot."""
+        described = ClusterBackup(spec=backup.spec, status=backup.status)
+        described.metadata.name, described.metadata.uid = backup.metadata.name, backup.metadata.uid
+        write_private(folder / DESCRIPTION, json_format.MessageToJson(described).encode())
+        with tarfile.open(folder / ARCHIVE, "w:gz", compresslevel=3) as archive:
+            for name, content in self.files.items():
+                entry = tarfile.TarInfo(name)
+                entry.size, entry.mode, entry.mtime = len(content), 0o600, backup.status.start_time.seconds
+                archive.addfile(entry, io.BytesIO(content))
+
+
+async def take_state(client: Client, apiserver_config: Path) -> SavedState:
+    """The cluster's objects at this revision, and this server's keys."""
+    async with aclosing(client.backup()) as records:
+        frames = [MAGIC] + [encode_frame(record) async for record in records]
+    return await asyncio.to_thread(_with_keys, frames, apiserver_config)
+
+
+def _with_keys(frames: list[bytes], apiserver_config: Path) -> SavedState:
+    settings = Settings.load(apiserver_config)
+    paths = {CA: settings.pki.ca, CA_KEY: settings.pki.ca_key}
+    optional = {SECRET_KEYS: settings.secret_keys, JOIN_TOKENS: settings.join_tokens}
+    keys = {name: path.read_bytes() for name, path in (paths | optional).items() if path is not None}
+    return SavedState({OBJECTS: b"".join(frames), **keys})
+
+
+async def read_description(repository: Repository, snapshot: str) -> ClusterBackup:
+    """Also one of a newer version, as far as this one understands it."""
+    content = await repository.read_file(snapshot, DESCRIPTION)
+    try:
+        backup = json_format.Parse(content, ClusterBackup(), ignore_unknown_fields=True)
+    except (json_format.ParseError, ValueError) as error:
+        raise DamagedError(f"{DESCRIPTION} in snapshot {snapshot} is damaged: {error}") from error
+    backup.status.snapshot = snapshot
+    return backup
+
+
+async def read_state(repository: Repository, backup: ClusterBackup) -> SavedState:
+    """Raises UnsupportedError for a backup of a newer version, RefusedError for one that is not stored."""
+    name, status = backup.metadata.name, backup.status
+    if not status.snapshot:
+        state = "is not finished" if backups.is_unfinished(backup) else f"has failed: {status.message}"
+        raise RefusedError(f"backup {name!r} {state}")
+    if status.feature_level > ALL_KINDS_LEVEL:
+        raise UnsupportedError(f"backup {name!r} was made by a newer h9s ({status.version}): upgrade first")
+    with in_memory(b"") as path, open(path, "r+b") as file:  # noqa: ASYNC230  # It is on no disk.
+        await repository.dump(status.snapshot, ARCHIVE, file)
+        return await asyncio.to_thread(_unpacked, path)
+
+
+def _unpacked(path: str) -> SavedState:
+    try:
+        with tarfile.open(path) as archive:
+            return SavedState(
+                {each.name: file.read() for each in archive if (file := archive.extractfile(each))}
+            )
+    except (tarfile.TarError, EOFError) as error:
+        raise DamagedError(f"{ARCHIVE} is damaged: {error}") from error

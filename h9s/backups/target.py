@@ -1,0 +1,238 @@
+"""An open target: its repositories, their locks, and the jobs that nodes do with them.
+
+Whoever opens a repository reads all of it, so there are two. The user's password opens both. Nodes get a
+password that opens only that of the volumes; it is derived from the master key of the other.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import hmac
+import logging
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+from typing import TypeVar
+
+from h9s._pb.cluster_backups_pb2 import BackupJobRequest, BackupJobResponse, BackupTarget, ClusterBackup
+from h9s._pb.cluster_backups_pb2_grpc import BackupJobsStub
+from h9s._pb.config_pb2 import Secret
+from h9s._pb.core_pb2 import Node
+from h9s.api import backups
+from h9s.backups import records
+from h9s.backups.inventory import node_problem
+from h9s.backups.state import SavedState, read_state
+from h9s.client.client import Client
+from h9s.concurrency.time_limit import time_limit
+from h9s.errors import (
+    ConflictError,
+    DamagedError,
+    DiskFullError,
+    H9sError,
+    NotFoundError,
+    RefusedError,
+    UnauthenticatedError,
+)
+from h9s.kubelet.peers import peer_channel
+from h9s.restic import guard
+from h9s.restic.credentials import CLUSTER, access_to
+from h9s.restic.repository import Repository
+
+logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+#: After so long, a job's restic has ended: the node notices the silence, or else the guard does.
+DEAD_SECONDS = 2.0 * guard.SILENCE_SECONDS + guard.CLEANUP_SECONDS
+#: restic itself gives up a lock that it could not renew for so long.
+_ABANDONED_SECONDS = 30 * 60.0
+_LOCK_CHECK_SECONDS, _STATE_SECONDS = 5.0, 60.0
+_REMEMBERED_HOLDERS = 200
+_KEPT_ERRORS = (ConflictError, DamagedError, DiskFullError)
+
+
+class Target:
+    """Methods raise H9sError and OSError."""
+
+    def __init__(self, client: Client, record: BackupTarget) -> None:
+        self.client, self.record = client, record
+        self._data: dict[str, bytes] = {}
+        self._nodes_password = ""
+        self._states: dict[str, SavedState] = {}
+        #: By repository.
+        self._key_ids: dict[str, str] = {}
+        #: The processes that may have left a lock, and when their jobs ended on the monotonic clock.
+        self._holders = dict.fromkeys(record.status.lock_holders, client.clock.monotonic())
+        self._holders_changed = asyncio.Event()
+        #: By the id of a lock: its holder, and when it was first seen.
+        self._locks: dict[str, tuple[str, float]] = {}
+        #: Held while data is removed, which must not happen under `readers`.
+        self.cleaning, self.readers = asyncio.Lock(), 0
+
+    async def refresh(self) -> None:
+        """Read the target's settings and keys again."""
+        name = self.record.metadata.name
+        self.record = await self.client.get(BackupTarget, name)
+        secret, _ = await self.client.look_up(Secret, backups.secret_name(name), backups.NAMESPACE)
+        self._data = dict(secret.data) if secret else {}
+
+    async def open(self, *, may_create: bool) -> None:
+        """Try the password. Only a new target is created: a folder may be empty because it is not mounted."""
+        cluster = self.repository()
+        try:
+            key = await cluster.master_key()
+        except NotFoundError:
+            if not may_create:
+                raise
+            await cluster.create()
+            key = await cluster.master_key()
+        password = hmac.digest(key.encode(), b"h9s volumes", "sha256").hex()
+        if password != self._nodes_password:
+            self._nodes_password = password
+            self._key_ids.clear()
+
+    def repository(self, name: str = CLUSTER) -> Repository:
+        """With the user's password."""
+        return Repository(access_to(self.record.spec, self._data, name))
+
+    async def for_nodes(self, name: str, *, may_create: bool = False) -> Repository:
+        """A repository of volumes, with the nodes' password."""
+        if not self._nodes_password:
+            await self.open(may_create=False)
+        users, nodes = self.repository(name), self.repository(name)
+        nodes.access.password = self._nodes_password
+        if name not in self._key_ids:
+            try:
+                self._key_ids[name] = await nodes.key_id()
+            except (NotFoundError, UnauthenticatedError) as error:
+                if not may_create:
+                    raise
+                if isinstance(error, NotFoundError):
+                    await users.create()
+                await self.locked(users, lambda it: it.add_password(self._nodes_password))
+                self._key_ids[name] = await nodes.key_id()
+        nodes.access.key_id = self._key_ids[name]
+        return nodes
+
+    @asynccontextmanager
+    async def reading(self) -> AsyncIterator[None]:
+        """Within the block, this cluster removes nothing from the target."""
+        async with self.cleaning:
+            self.readers += 1
+        try:
+            await self.refresh()
+            yield
+        finally:
+            self.readers -= 1
+
+    async def state_of(self, backup: ClusterBackup) -> SavedState:
+        """It is kept for a while: a restore is planned before it is confirmed, and again after."""
+        snapshot = backup.status.snapshot
+        if snapshot not in self._states:
+            self._states = {snapshot: await read_state(self.repository(), backup)}
+            asyncio.get_running_loop().call_later(_STATE_SECONDS, self._states.clear)
+        return self._states[snapshot]
+
+    # -- locks
+
+    async def locked(self, repository: Repository, work: Callable[[Repository], Awaitable[T]]) -> T:
+        """Do work that takes a lock. It waits for others' locks until the target's timeout."""
+        clock = self.client.clock
+        deadline, timeout = None, self.record.spec.timeout_seconds
+        while True:
+            try:
+                return await self._noting_holders(repository, work)
+            except ConflictError as error:
+                deadline = deadline or clock.monotonic() + timeout
+                # The work itself is not repeated meanwhile: it may freeze pods.
+                while clock.monotonic() < deadline and not await self._is_unlocked(repository):  # noqa: ASYNC110
+                    await asyncio.sleep(min(_LOCK_CHECK_SECONDS, timeout))
+                if clock.monotonic() >= deadline:
+                    raise RefusedError(
+                        f"{error.message}. If that process has ended, run `restic unlock --remove-all` in "
+                        f"{repository.access.url}"
+                    ) from None
+
+    async def _noting_holders(self, repository: Repository, work: Callable[[Repository], Awaitable[T]]) -> T:
+        started = set()
+
+        def on_holder(holder: str, holds: bool) -> None:
+            if holds:
+                started.add(holder)
+                self._holders[holder] = float("inf")
+            elif holder in started:
+                self._holders.pop(holder, None)
+            self._holders_changed.set()
+
+        try:
+            return await work(replace(repository, on_holder=on_holder))
+        finally:
+            self._holders |= dict.fromkeys(started & self._holders.keys(), self.client.clock.monotonic())
+
+    async def _is_unlocked(self, repository: Repository) -> bool:
+        """Removes the locks if all of them are known to be dead. No wall clock is asked."""
+        locks, now = await repository.locks(), self.client.clock.monotonic()
+        for lock in locks:
+            if lock not in self._locks:
+                try:
+                    self._locks[lock] = await repository.holder_of(lock), now
+                except RefusedError as error:
+                    logger.info("lock %s has gone, or cannot be read: %s", lock, error.message)
+                    return False
+        for holder, first_seen in map(self._locks.__getitem__, locks):
+            if now - self._holders.get(holder, now) <= DEAD_SECONDS and now - first_seen < _ABANDONED_SECONDS:
+                return False
+        if locks:
+            if await repository.locks() != locks:
+                return False
+            logger.warning("removing the locks of dead jobs from %s", repository.access.url)
+            await repository.remove_locks()
+        return True
+
+    async def record_holders(self) -> None:
+        """Until cancelled, let the next coordinator know whose locks it may remove."""
+        while await self._holders_changed.wait():
+            self._holders_changed.clear()
+            try:
+                holders = list(self._holders)[-_REMEMBERED_HOLDERS:]
+                await records.note(self.client, self.record, lock_holders=holders)
+            except H9sError as error:
+                logger.warning("the holders of locks were not recorded: %s", error.message)
+
+    # -- nodes
+
+    async def run_job(
+        self,
+        node_name: str,
+        job: BackupJobRequest,
+        on_news: Callable[[BackupJobResponse], None],
+        repository: Repository,
+    ) -> None:
+        """Have a node do the job. Errors name the node."""
+        node, _ = await self.client.look_up(Node, node_name)
+        if (problem := node_problem(node, node_name)) or node is None:
+            raise RefusedError(problem)
+        request = copy.deepcopy(job)
+        request.repository.CopyFrom(repository.access)
+        try:
+            async with peer_channel(node, self.client.config) as channel:
+                call = BackupJobsStub(channel).RunBackupJob()
+                while True:
+                    async with time_limit(DEAD_SECONDS):
+                        # If the call has ended, reading says why.
+                        with suppress(asyncio.InvalidStateError):
+                            await call.write(request)
+                        request, news = BackupJobRequest(), await call.read()
+                    if not isinstance(news, BackupJobResponse):
+                        return
+                    if holder := news.lock_holder or news.released_holder:
+                        repository.on_holder(holder, bool(news.lock_holder))
+                    on_news(news)
+        except TimeoutError:
+            raise RefusedError(f"node {node_name!r} has stopped answering") from None
+        except H9sError as error:
+            known = next((each for each in _KEPT_ERRORS if isinstance(error, each)), RefusedError)
+            cure = ". A folder must be mounted at the same path on all machines"
+            cure *= isinstance(error, NotFoundError) and self.record.spec.url.startswith("/")
+            raise known(f"node {node_name!r}: {error.message}{cure}") from error

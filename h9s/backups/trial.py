@@ -1,0 +1,93 @@
+"""Trial restores, and what follows when any restore meets damage."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Callable
+
+from h9s._pb.cluster_backups_pb2 import (
+    BackupJobRequest,
+    BackupJobResponse,
+    BackupTarget,
+    BackupTrial,
+    ClusterBackup,
+)
+from h9s._pb.core_pb2 import Node
+from h9s.api import backups
+from h9s.backups import records, schedule
+from h9s.backups.inventory import node_problem
+from h9s.backups.state import read_description, read_state
+from h9s.backups.target import Target
+from h9s.clock import now_timestamp
+from h9s.errors import DamagedError, H9sError, RefusedError
+
+logger = logging.getLogger(__name__)
+
+_NODES_TRIED = 3
+
+
+async def give_up_repository(target: Target, backup: ClusterBackup) -> None:
+    """The repository of the backup's parts is damaged: let the next backup begin a new one."""
+
+    def count(record: BackupTarget) -> None:
+        record.status.damaged_repositories += schedule.volumes_repository(record) == backup.status.repository
+
+    target.record = await records.change(target.client, target.record, count)
+
+
+async def download(
+    target: Target,
+    backup: ClusterBackup,
+    node: str,
+    job: BackupJobRequest.Download,
+    on_news: Callable[[BackupJobResponse], None] = lambda _: None,
+) -> None:
+    """Have a node get a part. Damage is recorded, and raised."""
+    try:
+        repository = await target.for_nodes(backup.status.repository)
+        await target.run_job(node, BackupJobRequest(download=job), on_news, repository)
+    except DamagedError as error:
+        message = f"{backups.part_name(job.part)}: {error.message}"
+        await give_up_repository(target, backup)
+        await records.note(target.client, backup, phase=backups.DAMAGED, message=message)
+        raise DamagedError(message) from error
+    except H9sError as error:
+        raise RefusedError(f"{backups.part_name(job.part)}: {error.message}") from error
+
+
+async def try_backup(target: Target, backup: ClusterBackup) -> None:
+    """Restore the objects and one part after the other, and record the result."""
+    client, trial, verdict = target.client, BackupTrial(number=backup.spec.trial), {}
+    try:
+        async with target.reading():
+            state = await read_state(target.repository(), backup)
+            described = (await read_description(target.repository(), backup.status.snapshot)).status
+            # Each is decoded, and each Secret decrypted with the backup's own keys.
+            await asyncio.to_thread(deque, state.objects(), 0)
+            for part in described.parts:
+                if part.snapshot:
+                    await download_anywhere(target, backup, BackupJobRequest.Download(part=part, trial=True))
+        # One that was damaged may have been repaired.
+        verdict = {"phase": described.phase, "message": described.message}
+    except (H9sError, OSError) as error:
+        trial.problem = str(error)
+        if isinstance(error, DamagedError):
+            verdict = {"phase": backups.DAMAGED, "message": error.message}
+    trial.time.CopyFrom(now_timestamp(client.clock))
+    logger.info("trial restore of %s: %s", backup.metadata.name, trial.problem or "passed")
+    await records.note(client, backup, trial=trial, **verdict)
+
+
+async def download_anywhere(target: Target, backup: ClusterBackup, job: BackupJobRequest.Download) -> None:
+    """On the part's own node, or else on another that may have more room."""
+    nodes = (await target.client.list(Node)).items
+    able = [node.metadata.name for node in nodes if not node_problem(node, "")]
+    problems = []
+    for name in sorted(able, key=lambda name: name != job.part.node_name)[:_NODES_TRIED]:
+        try:
+            return await download(target, backup, name, job)
+        except RefusedError as error:
+            problems.append(error.message)
+    raise RefusedError(problems[0] if problems else "no node is ready")

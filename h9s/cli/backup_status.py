@@ -1,0 +1,39 @@
+"""What `cluster status` and `notify` say of backup targets. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from h9s._pb.cluster_backups_pb2 import BackupTarget
+from h9s.api.backups import problems
+from h9s.syntax.durations import human_duration
+
+
+def ages(target: BackupTarget, now: float) -> str:
+    """`last complete 5h ago, last proven never`."""
+    complete, proven = (
+        f"{human_duration(max(now - time.seconds, 0))} ago" if time.seconds else "never"
+        for time in (target.status.last_complete_time, target.status.last_proven_time)
+    )
+    return f"last complete {complete}, last proven {proven}"
+
+
+def lines(targets: Sequence[BackupTarget], now: float) -> list[str]:
+    """The warnings and the ages of each target."""
+    found = []
+    for target in targets:
+        about = f"backups to {target.metadata.name}"
+        wrong = (*problems(target, now).values(), *target.status.warnings)
+        found += [*(f"warning: {about}: {each}" for each in wrong), f"{about}: {ages(target, now)}"]
+    return found or ["volumes are not backed up: see `howbectl backup target add`"]
+
+
+def document(target: BackupTarget, now: float) -> dict[str, Any]:
+    """The same for programs. What has never happened is None."""
+    status = target.status
+    found: dict[str, Any] = {"name": target.metadata.name}
+    for key, time in (("lastComplete", status.last_complete_time), ("lastProven", status.last_proven_time)):
+        found[f"{key}Time"] = time.ToJsonString() if time.seconds else None
+        found[f"{key}AgeSeconds"] = max(int(now) - time.seconds, 0) if time.seconds else None
+    return found | {"problems": problems(target, now), "warnings": list(status.warnings)}

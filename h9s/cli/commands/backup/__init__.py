@@ -1,0 +1,199 @@
+"""`howbectl backup`: backups of everything, on a target outside the cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import posixpath
+import sys
+import time
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import TYPE_CHECKING
+
+import click
+
+from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup, ClusterBackupSpec
+from h9s._pb.meta_pb2 import ObjectMeta
+from h9s.api import backups
+from h9s.cli.commands.backup import views
+from h9s.cli.commands.backup.restore import restore_command
+from h9s.cli.commands.backup.target import keys_of, target_command
+from h9s.cli.commands.backup.waiting import run, until
+from h9s.cli.errors import CommandError
+from h9s.cli.options import group, pass_session
+from h9s.cli.printers.tables import printable
+from h9s.cli.session import Session
+from h9s.client import operations
+from h9s.client.updates import read_merge_write
+from h9s.errors import UsageError
+from h9s.restic.credentials import access_to
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+_POLL_SECONDS = 0.2
+
+
+@group("backup")
+def backup_command() -> None:
+    """Back up objects, keys, volumes and loaded images to another place, and restore them."""
+
+
+backup_command.add(target_command)
+backup_command.add(restore_command)
+
+
+@backup_command.command("create")
+@click.argument("name", required=False)
+@click.option("--target", default="", help="Needed if there are several.")
+@pass_session
+def create(session: Session, name: str | None, target: str) -> None:
+    """Make a backup, and wait for it. It fails unless the backup is complete.
+
+    Unlike a scheduled one, it stays until you remove it. The default NAME has the time in UTC.
+    """
+    name = name or time.strftime("manual-%Y%m%d-%H%M%S", time.gmtime(session.now))
+
+    async def make(client: Client) -> ClusterBackup:
+        names = [each.metadata.name for each in (await client.list(BackupTarget)).items]
+        if not names:
+            raise CommandError("there is no target yet: see `howbectl backup target add --help`")
+        if target not in names and (target or len(names) > 1):
+            raise UsageError(f"--target must be one of {', '.join(names)}")
+        old, _ = await client.look_up(ClusterBackup, name)
+        if old is not None and old.status.phase == backups.FAILED:
+            await client.commit([operations.delete_unchanged(old)])
+        backup = ClusterBackup(
+            metadata=ObjectMeta(name=name), spec=ClusterBackupSpec(target_name=target or names[0])
+        )
+        return await until(client, await client.create(backup), lambda it: not backups.is_unfinished(it))
+
+    made = run(session, make)
+    _show(views.description(made, session.now) if made.status.snapshot else ())
+    if problem := backups.problem_of(made):
+        raise CommandError(printable(problem))
+
+
+@backup_command.command("ls")
+@pass_session
+def list_backups(session: Session) -> None:
+    """List the backups, with the age of the last complete and of the last proven one.
+
+    For programs: `howbectl get clusterbackups -o json`.
+    """
+
+    async def read(client: Client) -> Iterable[str]:
+        targets, found = await client.list(BackupTarget), await client.list(ClusterBackup)
+        return views.listing(
+            targets.items, found.items, (await client.list(BackupRestore)).items, session.now
+        )
+
+    _show(run(session, read))
+
+
+@backup_command.command("describe")
+@click.argument("name")
+@pass_session
+def describe(session: Session, name: str) -> None:
+    """Show what a backup has, and what it does not cover."""
+    backup = run(session, lambda client: client.get(ClusterBackup, name))
+    _show([*views.description(backup, session.now), backups.problem_of(backup) or backup.status.message])
+
+
+@backup_command.command("verify")
+@click.argument("name")
+@pass_session
+def verify(session: Session, name: str) -> None:
+    """Do a trial restore now: into scratch space, where all is checked against its checksums."""
+
+    async def try_it(client: Client) -> ClusterBackup:
+        asked = await _ask(client, name, lambda spec: ClusterBackupSpec(trial=spec.trial + 1))
+        return await until(client, asked, lambda it: it.status.trial.number >= asked.spec.trial)
+
+    tried = run(session, try_it)
+    if not tried.status.trial.problem:
+        click.echo(f"all that backup {name} has was restored and checked")
+    if problem := backups.problem_of(tried):
+        raise CommandError(printable(problem))
+
+
+@backup_command.command("get")
+@click.argument("name")
+@click.argument("claim")
+@click.argument("path")
+@pass_session
+def get(session: Session, name: str, claim: str, path: str) -> None:
+    """Print one file of a claim, or of POD/VOLUME. A folder comes as a tar archive.
+
+    This computer needs restic, and must reach the target.
+    """
+    from h9s.restic.repository import Repository
+
+    async def fetch(client: Client) -> None:
+        backup = await client.get(ClusterBackup, name)
+        part = backups.find_part(backup, session.namespace, claim)
+        if part is None or not part.snapshot:
+            raise CommandError(
+                f"backup {name} does not have {session.namespace}/{claim}: see `howbectl backup "
+                f"describe {name}`"
+            )
+        target = await client.get(BackupTarget, backup.spec.target_name)
+        access = access_to(target.spec, await keys_of(client, target.metadata.name), backup.status.repository)
+        inside = posixpath.normpath(f"/{path.lstrip('/')}").rstrip("/")
+        await Repository(access).dump(part.snapshot, f"/{part.path}{inside}", sys.stdout.buffer)
+
+    run(session, fetch)
+
+
+@backup_command.command("rm")
+@click.argument("name")
+@click.option("--force", is_flag=True, help="Even if it is the target's last complete one.")
+@pass_session
+def remove(session: Session, name: str, force: bool) -> None:
+    """Delete a backup from its target, or cancel one that is being made."""
+
+    async def delete(client: Client) -> None:
+        backup = await client.get(ClusterBackup, name)
+        target, _ = await client.look_up(BackupTarget, backup.spec.target_name)
+        if target is None or not (backup.status.snapshot or backups.is_unfinished(backup)):
+            await client.commit([operations.delete_unchanged(backup)])
+            return
+        if backup.status.owner not in ("", target.status.owner):
+            raise CommandError(
+                f"another cluster has made {name}, or this one before it was restored. Only restic "
+                f"deletes it: its "
+                f"snapshots have the host {printable(backup.status.owner)}"
+            )
+        complete = [
+            each.metadata.name
+            for each in (await client.list(ClusterBackup)).items
+            if (each.spec.target_name, each.status.owner) == (backup.spec.target_name, backup.status.owner)
+            if each.status.phase == backups.COMPLETE and not each.spec.remove
+        ]
+        if complete == [name] and not force:
+            raise CommandError(f"{name} is the last complete backup: make another first, or say --force")
+        await _ask(client, name, lambda _: ClusterBackupSpec(remove=True))
+        while (await client.look_up(ClusterBackup, name))[0] is not None:
+            await asyncio.sleep(_POLL_SECONDS)
+            if problem := (await client.get(BackupTarget, backup.spec.target_name)).status.cleanup_problem:
+                raise CommandError(
+                    f"{printable(problem)}. It is tried again each hour, and by `backup target set`"
+                )
+
+    run(session, delete)
+    click.echo(f"backup {name} removed")
+
+
+async def _ask(
+    client: Client, name: str, wish: Callable[[ClusterBackupSpec], ClusterBackupSpec]
+) -> ClusterBackup:
+    async def write(backup: ClusterBackup) -> ClusterBackup:
+        backup.spec.MergeFrom(wish(backup.spec))
+        return await client.update(backup)
+
+    return await read_merge_write(client, partial(client.get, ClusterBackup, name), write)
+
+
+def _show(lines: Iterable[str]) -> None:
+    for line in filter(None, lines):
+        click.echo(printable(line))

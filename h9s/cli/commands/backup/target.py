@@ -1,0 +1,170 @@
+"""`howbectl backup target`: where backups go, and when."""
+
+from __future__ import annotations
+
+import copy
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from h9s._pb.cluster_backups_pb2 import BackupTarget, BackupTargetSpec, ClusterBackup
+from h9s._pb.config_pb2 import Secret
+from h9s._pb.meta_pb2 import ObjectMeta
+from h9s.api import backups
+from h9s.cli.commands.backup import views
+from h9s.cli.commands.backup.waiting import run, until
+from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.options import group, pass_session
+from h9s.cli.printers.tables import align, printable
+from h9s.cli.session import Session
+from h9s.client import operations
+from h9s.client.updates import read_merge_write, write_operation
+from h9s.errors import UsageError
+from h9s.programs.command_line import combined
+from h9s.restic.credentials import ask_for_missing, credential_options, read_files
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+_number = partial(click.option, type=click.IntRange(0, 1_000_000), metavar="N")
+_settings = combined(
+    credential_options,
+    click.option("--schedule", metavar="CRON", help="When backups are made, or never; at first '0 3 * * *'."),
+    click.option("--time-zone", metavar="ZONE", help="Of the schedule, such as Europe/Berlin; at first UTC."),
+    _number("--keep-daily", help="For how many days the last scheduled backup stays; at first 7."),
+    _number("--keep-weekly", help="The same for weeks; at first 4."),
+    _number("--keep-monthly", help="The same for months; at first 6."),
+    _number("--trial-days", help="The days between trial restores, or 0 for none; at first 7."),
+    click.option(
+        "--upload-limit", metavar="SIZE", help="Bytes a second for each machine, such as 5Mi, or 0."
+    ),
+    _number("--freeze-seconds", help="For how long pods may be frozen; at first 30."),
+    _number("--timeout-seconds", help="For how long the target may hang or be locked; at first 120."),
+)
+
+
+@group("target")
+def target_command() -> None:
+    """Add, change, list and remove the places where backups go."""
+
+
+@target_command.command("add")
+@click.argument("name")
+@click.argument("url")
+@_settings
+@pass_session
+def add(session: Session, /, name: str, url: str, **options: Any) -> None:
+    """Add a target, and try it from all nodes. Backups that it has already can then be restored here.
+
+    URL is s3:https://HOST/BUCKET, sftp:USER@HOST:/PATH, rest:https://HOST/, or a folder that all machines
+    have mounted.
+    """
+    if problem := backups.url_problem(url):
+        raise UsageError(f"the URL {problem}")
+    data = read_files(options)
+    ask_for_missing(url, data, is_new=True)
+
+    async def create(client: Client) -> tuple[BackupTarget, int]:
+        for other in (await client.list(BackupTarget)).items:
+            if other.spec.url.rstrip("/") == url.rstrip("/") or other.metadata.name == name:
+                raise CommandError(
+                    f"target {other.metadata.name!r} exists already: `backup target set` changes it"
+                )
+        target = BackupTarget(metadata=ObjectMeta(name=name), spec=BackupTargetSpec(url=url, **options))
+        target = await _write_and_try(client, target, data)
+        if target.status.phase != backups.READY:
+            await _delete(client, name)
+            raise CommandError(f"{printable(target.status.message)}. The target was not added")
+        return target, sum(each.spec.target_name == name for each in (await client.list(ClusterBackup)).items)
+
+    target, count = run(session, create)
+    click.echo(f"target {name} added: {views.plans_of(target)}")
+    click.echo(f"It has {count} backup{'s' * (count != 1)}.")
+    click.echo("Keep these outside the cluster. Without them, nobody can restore anything:")
+    click.echo(f"  the URL {url}")
+    for key in sorted(data, key=lambda key: (key != "password", key)):
+        click.echo(f"  the {key}" if key.islower() else f"  the value of {key}")
+
+
+@target_command.command("set")
+@click.argument("name")
+@_settings
+@pass_session
+def change(session: Session, /, name: str, **options: Any) -> None:
+    """Change a target's settings or keys, try it again, and look for new backups of other clusters.
+
+    A new password must be one that both of its repositories have: see `restic key add`.
+    """
+    data = read_files(options)
+
+    async def update(client: Client) -> BackupTarget:
+        target, before = await client.get(BackupTarget, name), await keys_of(client, name)
+        target.spec.MergeFrom(BackupTargetSpec(**options))
+        tried = await _write_and_try(client, target, before | data)
+        if tried.status.phase != backups.READY:
+            if data:
+                await _write_and_try(client, target, before)
+            raise CommandError(
+                printable(tried.status.message) + ". The old password and keys stay" * bool(data)
+            )
+        return tried
+
+    click.echo(f"target {name} changed: {views.plans_of(run(session, update))}")
+
+
+@target_command.command("ls")
+@pass_session
+def list_targets(session: Session) -> None:
+    """List the targets."""
+    targets = run(session, lambda client: client.list(BackupTarget)).items
+    rows = [
+        (it.metadata.name, it.status.phase or "Pending", it.spec.url, views.plans_of(it)) for it in targets
+    ]
+    click.echo(align([("NAME", "STATUS", "URL", "PLANS"), *rows]) if rows else "No targets yet.\n", nl=False)
+    for target in targets:
+        for warning in filter(None, (target.status.message, *target.status.warnings)):
+            print_warning(printable(f"{target.metadata.name}: {warning}"))
+
+
+@target_command.command("rm")
+@click.argument("name")
+@pass_session
+def remove(session: Session, name: str) -> None:
+    """Forget a target and its password. Its backups stay where they are."""
+    run(session, lambda client: _delete(client, name))
+    click.echo(f"target {name} removed; its backups are still there")
+
+
+async def keys_of(client: Client, name: str) -> dict[str, bytes]:
+    """The data of a target's Secret."""
+    secret, _ = await client.look_up(Secret, backups.secret_name(name), backups.NAMESPACE)
+    return dict(secret.data) if secret else {}
+
+
+async def _write_and_try(client: Client, target: BackupTarget, data: dict[str, bytes]) -> BackupTarget:
+    name = target.metadata.name
+    secret = Secret(
+        metadata=ObjectMeta(name=backups.secret_name(name), namespace=backups.NAMESPACE), data=data
+    )
+
+    async def write(current: tuple[BackupTarget | None, int]) -> None:
+        wanted = copy.deepcopy(current[0] or target)
+        wanted.spec.CopyFrom(target.spec)
+        # This asks the coordinator to try it.
+        wanted.status.phase = wanted.status.message = ""
+        writes = [write_operation(wanted, exists=bool(target.metadata.uid)), operations.update_status(wanted)]
+        await client.commit([*writes, write_operation(secret, exists=bool(await keys_of(client, name)))])
+
+    await read_merge_write(client, partial(client.look_up, BackupTarget, name), write)
+    tried = await until(client, await client.get(BackupTarget, name), lambda it: it.status.phase)
+    for warning in tried.status.warnings if tried.status.phase == backups.READY else ():
+        print_warning(printable(warning))
+    return tried
+
+
+async def _delete(client: Client, name: str) -> None:
+    secret = operations.delete(Secret, backups.secret_name(name), backups.NAMESPACE)
+    await client.commit(
+        [operations.delete(BackupTarget, name), *[secret] * bool(await keys_of(client, name))]
+    )

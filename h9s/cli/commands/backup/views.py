@@ -1,0 +1,99 @@
+"""Backups and targets as text. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
+from h9s.api import backups
+from h9s.api.loaded_images import size_text
+from h9s.cli import backup_status
+from h9s.cli.printers.tables import align
+from h9s.syntax.durations import human_duration
+
+
+def listing(
+    targets: Sequence[BackupTarget],
+    found: Sequence[ClusterBackup],
+    restores: Sequence[BackupRestore],
+    now: float,
+) -> Iterator[str]:
+    """For `backup ls`."""
+    own = {"", *(each.status.owner for each in targets)}
+    rows = [("NAME", "TARGET", "STATUS", "AGE", "SIZE", "TRIAL", "CLUSTER")]
+    for each in sorted(
+        found, key=lambda each: (-(each.status.start_time.seconds or now), -each.status.revision)
+    ):
+        status = each.status
+        phase = "Removing" if each.spec.remove else status.phase or "Pending"
+        age, size = (
+            _age(status.start_time.seconds or now, now),
+            size_text(sum(part.size_bytes for part in status.parts)),
+        )
+        maker = "this" if status.owner in own else status.owner
+        rows.append((each.metadata.name, each.spec.target_name, phase, age, size, _trial(each, now), maker))
+    yield align(rows) if found else "No backups yet."
+    yield from backup_status.lines(targets, now)
+    for restore in restores:
+        if restore.spec.confirmed and restore.status.phase != backups.SUCCEEDED:
+            yield (
+                f"backuprestore/{restore.metadata.name}: {restore.status.phase or 'Pending'}: "
+                f"{restore.status.message}"
+            )
+
+
+def description(backup: ClusterBackup, now: float) -> Iterator[str]:
+    """What it has, and what it has not."""
+    status = backup.status
+    added = size_text(sum(part.added_bytes for part in status.parts))
+    yield f"backup {backup.metadata.name} on {backup.spec.target_name}: {status.phase or 'Pending'}"
+    if not status.snapshot:
+        return
+    yield (
+        f"made {status.start_time.ToJsonString()} by h9s {status.version}, with {added} of new data; "
+        f"trial restore: {_trial(backup, now)}"
+    )
+    rows = [
+        ("PART", "NODE", "SIZE", "FROZEN", "SNAPSHOT"),
+        (
+            f"keys, and {status.objects} objects at revision {status.revision}",
+            "-",
+            "-",
+            "-",
+            f"cluster {status.snapshot}",
+        ),
+    ]
+    for part in status.parts:
+        is_frozen = part.snapshot and part.type == backups.CLAIM and not part.live
+        frozen = f"{part.frozen_milliseconds / 1000:.2f}s" if is_frozen else "-"
+        place = f"{status.repository} {part.snapshot}" if part.snapshot else f"MISSING: {part.problem}"
+        rows.append(
+            (backups.part_name(part), part.node_name or "-", size_text(part.size_bytes), frozen, place)
+        )
+    yield align(rows).rstrip()
+    yield "not covered:"
+    yield from (f"  {each}" for each in status.not_covered)
+    yield from (f"warning: {each}" for each in status.warnings)
+
+
+def plans_of(target: BackupTarget) -> str:
+    """Its schedule and retention."""
+    spec = target.spec
+    trials = f"a trial restore every {spec.trial_days} days" if spec.trial_days else "no trial restores"
+    if spec.schedule == backups.NEVER:
+        return f"no schedule; {trials}"
+    kept = f"{spec.keep_daily} daily, {spec.keep_weekly} weekly and {spec.keep_monthly} monthly"
+    return f'a backup at "{spec.schedule}" ({spec.time_zone or "UTC"}), of which {kept} stay; {trials}'
+
+
+def _trial(backup: ClusterBackup, now: float) -> str:
+    trial = backup.status.trial
+    return (
+        f"{'FAILED' if trial.problem else 'passed'} {_age(trial.time.seconds, now)} ago"
+        if trial.time.seconds
+        else "none"
+    )
+
+
+def _age(moment: float, now: float) -> str:
+    return human_duration(max(now - moment, 0))

@@ -1,0 +1,69 @@
+"""Waits for the coordinator of backups, and shows its progress."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from contextlib import aclosing
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import click
+
+from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
+from h9s._pb.coordination_pb2 import Lease
+from h9s.api import backups
+from h9s.api.kinds import is_unknown_kind
+from h9s.api.objects import object_name
+from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.printers.tables import printable
+from h9s.cli.resources.read import watch_object
+from h9s.cli.session import Session
+from h9s.concurrency.tasks import cancel_and_wait
+from h9s.errors import InvalidError, NotFoundError
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+R = TypeVar("R", BackupTarget, ClusterBackup, BackupRestore)
+T = TypeVar("T")
+
+#: The coordinator renews its Lease more often.
+_SILENCE_SECONDS = 15.0
+
+
+def run(session: Session, work: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
+    """`Session.run`, with a plain message from older servers."""
+    try:
+        return session.run(work)
+    except InvalidError as error:
+        if is_unknown_kind(error):
+            raise CommandError(
+                "the cluster runs a version of h9s without backup targets: upgrade it"
+            ) from error
+        raise
+
+
+async def until(client: Client, obj: R, is_over: Callable[[R], object]) -> R:
+    """The object when that holds. The work goes on if this is interrupted. Raises NotFoundError."""
+    hint, shown = asyncio.create_task(_warn_of_silence(client)), ""
+    try:
+        async with aclosing(watch_object(client, type(obj), obj.metadata.name, "")) as states:
+            async for current in states:
+                if current is None or current.metadata.uid != obj.metadata.uid:
+                    break
+                if is_over(current):
+                    return current
+                status = current.status
+                if status.phase in (backups.PENDING, backups.RUNNING) and status.message not in ("", shown):
+                    click.echo(f"  {printable(shown := status.message)}", err=True)
+    finally:
+        await cancel_and_wait(hint)
+    raise NotFoundError(f"{object_name(obj)} was deleted meanwhile")
+
+
+async def _warn_of_silence(client: Client) -> None:
+    """A user who may not read Leases goes without this hint."""
+    before, _ = await client.look_up(Lease, backups.LEASE, backups.NAMESPACE)
+    await asyncio.sleep(_SILENCE_SECONDS)
+    if (await client.look_up(Lease, backups.LEASE, backups.NAMESPACE))[0] == before:
+        print_warning("no server coordinates backups now. For a cluster of `h9s up`, start `h9s run-backups`")

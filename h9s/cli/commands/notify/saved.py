@@ -1,0 +1,81 @@
+"""Saves, shows and removes the setting that the servers follow."""
+
+from __future__ import annotations
+
+import asyncio
+
+import click
+
+from h9s._pb.config_pb2 import Secret
+from h9s._pb.coordination_pb2 import Lease
+from h9s.api.components import COMPONENT_LABEL
+from h9s.cli.cluster_status import is_renewed
+from h9s.cli.commands.notify.webhook import Webhook
+from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.printers.tables import printable
+from h9s.client import election
+from h9s.client.client import Client
+from h9s.conventions.notifications import NAME, NAMESPACE, NOTIFIER, Setting
+from h9s.errors import NotFoundError
+from h9s.syntax.durations import human_duration
+
+#: How often, and at which interval in seconds, to look whether all servers have taken up a new setting.
+_LOOKS, _INTERVAL = 60, 0.25
+_UNSET = "no setting is saved; `howbectl notify --save` saves one"
+_CURE = "start or upgrade servers that are down or older, and see `journalctl -u h9s` on the others"
+
+
+async def save(client: Client, setting: Setting) -> None:
+    """Replace the setting, and wait for the servers. Raises CommandError if none follows it."""
+    try:
+        secret = await client.update(setting.as_secret())
+    except NotFoundError:
+        secret = await client.create(setting.as_secret())
+    await _describe(client, secret, looks=_LOOKS)
+
+
+async def show(client: Client) -> None:
+    """Raises CommandError unless there is a setting that a server follows."""
+    secret, _ = await client.look_up(Secret, NAME, NAMESPACE)
+    if secret is None:
+        raise CommandError(_UNSET)
+    await _describe(client, secret, looks=0)
+
+
+async def remove(client: Client) -> None:
+    """Remove the setting, if there is one."""
+    try:
+        await client.delete(Secret, NAME, NAMESPACE)
+    except NotFoundError:
+        click.echo(_UNSET)
+    else:
+        click.echo("removed: the servers send no more messages")
+
+
+async def _describe(client: Client, secret: Secret, *, looks: int) -> None:
+    setting = Setting.of(secret)
+    options = f"--name {setting.cluster}, --after {human_duration(setting.after)}"
+    click.echo(printable(f"saved: messages go to {Webhook(setting.url).host} ({options})"))
+    servers = len((await client.cluster_status()).replicas)
+    while len(senders := await _senders(client, secret)) < max(servers, 1) and looks:
+        looks -= 1
+        await asyncio.sleep(_INTERVAL)
+    if not senders:
+        raise CommandError(
+            "no server follows the setting, so no message is sent. A cluster of `h9s up` never does: keep "
+            f"`howbectl notify` running beside it. With `h9s server`, {_CURE}"
+        )
+    click.echo(printable(f"servers that send them: {', '.join(senders)}"))
+    if len(senders) < servers:
+        print_warning(f"these are only {len(senders)} of {servers}: {_CURE}")
+
+
+async def _senders(client: Client, secret: Secret) -> list[str]:
+    """The servers whose notifier runs, and has reported since the setting was written."""
+    leases = await client.list(Lease, election.NAMESPACE, label_selector=f"{COMPONENT_LABEL}={NOTIFIER}")
+    return sorted(
+        lease.spec.holder_identity
+        for lease in leases.items
+        if is_renewed(lease, client.clock.wall())
+        and int(lease.metadata.resource_version) > int(secret.metadata.resource_version)
+    )

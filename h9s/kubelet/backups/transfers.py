@@ -1,0 +1,286 @@
+"""Moves volumes and image archives between this node and a repository. Methods raise H9sError and OSError."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import tempfile
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from weakref import WeakValueDictionary
+
+from h9s._pb import core_pb2
+from h9s._pb.cluster_backups_pb2 import BackupJobRequest, BackupJobResponse, BackupPart
+from h9s._pb.volumes_pb2 import PersistentVolume
+from h9s.api import backups, storage
+from h9s.concurrency.tasks import cancel_and_wait
+from h9s.errors import DiskFullError, RefusedError
+from h9s.kubelet.backups.hooks import between_hooks
+from h9s.kubelet.child_process import run_program
+from h9s.kubelet.context import NodeContext
+from h9s.kubelet.images.loaded_images import LoadedImages
+from h9s.kubelet.images.threads import in_thread
+from h9s.kubelet.volume_snapshots import archives
+from h9s.kubelet.volume_snapshots.captures import Captures, FreezeLimitError
+from h9s.kubelet.volume_snapshots.jobs import Jobs
+from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
+from h9s.kubelet.volumes.nfs import Export
+from h9s.kubelet.volumes.remove_tree import remove_tree
+from h9s.kubelet.volumes.volume_manager import VolumeManager
+from h9s.restic.repository import Repository
+
+logger = logging.getLogger(__name__)
+
+#: Where a download lies until it is whole.
+_INCOMING = ".h9s-restore"
+_LIVE_CURE = f"if its files may be read while they change, annotate the claim with {backups.INCLUDE}=live"
+_SYNC_SECONDS, _SPACE_CHECK_SECONDS = 3600.0, 0.2
+
+
+@dataclass(frozen=True)
+class NodeStorage:
+    """The parts of a howbelet that have data."""
+
+    context: NodeContext
+    store: VolumeSnapshotStore
+    captures: Captures
+    volumes: VolumeManager
+    images: LoadedImages
+    jobs: Jobs
+    #: Until then, the node does not know which pods it would have to freeze.
+    is_started: asyncio.Event = field(default_factory=asyncio.Event)
+    scratch_locks: WeakValueDictionary[Path, asyncio.Lock] = field(default_factory=WeakValueDictionary)
+
+    async def start(self) -> None:
+        """Remove what a crash has left, and let jobs begin."""
+        try:
+            await _remove(self.store.scratch)
+        except OSError as error:
+            logger.warning("%s will be removed by the next trial restore: %s", self.store.scratch, error)
+        self.is_started.set()
+
+
+class Transfers:
+    """Those of one call. `report` gets what the caller is told."""
+
+    def __init__(
+        self, node: NodeStorage, repository: Repository, report: Callable[[BackupJobResponse], None]
+    ) -> None:
+        self._node = node
+        self._repository = repository
+        self._report = report
+        self.bytes_done = 0
+
+    async def upload(self, job: BackupJobRequest.Upload) -> None:
+        """Report the parts when all have arrived. Only then is it certain that a capture has held."""
+        if job.parts[0].type == backups.IMAGE:
+            store = self._node.images.store
+            await self._store(job, job.parts, [store.path(part.name) for part in job.parts])
+            for part in job.parts:
+                part.size_bytes, part.files = store.path(part.name).stat().st_size, 1
+        else:
+            await self._upload_volumes(job)
+        for part in job.parts:
+            self._report(BackupJobResponse(part=part))
+
+    async def _upload_volumes(self, job: BackupJobRequest.Upload) -> None:
+        context = self._node.context
+        pods = [pod for pod in map(context.desired.get, job.pod_uids) if pod is not None]
+        if len(pods) < len(job.pod_uids):
+            raise RefusedError("a pod with a command for backups was deleted meanwhile")
+        hooks = partial(between_hooks, context.runtime, pods, self._warn) if pods else None
+        captured = [part for part in job.parts if part.type == backups.CLAIM and not part.live]
+        live = [part for part in job.parts if part not in captured]
+        async with AsyncExitStack() as stack:
+            if live and hooks:
+                # What the first command has written must stay until it is read.
+                await stack.enter_async_context(hooks())
+                hooks = None
+            if captured:
+                volumes = [await self._volume(part) for part in captured]
+                taking = self._node.captures.taken(
+                    volumes, freeze_seconds=job.freeze_seconds, keep=True, hooks=hooks
+                )
+                try:
+                    capture = await stack.enter_async_context(taking)
+                except FreezeLimitError as error:
+                    raise RefusedError(
+                        f"{error.message}. Raise the target's --freeze-seconds, make the volume "
+                        f"replicated or "
+                        f"its disk XFS or Btrfs, or, {_LIVE_CURE}"
+                    ) from None
+                except DiskFullError as error:
+                    raise DiskFullError(f"{error.message}. Make room, or, {_LIVE_CURE}") from None
+                for part in captured:
+                    part.frozen_milliseconds = round(capture.frozen_seconds * 1000)
+                    await self._store(job, [part], [capture.folders[part.volume_name]])
+            for part in live:
+                async with self._opened(part) as folder:
+                    await self._store(job, [part], [folder], is_live=True)
+
+    async def _store(
+        self,
+        job: BackupJobRequest.Upload,
+        parts: Sequence[BackupPart],
+        paths: Sequence[Path],
+        *,
+        is_live: bool = False,
+    ) -> None:
+        """One snapshot. A folder is named from its parent, or its own mode and owner would be lost."""
+        first = parts[0]
+        tag = "images" if first.type == backups.IMAGE else f"{first.namespace}/{first.name}"
+        stored = await self._repository.back_up(
+            paths[0].parent,
+            [path.name for path in paths],
+            host=job.owner,
+            tags=(*job.tags, tag),
+            is_live=is_live,
+            on_progress=partial(self._progress, self.bytes_done),
+        )
+        for part, path in zip(parts, paths, strict=True):
+            part.snapshot, part.path = stored.id, path.name
+        first.size_bytes, first.files, first.added_bytes = stored.size_bytes, stored.files, stored.added_bytes
+
+    async def download(self, job: BackupJobRequest.Download) -> None:
+        """Nothing of it stays unless all has arrived."""
+        part, images = job.part, self._node.images
+        if part.path in ("", ".", "..") or "/" in part.path:
+            raise RefusedError(f"{part.path!r} is not the name of a file")
+        if job.restore_uid:
+            await self._node.jobs.deliveries.deliver(job.restore_uid, partial(self._make, part))
+        elif job.trial:
+            async with self._scratch() as scratch:
+                await self._fetch(part, scratch, is_trial=True)
+        elif part.type == backups.IMAGE:
+            async with self._scratch() as scratch, images.store.receiving() as new:
+                async with aclosing(archives.read(await self._fetch(part, scratch))) as pieces:
+                    async for piece in pieces:
+                        await new.write(piece)
+                await images.store.keep(new, is_upload=True)
+            images.uploaded()
+        else:
+            await self._fill_folder(part)
+
+    async def _make(self, part: BackupPart, directory: Path) -> None:
+        async with self._scratch(directory.with_name(_INCOMING)) as scratch:
+            await _remove(directory)
+            await in_thread((await self._fetch(part, scratch)).rename, directory)
+        await _sync(directory)
+
+    async def _fill_folder(self, part: BackupPart) -> None:
+        """It is not h9s' own, so nothing in it is replaced."""
+        async with self._opened(part) as folder:
+            if await asyncio.to_thread(_has_data, folder):
+                self._warn(f"{backups.part_name(part)} has files, and was left as it is")
+                return
+            await asyncio.to_thread(folder.parent.mkdir, parents=True, exist_ok=True)
+            is_there = await asyncio.to_thread(folder.is_dir)
+            async with self._scratch((folder if is_there else folder.parent) / _INCOMING) as scratch:
+                content = await self._fetch(part, scratch)
+                await in_thread(_move_entries if is_there else os.rename, content, folder)
+            await _sync(folder)
+
+    async def _fetch(self, part: BackupPart, folder: Path, *, is_trial: bool = False) -> Path:
+        """It stops before the node would evict pods. Sparse files make the size no measure of that."""
+        only = part.path if part.type == backups.IMAGE else ""
+        restoring = asyncio.create_task(
+            self._repository.restore(
+                part.snapshot, folder, only=only, is_trial=is_trial, on_progress=partial(self._progress, 0)
+            )
+        )
+        try:
+            while not (await asyncio.wait([restoring], timeout=_SPACE_CHECK_SECONDS))[0]:
+                if folder.is_relative_to(self._node.store.root):
+                    await self._node.captures.require_room()
+            restoring.result()
+        finally:
+            await cancel_and_wait(restoring)
+        content = folder / part.path
+        if await in_thread(content.is_symlink) or not await in_thread(content.exists):
+            raise RefusedError(f"snapshot {part.snapshot} has no {part.path!r}")
+        if only and f"sha256:{await archives.sha256(content)}" != part.name:
+            raise RefusedError("the archive was damaged before it was backed up: load its images again")
+        return content
+
+    @asynccontextmanager
+    async def _scratch(self, place: Path | None = None) -> AsyncIterator[Path]:
+        """An empty folder below `place`, which only root can enter. One job has it at a time."""
+        home: Path = place or await in_thread(self._node.store.make_scratch)
+        async with self._node.scratch_locks.setdefault(home, asyncio.Lock()):
+            await _remove(home)
+            await in_thread(partial(home.mkdir, 0o700, exist_ok=True))
+            try:
+                # The restic of a howbelet that was killed may still write to an earlier one.
+                yield Path(await in_thread(partial(tempfile.mkdtemp, dir=home)))
+            finally:
+                await _remove(home)
+
+    @asynccontextmanager
+    async def _opened(self, part: BackupPart) -> AsyncIterator[Path]:
+        """The folder itself that pods use."""
+        source, volumes = part.source, self._node.volumes
+        if part.type == backups.CLAIM:
+            async with self._node.jobs.opened(await self._volume(part)) as folder:
+                yield folder
+        elif source.HasField("nfs"):
+            export = Export(storage.nfs_export(source.nfs), options=tuple(source.mount_options))
+            async with volumes.nfs.borrowed(export) as folder:
+                yield folder
+        elif path := source.host_path.path or source.local.path:
+            # restic would store a link, and not what it leads to.
+            folder = await asyncio.to_thread(Path(path).resolve)
+            if not folder.name:
+                raise RefusedError("a machine's root folder is not backed up")
+            yield folder
+        else:
+            pod_name, _, name = part.name.partition("/")
+            pod = self._node.context.desired.find(part.namespace, pod_name) or core_pb2.Pod()
+            if (volume := next((each for each in pod.spec.volumes if each.name == name), None)) is None:
+                raise RefusedError("its pod was deleted meanwhile")
+            yield volumes.empty_dirs.path(pod, volume)
+
+    async def _volume(self, part: BackupPart) -> PersistentVolume:
+        context = self._node.context
+        volume, _ = await context.client.look_up(PersistentVolume, part.volume_name)
+        if volume is None or volume.metadata.HasField("deletion_timestamp"):
+            raise RefusedError(f"the volume of {backups.part_name(part)} was deleted meanwhile")
+        return volume
+
+    def _progress(self, before: int, count: int) -> None:
+        self.bytes_done = max(self.bytes_done, before + count)
+
+    def _warn(self, message: str) -> None:
+        self._report(BackupJobResponse(warning=message))
+
+
+async def _remove(folder: Path) -> None:
+    with suppress(FileNotFoundError):
+        await in_thread(remove_tree, folder)
+
+
+async def _sync(path: Path) -> None:
+    """restic syncs nothing."""
+    ended = await run_program(("sync", "--file-system", str(path)), seconds=_SYNC_SECONDS)
+    if ended.code:
+        raise RefusedError(ended.errors.strip())
+
+
+def _has_data(path: Path) -> bool:
+    return (
+        any(each.name not in (_INCOMING, "lost+found") for each in path.iterdir())
+        if path.is_dir()
+        else path.exists()
+    )
+
+
+def _move_entries(content: Path, folder: Path) -> None:
+    """`folder` may be a mount point, so it cannot be replaced."""
+    status = content.stat()
+    for entry in content.iterdir():
+        entry.rename(folder / entry.name)
+    os.chown(folder, status.st_uid, status.st_gid)
+    folder.chmod(status.st_mode)

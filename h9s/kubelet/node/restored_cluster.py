@@ -1,0 +1,65 @@
+"""Moves a worker into a cluster that was restored from a backup of its own, once that has stopped.
+
+The worker gets a certificate of the new generation (`conventions.generations`), and there is no way back. Its
+other daemons find that certificate in the file that they share.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from dataclasses import replace
+from typing import NoReturn
+
+from h9s.client.certificate_renewal import CertificateRenewal
+from h9s.client.client import Client
+from h9s.client.grpc_transport import UNHURRIED_OPTIONS, GrpcTransport
+from h9s.client.transport import RENEW_CERTIFICATE, STATUS
+from h9s.conventions import generations
+from h9s.errors import H9sError
+from h9s.pki import Identity, make_csr
+
+logger = logging.getLogger(__name__)
+
+#: Longer than an election: the time between two looks, and for each answer.
+_SECONDS = 2.0
+
+
+async def follow_restores(
+    client: Client, renewal: CertificateRenewal, *, suspicion: asyncio.Event
+) -> NoReturn:
+    """Run until cancelled. `suspicion`: is set when the client meets a server of another cluster."""
+    while True:
+        await suspicion.wait()
+        suspicion.clear()
+        transport = GrpcTransport(replace(client.config, generation=None), changed_options=UNHURRIED_OPTIONS)
+        try:
+            found = await _successor(client, transport)
+            await asyncio.sleep(_SECONDS)
+            if found and (server := await _successor(client, transport)):
+                key, signing = make_csr(Identity.of_certificate(client.config.certificate).name)
+                request = RENEW_CERTIFICATE.request(certificate_signing_request_pem=signing)
+                answer = await transport.unary(server, RENEW_CERTIFICATE, request, timeout=_SECONDS)
+                renewal.save(replace(client.config, certificate=answer.certificate_pem, key=key))
+                logger.warning("this node now belongs to the restored cluster at %s", server)
+        except H9sError as error:
+            logger.warning("cannot move to the restored cluster yet: %s", error.message)
+        finally:
+            await transport.close()
+
+
+async def _successor(client: Client, transport: GrpcTransport) -> str:
+    """A server of the latest generation; "" if there is no later one, or the node's own has a leader."""
+    working: dict[int, str] = {}
+
+    async def ask(server: str) -> None:
+        try:
+            status = await transport.unary(server, STATUS, STATUS.request(), timeout=_SECONDS)
+            if status.leader_id:
+                working[generations.of_cluster(status.cluster_id)] = server
+        except H9sError as error:
+            logger.debug("%s does not answer: %s", server, error.message)
+
+    await asyncio.gather(*map(ask, {*client.servers, *client.config.servers}))
+    own, latest = generations.of_certificate(client.config.certificate), max(working, default=0)
+    return working[latest] if latest > own and own not in working else ""

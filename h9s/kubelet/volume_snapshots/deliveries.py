@@ -1,0 +1,64 @@
+"""Brings together a ClaimRestore's job, which has the new volume, and the call that has the backup's keys."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from h9s.concurrency.tasks import cancel_and_wait
+from h9s.concurrency.time_limit import time_limit
+from h9s.errors import RefusedError
+
+_ARRIVAL_SECONDS = 90.0
+
+
+@dataclass
+class _Slot:
+    directory: Path
+    is_filled: asyncio.Event = field(default_factory=asyncio.Event)
+    attempts: list[asyncio.Task[None]] = field(default_factory=list)
+
+
+class Deliveries:
+    """Keys are the uids of ClaimRestores."""
+
+    def __init__(self) -> None:
+        self._slots: dict[str, _Slot] = {}
+        self._opened = asyncio.Event()
+
+    async def receive(self, uid: str, directory: Path) -> None:
+        """Wait until a delivery has made the directory. If a server is lost, the next one delivers again."""
+        slot = self._slots[uid] = _Slot(directory)
+        self._opened.set()
+        try:
+            await slot.is_filled.wait()
+        finally:
+            del self._slots[uid]
+            await cancel_and_wait(*slot.attempts)
+
+    async def deliver(self, uid: str, make: Callable[[Path], Coroutine[None, None, None]]) -> None:
+        """Let `make` make the directory. Raises what it raises, and RefusedError."""
+        try:
+            async with time_limit(_ARRIVAL_SECONDS):
+                while (slot := self._slots.get(uid)) is None:
+                    self._opened.clear()
+                    await self._opened.wait()
+        except TimeoutError:
+            raise RefusedError("the new volume was not made in time") from None
+        earlier = list(slot.attempts)
+
+        async def take_over() -> None:
+            await cancel_and_wait(*earlier)
+            await make(slot.directory)
+
+        slot.attempts.append(attempt := asyncio.create_task(take_over()))
+        try:
+            await asyncio.wait([attempt])
+        finally:
+            await cancel_and_wait(attempt)
+        if attempt.cancelled():
+            raise RefusedError("the restore was ended meanwhile")
+        attempt.result()
+        slot.is_filled.set()

@@ -1,0 +1,104 @@
+"""Founds a new cluster on this machine from a backup on a target. Volumes follow when nodes have joined."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import click
+
+from h9s._pb.cluster_backups_pb2 import BackupTargetSpec, ClusterBackup
+from h9s._pb.core_pb2 import Node
+from h9s.api import backups, loaded_images
+from h9s.apiserver.rpc.join_token_file import format_tokens, load_tokens
+from h9s.backups import records
+from h9s.backups.new_cluster import choose_backup, without_machines
+from h9s.backups.state import CA, CA_KEY, JOIN_TOKENS, SECRET_KEYS, read_state
+from h9s.cli.printers.tables import printable
+from h9s.client.join_tokens import JoinTokens, require_valid_pair
+from h9s.clock import Clock, wall_ms
+from h9s.conventions.generations import restored_id
+from h9s.host.layout import Layout
+from h9s.host.settings import MachineSettings
+from h9s.machine.identity import MachineIdentity
+from h9s.machine.joining.addresses import find_address
+from h9s.machine.joining.server_files import Cluster, ServerFiles, new_cluster_id, save_identity
+from h9s.machine.joining.tokens import with_random_ones
+from h9s.pki import Credential
+from h9s.restic.credentials import access_to
+from h9s.restic.process import in_memory
+from h9s.restic.repository import Repository
+
+_TIMEOUT_SECONDS = 120
+_LISTED = 20
+
+
+@dataclass(frozen=True)
+class TargetBackup:
+    """`keys`: as in a target's Secret. `name`: empty for the newest. `nodes`: None for as many as then."""
+
+    url: str
+    keys: dict[str, bytes] = field(repr=False)
+    name: str = ""
+    nodes: int | None = None
+
+    async def restore(
+        self,
+        *,
+        settings: MachineSettings,
+        layout: Layout,
+        tokens: JoinTokens,
+        clock: Clock,
+        rng: random.Random,
+    ) -> MachineIdentity:
+        """The cluster has its old join tokens in place of those that are empty. Raises H9sError; nothing was
+        changed then."""
+        spec = BackupTargetSpec(url=self.url, timeout_seconds=_TIMEOUT_SECONDS)
+        repository = Repository(access_to(spec, self.keys))
+        backup = await choose_backup(repository, self.name)
+        state = await read_state(repository, backup)
+        if JOIN_TOKENS in state.files:
+            with in_memory(state.files[JOIN_TOKENS]) as path:
+                old = load_tokens(Path(path))
+            tokens = JoinTokens(server=tokens.server or old.server, worker=tokens.worker or old.worker)
+        tokens = with_random_ones(tokens, rng=rng)
+        require_valid_pair(tokens)
+        nodes = self.nodes or max(len(loaded_images.ready_nodes(state.of(Node))), 1)
+        click.echo(printable("\n".join(_outlook(backup, nodes))))
+        begun = without_machines(
+            state, backup, url=self.url, keys=self.keys, nodes=nodes, now=clock.wall(), rng=rng
+        )
+        cluster = Cluster(
+            id=restored_id(
+                new_cluster_id(rng), former_id=state.summary.header.cluster_id, now_ms=wall_ms(clock)
+            ),
+            ca=Credential(certificate=state.files[CA], key=state.files[CA_KEY]),
+            secret_keys=state.files[SECRET_KEYS],
+            join_tokens=format_tokens(tokens),
+        )
+        # It asks the kernel with an event loop of its own.
+        address = await asyncio.to_thread(find_address, settings)
+        await asyncio.to_thread(
+            ServerFiles.of(cluster, settings, layout, address, clock=clock).write, state=begun
+        )
+        return save_identity(layout)
+
+
+def _outlook(backup: ClusterBackup, nodes: int) -> Iterator[str]:
+    name, status = backup.metadata.name, backup.status
+    size = loaded_images.size_text(sum(part.size_bytes for part in status.parts))
+    yield (
+        f"restoring backup {name} of {status.start_time.ToJsonString()}: {status.objects} objects and "
+        f"the cluster's keys"
+    )
+    yield from (f"  not covered: {each}" for each in records.at_most(status.not_covered, _LISTED))
+    if problem := backups.problem_of(backup):
+        yield f"warning: {problem}"
+    yield (
+        f"Volumes and images ({size}) follow when {nodes} nodes are ready, or after 10 minutes. Each "
+        f"needs restic."
+    )
+    yield f"`howbectl backup restore {name} --lost` waits for that."

@@ -1,0 +1,89 @@
+"""Makes one error with the cause of what restic writes to standard error. Pure.
+
+Version 0.14 ends nearly every failure with code 1, so only the words tell them apart.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Sequence
+
+from h9s.errors import (
+    ConflictError,
+    DamagedError,
+    DiskFullError,
+    H9sError,
+    NotFoundError,
+    RefusedError,
+    UnauthenticatedError,
+)
+
+_FULL = r"no space left|quota|insufficient storage|storage ?full|minimum free|\(507\)|file too large"
+_MISSING = r"no such file|does not exist|not found|\(404\)"
+#: The first that matches a line counts.
+_CAUSES: tuple[tuple[str, type[H9sError], str], ...] = (
+    (r"^wrong password or no key", UnauthenticatedError, "the password is wrong"),
+    (r"repository is already locked", ConflictError, "the target is locked"),
+    (r"^subprocess ssh: (?!warning)", RefusedError, "ssh has failed"),
+    (
+        r"access denied|signature we calculated|access key|\(40[13]\)",
+        RefusedError,
+        "the target refuses the keys",
+    ),
+    (rf"unable to open config file.*({_MISSING})", NotFoundError, "there is no repository"),
+    (rf"^(Save\(|unable to create lock|create repository).*({_FULL})", RefusedError, "the target is full"),
+    (_FULL, DiskFullError, "a disk is full"),
+    (
+        r"ciphertext verification|invalid data returned|wrong data returned|hash does not match|too short|"
+        rf"not found in (repository|index)|unknown blob|no matching ID|<data/.*({_MISSING})",
+        DamagedError,
+        "the target has damaged data",
+    ),
+)
+_RETRY = re.compile(r"(.*?) returned error, retrying after \S+:")
+_LONGEST = 300
+
+
+def complaint_of(line: bytes) -> tuple[str, str]:
+    """The text of a line, which may be JSON, and the file that it is about, if it names one."""
+    text, item = line.decode(errors="replace").strip(), ""
+    if text.startswith('{"message_type"') and text.endswith("}"):
+        fields = json.loads(text)
+        item = fields.get("item", "")
+        error = fields.get("error") or {}
+        text = fields.get("message") or f"{item}: {error.get('message', 'it cannot be read')}"
+    return text.removeprefix("Fatal: ").partition("\n")[0], item
+
+
+def retried_operation(complaint: str) -> str:
+    """What restic says it will try again, such as `Save(<data/4d15f29e6f>)`; else ""."""
+    found = _RETRY.match(complaint)
+    return found[1] if found else ""
+
+
+def known_cause(complaints: Sequence[str]) -> H9sError | None:
+    """The error for a cause that waiting would not remove."""
+    for pattern, error, cause in _CAUSES:
+        for complaint in complaints:
+            if re.search(pattern, complaint, re.IGNORECASE):
+                return error(f"{cause} ({_short(complaint)})")
+    return None
+
+
+def failure(complaints: Sequence[str], otherwise: str) -> H9sError:
+    """The error for a restic that has failed."""
+    detail = f" ({_short(complaints[0])})" if complaints else ""
+    return known_cause(complaints) or RefusedError(otherwise + detail)
+
+
+def is_targets_fault(message: str) -> bool:
+    """Whether an error's message says that any other upload from that machine would fail too."""
+    return bool(
+        re.search(r"the target (is|hangs|keeps|refuses)|there is no repository|ssh has failed", message)
+    )
+
+
+def _short(complaint: str) -> str:
+    text = "".join(each if each.isprintable() else "?" for each in _RETRY.sub(r"\1:", complaint))
+    return text if len(text) <= _LONGEST else f"{text[: _LONGEST // 2]}...{text[-_LONGEST // 2 :]}"

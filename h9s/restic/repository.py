@@ -1,0 +1,206 @@
+"""restic's commands. All raise the errors of `failures`, and OSError.
+
+Reading takes no lock, so it works on a target that is full, read-only or locked.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import re
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from pathlib import Path
+from typing import IO, Any, NamedTuple
+
+from h9s._pb.cluster_backups_pb2 import ResticRepository
+from h9s.errors import ConflictError, DamagedError
+from h9s.restic import failures
+from h9s.restic.process import Run, in_memory
+
+_LOW_PRIORITY = 10
+#: The exit code for a snapshot that lacks files.
+_INCOMPLETE = 3
+#: The length of ids as restic shows them. Version 0.14 reports no more of a new snapshot's.
+_SHORT = 8
+
+
+class Snapshot(NamedTuple):
+    """One of restic's. `time`: seconds since 1970."""
+
+    id: str
+    host: str
+    tags: Sequence[str]
+    time: float
+
+    def tag(self, prefix: str) -> str:
+        """The rest of the tag that begins so; "" if there is none."""
+        return next((each.removeprefix(prefix) for each in self.tags if each.startswith(prefix)), "")
+
+
+class Stored(NamedTuple):
+    """A new snapshot, and the sum of its files."""
+
+    id: str
+    size_bytes: int
+    files: int
+    added_bytes: int
+
+
+@dataclass(frozen=True)
+class Repository:
+    """`cache`: a folder for restic's, which is encrypted. `on_holder` is told (HOST/PID, True) of each
+    process that may take a lock, and (HOST/PID, False) if it has left none."""
+
+    access: ResticRepository
+    cache: Path | None = None
+    on_holder: Callable[[str, bool], None] = lambda *_: None
+
+    async def create(self) -> None:
+        """Make the repository."""
+        await self._run("init")
+
+    async def master_key(self) -> str:
+        """The key that all of its passwords open."""
+        return str(json.loads(await self._read("cat", "masterkey"))["encrypt"])
+
+    async def key_id(self) -> str:
+        """The key file that the password opens. Without it, restic tries each, for half a second."""
+        keys = json.loads(await self._read("key", "list"))
+        return next(str(key["id"]) for key in keys if key["current"])
+
+    async def add_password(self, password: str) -> None:
+        """Let it open the repository too."""
+        with in_memory(password.encode()) as path:
+            await self._run("key", "add", "--user=h9s", f"--new-password-file={path}", locks=True)
+
+    async def snapshots(self, *, all_or_none: bool = False) -> list[Snapshot]:
+        """Those that can be read."""
+        lines: list[bytes] = []
+        run = await self._run("snapshots", "--no-lock", on_line=lines.append)
+        if all_or_none and any("snapshot" in each or "Ignoring" in each for each in run.complaints):
+            raise failures.failure(run.complaints, "a snapshot cannot be read")
+        return [
+            Snapshot(
+                each["id"][:_SHORT],
+                each.get("hostname", ""),
+                each.get("tags", ()),
+                datetime.fromisoformat(each["time"]).timestamp(),
+            )
+            for each in json.loads(b"".join(lines)) or ()
+        ]
+
+    async def back_up(
+        self,
+        folder: Path,
+        names: Sequence[str],
+        *,
+        host: str,
+        tags: Iterable[str],
+        is_live: bool = False,
+        on_progress: Callable[[int], None] = lambda _: None,
+    ) -> Stored:
+        """Store these entries of a folder. It reads only the files that have changed since the last snapshot
+        of the same host and paths. `is_live`: files may vanish meanwhile."""
+        summary: dict[str, Any] = {}
+
+        def follow(line: bytes) -> None:
+            message = json.loads(line) if line.startswith(b"{") else {}
+            summary.update(message if message.get("message_type") == "summary" else {})
+            if "bytes_done" in message:
+                on_progress(message["bytes_done"])
+
+        run = await self._run(
+            *("backup", f"--host={host}", *(f"--tag={tag}" for tag in tags), "--", *names),
+            folder=folder,
+            nice=_LOW_PRIORITY,
+            on_line=follow,
+            locks=True,
+            codes=(0, _INCOMPLETE) if is_live else (0,),
+        )
+        # A name that is missing beside others is only a remark.
+        is_skipped = any(each.endswith("does not exist, skipping") for each in run.complaints)
+        is_unread = await asyncio.to_thread(any, map(os.path.lexists, map(folder.joinpath, run.unread)))
+        if is_skipped or is_unread or not summary.get("snapshot_id"):
+            raise failures.failure(run.complaints, "restic has left out files")
+        folders = sum(summary[f"dirs_{state}"] for state in ("new", "changed", "unmodified"))
+        return Stored(
+            summary["snapshot_id"][:_SHORT],
+            summary["total_bytes_processed"],
+            summary["total_files_processed"] + folders,
+            summary["data_added"],
+        )
+
+    async def restore(
+        self,
+        snapshot: str,
+        folder: Path,
+        *,
+        only: str = "",
+        is_trial: bool = False,
+        on_progress: Callable[[int], None] = lambda _: None,
+    ) -> None:
+        """Write a snapshot's entries into a folder. Each piece is checked against its checksum as it arrives;
+        in a trial, the files are then read and checked again."""
+        options = [f"--target={folder}", *["--verify"] * is_trial, *[f"--include=/{only}"] * bool(only)]
+        if not re.match(rb"restic 0\.14\.", await self._read("version")):
+            options.append("--sparse")
+        nice = _LOW_PRIORITY if is_trial else 0
+        await self._run("restore", "--no-lock", *options, "--", snapshot, nice=nice, on_written=on_progress)
+
+    async def read_file(self, snapshot: str, path: str) -> bytes:
+        """A small file."""
+        return await self._read("dump", "--", snapshot, path)
+
+    async def dump(self, snapshot: str, path: str, output: IO[bytes]) -> None:
+        """Write a file, or a folder as a tar archive."""
+        await self._run("dump", "--no-lock", "--", snapshot, path, output=output)
+
+    async def forget(self, snapshots: Sequence[str]) -> None:
+        """Remove snapshots. Their data stays until `prune`."""
+        if snapshots:
+            await self._run("forget", "--", *snapshots, locks=True)
+
+    async def prune(self) -> None:
+        """Remove the data that no snapshot needs."""
+        await self._run("prune", locks=True, nice=_LOW_PRIORITY)
+
+    async def locks(self) -> list[str]:
+        """Their ids. A process that lives replaces its lock every five minutes."""
+        return sorted((await self._read("list", "locks")).decode().split())
+
+    async def holder_of(self, lock: str) -> str:
+        """HOST/PID; "" for a lock that was not written to its end."""
+        try:
+            found = json.loads(await self._read("cat", "lock", lock))
+        except DamagedError:
+            return ""
+        return f"{found['hostname']}/{found['pid']}"
+
+    async def remove_locks(self) -> None:
+        """All of them: restic cannot remove a chosen one."""
+        await self._run("unlock", "--remove-all")
+
+    async def _read(self, *arguments: str) -> bytes:
+        lines: list[bytes] = []
+        await self._run("--no-lock", *arguments, on_line=lines.append)
+        return b"".join(lines)
+
+    async def _run(
+        self, *arguments: str, locks: bool = False, codes: Sequence[int] = (0,), **rest: Any
+    ) -> Run:
+        cache = f"--cache-dir={self.cache}" if self.cache else "--no-cache"
+        run = Run(self.access, ("--json", cache, *arguments), **rest)
+        if locks:
+            run.on_start = lambda holder: self.on_holder(holder, True)
+        code = await run.finish()
+        error = (
+            None if code in codes else failures.failure(run.complaints, f"restic has ended with code {code}")
+        )
+        if locks and (isinstance(error, ConflictError) or not (error or run.complaints)):
+            self.on_holder(run.holder, False)
+        if error is not None:
+            raise error
+        return run

@@ -1,0 +1,332 @@
+"""Backups to a folder, with the real restic, in a cluster of plain processes."""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+import subprocess
+import tarfile
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from h9s.cli import root as program
+from h9s.local.layout import Layout
+from h9s.local.manager import take_down
+from tests.backup_programs import system_program
+from tests.backup_targets import PASSWORD, damage_largest_pack, plain_restic, quick_target
+from tests.e2e.conftest import start
+from tests.waiting import block_until
+
+pytestmark = pytest.mark.skipif(
+    os.geteuid() != 0, reason="pods of plain processes mount volumes only as root"
+)
+
+SHOP = """
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  serviceName: db
+  selector: {matchLabels: {app: db}}
+  template:
+    metadata:
+      labels: {app: db}
+      annotations:
+        h9s.io/before-backup: test ! -e /mnt/broken && cat /mnt/note > /mnt/dump
+        post.hook.backup.velero.io/command: '["rm", "-f", "/mnt/dump"]'
+    spec:
+      terminationGracePeriodSeconds: 0
+      containers:
+      - name: db
+        image: busybox
+        command: [sh, -c, "cat /mnt/note /srv/note >> /mnt/starts; exec sleep 1000"]
+        volumeMounts: [{name: data, mountPath: /mnt}, {name: log, mountPath: /srv}]
+      volumes: [{name: cache, emptyDir: {}}]
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: &claim {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+  - {metadata: {name: log}, spec: *claim}
+---
+{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {word: sesame}}
+"""
+MONDAY = "{apiVersion: h9s.io/v1, kind: ClusterBackup, metadata: {name: monday}, spec: {targetName: away}}"
+OTHERS = """
+apiVersion: v1
+kind: Service
+metadata: {name: db}
+spec: {type: NodePort, selector: {app: db}, ports: [{port: 80}]}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: db}
+spec: {defaultBackend: {service: {name: db, port: {number: 80}}}}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata: {name: mail}
+spec:
+  schedule: "@yearly"
+  jobTemplate:
+    spec: {template: {spec: {restartPolicy: Never, containers: [{name: a, image: a, command: ["true"]}]}}}
+---
+apiVersion: batch/v1
+kind: Job
+metadata: {name: migrate}
+spec: {template: {spec: {restartPolicy: Never, containers: [{name: a, image: a, command: ["true"]}]}}}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: toys.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {plural: toys, kind: Toy}
+  versions:
+  - name: v1
+    served: true
+    storage: true
+    schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+---
+{apiVersion: example.com/v1, kind: Toy, metadata: {name: ball}, color: red}
+"""
+
+
+class Site:
+    """The cluster, its coordinator, and howbectl in this process."""
+
+    def __init__(self, cluster):
+        self.cluster, self.namespace = cluster, "default"
+        self.start_coordinator()
+
+    def start_coordinator(self):
+        layout = self.cluster.layout
+        with layout.log_file("backups").open("ab") as log:
+            command = [self.cluster.programs / "h9s", "run-backups", "--state-dir", layout.state_dir]
+            self.coordinator = subprocess.Popen(command, stderr=log)
+
+    def run(self, line, *more, stdin=None):
+        arguments = ["--config", self.cluster.layout.admin_config, "-n", self.namespace, *line.split(), *more]
+        return CliRunner().invoke(program.howbectl, list(map(str, arguments)), input=stdin)
+
+    def ok(self, line, *more, stdin=None):
+        done = self.run(line, *more, stdin=stdin)
+        if done.exception:
+            raise AssertionError(done.output) from done.exception
+        return done.output
+
+    def fails(self, line, *more):
+        done = self.run(line, *more)
+        assert isinstance(done.exception, SystemExit), (done.output, done.exception)
+        return done.output.strip()
+
+    def get(self, what):
+        return json.loads(self.ok(f"get {what} -o json"))
+
+    def folder(self, claim):
+        volume = self.get(f"pvc {claim}-db-0")["spec"]["volumeName"]
+        return Path(self.get(f"pv {volume}")["spec"]["local"]["path"])
+
+    def starts(self):
+        """What the database has found in its two volumes at each start."""
+        file = self.folder("data") / "starts"
+        return block_until(lambda: file.exists() and file.read_text().endswith(".") and file.read_text())
+
+    def write(self, text):
+        (self.folder("data") / "note").write_text(f"{text} ")
+        (self.folder("log") / "note").write_text(f"{text}.")
+
+
+@pytest.fixture(scope="module")
+def shared_site(tmp_path_factory):
+    system_program("restic")
+    state_dir = tmp_path_factory.mktemp("backups") / "state"
+    try:
+        site = Site(start(state_dir, runtime="process").cluster)
+        yield site
+        site.coordinator.terminate()
+        site.coordinator.wait()
+        for log in site.cluster.layout.log_dir.iterdir():
+            assert PASSWORD not in log.read_text()
+        assert "Traceback" not in site.cluster.layout.log_file("backups").read_text()
+    finally:
+        take_down(Layout(state_dir))
+
+
+@pytest.fixture
+def site(shared_site, tmp_path):
+    """With a target and a database."""
+    site = shared_site
+    site.namespace, site.target = "shop", quick_target(tmp_path / "target")
+    (tmp_path / "pw").write_text(PASSWORD + "\r\n", encoding="utf-8-sig")
+    site.adding = (
+        f"backup target add away {site.target} --password-file {tmp_path}/pw --trial-days 0 --schedule never"
+    )
+    site.ok("create namespace shop")
+    site.ok("apply -f -", stdin=SHOP)
+    assert "Keep these outside the cluster" in site.ok(site.adding)
+    site.ok("rollout status statefulset/db")
+    block_until((site.folder("data") / "starts").exists)
+    site.write("monday")
+    yield site
+    site.ok("backup target rm away")
+    site.ok("delete namespace shop copy --ignore-not-found")
+    block_until(lambda: not site.get("clusterbackups")["items"])
+
+
+def test_a_namespace_is_copied_replaced_and_brought_back(site):
+    site.ok("apply -f -", stdin=OTHERS)
+    site.ok("wait --for=condition=Complete job/migrate")
+    owner = {
+        "apiVersion": "example.com/v1",
+        "kind": "Toy",
+        "name": "ball",
+        "uid": site.get("toy ball")["metadata"]["uid"],
+    }
+    site.ok("patch secret login -p", json.dumps({"metadata": {"ownerReferences": [owner]}}))
+    os.chown(site.folder("data"), 999, 998)
+    site.folder("data").chmod(0o750)
+    made = site.ok("backup create monday")
+    assert "Complete" in made
+    assert "volume cache of StatefulSet shop/db: emptyDir" in made
+    assert not (site.folder("data") / "dump").exists()
+    assert "create toy" in site.ok("backup restore monday --as copy --dry-run")
+    assert (
+        "replace "
+        not in site.fails("backup restore monday").replace("replace the data", "").split("it would")[0]
+    )
+
+    site.write("tuesday")
+    site.ok("patch secret login -p", '{"stringData": {"word": "other"}}')
+    site.ok("backup restore monday --as copy")
+    site.namespace = "copy"
+    assert site.starts() == "monday monday."
+    assert site.get("cronjob mail")["spec"]["suspend"]
+    assert site.get("ingresses")["items"] == []
+    assert site.get("service db")["spec"]["type"] == "ClusterIP"
+
+    site.namespace = "shop"
+    assert "say --replace" in site.fails("backup restore monday")
+    site.ok("delete ingress db")
+    assert "create ingress" in site.ok("backup restore monday --keep-existing")
+    assert (site.folder("log") / "note").read_text() == "tuesday."
+    assert "replace secret/login" in site.ok("backup restore monday --replace")
+    assert site.starts() == "monday monday."
+    assert site.get("secret login")["data"] == {"word": "c2VzYW1l"}
+
+    port = site.get("service db")["spec"]["ports"][0]["nodePort"]
+    site.ok("delete namespace/shop crd/toys.example.com")
+    site.ok("backup restore monday")
+    assert site.starts() == "monday monday."
+    root = site.folder("data").stat()
+    assert (root.st_uid, root.st_gid, root.st_mode & 0o777) == (999, 998, 0o750)
+    assert (site.folder("data") / "dump").read_text() == "monday "
+    assert site.get("service db")["spec"]["ports"][0]["nodePort"] == port
+    toy = site.get("toy ball")
+    assert toy["color"] == "red"
+    assert site.get("secret login")["metadata"]["ownerReferences"] == [
+        owner | {"uid": toy["metadata"]["uid"]}
+    ]
+    assert [pod["metadata"]["name"] for pod in site.get("pods")["items"]] == ["db-0"]
+
+
+def test_files_come_back_without_h9s_and_backups_without_their_objects(site, tmp_path):
+    (site.folder("data") / "large").write_bytes(os.urandom(2**20))
+    site.ok("backup create monday")
+    site.ok("backup create tuesday")
+    assert (
+        sum(part.get("addedBytes", 0) for part in site.get("clusterbackup tuesday")["status"]["parts"])
+        < 20_000
+    )
+    volumes = site.target / "volumes"
+    plain_restic(
+        volumes, "restore", "latest", "--tag", "backup=monday,shop/log-db-0", "--target", tmp_path / "out"
+    )
+    assert (tmp_path / "out/content/note").read_text() == "monday."
+    with tarfile.open(
+        fileobj=io.BytesIO(plain_restic(site.target / "cluster", "dump", "latest", "cluster.tar.gz"))
+    ) as archive:
+        assert archive.getnames() == ["cluster.backup", "ca.crt", "ca.key", "secret-keys.yaml"]
+
+    site.ok("backup target rm away")
+    block_until(lambda: not site.get("clusterbackups")["items"])
+    (tmp_path / "wrong").write_text("guess")
+    assert "the password is wrong" in site.fails(site.adding, "--password-file", tmp_path / "wrong")
+    assert "It has 2 backups" in site.ok(site.adding)
+    howbectl = [
+        site.cluster.programs / "howbectl",
+        "--config",
+        site.cluster.layout.admin_config,
+        "-n",
+        "shop",
+    ]
+    assert subprocess.check_output([*howbectl, "backup", "get", "monday", "log-db-0", "note"]) == b"monday."
+
+    # Not even the loss of its object makes a backup's data garbage.
+    site.ok("delete clusterbackup tuesday")
+    site.ok("backup rm monday --force")
+    block_until(lambda: "unswept" not in site.get("backuptarget away")["status"])
+    left = json.loads(plain_restic(volumes, "snapshots", "--json", "--no-lock"))
+    assert [each["tags"][0] for each in left] == ["backup=tuesday"] * 2
+    assert "last complete backup" in site.fails("backup rm tuesday")
+    site.ok("backup target set away --trial-days 7")
+    block_until(lambda: "lastProvenTime" in site.get("backuptarget away")["status"])
+    assert "passed" in site.ok("backup ls")
+
+
+def test_a_damaged_pack_restores_nothing_and_the_next_backup_is_whole(site):
+    (site.folder("log") / "large").write_bytes(os.urandom(2**20))
+    site.ok("backup create monday")
+    site.write("tuesday")
+    damage_largest_pack(site.target / "volumes")
+    refusal = site.fails("backup restore monday --replace")
+    assert "claim shop/log-db-0" in refusal
+    assert "the target has damaged data" in refusal
+    assert refusal.endswith("Nothing was restored")
+    assert (site.folder("data") / "note").read_text() == "tuesday "
+    assert site.get("pod db-0")["status"]["containerStatuses"][0]["restartCount"] == 0
+    site.fails("backup restore monday --as copy")
+    block_until(lambda: "copy" not in site.ok("get namespaces"))
+    block_until(lambda: len(list(site.cluster.layout.state_dir.glob("n*/local-path/pvc-*"))) == 2)
+    assert "is DAMAGED" in site.fails("backup verify monday")
+    site.ok("backup create tuesday")
+    site.ok("backup verify tuesday")
+
+
+def test_a_backup_outlasts_its_coordinator_and_is_partial_without_a_volume(site):
+    (site.folder("data") / "broken").touch()
+    assert "h9s.io/before-backup of pod shop/db-0 has failed: exit code 1" in site.fails(
+        "backup create sunday"
+    )
+    (site.folder("data") / "broken").unlink()
+
+    (site.folder("data") / "large").write_bytes(os.urandom(2**20))
+    site.ok("backup target set away --upload-limit 10Ki")
+    site.ok("create -f -", stdin=MONDAY)
+    block_until(lambda: any((site.target / "volumes/locks").iterdir()))
+    assert site.ok("exec db-0 -- echo thawed") == "thawed\n"
+    site.coordinator.kill()
+    site.coordinator.wait()
+    site.ok("patch backuptarget away -p", '{"spec": {"uploadLimit": "0"}}')
+    site.start_coordinator()
+    site.ok("delete lease backups -n h9s-system")
+    block_until(lambda: site.get("clusterbackup monday")["status"]["phase"] != "Running")
+    assert "it was begun again" in site.ok("backup describe monday")
+
+    node = site.get("pod db-0")["spec"]["nodeName"]
+    site.cluster.stop(node)
+    try:
+        site.ok(f"delete node {node}")
+        assert f"is PARTIAL. It lacks claim shop/data-db-0: there is no node '{node}'" in site.fails(
+            "backup create tuesday"
+        )
+        assert "it lacks claim copy/data-db-0" in site.fails("backup restore tuesday --as copy")
+        for claim in ("data", "log"):
+            cure = f"backup restore monday -n shop --claim {claim}-db-0 --replace"
+            block_until(lambda cure=cure: f"`howbectl {cure}`" in site.ok("get events"))
+            site.ok(cure)
+        assert site.starts() == "monday monday."
+    finally:
+        site.cluster.start(node)
