@@ -144,10 +144,9 @@ class CopyFiles:
         return size_bytes
 
     def remove_snapshot(self, folder: Path) -> None:
-        """Remove a copy's store, even one that is still being made for a caller that was cancelled."""
-        with self._allocating:
-            for path in folder.glob(f"{SNAPSHOT}*"):
-                path.unlink()
+        """Remove a copy's store."""
+        for path in folder.glob(f"{SNAPSHOT}*"):
+            path.unlink()
 
     def remove(self, folder: Path) -> None:
         """Remove a copy in one step."""

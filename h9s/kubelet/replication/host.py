@@ -123,6 +123,10 @@ class ReplicationHost:
         """Whether a copy gets so many more bytes only if they give way. Blocks, and raises OSError."""
         return self._store.free_bytes() < size_bytes <= self._store.free_bytes(without_snapshots=True)
 
+    def is_short_of_room(self) -> bool:
+        """Whether the disk has only its reserve, or less. Blocks, and raises OSError."""
+        return not self._store.free_bytes()
+
     def guard(self, peers: Mapping[int, str], frozen_pods: Collection[str]) -> None:
         """Have the table made as `guard.ruleset` says."""
         wanted = peers, sorted(set(frozen_pods) - {self._settings.worker.host_ip})

@@ -183,6 +183,14 @@ class ReplicationManager:
             async with snapshot.prepared(f"{self._context.client.rng.getrandbits(64):x}"):
                 yield snapshot
 
+    async def give_way(self) -> bool:
+        """Remove snapshots from a full disk before a pod is evicted. Returns whether any went."""
+        try:
+            return await self._remove_snapshots("pods", self._host.is_short_of_room)
+        except (H9sError, OSError) as error:
+            logger.warning("a snapshot cannot be removed: %s", error)
+            return False
+
     def _obstacle(self, volume: str) -> str:
         """Why the volume cannot be used here now; "" if it can."""
         worker, stored = self._workers.get(volume), self._records.get("", volume)
@@ -316,9 +324,15 @@ class ReplicationManager:
     async def _make_room(self, seen: Observed) -> None:
         assert seen.record is not None
         missing = seen.record.spec.size_bytes - (seen.files.size_bytes if seen.files else 0)
+        await self._remove_snapshots("a volume", lambda: self._host.needs_room_of_snapshots(missing))
+
+    async def _remove_snapshots(self, for_whom: str, is_needed: Callable[[], bool]) -> bool:
+        has_removed = False
         for stack in [each.copy.stack for name, each in self._workers.items() if name in self._snapshots]:
-            if await asyncio.to_thread(self._host.needs_room_of_snapshots, missing):
-                await stack.remove_snapshot("a volume needed its room on the node's disk")
+            if not stack.why_no_snapshot and await asyncio.to_thread(is_needed):
+                await stack.remove_snapshot(f"{for_whom} needed its room on the node's disk")
+                has_removed = True
+        return has_removed
 
     async def _commit(self, commit: Commit, members: Sequence[VolumeWorker] = ()) -> None:
         first = commit.records[0].metadata

@@ -48,7 +48,7 @@ class BlockSnapshot:
             async with stack.changing:
                 self._require_current()
                 self._store_bytes = await stack.add_snapshot(unique)
-            await stack.flush()
+            await self.flush()
             try:
                 yield
             except (H9sError, OSError):
@@ -58,10 +58,14 @@ class BlockSnapshot:
         finally:
             await stack.remove_snapshot()
 
-    async def take(self) -> None:
-        """Keep all that was written before the call. It takes as long as writing what is not synced yet."""
+    async def flush(self) -> None:
+        """Leave less for `take` to write."""
         self._require_current()
         await self._stack.flush()
+
+    async def take(self) -> None:
+        """Keep all that was written before the call. It takes as long as writing what is not synced yet."""
+        await self.flush()
         async with self._stack.changing:
             self._require_present()
             await self._stack.start_snapshot()

@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from h9s.files.durable import replace_file
+from h9s.kubelet.images.threads import in_thread
 from h9s.kubelet.replication import drbd, files
 from h9s.kubelet.replication.drbd import StepError, run
 from h9s.kubelet.replication.files import DATA, MIB, SNAPSHOT, CopyFiles
@@ -202,7 +203,7 @@ class DeviceStack:
         """Build its devices, which see no write yet. Returns the size of its store."""
         path, size_bytes = self.folder / f"{SNAPSHOT}{unique}", _size(self._mapped())
         self._snapshot, self.why_no_snapshot = drbd.PREFIX + path.name, ""
-        store_bytes = await asyncio.to_thread(self._store.allocate_snapshot, path, size_bytes)
+        store_bytes = await in_thread(self._store.allocate_snapshot, path, size_bytes)
         await run(*_NEW_LOOP, path)
         await run("dmsetup", "create", *_NO_UDEV, self._snapshot, "--table", self._snapshot_table())
         return store_bytes
@@ -215,7 +216,7 @@ class DeviceStack:
         """From now on, each block goes to the store before it first changes."""
         size_bytes = _size(self._mapped())
         if _size(self._mapped(self._snapshot)) != size_bytes:
-            # The volume has grown. The kernel lets only one table at a time have the store.
+            # The volume has grown. To pass the store on directly, the kernel wants a suspended device.
             await _replace_table(self._snapshot, _table(size_bytes, "error"))
             await _replace_table(self._snapshot, self._snapshot_table())
         self._is_origin = True

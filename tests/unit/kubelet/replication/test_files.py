@@ -8,9 +8,11 @@ import pytest
 
 from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
 from h9s.conventions.volume_records import next_epoch
+from h9s.errors import DiskFullError
 from h9s.kubelet.replication import drbd, files, guard
 from h9s.kubelet.replication.files import MIB, CopyFiles
 from h9s.kubelet.replication.observed import Device
+from h9s.kubelet.replication.snapshot import device_obstacle
 
 RECORD = ReplicatedVolume()
 RECORD.metadata.name, RECORD.spec.size_bytes, RECORD.status.epoch = "pvc-1", 2 * MIB, 1
@@ -53,6 +55,30 @@ def test_a_copy_leaves_the_reserve_free(tmp_path):
     with pytest.raises(OSError, match="its disk has room for 0, not for 2Mi"):
         CopyFiles(tmp_path, reserve=lambda capacity: capacity).allocate(folder, 4 * MIB)
     assert (folder / "data").stat().st_size == 2 * MIB
+
+
+@pytest.mark.parametrize(("volume", "free", "size"), [(2, 500, 2), (900, 140, 70), (900, 70, 64)])
+def test_a_snapshot_gets_the_size_of_its_volume_or_half_of_the_room(
+    tmp_path, monkeypatch, volume, free, size
+):
+    store = CopyFiles(tmp_path)
+    folder, _ = create(store)
+    monkeypatch.setattr(store, "free_bytes", lambda: free * MIB)
+    assert store.allocate_snapshot(folder / "snapshot-1", volume * MIB) == size * MIB
+    assert (folder / "snapshot-1").stat().st_blocks * 512 >= size * MIB
+    store.remove_snapshot(folder)
+    assert {each.name for each in folder.iterdir()} == {"data", "meta", "note"}
+
+
+def test_a_snapshot_leaves_the_reserve_free(tmp_path):
+    with pytest.raises(DiskFullError, match="its disk has room for 0, not for 2Mi"):
+        CopyFiles(tmp_path, reserve=lambda capacity: capacity).allocate_snapshot(tmp_path / "store", 2 * MIB)
+
+
+def test_a_snapshot_needs_a_disk_that_has_every_write():
+    diskless, frozen, resyncing = drbd.parse_devices(STATUS).values()
+    assert all(map(device_obstacle, (diskless, frozen, resyncing)))
+    assert not device_obstacle(frozen._replace(is_frozen=False))
 
 
 def test_a_note_survives_a_torn_write(tmp_path):
