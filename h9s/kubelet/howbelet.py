@@ -253,7 +253,7 @@ class Howbelet:
                 self.context, store, self.claim_users, self._replication, is_gone=self._local_paths.is_gone
             )
             if self._evictions is not None:
-                self._evictions.reclaim_copies = self.captures.give_way
+                self._evictions.reclaim_copies = self._reclaim_copies
             jobs = Jobs(
                 self.context, store, self.claim_users, self._objects, self._replication, self.captures
             )
@@ -261,6 +261,10 @@ class Howbelet:
                 self.context, store, self.captures, self._volumes, self.loaded_images, jobs
             )
             self._snapshots = VolumeSnapshotManager(client, store, jobs, node_name=node_name)
+
+    async def _reclaim_copies(self) -> bool:
+        assert self.captures is not None
+        return await self.captures.give_way() | await self._replication.give_way()
 
     async def image_id(self, uid: str, name: str) -> str:
         """The image that this container of a pod would get if it started now. Raises H9sError."""

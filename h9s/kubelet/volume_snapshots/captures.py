@@ -49,6 +49,10 @@ _GIVE_WAY_SECONDS = 30.0
 class BlockSnapshot(Protocol):
     """Of one replicated volume; prepared, but not taken yet."""
 
+    async def flush(self) -> None:
+        """Leave less for `take` to write."""
+        ...
+
     async def take(self) -> None:
         """The quick step, while the pods are frozen."""
         ...
@@ -164,6 +168,8 @@ class Captures:
                 async with hooks() if hooks else nullcontext():
                     if hooks or self._clock.monotonic() - began > _SHORT_PASS_SECONDS:
                         await self._copy_ahead(copiers)
+                        for block in blocks.values():
+                            await block.flush()
                     async with self._users.frozen(claims, seconds=freeze_seconds) as freeze:
                         await self._take(copiers, list(blocks.values()))
             for name, block in blocks.items():

@@ -53,7 +53,9 @@ async def test_all_volumes_are_taken_in_one_freeze_between_the_hooks(
     @asynccontextmanager
     async def block_snapshot(*_: object) -> AsyncIterator[object]:
         await step("prepare")
-        yield SimpleNamespace(take=lambda: step("take"), open=lambda: step("open"))
+        yield SimpleNamespace(
+            flush=lambda: step("flush"), take=lambda: step("take"), open=lambda: step("open")
+        )
         await step("remove")
 
     @asynccontextmanager
@@ -73,7 +75,7 @@ async def test_all_volumes_are_taken_in_one_freeze_between_the_hooks(
         await step("use")
         assert (capture.folders[folder] / "note").read_text() == "pause_container"
         assert capture.folders[block] == tmp_path
-    assert list(paused) == ["prepare", "before", "take", "after", "open", "use", "remove"]
+    assert list(paused) == ["prepare", "before", "flush", "take", "after", "open", "use", "remove"]
     assert (paused["take"], sum(paused.values()), world.n1.files()) == (2, 2, [])
 
 
