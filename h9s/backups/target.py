@@ -144,15 +144,16 @@ class Target:
             try:
                 return await self._noting_holders(repository, work)
             except ConflictError as error:
+                is_late = deadline is not None and clock.monotonic() >= deadline
                 deadline = deadline or clock.monotonic() + timeout
                 # The work itself is not repeated meanwhile: it may freeze pods.
-                while clock.monotonic() < deadline and not await self._is_unlocked(repository):  # noqa: ASYNC110
+                while is_late or not await self._is_unlocked(repository):
+                    if clock.monotonic() >= deadline:
+                        raise RefusedError(
+                            f"{error.message}. If that process has ended, run `restic unlock --remove-all` "
+                            f"in {repository.access.url}"
+                        ) from None
                     await asyncio.sleep(min(_LOCK_CHECK_SECONDS, timeout))
-                if clock.monotonic() >= deadline:
-                    raise RefusedError(
-                        f"{error.message}. If that process has ended, run `restic unlock --remove-all` in "
-                        f"{repository.access.url}"
-                    ) from None
 
     async def _noting_holders(self, repository: Repository, work: Callable[[Repository], Awaitable[T]]) -> T:
         started = set()

@@ -21,6 +21,8 @@ from h9s.errors import (
 
 _FULL = r"no space left|quota|insufficient storage|storage ?full|minimum free|\(507\)|file too large"
 _MISSING = r"no such file|does not exist|not found|\(404\)"
+#: A pack that is too short if it happens again and again; otherwise a connection that broke.
+CUT_OFF = "unexpected EOF"
 #: The first that matches a line counts.
 _CAUSES: tuple[tuple[str, type[H9sError], str], ...] = (
     (r"^wrong password or no key", UnauthenticatedError, "the password is wrong"),
@@ -32,11 +34,15 @@ _CAUSES: tuple[tuple[str, type[H9sError], str], ...] = (
         "the target refuses the keys",
     ),
     (rf"unable to open config file.*({_MISSING})", NotFoundError, "there is no repository"),
-    (rf"^(Save\(|unable to create lock|create repository).*({_FULL})", RefusedError, "the target is full"),
+    (
+        rf"^(Save\(|unable to (create lock|save)|create repository)(?!.*restic-(temp|cache)).*({_FULL})",
+        RefusedError,
+        "the target is full",
+    ),
     (_FULL, DiskFullError, "a disk is full"),
     (
         r"ciphertext verification|invalid data returned|wrong data returned|hash does not match|too short|"
-        rf"not found in (repository|index)|unknown blob|no matching ID|<data/.*({_MISSING})",
+        rf"not found in (repository|index)|unknown blob|no matching ID|<data/.*({_MISSING}|{CUT_OFF})",
         DamagedError,
         "the target has damaged data",
     ),

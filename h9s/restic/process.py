@@ -135,7 +135,8 @@ class Run:
                 self.on_start(self.holder)
                 continue
             complaint, item = failures.complaint_of(line)
-            if complaint:
+            operation = failures.retried_operation(complaint)
+            if complaint and not (operation and failures.CUT_OFF in complaint):
                 self.complaints.append(complaint)
             if item:
                 self.unread.append(item)
@@ -143,7 +144,7 @@ class Run:
                 raise failures.failure(self.complaints, "restic fails at many files")
             del self.complaints[1:-_MOST_COMPLAINTS]
             # Newer versions would go on for a quarter of an hour, with each file.
-            if operation := failures.retried_operation(complaint):
+            if operation:
                 times = retries.setdefault(operation, [])
                 times.append(asyncio.get_running_loop().time())
                 is_hopeless = len(times) > 2 and ("<config" in operation or failures.known_cause([complaint]))

@@ -1,0 +1,166 @@
+"""What a backup takes and names, and where a restore puts it."""
+
+from __future__ import annotations
+
+import pytest
+
+from h9s._pb.cluster_backups_pb2 import BackupRestore, ClusterBackup
+from h9s._pb.core_pb2 import Node, Pod
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
+from h9s.api import backups, storage
+from h9s.api.kinds import ALL_KINDS_LEVEL
+from h9s.backups.inventory import Inventory
+from h9s.backups.plan import Plan, Present
+from h9s.backups.state import read_state
+from h9s.controllers.storage.classes import local_path_class, replicated_class
+from h9s.errors import RefusedError, UnsupportedError
+from h9s.kubelet.backups.hooks import hook_of
+
+
+class State:
+    def __init__(self, *objects):
+        self.all = [node("n1"), node("n2"), node("dead", ready="Unknown"), *objects]
+
+    def of(self, cls):
+        return [each for each in self.all if isinstance(each, cls)]
+
+    def find(self, cls, _namespace, name):
+        return next((each for each in self.of(cls) if each.metadata.name == name), None)
+
+
+def node(name, ready="True", **labels):
+    status = {"conditions": [{"type": "Ready", "status": ready}], "declared_features": [backups.NODE_FEATURE]}
+    return Node(metadata={"name": name, "labels": labels}, status=status)
+
+
+def claim(name, on="n1", *, wish=None, labels=None, nfs=False, storage_class="local-path"):
+    metadata = {"name": name, "namespace": "shop", "uid": name}
+    made = PersistentVolumeClaim(
+        metadata=metadata | {"labels": labels},
+        spec={"volume_name": name, "storage_class_name": storage_class},
+    )
+    made.metadata.annotations.update(
+        {storage.BIND_COMPLETED: "yes"} | ({backups.INCLUDE: wish} if wish else {})
+    )
+    volume = PersistentVolume(metadata={"name": name}, spec={"claim_ref": metadata})
+    if nfs:
+        volume.spec.nfs.server, volume.spec.nfs.path = "nas", "/files"
+    else:
+        volume.spec.local.path, volume.metadata.labels[storage.HOSTNAME_LABEL] = "/data", on
+        volume.metadata.annotations[storage.PROVISIONED_BY] = storage.LOCAL_PATH
+    return made, volume
+
+
+def pod(name, *claims, on="n1", annotations=None, volumes=(), **spec):
+    mounts = [{"name": each, "persistent_volume_claim": {"claim_name": each}} for each in claims]
+    return Pod(
+        metadata={"name": name, "namespace": "shop", "uid": name, "annotations": annotations},
+        spec={"node_name": on, "volumes": [*mounts, *volumes], "containers": [{"name": "main"}], **spec},
+        status={"phase": "Running"},
+    )
+
+
+def test_volumes_that_pods_share_are_taken_at_one_instant():
+    claims = (each for name in "abcd" for each in claim(name))
+    found = Inventory(State(*claims, pod("one", "a", "c"), pod("two", "b", "c"), pod("three", "d")))
+    assert [({part.name for part in it.parts}, len(it.pods)) for it in found.groups] == [
+        ({*"abc"}, 2),
+        ({"d"}, 1),
+    ]
+
+
+def test_every_volume_is_taken_missing_or_named():
+    folders = [{"name": name, "host_path": {"path": f"/{name}"}} for name in ("photos", "music", "run")]
+    wishes = {backups.EXCLUDED_VOLUMES: "cache, shared", "backup.velero.io/backup-volumes": "photos,typo"}
+    found = Inventory(
+        State(
+            *(*claim("idle"), *claim("away", "dead"), claim("lost")[0], claim("released")[1]),
+            *(*claim("no", wish="false"), *claim("labelled", labels={backups.EXCLUDED: "true"})),
+            *(
+                *claim("nas", nfs=True),
+                *claim("asked", nfs=True, wish="true"),
+                *claim("cache"),
+                *claim("shared"),
+            ),
+            pod("web", "cache", "shared", annotations=wishes, volumes=folders),
+            pod("other", "shared"),
+            pod("dumper", annotations={backups.BEFORE: "dump"}),
+        )
+    )
+    assert {part.name: part.problem for part in found.parts} == {
+        **dict.fromkeys(("idle", "asked", "shared", "web/photos"), ""),
+        "away": "node 'dead' is not ready",
+        "lost": "it has lost its volume",
+    }
+    assert [each.partition(":")[0] for each in found.not_covered[:-2]] == [
+        *(f"claim shop/{name}" for name in ("no", "labelled", "nas", "cache")),
+        *("volume music of pod shop/web", "volume released"),
+    ]
+    assert found.warnings == [
+        "pod shop/web has no volume 'typo', which its annotation names",
+        "the commands of pod shop/dumper were not run: its node takes none of its volumes",
+    ]
+
+
+def planned(state, *nodes):
+    """Into a cluster that has nothing but these nodes, which lack DRBD."""
+    backup = ClusterBackup(status={"parts": Inventory(state).parts})
+    for part in backup.status.parts:
+        part.snapshot = "abc"
+    classes = {each.metadata.name: each for each in (local_path_class(), replicated_class())}
+    present = Present({}, {each.metadata.name: each for each in nodes}, classes, {}, (), {})
+    return Plan(
+        BackupRestore(spec={"namespace": "shop"}), backup, state, state.of(PersistentVolumeClaim), present
+    )
+
+
+def places(plan):
+    return {each.part.name: each.node for group in plan.groups for each in group}
+
+
+def test_volumes_stay_together_and_apart_on_other_nodes():
+    state = State(*claim("a"), *claim("b", "n2"), *claim("c"))
+    assert places(planned(state, node("x"), node("y"))) == {"a": "x", "b": "y", "c": "x"}
+    assert places(planned(state, node("n2"), node("y"))) == {"a": "y", "b": "n2", "c": "y"}
+
+
+def test_a_volume_goes_only_where_its_pod_can_run():
+    state = State(*claim("a"), pod("db", "a", node_selector={"disk": "fast"}))
+    assert places(planned(state, node("x"), node("y", disk="fast"))) == {"a": "y"}
+    assert planned(state, node("x")).missing[0].startswith("a node for claim shop/a (x: ")
+
+
+@pytest.mark.parametrize("name", ["replicated", "unknown"])
+def test_the_plan_says_if_a_claim_gets_another_class(name):
+    assert planned(State(*claim("a", storage_class=name)), node("x")).steps == [
+        f"create claim shop/a: 0B on x, class local-path, because x cannot give it class '{name}'"
+    ]
+
+
+async def test_a_backup_of_a_newer_version_is_refused_before_it_is_read():
+    status = {"snapshot": "abc", "feature_level": ALL_KINDS_LEVEL + 1, "version": "9.0"}
+    with pytest.raises(UnsupportedError, match=r"made by a newer h9s \(9.0\): upgrade first"):
+        await read_state(None, ClusterBackup(status=status))
+
+
+def hook(**given):
+    annotations = {backups.VELERO_BEFORE + key.replace("_", "-"): value for key, value in given.items()}
+    return hook_of(pod("db", annotations=annotations), is_before=True)
+
+
+def test_hooks_are_read_as_velero_reads_them():
+    assert hook(command="/bin/my dump")[1:] == (["/bin/my dump"], "main", 30, False)
+    assert hook(command='["a", "b"]', container="side", timeout="2m", on_error="Continue")[1:] == (
+        ["a", "b"],
+        "side",
+        120,
+        True,
+    )
+
+
+@pytest.mark.parametrize(
+    "wrong", [{"command": "['a']"}, {"command": "[1]"}, {"timeout": "soon"}, {"on_error": "x"}]
+)
+def test_a_wrong_hook_is_not_skipped(wrong):
+    with pytest.raises(RefusedError, match="pod 'db' has wrong annotations"):
+        hook(**{"command": "dump"} | wrong)
