@@ -44,6 +44,8 @@ class ClientConfig:
     current_context: str = ""
     #: The file that it comes from, if it does.
     path: Path | None = field(default=None, compare=False)
+    #: Of a daemon: it talks only to apiservers of this generation (`conventions.generations`). Not saved.
+    generation: int | None = field(default=None, compare=False)
 
     @classmethod
     def load(cls, path: str | os.PathLike[str]) -> ClientConfig:

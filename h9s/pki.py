@@ -224,6 +224,16 @@ def is_pair(certificate: bytes, key: bytes) -> bool:
         raise InvalidError("not a certificate and a key in PEM") from error
 
 
+def dns_names_of(certificate: bytes) -> list[str]:
+    """The DNS names in a certificate (PEM); none if it cannot be read."""
+    try:
+        extensions = x509.load_pem_x509_certificate(certificate).extensions
+        names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (ValueError, x509.ExtensionNotFound):
+        return []
+    return names.get_values_for_type(x509.DNSName)
+
+
 def make_csr(common_name: str) -> tuple[bytes, bytes]:
     """A new private key and a certificate signing request for it: (key PEM, request PEM)."""
     key = ec.generate_private_key(ec.SECP256R1())
@@ -289,11 +299,12 @@ def renew_csr(
     request_pem: bytes,
     *,
     present: bytes,
+    more_names: Sequence[str] = (),
     days: float = 365,
     clock: Clock = _SYSTEM_CLOCK,
 ) -> bytes:
     """A certificate (PEM) for the key of the request, with the names and usages of the certificate `present`;
-    that of a user also with its lifetime.
+    that of a user also with its lifetime. `more_names`: further DNS names.
 
     The caller must check that its holder may renew it. Raises InvalidError.
     """
@@ -322,7 +333,7 @@ def renew_csr(
         common_name=identity.name,
         organization=identity.role,
         uid=identity.uid,
-        dns_names=dns_names,
+        dns_names=[*dict.fromkeys([*dns_names, *more_names])],
         ip_addresses=ip_addresses,
         client=ExtendedKeyUsageOID.CLIENT_AUTH in uses,
         server=ExtendedKeyUsageOID.SERVER_AUTH in uses,

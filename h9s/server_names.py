@@ -2,3 +2,8 @@
 
 APISERVER_NAME = "h9s-apiserver"
 HOWBELET_NAME = "h9s-howbelet"
+
+
+def apiserver_name(generation: int) -> str:
+    """The name by which daemons know the apiservers of their generation (`conventions.generations`)."""
+    return f"{APISERVER_NAME}-{generation}" if generation else APISERVER_NAME

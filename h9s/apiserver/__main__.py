@@ -148,6 +148,7 @@ async def _serve(settings: Settings, pki: Pki, secret_keys: Sequence[SecretKey],
         await store.start()
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(measure_turns(clock), name="event-loop")
+            tasks.create_task(server.succession.run(), name="succession")
             tasks.create_task(server.run(), name="server")
             tasks.create_task(_until_failed(failed), name="store")
     finally:

@@ -7,6 +7,7 @@ from typing import NoReturn
 
 from grpc_health.v1 import health, health_pb2
 
+from h9s.apiserver.succession import Succession
 from h9s.concurrency.periods import sleep_until_next
 from h9s.errors import H9sError, UnavailableError
 from h9s.raft.metrics import show_status
@@ -28,30 +29,35 @@ class Health:
         self.servicer = health.aio.HealthServicer()
         self._services = ("", *services)
         self._store: Store | None = None
+        self._succession: Succession | None = None
 
     async def check(self) -> None:
         """Raise UnavailableError unless this replica can serve a linearizable read."""
-        store = self._store
+        store, succession = self._store, self._succession
         if store is None:
             raise UnavailableError("the replica is starting")
+        if succession:
+            succession.require_in_use()
         if not store.leadership().leader_id:
             raise UnavailableError("there is no leader")
         try:
             await store.read_barrier(timeout=_TIMEOUT)
         except H9sError as error:
             raise UnavailableError(f"no majority answers: {error.message}") from error
+        if succession and succession.is_looking:
+            raise UnavailableError("the replica is starting")
 
-    async def run(self, store: Store) -> NoReturn:
+    async def run(self, store: Store, succession: Succession | None = None) -> NoReturn:
         """Update gRPC's health and the metrics, until cancelled.
 
         A majority is asked only after a change of the leadership: replicas without one soon know no leader.
         """
-        self._store = store
+        self._store, self._succession = store, succession
         serves_under: Leadership | None = None
         while True:
             show_status(store.status())
             leadership = store.leadership()
-            if serves_under != leadership:
+            if serves_under != leadership or (succession and succession.moved()):
                 try:
                     await self.check()
                     serves_under, status = leadership, health_pb2.HealthCheckResponse.SERVING

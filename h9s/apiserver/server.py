@@ -70,6 +70,7 @@ from h9s.apiserver.rpc.proxies import ProxiesService
 from h9s.apiserver.rpc.sessions import SessionsService
 from h9s.apiserver.secret_encryption import SecretEncryption, SecretKey
 from h9s.apiserver.settings import Settings
+from h9s.apiserver.succession import Succession
 from h9s.apiserver.system_objects.address_repair import AddressRepair
 from h9s.apiserver.system_objects.bootstrap import complete_network, create_system_objects
 from h9s.apiserver.system_objects.extension_authentication import ExtensionAuthentication
@@ -197,6 +198,8 @@ class ApiServer:
         #: The progress of howbe-proxies and ingress controllers.
         self.proxies = ProxyMonitor(store, clock=clock)
         self._gateways = GatewayMonitor(store)
+        #: Whoever has the replica's files runs it.
+        self.succession = Succession(store, settings, rng=rng)
         self._health = health or Health(SERVICES)
         #: The ports once it runs; they differ from the settings if those have port 0.
         self.api_port = 0
@@ -227,7 +230,7 @@ class ApiServer:
                     self._store, proxies=self.proxies, committer=self._committer, clock=self._clock
                 )
                 tasks.create_task(components.run(), name="component-monitor")
-                tasks.create_task(self._health.run(self._store), name="health")
+                tasks.create_task(self._health.run(self._store, self.succession), name="health")
                 tasks.create_task(self._identity.run(), name="certificates")
                 tasks.create_task(self._keep_system_objects(), name="system-objects")
                 tasks.create_task(AddressRepair(self._store, self._committer).run(), name="addresses")
@@ -284,6 +287,7 @@ class ApiServer:
             store=self._store,
             authenticator=authenticator,
             failed_sign_ins=FailedSignIns(self._clock),
+            succession=self.succession,
             authorizer=self._authorizer,
             audit=self._audit,
             clock=self._clock,

@@ -255,7 +255,12 @@ class Calls:
                     untrusted.add(server)
                 if isinstance(error, HistoryNotHeldError):
                     not_held = error
-                if untrusted.issuperset(self.servers.known) or not self._may_retry(error, started):
+                is_hopeless = untrusted.issuperset(self.servers.known)
+                if is_hopeless:
+                    # A configured address may still lead to the cluster, if these are its replaced servers.
+                    self.record_failure(server, error, started=now)
+                    is_hopeless = choose({server, *tried, *untrusted}) is None
+                if is_hopeless or not self._may_retry(error, started):
                     self._observe(method, error.reason, started)
                     raise
                 self.observer.retried(method.name, error.reason)

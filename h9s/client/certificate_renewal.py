@@ -15,8 +15,9 @@ from pathlib import Path
 from typing import NoReturn
 
 from h9s.client.client import Client
-from h9s.client.configuration import load_checked
+from h9s.client.configuration import load_checked, with_generation
 from h9s.config import ClientConfig
+from h9s.conventions import generations
 from h9s.errors import H9sError
 from h9s.monitoring.certificates import RENEWALS, CertificateInfo, date_of, infos, merge, publish_expiry
 from h9s.pki import Identity, make_csr
@@ -99,7 +100,7 @@ class CertificateRenewal:
         self._is_outdated = is_outdated(config.certificate, answers)
         if infos(trusted) != infos(config.ca):
             logger.info("the cluster's CAs have changed: %d are trusted now", len(infos(trusted)))
-            self._save(replace(config, ca=trusted))
+            self.save(replace(config, ca=trusted))
 
     async def _trusted_by(self, server: str) -> bytes | None:
         try:
@@ -139,15 +140,20 @@ class CertificateRenewal:
         RENEWALS.labels("OK").inc()
         self._is_outdated = False
         trusted = merge([answer.trusted_ca_pem, config.ca])
-        self._save(replace(config, ca=trusted, certificate=answer.certificate_pem, key=key))
+        self.save(replace(config, ca=trusted, certificate=answer.certificate_pem, key=key))
         new_end = CertificateInfo.of(answer.certificate_pem).not_after
         logger.info("renewed the certificate: it is valid until %s", date_of(new_end))
 
-    def _save(self, config: ClientConfig) -> None:
+    def save(self, config: ClientConfig) -> None:
         """Write the certificate and the CAs into the file, whose other settings may have changed, and use
         them."""
         try:
             stored = ClientConfig.load(self._path)
+            if generations.of_certificate(stored.certificate) > generations.of_certificate(
+                config.certificate
+            ):
+                # Another process has just moved this machine into a restored cluster.
+                config = stored
             config = replace(stored, ca=config.ca, certificate=config.certificate, key=config.key)
             config.save(self._path)
             self._stored = config
@@ -162,7 +168,8 @@ class CertificateRenewal:
     def _use(self, config: ClientConfig) -> None:
         publish_expiry(config.certificate, config.ca)
         for client in (self._client, *self._others):
-            client.use(replace(client.config, ca=config.ca, certificate=config.certificate, key=config.key))
+            renewed = replace(client.config, ca=config.ca, certificate=config.certificate, key=config.key)
+            client.use(renewed if renewed.generation is None else with_generation(renewed))
         try:
             self._on_change(config)
         except H9sError as error:

@@ -5,9 +5,11 @@ from __future__ import annotations
 import hashlib
 import logging
 import os
+from dataclasses import replace
 from pathlib import Path
 
 from h9s.config import ClientConfig
+from h9s.conventions import generations
 from h9s.errors import InvalidError, UsageError
 from h9s.files.durable import ORDINARY, replacing
 from h9s.monitoring.certificates import infos
@@ -33,7 +35,12 @@ def load_checked(path: str | os.PathLike[str]) -> ClientConfig:
             raise UsageError(f"{path}: {name}: {error.message}") from error
         if result is False:
             raise UsageError(f"{path}: key: it belongs to another certificate than the one in this file")
-    return config
+    return with_generation(config)
+
+
+def with_generation(config: ClientConfig) -> ClientConfig:
+    """The configuration, bound to the generation in its certificate. People's certificates work in all."""
+    return replace(config, generation=generations.of_certificate(config.certificate))
 
 
 def cluster_label(configured: str, *, ca: bytes, data_dir: Path) -> str:

@@ -15,6 +15,7 @@ from h9s._pb import api_pb2, core_pb2
 from h9s.client.transport import NotConnectedError, RefusedCertificateError, UntrustedServerError
 from h9s.clock import Clock
 from h9s.config import ClientConfig
+from h9s.conventions.generations import OUTDATED, REPLACED
 from h9s.conventions.node_addresses import unreachable
 from h9s.errors import (
     BY_REASON,
@@ -103,6 +104,8 @@ def error_of_call(error: grpc.aio.AioRpcError, server: str) -> H9sError:
                 return NotConnectedError(f"{server} is too old for gateways: upgrade it")
             if isinstance(raised, ForbiddenError) and raised.message.endswith(_USERS_UNKNOWN):
                 return NotConnectedError(f"{server} is too old for users and tokens: upgrade it")
+            if isinstance(raised, UnavailableError) and raised.message.startswith((OUTDATED, REPLACED)):
+                return UntrustedServerError(f"{server}: {raised.message}")
             return raised
     details = error.details() or error.code().name
     if details == _BROKEN_CALL:

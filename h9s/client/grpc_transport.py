@@ -23,10 +23,11 @@ from h9s.client.transport import (
     ClientClosedError,
     Duplex,
     Method,
+    UntrustedServerError,
 )
 from h9s.clock import Clock, SystemClock
 from h9s.config import ClientConfig
-from h9s.server_names import APISERVER_NAME
+from h9s.server_names import APISERVER_NAME, apiserver_name
 
 Q = TypeVar("Q", bound=Message)
 R = TypeVar("R", bound=Message)
@@ -37,6 +38,9 @@ _SYSTEM_CLOCK = SystemClock()
 
 #: The largest message, in bytes, in either direction.
 MAX_MESSAGE_BYTES = 64 * 1024 * 1024
+
+#: The user agent of a client that wants to be refused by the apiservers of later generations.
+DAEMON_AGENT = "h9s-daemon"
 
 #: Despite its name, this option is how long gRPC tries to connect, handshakes included.
 _CONNECT_LIMIT = "grpc.min_reconnect_backoff_ms"
@@ -126,6 +130,10 @@ def open_channel(
         private_key=config.key or None,
         certificate_chain=config.certificate or None,
     )
+    if config.generation is not None and target_name == APISERVER_NAME:
+        # No apiserver of an earlier generation has this name, whatever its version.
+        target_name = apiserver_name(config.generation)
+        options["grpc.primary_user_agent"] = DAEMON_AGENT
     options["grpc.ssl_target_name_override"] = target_name
     return grpc.aio.secure_channel(server, credentials, options=[*options.items()])
 
@@ -181,6 +189,8 @@ class GrpcTransport:
         self._callables: dict[tuple[str, str], Any] = {}
         self._commit_streams: dict[tuple[str, Metadata], SharedCommitStream] = {}
         self._closed = False
+        #: Set whenever a server turns out to be of another cluster or generation.
+        self.met_stranger = asyncio.Event()
 
     async def unary(
         self, server: str, method: Method[Q, R], request: Q, *, timeout: float, metadata: Metadata = ()
@@ -221,13 +231,15 @@ class GrpcTransport:
         return GrpcDuplex(call, server, self._translated)
 
     def use(self, config: ClientConfig) -> None:
-        """Use this certificate and trust these CAs from the next call on. Calls in progress continue."""
+        """Use this certificate and trust these CAs from the next call on. Calls in progress continue, unless
+        they are with another generation."""
+        seconds = _DRAIN_SECONDS if config.generation == self._config.generation else 0.0
         self._config = config
         for commits in self._commit_streams.values():
             commits.drain()
         channels, self._channels = self._channels, {}
         self._callables.clear()
-        self._draining.add(channels.values())
+        self._draining.add(channels.values(), seconds=seconds)
 
     async def close(self) -> None:
         self._closed = True
@@ -243,6 +255,8 @@ class GrpcTransport:
         translated = translate(error, server, self._config, clock=self._clock)
         if is_slow_handshake(translated):
             self._allow_more_time(server)
+        if isinstance(translated, UntrustedServerError):
+            self.met_stranger.set()
         return translated
 
     def _connect_limit(self, server: str) -> tuple[int, float]:

@@ -8,6 +8,7 @@ import logging
 from aiohttp import web
 
 from h9s.client import Client
+from h9s.conventions.generations import REPLACED
 from h9s.errors import H9sError
 from h9s.gateway.status import unknown_path
 
@@ -61,4 +62,6 @@ async def _apiserver_problem(client: Client) -> str:
     except H9sError as error:
         # Anybody may ask, so the addresses in the message stay in the log.
         logger.warning("not ready: %s", error.message)
+        if REPLACED in error.message:
+            return f"{REPLACED}: `h9s status` there says what to do"
         return "no apiserver answers"

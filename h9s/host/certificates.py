@@ -14,20 +14,27 @@ from h9s.apiserver.settings import Settings
 from h9s.client.kubeconfig import GATEWAY_NAME
 from h9s.clock import Clock
 from h9s.config import ClientConfig
+from h9s.conventions import generations
 from h9s.errors import usage_error_from_os
 from h9s.host.layout import GATEWAY
 from h9s.host.plan import ClientFile, MachineSpec
 from h9s.monitoring.certificates import problem_of
+from h9s.server_names import apiserver_name
 from h9s.syntax.addresses import is_ip
 
 
 def issue_replica(machine: MachineSpec, ca: pki.Credential, *, clock: Clock) -> pki.Credential:
     """Return a new certificate and key for the machine's apiserver."""
+    names = (
+        pki.APISERVER_NAME,
+        apiserver_name(generations.of_cluster(machine.cluster_id)),
+        machine.host_name,
+    )
     return pki.issue(
         ca,
         common_name=machine.replica.id,
         organization=pki.ROLE_REPLICA,
-        dns_names=[pki.APISERVER_NAME, machine.host_name],
+        dns_names=[*dict.fromkeys(names), *generations.certificate_names(machine.cluster_id)],
         ip_addresses=[machine.address],
         server=True,
         days=machine.certificate_days,
@@ -42,7 +49,8 @@ def write_client(file: ClientFile, machine: MachineSpec, ca: pki.Credential, *, 
         ca,
         common_name=file.name,
         organization=file.role,
-        dns_names=[pki.HOWBELET_NAME] if is_node else [],
+        dns_names=([pki.HOWBELET_NAME] if is_node else [])
+        + generations.certificate_names(machine.cluster_id),
         server=is_node,
         days=file.days,
         clock=clock,
@@ -87,6 +95,7 @@ def write_gateway_client(
     problem = problem_of(pki.Credential(found.certificate, found.key), ca.certificate, now=clock.wall())
     present = set() if problem else hosts_of(found.certificate)
     wanted = present | _gateway_hosts(machine, network or apiserver.network)
+    wanted.update(generations.certificate_names(apiserver.cluster_id))
     if wanted != present:
         credential = pki.issue_gateway(
             ca, machine.certificate_name(GATEWAY), hosts=sorted(wanted), clock=clock

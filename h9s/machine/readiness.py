@@ -5,11 +5,13 @@ from __future__ import annotations
 from functools import partial
 
 from h9s._pb import core_pb2
+from h9s.apiserver.settings import Settings
 from h9s.client.client import Client
 from h9s.client.kubeconfig import LOCAL_API_HOST
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.errors import H9sError
+from h9s.conventions.generations import REPLACED
+from h9s.errors import H9sError, RefusedError
 from h9s.host.layout import HOWBELET, INGRESS, Layout
 from h9s.host.probes import missing_gateway
 from h9s.host.settings import MachineSettings
@@ -37,13 +39,15 @@ async def await_ready(
     serves. Return what is left to warn of. Without `awaits_node`, bad conditions are among that.
     `is_adopted`: the leader may be too old to report on proxies, so they count only if it does.
 
-    Raises TimeoutExpiredError with what is missing.
+    Raises TimeoutExpiredError with what is missing, and RefusedError if the cluster was replaced.
     """
     is_server = identity.role == SERVER
     path = layout.admin_config if is_server else layout.client_config(HOWBELET)
     config = ClientConfig.load(path)
     name, has_node = identity.node_name, settings.worker or not is_server
     async with open_client(config, clock=SystemClock(), name="h9s") as client:
+        if is_server:
+            await await_on_this_machine(partial(_missing_verdict, client, layout), what=f"{name} to be ready")
         await await_on_this_machine(
             partial(_missing, client, name, layout, has_node=has_node and awaits_node, is_adopted=is_adopted),
             what=f"{name} to be ready",
@@ -63,6 +67,19 @@ async def await_gateway(settings: MachineSettings, layout: Layout) -> None:
     port = settings.ports.local_api
     check = partial(missing_gateway, LOCAL_API_HOST, port, ca, path="/livez", timeout=_ANSWER_SECONDS)
     await await_on_this_machine(check, what="the gateway")
+
+
+async def _missing_verdict(client: Client, layout: Layout) -> str:
+    """What this machine's apiserver lacks to tell that it was not replaced, or "". Raises RefusedError."""
+    # Each time: the starting service may change the address.
+    server = Settings.load(layout.apiserver_config).api_address
+    try:
+        status = await client.cluster_status(server, timeout=_ANSWER_SECONDS)
+    except H9sError as error:
+        if REPLACED in error.message:
+            raise RefusedError(error.message) from error
+        return error.message
+    return "a leader" if status.looks_for_successor else ""
 
 
 async def _missing(

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from h9s._pb import core_pb2
 from h9s.client.client import Client
+from h9s.client.configuration import with_generation
 from h9s.client.retry import RetryPolicy
 from h9s.client.updates import read_merge_write
 from h9s.clock import Clock, system_random
@@ -148,7 +149,8 @@ class Uninstallation:
         return "has no context of this cluster any more"
 
     def _open_client(self, config: ClientConfig | None = None) -> Client:
-        config = config or ClientConfig.load(self._layout.admin_config)
+        # A replaced server must not remove its namesake from the restored cluster.
+        config = with_generation(config or ClientConfig.load(self._layout.admin_config))
         retry = RetryPolicy(deadline=_ANSWER_SECONDS * slowness())
         return Client(config, clock=self._clock, rng=system_random(), retry=retry, name="h9s")
 

@@ -23,6 +23,7 @@ from h9s.apiserver.auth.failed_sign_ins import FailedSignIns
 from h9s.apiserver.errors import as_h9s_error
 from h9s.apiserver.rpc.error_mapping import abort
 from h9s.apiserver.rpc.user_streams import Validator, serve_while_valid
+from h9s.apiserver.succession import Succession
 from h9s.clock import Clock
 from h9s.errors import ForbiddenError, H9sError, TooManyFailuresError, UnauthenticatedError
 from h9s.pki import ROLE_USER, Identity
@@ -66,6 +67,7 @@ class CommonArguments(TypedDict):
     authorizer: Authorizer
     audit: AuditLog
     failed_sign_ins: FailedSignIns
+    succession: Succession
     clock: Clock
     request_timeout: float
 
@@ -79,6 +81,7 @@ class Service:
     authorizer: Authorizer
     audit: AuditLog
     failed_sign_ins: FailedSignIns
+    succession: Succession
     clock: Clock
     #: In seconds, for calls without a deadline.
     request_timeout: float
@@ -123,6 +126,7 @@ def grpc_method(handler: _Handler[S, Request, Response]) -> _Served[S, Response]
         caller, is_recorded = None, False
         try:
             caller = await self.authenticator.authenticate(context)
+            self.succession.admit(caller, context)
             if caller.role == ROLE_USER:
                 decide = functools.partial(self.authorizer.authorize_method, caller, method)
                 await self.authorizer.confirmed(caller, decide, timeout=self.timeout(context))

@@ -37,6 +37,7 @@ from h9s.apiserver.system_objects.gateway_monitor import GatewayMonitor
 from h9s.apiserver.system_objects.services import resolve
 from h9s.clock import wall_ms
 from h9s.config import is_address
+from h9s.conventions import generations
 from h9s.errors import InvalidError, NotFoundError, UnsupportedError
 from h9s.files.backup_file import FORMAT_VERSION
 from h9s.monitoring.certificates import CertificateInfo
@@ -75,6 +76,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
         """The status as this replica knows it."""
         response = self.store.status()
         response.cluster_id = self.cluster_id
+        response.looks_for_successor = self.succession.is_looking
         response.version = __version__
         response.watchers = len(self.hub)
         response.wall_time_ms = wall_ms(self.clock)
@@ -137,6 +139,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
             pki.ca,
             request.certificate_signing_request_pem,
             present=present,
+            more_names=generations.certificate_names(self.cluster_id) if caller.role == ROLE_NODE else (),
             clock=self.clock,
         )
         logger.info("%s renews its certificate", author_of(caller))

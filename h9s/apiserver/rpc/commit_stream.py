@@ -51,8 +51,11 @@ class CommitStreamSession:
         *,
         timeout: float,
         authenticate: Authenticate | None = None,
+        admit: Callable[[], None] = lambda: None,
     ) -> None:
-        """`authenticate`: is asked for each Commit of a user or a session."""
+        """`authenticate`: is asked for each Commit of a user or a session. `admit`: is called for each
+        message, and ends the stream if it raises."""
+        self._admit = admit
         self._committer = committer
         self._caller = caller
         self._timeout = timeout
@@ -87,6 +90,7 @@ class CommitStreamSession:
 
     async def _read(self, requests: AsyncIterator[api_pb2.CommitStreamRequest]) -> None:
         async for request in requests:
+            self._admit()
             for start in range(0, len(request.items), _SLICE):
                 if start:
                     await asyncio.sleep(0)

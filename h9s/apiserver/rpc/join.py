@@ -30,6 +30,7 @@ from h9s.apiserver.rpc.join_token_file import JoinTokenFile
 from h9s.apiserver.stored_objects import find
 from h9s.client.join_tokens import ROLES, SERVER, WORKER
 from h9s.clock import wall_ms
+from h9s.conventions import generations
 from h9s.errors import AlreadyExistsError, InvalidError, RefusedError, UnauthenticatedError
 from h9s.pki import HOWBELET_NAME, ROLE_NODE, Identity, sign_csr
 from h9s.store.protocol import View
@@ -147,7 +148,7 @@ class JoinService(Service, cluster_pb2_grpc.JoinServicer):
             request.certificate_signing_request_pem,
             common_name=request.node_name,
             organization=ROLE_NODE,
-            dns_names=[HOWBELET_NAME],
+            dns_names=[HOWBELET_NAME, *generations.certificate_names(self.cluster_id)],
             client=True,
             server=True,
             clock=self.clock,

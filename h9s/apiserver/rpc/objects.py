@@ -191,7 +191,11 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
             return user
 
         session = CommitStreamSession(
-            self.committer, caller, timeout=self.request_timeout, authenticate=authenticate
+            self.committer,
+            caller,
+            timeout=self.request_timeout,
+            authenticate=authenticate,
+            admit=self.succession.require_in_use,
         )
         await session.run(requests, context.write)
 

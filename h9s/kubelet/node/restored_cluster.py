@@ -42,6 +42,8 @@ async def follow_restores(
                 answer = await transport.unary(server, RENEW_CERTIFICATE, request, timeout=_SECONDS)
                 renewal.save(replace(client.config, certificate=answer.certificate_pem, key=key))
                 logger.warning("this node now belongs to the restored cluster at %s", server)
+                # This finds its servers, and stores them for the other daemons.
+                await client.cluster_status()
         except H9sError as error:
             logger.warning("cannot move to the restored cluster yet: %s", error.message)
         finally:

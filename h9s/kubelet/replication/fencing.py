@@ -19,6 +19,7 @@ from typing import NoReturn
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.client import operations
 from h9s.client.client import Client
+from h9s.client.configuration import with_generation
 from h9s.clock import SystemClock, now_timestamp, system_random
 from h9s.config import ClientConfig
 from h9s.errors import ConflictError, H9sError
@@ -191,7 +192,8 @@ class FenceServer:
 
 
 async def _ask_apiservers(client_config: str, node: str, volume: str) -> int:
-    async with Client(ClientConfig.load(client_config), clock=SystemClock(), rng=system_random()) as client:
+    config = with_generation(ClientConfig.load(client_config))
+    async with Client(config, clock=SystemClock(), rng=system_random()) as client:
         # Without a verdict the script begins again, so that other handlers get their turn.
         for _ in range(5):
             if verdicts := await Arbiter(client, node).attempt([volume]):

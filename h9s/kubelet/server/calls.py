@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from contextvars import ContextVar
 from typing import Any, NoReturn
 
 import grpc
@@ -9,30 +11,52 @@ import grpc.aio
 
 from h9s._pb import api_pb2
 from h9s.client.grpc_errors import TRAILER
+from h9s.config import ClientConfig
+from h9s.conventions import generations
 from h9s.errors import ForbiddenError, H9sError, UnauthenticatedError
 from h9s.pki import ROLE_ADMIN, ROLE_NODE, ROLE_REPLICA, Identity
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
+_GENERATION = ContextVar("generation", default=0)
+
+
+class OwnGeneration(grpc.aio.ServerInterceptor):
+    """Tells `require_apiserver` in all services of a server which generation the node belongs to."""
+
+    def __init__(self, config: Callable[[], ClientConfig]) -> None:
+        self._config = config
+
+    async def intercept_service(self, continuation: Any, handler_call_details: Any) -> Any:
+        """Runs in the task of the call."""
+        _GENERATION.set(generations.of_certificate(self._config().certificate))
+        return await continuation(handler_call_details)
+
 
 def require_apiserver(context: Context, action: str = "access containers") -> None:
-    """Raises ForbiddenError unless the caller is an apiserver or an administrator."""
-    caller = _caller(context)
+    """Raises ForbiddenError unless the caller is an apiserver or an administrator of this node's cluster."""
+    certificate = _certificate(context)
+    caller = Identity.of_certificate(certificate)
     if caller.role not in (ROLE_REPLICA, ROLE_ADMIN):
         raise ForbiddenError(f"{caller.role} {caller.name} may not {action}")
+    if generations.of_certificate(certificate) != _GENERATION.get():
+        raise ForbiddenError(
+            f"{caller.role} {caller.name} may not {action}: since a backup was restored, this node belongs "
+            "to another cluster. Run `h9s status` on both machines"
+        )
 
 
 def calling_node(context: Context) -> str:
     """The name of the node that calls. Raises ForbiddenError if the caller is no node."""
-    caller = _caller(context)
+    caller = Identity.of_certificate(_certificate(context))
     if caller.role != ROLE_NODE:
         raise ForbiddenError(f"{caller.role} {caller.name} is no node")
     return caller.name
 
 
-def _caller(context: Context) -> Identity:
+def _certificate(context: Context) -> bytes:
     for certificate in context.auth_context().get("x509_pem_cert", ()):
-        return Identity.of_certificate(certificate)
+        return certificate
     raise UnauthenticatedError("the call came without a client certificate")
 
 

@@ -45,7 +45,7 @@ from h9s.kubelet.runtime import (
     LogOptions,
     Runtime,
 )
-from h9s.kubelet.server.calls import Context, abort, require_apiserver
+from h9s.kubelet.server.calls import Context, OwnGeneration, abort, require_apiserver
 from h9s.kubelet.server.streaming import drain_requests, relay, relay_exec
 from h9s.kubelet.stats.reports import NodeReports
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
@@ -377,7 +377,7 @@ async def serve(
         current = now
         return _certificates(now)
 
-    server = grpc.aio.server(options=SERVER_OPTIONS)
+    server = grpc.aio.server(options=SERVER_OPTIONS, interceptors=[OwnGeneration(config)])
     api_pb2_grpc.add_PodsServicer_to_server(service, server)
     api_pb2_grpc.add_MetricsServicer_to_server(metrics, server)
     for add_service in others:

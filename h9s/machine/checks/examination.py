@@ -49,6 +49,7 @@ from h9s.machine.checks.servers import (
     client_configs,
     cluster_view,
     open_client,
+    replacement,
 )
 from h9s.machine.checks.supervised import last_lines, read_log, restarting, supervised_findings
 from h9s.machine.checks.volumes import read_volumes, volume_findings
@@ -269,6 +270,9 @@ async def _gateways(files: MachineFiles, timeout: float) -> list[Check]:
 
 
 def _server_findings(files: MachineFiles, reached: Reached) -> Iterator[Finding]:
+    if reason := replacement(reached.answers):
+        yield Finding(reason, "see `Backups` in docs/operating.md")
+        return
     view = cluster_view(reached.answers)
     # That this machine's own apiserver does not run is another check's finding.
     stopped = files.apiserver.api_address if files.apiserver is not None and not files.runs_apiserver else ""

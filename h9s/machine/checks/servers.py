@@ -10,11 +10,13 @@ from pathlib import Path
 from h9s._pb import cluster_pb2
 from h9s.cli.cluster_status import ClusterView
 from h9s.client.client import Client
+from h9s.client.configuration import with_generation
 from h9s.client.control_plane import load_members
 from h9s.client.grpc_transport import UNHURRIED_OPTIONS, GrpcTransport
 from h9s.client.retry import DEFAULT_POLICY, RetryPolicy
 from h9s.clock import Clock, system_random
 from h9s.config import ClientConfig
+from h9s.conventions.generations import OUTDATED, REPLACED
 from h9s.errors import H9sError, TimeoutExpiredError, UsageError
 from h9s.host.layout import CONTROLLER_MANAGER, GATEWAY, HOWBELET, MACHINE_CONTROLLER, SCHEDULER, Layout
 from h9s.host.probes import leader_of
@@ -75,6 +77,7 @@ def open_client(
     config: ClientConfig, *, clock: Clock, name: str, retry: RetryPolicy = DEFAULT_POLICY
 ) -> Client:
     """A client for the commands of this machine: it does not give up slow connections."""
+    config = with_generation(config)
     transport = GrpcTransport(config, changed_options=UNHURRIED_OPTIONS)
     return Client(config, clock=clock, rng=system_random(), retry=retry, name=name, transport=transport)
 
@@ -111,6 +114,12 @@ async def _status(client: Client, server: str, timeout: float) -> cluster_pb2.Cl
         if not await is_listening(server, timeout=ANSWER_SECONDS / 3):
             raise
     return await client.cluster_status(server, timeout=_SECOND_TRY * timeout)
+
+
+def replacement(answers: Collection[ServerAnswer]) -> str:
+    """Why none of the servers serves this machine, if a restore is the reason; else ""."""
+    errors = (one.error for sign in (REPLACED, OUTDATED) for one in answers if sign in one.error)
+    return "" if any(one.status for one in answers) else next(errors, "")
 
 
 def least_ahead(told: float, *, before: float, after: float) -> float:

@@ -11,6 +11,7 @@ import click
 from h9s.cli.cluster_status import format_size
 from h9s.cli.printers.tables import align
 from h9s.client import Client
+from h9s.client.configuration import with_generation
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
@@ -58,7 +59,7 @@ def command(file: Path | None, lists: bool) -> None:
 async def _back_up(path: Path, layout: Layout) -> BackupSummary:
     rng = system_random()
     config = ClientConfig.load(layout.admin_config)
-    async with Client(config, clock=SystemClock(), rng=rng, name="backup") as client:
+    async with Client(with_generation(config), clock=SystemClock(), rng=rng, name="backup") as client:
         return await create_backup(client.backup(), path, layout=layout, rng=rng)
 
 

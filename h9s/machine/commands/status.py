@@ -45,6 +45,7 @@ from h9s.machine.checks.servers import (
     cluster_view,
     load_client_config,
     open_client,
+    replacement,
 )
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.pace import slowness
@@ -170,6 +171,8 @@ async def ask_through(
     """The same through a client. `timeout`: for the first answer of each server."""
     answers = await ask_servers(client, timeout=timeout)
     view = cluster_view(answers)
+    if reason := replacement(answers):
+        return ClusterState(error=reason)
     if not any(answer.status for answer in answers):
         return ClusterState(error=f"no server answers at {', '.join(answer.address for answer in answers)}")
     try:

@@ -8,6 +8,7 @@ import fcntl
 from collections.abc import AsyncIterator, Iterable
 
 from h9s.client.client import Client
+from h9s.client.configuration import with_generation
 from h9s.clock import SystemClock, system_random
 from h9s.concurrency.time_limit import time_limit
 from h9s.config import ClientConfig
@@ -52,7 +53,9 @@ def _range_of(device: str) -> str:
 async def ask_needs(machine: Machine, layout: Layout, *, seconds: float) -> Needs:
     """The needs by what the cluster says within this time. Raises UsageError without credentials."""
     config = ClientConfig.load(layout.client_config(MACHINE_CONTROLLER if machine.is_server else HOWBELET))
-    async with Client(config, clock=SystemClock(), rng=system_random(), name="h9s") as client:
+    async with Client(
+        with_generation(config), clock=SystemClock(), rng=system_random(), name="h9s"
+    ) as client:
         watch = ClusterWatch(client, node_name=machine.node_name)
         watching = asyncio.create_task(watch.run())
         try:

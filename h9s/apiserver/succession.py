@@ -1,0 +1,187 @@
+"""Keeps a restored cluster and the one that it replaces apart; see `conventions.generations`.
+
+A replica refuses the daemons of other generations. It also looks now and then at the certificates of the
+machines that it knows, and serves nobody while they show that its cluster was replaced. It stores nothing of
+that, so it judges anew after a restart.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+import ssl
+from collections.abc import Collection
+from contextlib import suppress
+from typing import Any, NamedTuple, NoReturn
+
+import grpc.aio
+
+from h9s import pki
+from h9s._pb import coordination_pb2, core_pb2
+from h9s.api.kinds import kind_of
+from h9s.apiserver.auth.authentication import certificate_of
+from h9s.apiserver.settings import Settings
+from h9s.apiserver.stored_objects import find, require
+from h9s.client.election import NAMESPACE
+from h9s.client.grpc_transport import DAEMON_AGENT
+from h9s.concurrency.time_limit import time_limit
+from h9s.conventions import generations
+from h9s.conventions.node_addresses import addresses_of
+from h9s.conventions.virtual_ips import address_lease
+from h9s.errors import H9sError, UnavailableError, UsageError
+from h9s.raft.transport.connections import split_address
+from h9s.store.protocol import Store
+
+logger = logging.getLogger(__name__)
+
+#: In seconds: for a handshake, and between two looks, at first and in the end.
+_TIMEOUT, _FIRST_PAUSE, _LONGEST_PAUSE = 1.5, 2.0, 60.0
+#: How many nodes one look asks beside the servers.
+_SAMPLE = 16
+_NODES = f"{kind_of(core_pb2.Node).key_prefix}/"
+#: No machine can have this name.
+VIRTUAL = "the virtual address"
+
+
+class Witness(NamedTuple):
+    """What answers at the address of another machine. `has_moved`: it is of a later generation."""
+
+    name: str
+    has_moved: bool
+    is_server: bool
+
+
+def evidence(witnesses: Collection[Witness], *, has_leader: bool) -> list[str]:
+    """The names of those that show that this cluster was replaced; none if it may be in use. Pure."""
+    moved = {one.name: one for one in witnesses if one.has_moved}
+    stayed = {one.name for one in witnesses} - {VIRTUAL, *moved}
+    # Somebody may try a restore on a machine that the cluster no longer uses, but still lists.
+    may_be_trial = [one.is_server for one in moved.values()] == [True]
+    is_outvoted = len(moved) > len(stayed) and not may_be_trial
+    return sorted(moved) if is_outvoted or VIRTUAL in moved or not has_leader else []
+
+
+class Succession:
+    """What one replica knows of other generations."""
+
+    def __init__(self, store: Store, settings: Settings, *, rng: random.Random) -> None:
+        self._store = store
+        self._settings = settings
+        self._rng = rng
+        self._generation = generations.of_cluster(settings.cluster_id)
+        #: The last answer of each. It counts on while the machine is silent, which may only be restarting.
+        self._witnesses: dict[str, Witness] = {}
+        #: By whether there is a leader.
+        self._evidence: dict[bool, list[str]] = {True: [], False: []}
+        #: Until the first look with the cluster's whole state has ended.
+        self.is_looking = False
+
+    def moved(self) -> list[str]:
+        """The present `evidence`. It is asked for at every call, and there seldom is any."""
+        return self._evidence[False] and self._evidence[bool(self._store.leadership().leader_id)]
+
+    def require_in_use(self) -> None:
+        """Raise UnavailableError if the cluster was replaced."""
+        if names := self.moved():
+            raise UnavailableError(
+                f"{generations.REPLACED}, which now has {', '.join(names[:5])}. Copy what you need out of "
+                "/var/lib/h9s, run `h9s uninstall --force --keep-copies`, and join the restored cluster. To "
+                "go on with the old one instead, stop h9s on the restored one's machines and restart it here"
+            )
+
+    def admit(self, caller: pki.Identity, context: grpc.aio.ServicerContext[Any, Any]) -> None:
+        """Raise UnavailableError if this replica must not serve the call, so that it goes to another one."""
+        self.require_in_use()
+        if not self._generation or not context.auth_context().get("x509_pem_cert"):
+            return
+        if generations.of_certificate(certificate_of(context)) == self._generation:
+            return
+        # People keep their certificates. So do nodes of older versions, whose daemons do not name themselves.
+        agent = dict(context.invocation_metadata() or ()).get("user-agent", "")
+        is_of_server = (
+            caller.role in (pki.ROLE_COMPONENT, pki.ROLE_GATEWAY, pki.ROLE_REPLICA)
+            or (caller.role == pki.ROLE_ADMIN and caller.name.endswith(".machine-controller"))
+            or caller.gateway
+        )
+        if is_of_server or str(agent).startswith(DAEMON_AGENT):
+            raise UnavailableError(
+                f"{generations.OUTDATED}: a worker gets a new one when its old servers have stopped, "
+                "and a server has to join again"
+            )
+
+    async def run(self) -> NoReturn:
+        """Look at the other machines, until cancelled."""
+        self.is_looking = True
+        pause, told = _FIRST_PAUSE, ""
+        while True:
+            is_current = not self.is_looking or await self._catch_up()
+            try:
+                await self._look()
+                self.require_in_use()
+            except OSError as error:
+                logger.warning("cannot ask other machines for their certificates: %s", error)
+            except UnavailableError as error:
+                if error.message != told:
+                    logger.error("%s", told := error.message)
+            if is_current:
+                self.is_looking = False
+                await asyncio.sleep(pause)
+                pause = min(2 * pause, _LONGEST_PAUSE)
+
+    async def _catch_up(self) -> bool:
+        """Whether the state is current within a pause: before, it may lack nodes."""
+        with suppress(TimeoutError):
+            async with time_limit(_FIRST_PAUSE):
+                while True:
+                    with suppress(H9sError):
+                        await self._store.read_barrier(timeout=_FIRST_PAUSE)
+                        return True
+                    await asyncio.sleep(0.05)
+        return False
+
+    async def _look(self) -> None:
+        view, files = self._store.view(), self._settings.pki
+        api_port = self._settings.api_address.rpartition(":")[2]
+        apiservers = {one.id: one.api_address for one in self._store.status().replicas}
+        howbelets: dict[str, str] = {}
+        nodes = [key.removeprefix(_NODES) for key in view.group(_NODES)]
+        for name in {*self._rng.sample(nodes, min(len(nodes), _SAMPLE)), *(apiservers.keys() & nodes)}:
+            node = require(view, core_pb2.Node, "", name)
+            # It may not have reported its address yet.
+            with suppress(UnavailableError):
+                howbelets[name] = addresses_of(node)[-1]
+                apiservers.setdefault(name, f"{howbelets[name].rpartition(':')[0]}:{api_port}")
+            for one in node.status.addresses:
+                if find(view, coordination_pb2.Lease, NAMESPACE, address_lease(one.address)):
+                    apiservers[VIRTUAL] = f"{one.address}:{api_port}"
+        apiservers.pop(self._settings.replica_id, None)
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls.load_verify_locations(files.ca)
+        tls.load_cert_chain(files.certificate, files.key)
+        tls.set_alpn_protocols(["h2"])
+
+        async def ask(name: str) -> None:
+            server, node = await asyncio.gather(
+                _generation_at(apiservers[name], pki.APISERVER_NAME, tls),
+                _generation_at(howbelets.get(name, ""), pki.HOWBELET_NAME, tls),
+            )
+            if (newest := max(server, node)) >= self._generation:
+                self._witnesses[name] = Witness(name, newest > self._generation, server > self._generation)
+
+        await asyncio.gather(*map(ask, apiservers))
+        listed = [self._witnesses[name] for name in self._witnesses.keys() & {*nodes, *apiservers}]
+        self._evidence = {leads: evidence(listed, has_leader=leads) for leads in (True, False)}
+
+
+async def _generation_at(address: str, name: str, tls: ssl.SSLContext) -> int:
+    """That of the server at "host:port"; -1 if none answers with a certificate for `name`."""
+    try:
+        async with time_limit(_TIMEOUT):
+            _, writer = await asyncio.open_connection(*split_address(address), ssl=tls, server_hostname=name)
+    except (OSError, UsageError, ValueError, OverflowError):
+        return -1
+    session = writer.get_extra_info("ssl_object")
+    certificate = session and session.getpeercert(binary_form=True)
+    writer.close()
+    return generations.of_certificate(ssl.DER_cert_to_PEM_cert(certificate).encode()) if certificate else -1

@@ -1,0 +1,43 @@
+"""Tells a restored cluster from those before it, which have the same authority. Pure.
+
+Its *generation* is the time of the restore in milliseconds; a cluster that was never restored has 0. It is
+the end of the cluster's id, and a DNS name in the certificates of its machines. So a machine keeps it across
+restarts, shows it in every handshake, and cannot make one up.
+"""
+
+from __future__ import annotations
+
+import re
+from functools import lru_cache
+
+#: How the message of an apiserver begins that knows of its successor.
+REPLACED = "this server's cluster was replaced by one that was restored from a backup"
+#: The same for a caller of an earlier generation.
+OUTDATED = "the caller's certificate is from before this cluster was restored"
+
+_GENERATION = re.compile(r"h9s(?:-[0-9a-f]{16})?-restored-([0-9]+)")
+
+
+def restored_id(new_id: str, *, former_id: str, now_ms: int) -> str:
+    """The id of a cluster that is restored from a backup of `former_id`. Its generation is the higher one
+    even if the clock is wrong."""
+    return f"{new_id}-restored-{max(now_ms, of_cluster(former_id) + 1)}"
+
+
+def of_cluster(cluster_id: str) -> int:
+    """The generation of the cluster with this id."""
+    return int(found[1]) if (found := _GENERATION.fullmatch(cluster_id)) else 0
+
+
+def certificate_names(cluster_id: str) -> list[str]:
+    """The DNS names that this cluster adds to the certificates of its machines."""
+    return [f"h9s-restored-{generation}"] if (generation := of_cluster(cluster_id)) else []
+
+
+@lru_cache(maxsize=4096)
+def of_certificate(certificate: bytes) -> int:
+    """The last generation that the holder of a certificate (PEM) has been in."""
+    # Not at the top: commands start faster without.
+    from h9s.pki import dns_names_of
+
+    return max(map(of_cluster, dns_names_of(certificate)), default=0)
