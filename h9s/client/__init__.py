@@ -1,6 +1,11 @@
 """The client of h9s's API, and the tools for control loops: informers, work queues, leader election, events.
 
 Each name is imported at its first use: a program that only reads starts without the rest.
+
+`client.commit` writes several `operations` in one transaction. `client.access` has reviews, tokens and
+certificates. Custom objects arrive in their stored version, and `client.convert(objects, api_version)` gives
+another. Errors are those of `h9s.errors`; a webhook's or policy's denial is an `AdmissionError`, and is not
+retried. For control loops, the package has `Informer`, `WorkQueue`, `LeaderElection` and `EventRecorder`.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ Kubernetes' clients resume a watch from the resourceVersion of the last event th
 event needs its own, but one transaction of h9s changes many objects at one revision. Therefore a REST
 resourceVersion is the revision followed by eight digits, the object's position within that revision. The
 position is a hash of the object's name, so every gateway computes the same.
+
+Two names of one transaction share a position with a chance of 1 in 10⁸, and a watch that breaks exactly
+between them would miss the second.
 """
 
 from __future__ import annotations

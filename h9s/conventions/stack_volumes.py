@@ -3,6 +3,9 @@
 A service's *unnamed volumes* are its anonymous ones and its image's VOLUMEs. One claim holds them all. Only
 the node knows the image, so that claim is made when a howbelet asks for it: a service without such volumes
 stays free to run anywhere.
+
+The howbelet holds the container back and names its VOLUMEs, a controller creates the claim and deletes the
+pod, and later pods get the claim.
 """
 
 from __future__ import annotations

@@ -85,7 +85,8 @@ def _words(text: str) -> tuple[str, ...]:
     type=_words,
     default="",
     metavar="COMMAND",
-    help="Lets users who may delete replicas kill the leader: this is run with its name. `h9s up` sets it.",
+    help="Lets users who may delete replicas kill the leader: this is run with its name. `h9s up` sets it."
+    " Never use it on a cluster that matters.",
 )
 def main(**options: Any) -> None:
     """Serve Kubernetes' REST API, for kubectl, Helm and client libraries."""

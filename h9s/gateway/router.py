@@ -1,4 +1,8 @@
-"""Finds the handler of each request, and turns every error into a Status."""
+"""Finds the handler of each request, and turns every error into a Status.
+
+A long list is sent while its later pages are still read. If one of them fails, the gateway breaks the
+connection, so that no client takes a part for the whole.
+"""
 
 from __future__ import annotations
 

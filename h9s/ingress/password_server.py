@@ -3,6 +3,8 @@
 HAProxy sends one line with a hash and a password, both in hexadecimal, and gets `yes` or `no`. It remembers
 accepted passwords. The socket's directory is inherited as a file descriptor: HAProxy's workers run as another
 user, who cannot enter the data directory.
+
+HAProxy's own check also lacks apr1.
 """
 
 from __future__ import annotations

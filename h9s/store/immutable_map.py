@@ -3,7 +3,8 @@
 This is `immutables.Map` if the package supports this Python, otherwise `PlainMap` with the same methods as
 far as h9s uses them. `PlainMap` distributes its keys over small dictionaries by hash: a change copies one
 of them, and the list of all. `rpds.HashTrieMap` would serve every Python, but reads several times slower
-than either, and takes 50 times as long to go through its values, which every list does.
+than either, and takes 50 times as long to go through its values, which every list does. To find a
+key, it takes 5 times as long as `immutables.Map`.
 """
 
 from __future__ import annotations

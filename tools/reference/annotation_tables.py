@@ -50,6 +50,15 @@ INGRESS = {
     "enable-access-log": '`"false"`: requests that reach this Ingress are not logged.',
     "canary": 'An Ingress with `"true"` is not served, and gets a warning.',
 }
+_REGULAR_EXPRESSIONS = """\
+With `use-regex` or `rewrite-target`:
+
+- Among regular expressions, the one with the longest text wins, and an exact path wins over all. A catch-all
+  such as `/(.*)` never takes requests away from a protected path such as `/api`.
+- Regular expressions see the decoded path, while `$1` to `$9` keep reserved characters such as `%2F` encoded.
+  They have up to 512 characters, and no backreferences, named groups or flags. Unlike in ingress-nginx,
+  `use-regex` does not affect other Ingresses of the host.
+"""
 _OWN_HEAD = """\
 ## Annotations and labels of h9s
 
@@ -63,6 +72,7 @@ def sections() -> Iterator[str]:
     """The blocks."""
     yield _INGRESS_HEAD
     yield table(("annotation", "effect"), ((code(names.split()), text) for names, text in INGRESS.items()))
+    yield _REGULAR_EXPRESSIONS
     yield _OWN_HEAD
     yield table(("name", "meaning"), sorted(_own()))
 

@@ -37,6 +37,43 @@ _ANSWERS = """\
 `./scripts/compare-with-kubernetes KUBECONFIG` sends the same requests to an apiserver of Kubernetes 1.20 and
 to a new h9s. The answers differ in these ways; behaviour of later versions is not compared with a server.
 """
+_FURTHER_ANSWERS = """\
+These details differ too:
+
+- Lists are never stale, and have no `remainingItemCount`. An expired `continue` gets 410 without a new token.
+- A duplicate key in YAML is always an error, and a JSON patch takes no negative indexes.
+- `stringData` is owned as `data`. In objects above 1.4 MB, managed fields abbreviate the keys of data to
+  `f:*`.
+- A watch from a future version gets 504. Discovery and OpenAPI v3 are JSON only.
+- A write of `status` also changes labels and annotations. Of the controllers, only the autoscaler records
+  managed fields.
+"""
+_LIMITS = """\
+## Limits
+
+These hold for objects, requests and [extensions](../extending.md).
+
+| what | limit |
+|---|---|
+| a stored object or definition | 1.5 MiB; a custom object has 64 levels of nesting at most, and defaults \
+add at most 1 MiB |
+| a definition | 32 versions, short names, categories and columns; 8 selectable fields; a schema of 100 \
+levels and 20,000 values |
+| processor time | 5 s for checking an object or running a policy, 20 s for checking a definition |
+| a CEL expression | 100,000 characters and 1,000,000 steps; 10,000,000 steps for a run of a policy. A \
+step is about one element of a list or ten characters; an access check takes 350,000 |
+| the loops of a schema's rule | 10,000,000 turns. A list without `maxItems` counts as full, so nested \
+loops need that limit |
+| memory for CEL | 512 MiB in each of an apiserver's three worker processes; 32 MiB for a pattern |
+| a webhook | 28 s, an answer of 8 MiB, 64 calls at a time from one apiserver; 32 warnings of 1,024 \
+characters |
+| a conversion webhook | it gets about 1 MiB or 1,000 objects in one call |
+| an aggregated server | 5 s to connect, 60 s to begin its answer |
+| a REST request | a body of 3 MiB and 100 levels, sent within 30 s; 10,000 operations in a JSON patch; a \
+URL of 1 MiB; 100 headers of 64 KiB; 60 s in all, unless it is a watch or a stream |
+| a REST client | its connection ends if it reads nothing of a list or watch for 60 s, or sends a \
+WebSocket message above 32 MiB |
+"""
 _CONTAINER = re.compile(r"(?:list|dict)\[(?:[^,\]]+,\s*)?(.+)\]", re.IGNORECASE)
 _STABLE_MODEL = re.compile(r"(?:[A-Z][a-z]+)?V[0-9]+([A-Z][A-Za-z]*)")
 #: Models that are not named after their kind and its version alone.
@@ -200,6 +237,8 @@ def page() -> str:
         *annotation_tables.sections(),
         _ANSWERS,
         "\n".join(f"- {plain(reason)}." for reason in reasons if "later versions" not in reason.lower()),
+        _FURTHER_ANSWERS,
+        _LIMITS,
     )
 
 

@@ -38,12 +38,30 @@ _STATES = """\
 ## States of objects
 
 The active controller manager serves these, with the names of kube-state-metrics. Those of replicated volumes
-are h9s' own.
+and backup targets are h9s' own.
 """
 _NODES = """\
 ## Nodes and containers
 
 Each howbelet serves these, with the names of a kubelet, at `/api/v1/nodes/NODE/proxy/PATH` of the REST API.
+
+A user needs `get` on `nodes/proxy`, as for `kubectl get --raw /api/v1/nodes/n1/proxy/metrics/cadvisor`.
+
+| path after `proxy/` | content | job name for kubernetes-mixin's dashboards |
+|---|---|---|
+| `metrics/cadvisor` | CPU, memory, network and disk I/O of containers | `cadvisor` |
+| `metrics` | the howbelet, and the file systems of volumes other than NFS | `kubelet` |
+| `metrics/state` | states of objects, without labels, annotations and Secrets | `kube-state-metrics` |
+| `metrics/resource`, `stats/summary` | CPU and memory of the node and its pods | |
+| `metrics/components` | all h9s processes of the machine | |
+
+- Prometheus finds the nodes with `kubernetes_sd_configs`, or with `http_sd_configs` at
+  `/api/v1/nodes?as=targets`. Let it add the label `node` to usage. Panels with `node_*` need node-exporter.
+- Only the machine of the active controller manager has the states, so scrape all nodes, with `honor_labels:
+  true`. On a server with `--no-worker`, set `stateMetrics: all` and `metricsHost`, and scrape port 7450,
+  which has no password.
+- What cannot be measured is left out: a node without a local Docker gives only CPU and memory, and the files
+  of containers and emptyDirs have no metric. The nodes of `h9s up` each report the whole machine.
 """
 _HEADINGS = ("metric", "type", "labels", "meaning")
 #: The values of the example objects that "1" does not fit, by field.

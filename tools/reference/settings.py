@@ -33,6 +33,22 @@ _APISERVER = """\
 This is the YAML file of `howbe-apiserver --config`. Addresses have the form `host:port`, and paths are
 relative to the file.
 """
+_AUDIT = """\
+### The audit log
+
+The settings `audit.*` above are for the [audit log](../security.md#audit-log). This is one of its lines:
+
+```json
+{"time":"2026-03-02T09:14:07.741Z","user":"alice","role":"h9s:user","groups":["shop"],\
+"gateway":"m1","source":"10.0.0.7","outcome":"OK","revision":1841,"verb":"patch","apiGroup":"apps",\
+"resource":"deployments","namespace":"shop","name":"web"}
+```
+
+`outcome` is `OK` or the error's reason; after `Unavailable`, a write may have been carried out. Where they
+apply, a line also has `message` (why it was refused), `impersonator`, `userAgent`, `subresource`, `path`,
+`method`, `dryRun`, `replayed` (the answer to a retry), `history`, `metadataOnly`, and the `annotations` of
+policies and webhooks.
+"""
 #: Names, who reads them, and their meaning.
 VARIABLES = (
     (("H9S_CONFIG",), "howbectl", "Its configuration file, unless `--config` names one."),
@@ -64,6 +80,7 @@ def page() -> str:
         table(("variable", "read by", "meaning"), variables),
         _APISERVER,
         table(("setting", "type", "meaning"), _settings(ApiserverConfiguration.DESCRIPTOR)),
+        _AUDIT,
         *_daemons(),
     )
 

@@ -2,6 +2,9 @@
 
 A link is a random code and a Lease (`session_leases`). Signing in changes the Lease on condition that nobody
 has changed it before, so Raft decides who is first. The session is a token that is bound to the Lease.
+
+The gateway adds a random attempt id, by which a new leader tells the retry of a successful sign-in from a
+second browser.
 """
 
 from __future__ import annotations

@@ -62,9 +62,10 @@ def apply_command(
     """Create or change objects as their manifests say, all of them or none.
 
     Fields that a manifest does not mention stay as they are: applying a Deployment without `replicas` keeps
-    what `scale` has set. Fields that were applied before, or written by `rollout undo` or `replace`, are
-    removed if the manifest does not have them. With -l, only manifests with these labels are applied.
-    A Compose file is deployed as by `howbectl stack deploy --detach`.
+    what `scale` has set. Fields that were applied before, or written by `rollout undo`, `undo` or `replace`,
+    are removed if the manifest does not have them. Of what these three wrote, `replicas` stays, and so do the
+    specs of Pods, Jobs, volumes and claims. With -l, only manifests with these labels are applied. A Compose
+    file is deployed as by `howbectl stack deploy --detach`.
 
     \b
     howbectl apply -f web.yaml

@@ -47,6 +47,22 @@ def _load(session: Session, file: IO[bytes], name: str, timeout: float) -> None:
       docker save shop:1.4 | howbectl image load -
 
     Pods never ask a registry for a loaded image. Loading a name again replaces it for new containers.
+
+    `load` succeeds when all ready nodes have the image. Otherwise it names the nodes and causes, and these
+    keep trying. A bad archive or a broken upload changes nothing.
+
+    Images in a node's own Docker keep their tags; if the name is taken, the loaded one may show there as
+    `h9s/loaded`. Loaded images stay in Docker after `h9s down --wipe` and `h9s uninstall`.
+
+    Archives of `docker save`, `podman save` and in OCI's format work, also with gzip, bzip2 or xz, and with
+    up to 100 names. Podman's names begin with `localhost/`.
+
+    An image that fits no node is refused. For nodes of several architectures, load one archive with all of
+    them:
+
+    \b
+      docker buildx build --platform linux/amd64,linux/arm64 \\
+        -t shop:1.4 -o type=oci,dest=shop.tar .
     """
     if name and (problem := loaded_images.name_problem(name)):
         raise UsageError(f"--name: {problem}")

@@ -136,6 +136,10 @@ def _deploy(
 
     Without STACK, the name is the file's `name`, or that of its folder.
 
+    To notice a new image under an old tag, a deploy needs the permission to create pods; with `pull_policy:
+    always` the nodes pull it, even for `--dry-run`. Ports of other namespaces are checked only if you may
+    list all Services. A file can have 1 MiB and 2,000 ports, and a stack 500 services and 1.4 MiB of objects.
+
     \b
     howbectl stack deploy -c compose.yaml shop
     howbectl stack deploy -c compose.yaml -c production.yaml --prune shop

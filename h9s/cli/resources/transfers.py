@@ -2,6 +2,8 @@
 
 So the scheduler finds a node for a new claim, any kind of volume works, and it takes no other right than to
 run a pod with that claim.
+
+An archive is unpacked inside a container's root, never the machine's.
 """
 
 from __future__ import annotations

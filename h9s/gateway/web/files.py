@@ -1,4 +1,8 @@
-"""Serves the page's files, with the headers that confine what a browser lets them do."""
+"""Serves the page's files, with the headers that confine what a browser lets them do.
+
+The page makes only text nodes and attribute values of strings. The Content Security Policy forbids inline
+scripts and other origins and, by Trusted Types, every way to parse a string as HTML.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 The key and the order's URL are stored before the certificate is asked for, and the Secret is written in the
 transaction that ends the order. So whoever holds the Lease next continues, and gets the same certificate.
+
+They are stored before the validation too: an order whose URL could not be stored is never validated, and is
+placed again.
 """
 
 from __future__ import annotations

@@ -28,6 +28,17 @@ def command(names: tuple[str, ...], base: str | None) -> None:
     """Make a container image of the installed version, in this machine's Docker Engine.
 
     Its entry point is `h9s`.
+
+    In a Compose file of your own, a server needs no privileges, only `--no-worker` and volumes at
+    `/var/lib/h9s` and `/etc/h9s`. A worker in a container has these limits.
+
+    It sees only what its `volumes` mount at the same path. Add the paths of `hostPath` volumes, `/var/log`
+    for log collectors, and Docker's directory to have unused images removed.
+
+    `/var/lib/h9s` must be on a shared mount. Without systemd, run `mount --make-rshared /` first.
+
+    Its pods get no NFS volumes or GPUs, and are not ended in order when the machine shuts down. Set Docker's
+    `live-restore` yourself, so that they survive a restart of Docker.
     """
     # Tags have no "+".
     names = names or (f"h9s:{__version__.replace('+', '-')}", "h9s:latest")

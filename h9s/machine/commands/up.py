@@ -63,6 +63,11 @@ def command(no_example: bool, kubeconfig: bool | None, state_dir: Path, **option
 
     If the cluster runs already, only missing processes are started. The runtime auto means Docker if an
     engine answers, else plain processes.
+
+    When h9s adds its context to your `~/.kube/config`, the rest of the file stays, and a damaged or read-only
+    file is left alone. If the name is taken, the context is `h9s-2`; with `h9s up --state-dir ~/shop`, it is
+    `h9s-shop`. Removing the current context leaves none current, so that no command reaches another cluster
+    by mistake.
     """
     if options["acme_ca_file"]:
         options["acme_ca_file"] = str(Path(options["acme_ca_file"]).expanduser().absolute())

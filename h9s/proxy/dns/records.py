@@ -3,6 +3,10 @@
 Two additions, because programs rely on them: SRV records of all ports at the Service's own name, and names of
 endpoints with a hostname even if the Service is not headless. Services of stacks also have aliases, and
 Swarm's name for their endpoints, `tasks.NAME`.
+
+A stack's Service forwards all ports from its cluster IP. A headless Service would also reach every port, but
+programs that resolve a name once, such as nginx, would lose a pod that moves. Only the proxy's mode
+`userspace` answers as for a headless Service.
 """
 
 from __future__ import annotations

@@ -65,6 +65,25 @@ Refusals of `admin` are things that nobody may do by hand.
 | 403 | HTTP 403, or `PERMISSION_DENIED` |
 | 401 | HTTP 401, or `UNAUTHENTICATED` |
 | TLS | the server ends the handshake |
+
+### Resources of h9s.io
+
+Roles name these resources, which only h9s has, in the API group `h9s.io`.
+
+| resource | verbs | needed for |
+|---|---|---|
+| `history` | `get` | `history`, `undo`, `diff` and `--at`, beside the right to read the kind. Without it, \
+reads reach back 10 minutes at most |
+| `secrethistory` | `get` | past values of Secrets |
+| `clusterstatus` | `get` | `cluster status`; every user has it |
+| `backups`, `jointokens`, `upgrades` | `create` | making a backup, which has all objects; adding workers; \
+upgrading machines |
+| `replicas` | `create`, `update`, `delete` | adding, promoting and removing a replica of the control \
+plane |
+| `users`, `clusternetworks` | all | managing them; `users/certificate` and `users/token` give credentials \
+|
+| `loadedimages` | all | `howbectl image`. Whoever writes them decides what the pods of all namespaces run \
+|
 """
 #: By title: the headings of the first two columns, and the text before the table.
 _TABLES = {
@@ -97,7 +116,9 @@ _TABLES = {
         "verbs",
         "A user needs the verb on the path (`nonResourceURLs`). A gateway shows discovery and OpenAPI to\n"
         "all fixed roles. `wardle.example.com` is the group of an APIService. `/ui/` stands for all files\n"
-        "of the web page. At `/ui/session`, only the code of a sign-in link or the session's token counts.",
+        "of the web page. At `/ui/session`, only the code of a sign-in link or the session's token counts.\n"
+        'A program signs in with `POST /ui/session` and `{"code": "…"}`, the link\'s last part, and gets\n'
+        "`token` and `expirationTimestamp`. `DELETE /ui/session` with that token signs out.",
     ),
     NAMESPACED: (
         "resources",
