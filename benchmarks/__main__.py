@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 import click
 import uvloop
 
+from benchmarks.backup import BackupSettings, describe_storage, run_backup
 from benchmarks.cli import CliSettings, run_cli
 from benchmarks.failover import FailoverSettings, run_failover
 from benchmarks.gateway import GatewaySettings, run_gateway
@@ -43,6 +44,7 @@ S = TypeVar(
     GatewaySettings,
     WebSettings,
     VolumesSettings,
+    BackupSettings,
 )
 
 NAMES = (
@@ -57,6 +59,7 @@ NAMES = (
     "gateway",
     "web",
     "volumes",
+    "backup",
 )
 
 
@@ -106,6 +109,12 @@ NAMES = (
     help="volumes: only this part; may be given several times.",
 )
 @click.option(
+    "--case",
+    "cases",
+    multiple=True,
+    help="backup: what the volume holds; may be given several times.  [default: 1GB, 10GB, 100000files]",
+)
+@click.option(
     "--soak",
     type=click.FloatRange(min=0),
     default=0.0,
@@ -128,6 +137,7 @@ def main(
     nodes: tuple[int, ...],
     pods: tuple[int, ...],
     parts: tuple[str, ...],
+    cases: tuple[str, ...],
     soak: float,
     data_dir: Path | None,
 ) -> None:
@@ -137,7 +147,8 @@ def main(
     writes fail when the leader is killed. startup: many replicas at once, on Docker. scale: many pods at once
     on many simulated nodes. cli: the processor time of howbectl. gateway: the REST API, beside
     Kubernetes' apiserver if its programs are there. web: the web page in Chromium, also with a large
-    recorded cluster.
+    recorded cluster. backup, as root: backups and restores beside plain restic; with reflinks if --data-dir
+    is on XFS or Btrfs.
 
     In a laboratory of hosts, as root: idle: what h9s takes of an idle machine, one of three servers.
     services: requests through services, and how quickly changes take effect. volumes: replicated volumes
@@ -161,10 +172,11 @@ def main(
             "recorded_nodes": max(nodes, default=None),
             "recorded_pods": max(pods, default=None),
             "parts": parts or None,
+            "cases": cases or None,
             "soak_minutes": soak,
         }
+        machine = describe_machine(folder) | (describe_storage(folder) if benchmark == "backup" else {})
         settings, measurement = _choose(benchmark, folder, peer=peer, requested=requested)
-        machine = describe_machine(folder)
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             results = runner.run(measurement)
     except BaseException:
@@ -174,8 +186,8 @@ def main(
             folder.rmdir()
         raise
     shutil.rmtree(folder)
-    # The benchmark gateway measures its peer whenever that is there.
-    peer |= benchmark == "gateway" and any(result.peer is not None for result in results)
+    # These measure their peer whenever that is there.
+    peer |= benchmark in ("gateway", "backup") and any(result.peer is not None for result in results)
     report = Report(benchmark, machine, asdict(settings) | {"peer": peer}, results)
     click.echo(to_json(report) if as_json else to_table(report))
 
@@ -215,6 +227,9 @@ def _choose(
         case "volumes":
             volumes = _changed(VolumesSettings(), requested)
             return volumes, run_volumes(volumes)
+        case "backup":
+            backup = _changed(BackupSettings(), requested)
+            return backup, run_backup(folder, backup)
         case _:
             idle = _changed(IdleSettings(), requested)
             return idle, run_idle(idle)

@@ -3,11 +3,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import os
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.backup_programs import system_program
 from tests.conftest import ROOT
 
 pytestmark = pytest.mark.alone
@@ -116,3 +118,17 @@ async def test_scale_is_measured_with_simulated_nodes(tmp_path: Path):
 async def test_scale_wants_pods_for_each_number_of_nodes(tmp_path: Path):
     with pytest.raises(AssertionError, match="as many numbers of pods as of nodes"):
         await bench("scale", "--nodes=5", "--nodes=10", "--pods=20", data_dir=tmp_path)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(os.geteuid() != 0, reason="pods of plain processes mount volumes only as root")
+async def test_backups_are_measured_beside_restic(tmp_path: Path):
+    system_program("restic")
+    document = await bench("backup", "--case=1MB", data_dir=tmp_path)
+    results = {result["name"]: result for result in document["results"]}
+    assert {"restic", "reflinks"} < document["machine"].keys()
+    for name in ("first backup", "second backup", "restore", "peak memory, restic"):
+        assert results[f"1MB: {name}"]["ratio"] > 0
+    assert results["1MB: frozen, second backup"]["value"] > 0
+    assert list(tmp_path.iterdir()) == []
+    assert [command for command in running_commands() if f"{tmp_path}/bench-" in command] == []
