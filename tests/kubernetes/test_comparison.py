@@ -10,6 +10,7 @@ import subprocess
 
 import pytest
 
+from cluster.conformance.suite import find_archive
 from cluster.kubernetes_apiserver import (
     APISERVER_PACKAGES,
     install_packages,
@@ -19,6 +20,7 @@ from cluster.kubernetes_apiserver import (
     missing_packages,
 )
 from tests.conftest import ROOT
+from tests.kubernetes import tools
 
 
 @pytest.fixture
@@ -36,6 +38,9 @@ def compare(*arguments: object) -> subprocess.CompletedProcess[str]:
 
 @pytest.mark.usefixtures("etcd")
 async def test_there_are_no_new_differences(tmp_path):
+    if archive := find_archive(kubernetes_folder()):
+        # Otherwise each run would unpack them anew.
+        (tmp_path / "bin").symlink_to(tools.control_plane(archive))
     async with kubernetes_apiserver(tmp_path) as kubeconfig:
         done = await asyncio.to_thread(compare, kubeconfig)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -1,6 +1,6 @@
 """kubectl, Helm and libraries for tests, fetched once into a cache. Nothing is installed.
 
-`python -m tests.kubernetes.tools` fetches the programs and prints their paths.
+`python -m tests.fetch_tools` fetches them and prints their paths.
 """
 
 from __future__ import annotations
@@ -44,6 +44,17 @@ def helm() -> Path:
 def old_kubectl() -> Path:
     """kubectl 1.20, which speaks SPDY and validates by OpenAPI v2."""
     return cached("kubectl-1.20", _unpack_debian_package) / "kubectl"
+
+
+def control_plane(archive: Path) -> Path:
+    """A folder with kube-apiserver and kube-controller-manager from the conformance suite's archive."""
+
+    def unpack(_scratch: Path, folder: Path) -> None:
+        _run(
+            folder, "tar", "-xJf", str(archive.resolve()), "bin/kube-apiserver", "bin/kube-controller-manager"
+        )
+
+    return cached(f"control-plane-{digest(archive)}", unpack) / "bin"
 
 
 def node() -> Path:
@@ -180,7 +191,3 @@ def _unavailable(reason: str) -> NoReturn:
     if os.environ.get("CI") == "true":
         pytest.fail(reason)
     pytest.skip(reason)
-
-
-if __name__ == "__main__":
-    print(kubectl(), old_kubectl(), helm(), node(), sep="\n")

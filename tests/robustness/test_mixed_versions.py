@@ -21,13 +21,16 @@ from h9s.client.cache import Cache
 from h9s.errors import RefusedError
 from h9s.raft.members.feature_levels import FEATURE_LEVEL
 from tests.integration.apiserver.replicas import Replicas
+from tests.kubernetes.tools import cached, digest
 from tests.unit.apiserver.support import lease, meta
 
 pytestmark = pytest.mark.alone
 
 (WHEEL,) = (Path(__file__).parent / "previous").glob("*.whl")
-#: Python with the version before: the wheel comes before what is installed.
-PREVIOUS = ("env", f"PYTHONPATH={WHEEL}", "PYTHONSAFEPATH=1", sys.executable)
+#: From the wheel itself, each start would compile all modules anew.
+UNPACKED = cached(f"h9s-{digest(WHEEL)}", lambda _, folder: shutil.unpack_archive(WHEEL, folder, "zip"))
+#: Python with the version before, which comes before what is installed.
+PREVIOUS = ("env", f"PYTHONPATH={UNPACKED}", "PYTHONSAFEPATH=1", sys.executable)
 THIS = (sys.executable,)
 SCRIPT = Path(__file__).with_name("data_of_a_version.py")
 PREVIOUS_APISERVER = (*PREVIOUS, "-m", "h9s.apiserver")
