@@ -7,6 +7,7 @@ import json
 import os
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from tempfile import TemporaryFile
 from typing import Any
 
 from cluster.lab.laboratory import Laboratory
@@ -16,6 +17,7 @@ from h9s.client.client import Client
 from h9s.concurrency.waiting import wait_until
 from h9s.local.bring_up import open_client
 from h9s.local.manager import LocalCluster
+from tests.forked import start_forked
 from tests.waiting import SLOWNESS, TIMEOUT_SECONDS
 
 Check = Callable[[], Awaitable[str]]
@@ -81,6 +83,28 @@ class Howbectl:
     async def json(self, *arguments: str) -> Any:
         """Run a command with `-o json` and parse its output."""
         return json.loads(await self.ok(*arguments, "-o", "json"))
+
+
+class ForkedHowbectl(Howbectl):
+    """For tests with very many commands: each is a process, but need not import anything."""
+
+    async def run(self, *arguments: str, stdin: str = "", timeout: float = TIMEOUT_SECONDS) -> Done:
+        with TemporaryFile() as given, TemporaryFile() as out, TemporaryFile() as err:
+            given.write(stdin.encode())
+            given.seek(0)
+            process = await start_forked(
+                "howbectl", *arguments, files=(given, out, err), env=self._environment
+            )
+            try:
+                async with asyncio.timeout(timeout):
+                    code = await process.wait()
+            finally:
+                if process.returncode is None:
+                    process.kill()
+                    await process.wait()
+            out.seek(0)
+            err.seek(0)
+            return Done(code, out.read().decode(), err.read().decode())
 
 
 def client_of(cluster: LocalCluster) -> Client:

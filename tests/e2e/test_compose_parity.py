@@ -28,7 +28,7 @@ from h9s.local.manager import LocalCluster, take_down
 from h9s.local.settings import RequestedSettings
 from h9s.local.temporary import temporary_cluster
 from h9s.programs.progress import NoProgress
-from tests.e2e.support import Howbectl, until
+from tests.e2e.support import ForkedHowbectl, until
 from tests.integration.ingress.upstreams import get
 from tests.waiting import TIMEOUT_SECONDS
 
@@ -250,7 +250,7 @@ class H9s(Side):
     async def deploy_project(self, project: str) -> None:
         file, limit = self.folder / project / "compose.yaml", f"--timeout={TIMEOUT_SECONDS:.0f}s"
         deploy = ("stack", "deploy", "-c", str(file), limit, project)
-        await Howbectl(self._cluster).ok(*deploy, timeout=2 * TIMEOUT_SECONDS)
+        await ForkedHowbectl(self._cluster).ok(*deploy, timeout=2 * TIMEOUT_SECONDS)
 
     async def restart(self) -> None:
         layout = self._cluster.layout

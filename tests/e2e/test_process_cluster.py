@@ -20,6 +20,7 @@ from h9s.local.manager import LocalCluster
 from h9s.local.temporary import await_control_plane, leader_id
 from tests.e2e.support import (
     ANSWER_SECONDS,
+    ForkedHowbectl,
     Howbectl,
     await_ready_pods,
     client_of,
@@ -155,9 +156,10 @@ async def test_a_pod_that_fits_nowhere_says_why_and_starts_when_it_fits(
 
 
 async def test_eight_howbectls_change_the_same_objects_at_the_same_time(
-    cluster: LocalCluster, howbectl: Howbectl, examples: Path
+    cluster: LocalCluster, examples: Path
 ):
     """Nothing that was said to be done is lost, and whoever is refused is told so in one line."""
+    howbectl = ForkedHowbectl(cluster)
     manifest = (
         (examples / "deployment.yaml")
         .read_text()

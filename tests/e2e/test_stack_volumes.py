@@ -9,7 +9,7 @@ import docker
 import pytest
 
 from cluster.images.published import own_name
-from tests.e2e.support import Done, Howbectl
+from tests.e2e.support import Done, ForkedHowbectl, Howbectl
 from tests.waiting import TIMEOUT_SECONDS
 
 pytestmark = pytest.mark.docker
@@ -54,7 +54,9 @@ class Project:
 
 @pytest.fixture
 async def project(docker_cluster, tmp_path, request):
-    found = Project(Howbectl(docker_cluster), tmp_path, request.node.name.replace("_", "-")[5:25].strip("-"))
+    found = Project(
+        ForkedHowbectl(docker_cluster), tmp_path, request.node.name.replace("_", "-")[5:25].strip("-")
+    )
     yield found
     await found.howbectl.run("stack", "rm", "--volumes", "--detach", found.name)
 

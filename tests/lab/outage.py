@@ -10,7 +10,7 @@ from cluster.lab.layout import api_addresses
 from cluster.lab.lifecycle import open_lab_client
 from h9s.client.client import Client
 from h9s.host.probes import leader_of, missing_from_control_plane, missing_nodes
-from tests.e2e.support import Howbectl, until
+from tests.e2e.support import ForkedHowbectl, until
 
 VICTIM = "h3"
 
@@ -33,7 +33,7 @@ class Outage:
     def __init__(self, lab: Laboratory, client: Client) -> None:
         self.lab = lab
         self.client = client
-        self.howbectl = Howbectl(lab)
+        self.howbectl = ForkedHowbectl(lab)
         self.victim = VICTIM
         self.survivors = [name for name in lab.topology.hosts if name != VICTIM]
         self.before = _Phase()
@@ -97,4 +97,4 @@ async def _lead(lab: Laboratory, client: Client) -> None:
     replica = lab.topology.host(VICTIM).replica_id
     leader = await leader_of(client, api_addresses(lab.topology))
     if leader is None or leader.replica_id != replica:
-        await Howbectl(lab).ok("cluster", "transfer-leader", replica)
+        await ForkedHowbectl(lab).ok("cluster", "transfer-leader", replica)

@@ -26,7 +26,7 @@ from h9s.host.images.engine import ensure_images
 from h9s.local.temporary import temporary_cluster
 from tests.e2e.manifests.outcomes import missing
 from tests.e2e.manifests.published import CASES, FOLDER, JOB_WITH_SUCCESS_POLICY, Case
-from tests.e2e.support import Done, Howbectl, client_of, until
+from tests.e2e.support import Done, ForkedHowbectl, Howbectl, client_of, until
 
 pytestmark = [
     pytest.mark.docker,
@@ -57,7 +57,7 @@ async def applied(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[App
     await asyncio.to_thread(ensure_images, TEST_IMAGES)
     state_dir = tmp_path_factory.mktemp("published") / "state"
     async with temporary_cluster(state_dir, workers=2, runtime="docker") as running:
-        howbectl = Howbectl(running.cluster)
+        howbectl = ForkedHowbectl(running.cluster)
         await howbectl.ok("label", "node", "n1", "disktype=ssd", "topology.kubernetes.io/zone=z1")
         turns = asyncio.Semaphore(_AT_A_TIME)
 

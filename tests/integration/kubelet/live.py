@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
-import sys
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
+from tempfile import TemporaryFile
 from typing import Any
 
 from h9s import pki
@@ -16,6 +15,7 @@ from h9s.api import pods
 from h9s.client import Client
 from h9s.config import ClientConfig
 from h9s.errors import NotFoundError
+from tests.forked import Forked, start_forked
 from tests.integration.apiserver.serving import CA, Serving, serving
 from tests.integration.kubelet.drivers import provide_images
 from tests.integration.ports import free_ports
@@ -63,7 +63,7 @@ class Live:
         self.client = client
         self.folder = folder
         self.port, self.metrics_port = free_ports(2)
-        self.howbelet: asyncio.subprocess.Process | None = None
+        self.howbelet: Forked | None = None
         self.log = folder / "howbelet.log"
         #: Further options of the howbelet.
         self.options: Sequence[str] = ()
@@ -84,10 +84,10 @@ class Live:
             key=credential.key,
         ).save(self.config_file)
 
-    async def command(self, *further: str) -> asyncio.subprocess.Process:
-        with self.log.open("ab") as log:
-            return await asyncio.create_subprocess_exec(
-                *(sys.executable, "-m", "h9s.kubelet"),
+    async def command(self, *further: str) -> Forked:
+        with self.log.open("ab") as log, TemporaryFile() as nothing:
+            return await start_forked(
+                "howbelet",
                 *("--client-config", str(self.config_file)),
                 *("--node-name", "n1", "--data-dir", str(self.folder / "data"), "--runtime", self.runtime),
                 *("--docker-host", self.engine),
@@ -97,8 +97,7 @@ class Live:
                 *("--dns-patience", "3", "--allow-cached-images"),
                 *self.options,
                 *further,
-                stdout=log,
-                stderr=log,
+                files=(nothing, log, log),
                 env={**os.environ, "H9S_LOG_LEVEL": "INFO"},
             )
 
