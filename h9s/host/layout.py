@@ -102,6 +102,11 @@ class Layout:
         return self.server / "join-tokens.yaml"
 
     @property
+    def notify_copy(self) -> Path:
+        """A copy of the setting of `howbectl notify --save`. May be missing."""
+        return self.server / "notify"
+
+    @property
     def backups(self) -> Path:
         """The default directory of backups."""
         return self.state / "backups"

@@ -1,4 +1,4 @@
-"""The copies of volumes. This cluster has no DRBD, so they are added to what the gateway sends."""
+"""Copies of volumes, and backups. This cluster makes none, so they are added to what the gateway sends."""
 
 from __future__ import annotations
 
@@ -27,6 +27,13 @@ def volume(namespace: str, name: str, phase: str, message: str, peer: Document) 
     return [claim, manifest("h9s.io/v1", "ReplicatedVolume", f"pv-{name}", status=status)]
 
 
+def add_to_past(page, items: list[Document]) -> None:
+    line = json.dumps({"type": "LIST", "items": items})
+    page.route(
+        re.compile(r"/changes\?.*\bat="), lambda route: route.fulfill(body=f"{line}\n{route.fetch().text()}")
+    )
+
+
 def test_storage_shows_each_copy_and_snapshots(page, api, namespace):
     stale = {"state": "Stale", "staleSince": LONG_AGO, "report": RESYNC}
     items = [
@@ -34,10 +41,7 @@ def test_storage_shows_each_copy_and_snapshots(page, api, namespace):
         *volume(namespace, "db", "Degraded", "only the copy on n1 is current", {"nodeName": "n2", **stale}),
         *volume(namespace, "lost", "Unavailable", "it is not mounted", {"nodeName": "gone", **stale}),
     ]
-    line = json.dumps({"type": "LIST", "items": items})
-    page.route(
-        re.compile(r"/changes\?.*\bat="), lambda route: route.fulfill(body=f"{line}\n{route.fetch().text()}")
-    )
+    add_to_past(page, items)
     api.create(manifest("h9s.io/v1", "ClaimSnapshot", "monday", spec={"claimName": "missing"}), namespace)
     page.goto(f"#/storage?namespace={namespace}")
     expect(row(page, "monday")).to_contain_text("Failed")
@@ -55,3 +59,32 @@ def test_storage_shows_each_copy_and_snapshots(page, api, namespace):
     page.goto(f"#/?{query}")
     problems = page.get_by_role("list", name="Problems").get_by_role("listitem")
     expect(problems).to_contain_text(["It is not mounted", "Only the copy on n1 is current"])
+
+
+def test_storage_shows_the_age_of_backups_and_the_overview_what_is_overdue(page, namespace):
+    def own(kind: str, name: str, spec: Document, **status) -> Document:
+        metadata = {"uid": name, "creationTimestamp": LONG_AGO}
+        return manifest("h9s.io/v1", kind, name, metadata=metadata, spec=spec, status=status)
+
+    times = {
+        "lastCompleteTime": LONG_AGO,
+        "completeDueTime": "2999-01-01T00:00:00Z",
+        "provenDueTime": LONG_AGO,
+    }
+    target = {"targetName": "other"}
+    items = [
+        own("BackupTarget", "away", {"url": "/mnt/backups"}, phase="Ready", **times),
+        own("ClusterBackup", "first", target, phase="Complete", startTime=LONG_AGO, trial={"number": 1}),
+        own("ClusterBackup", "second", target, phase="Complete", trial={"problem": "a pack is damaged"}),
+        own("BackupRestore", "undo", {"backupName": "older"}, phase="Planned"),
+    ]
+    add_to_past(page, items)
+    page.goto("#/storage")
+    expect(page.get_by_role("table", name="Classes")).to_be_visible()
+    query = f"namespace={namespace}&at={page.evaluate(REVISION)}"
+    page.goto(f"#/storage?{query}")
+    expect(row(page, "away")).to_contain_text(re.compile(r"Overdue.*\d+dNever"))
+    for name, label in (("first", "Proven"), ("second", "Trial failed"), ("undo", "Planned")):
+        expect(row(page, name)).to_contain_text(label)
+    page.goto(f"#/?{query}")
+    expect(page.get_by_role("list", name="Problems")).to_contain_text("A proven backup is overdue: there is")

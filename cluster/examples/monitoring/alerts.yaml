@@ -121,6 +121,34 @@ data:
         annotations:
           summary: "{{ $labels.instance }} has made no backup for a day"
           description: The log of its machine controller says why.
+      # These need the states of objects: see --state-metrics of the controller manager.
+      - alert: H9sBackupOverdue
+        expr: >-
+          time() - max by (target) (h9s_backup_target_last_complete_timestamp_seconds)
+          and max by (target) (h9s_backup_target_complete_due_timestamp_seconds) < time()
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Target {{ $labels.target }} has had no complete backup
+            {{ if lt $value 1e9 }}for {{ $value | humanizeDuration }}{{ else }}yet{{ end }}
+          description: "`howbectl backup ls` says why."
+      - alert: H9sTrialRestoreOverdue
+        expr: >-
+          time() - max by (target) (h9s_backup_target_last_proven_timestamp_seconds)
+          and max by (target) (h9s_backup_target_proven_due_timestamp_seconds) < time()
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Target {{ $labels.target }} has had no proven backup
+            {{ if lt $value 1e9 }}for {{ $value | humanizeDuration }}{{ else }}yet{{ end }}
+          description: "`howbectl backup ls` says why."
+      - alert: H9sBackupProblem
+        expr: max by (target) (h9s_backup_target_problems) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Backups to {{ $labels.target }} have a problem"
+          description: "`howbectl cluster status` names it."
     - name: h9s-volumes
       rules:
       # These need the states of objects: see --state-metrics of the controller manager.

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from h9s._pb import volumes_pb2
+from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume
+from h9s.api import backups
 from h9s.api.replication import CREATING, DEGRADED, DELETING, REPLICATED, UNAVAILABLE, current_nodes
 from h9s.api.storage import moved_class
 from h9s.controllers.state_metrics.common import amount, begin, moment
@@ -82,6 +84,25 @@ def add_replicated_volume(out: Exposition, record: ReplicatedVolume) -> None:
     samples.add(
         f"{prefix}_compared_timestamp_seconds", "When its copies were last compared.", moment(last, "time")
     )
+
+
+def add_backup_target(out: Exposition, target: BackupTarget) -> None:
+    """Add all metrics of a BackupTarget."""
+    samples, status, prefix = out.of(target=target.metadata.name), target.status, "h9s_backup_target"
+    for what in ("complete", "proven"):
+        samples.add(
+            f"{prefix}_last_{what}_timestamp_seconds",
+            f"When its newest {what} backup was made; 0 without one.",
+            moment(status, f"last_{what}_time") or 0,
+        )
+        samples.add(
+            f"{prefix}_{what}_due_timestamp_seconds",
+            f"From when on a {what} backup is overdue; missing if never.",
+            moment(status, f"{what}_due_time"),
+        )
+    # At time 0 nothing is overdue.
+    others = len(backups.problems(target, 0))
+    samples.add(f"{prefix}_problems", "Its problems, other than overdue backups.", others)
 
 
 def add_storage_class(out: Exposition, storage_class: volumes_pb2.StorageClass) -> None:

@@ -47,7 +47,10 @@ def test_status_lists_all_replicas(cluster: FakeCluster, howbectl: Howbectl) -> 
         ["r2", "follower", "b:1", "4", "120", "119", "77", "2", "0.1.0"],
         ["r3", "follower", "c:1", "4", "120", "119", "77", "3", "0.1.0"],
     ]
-    assert result.stderr == "3 of 3 replicas answer; r1 leads in term 4, revision 77\n"
+    assert result.stderr == (
+        "volumes are not backed up: see `howbectl backup target add`\n"
+        "3 of 3 replicas answer; r1 leads in term 4, revision 77\n"
+    )
 
 
 def test_a_dead_replica_is_shown_as_unreachable(cluster: FakeCluster, howbectl: Howbectl) -> None:

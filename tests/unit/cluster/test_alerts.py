@@ -7,8 +7,9 @@ from pathlib import Path
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
+from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.controllers.state_metrics.storage import add_replicated_volume
+from h9s.controllers.state_metrics.storage import add_backup_target, add_replicated_volume
 from h9s.monitoring.exposition import Exposition
 from h9s.monitoring.metrics import REGISTRY
 
@@ -24,6 +25,9 @@ def exposed():
         importlib.import_module(f"h9s.{daemon}.__main__")
     importlib.import_module("h9s.machine.backups.schedule")
     add_replicated_volume(states := Exposition(), ReplicatedVolume())
+    target = BackupTarget()
+    target.status.complete_due_time.seconds = target.status.proven_due_time.seconds = 1
+    add_backup_target(states, target)
     found = {each.name: set(each.samples[0].labels) for each in text_string_to_metric_families(states.text())}
     for collector in REGISTRY._collector_to_names:
         for family in collector.describe() if hasattr(collector, "describe") else ():

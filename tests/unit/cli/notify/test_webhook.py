@@ -39,6 +39,7 @@ async def answering(answer):
     ("answer", "said"),
     [
         (b"HTTP/1.1 404 Not Found\r\nContent-Length: 10\r\n\r\nno_service", "answers 404 no_service"),
+        (b"HTTP/1.1 404 Not Found\r\nContent-Length: 10\r\n\r\nno /secret", "answers 404 no /*"),
         (b"HTTP/1.1 302 Found\r\nLocation: /\r\nContent-Length: 0\r\n\r\n", "answers 302"),
         (b"SSH-2.0\r\n\r\n", "does not speak HTTP"),
         (b"", "cannot be reached: Server disconnected"),

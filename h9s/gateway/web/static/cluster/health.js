@@ -1,5 +1,6 @@
 // How well an object is: a level, a short label and, if it is not well, the cause in one sentence.
 
+import { backupHealth, restoreHealth, targetHealth } from "./health/backups.js";
 import { deletionHealth } from "./health/deletion.js";
 import { cronJobHealth, jobHealth } from "./health/jobs.js";
 import { ingressHealth, serviceHealth } from "./health/network.js";
@@ -24,6 +25,9 @@ const RULES = new Map([
   ["PersistentVolume", other.volumeHealth],
   ["ReplicatedVolume", other.replicationHealth],
   ["ClaimSnapshot", other.snapshotHealth],
+  ["BackupTarget", targetHealth],
+  ["ClusterBackup", backupHealth],
+  ["BackupRestore", restoreHealth],
   ["HorizontalPodAutoscaler", other.autoscalerHealth],
   ["PodDisruptionBudget", other.budgetHealth],
   ["ResourceQuota", other.quotaHealth],

@@ -17,7 +17,15 @@ const LISTS = Object.entries({
   jobs: ["Job", "CronJob"],
   services: ["Service", "Ingress"],
   configuration: ["ConfigMap", "Secret", "ServiceAccount", "ResourceQuota"],
-  storage: ["PersistentVolumeClaim", "PersistentVolume", "StorageClass", "ClaimSnapshot"],
+  storage: [
+    "PersistentVolumeClaim",
+    "PersistentVolume",
+    "StorageClass",
+    "ClaimSnapshot",
+    "BackupTarget",
+    "ClusterBackup",
+    "BackupRestore",
+  ],
 });
 
 /** The address of the page that lists the objects of a resource. */

@@ -54,7 +54,7 @@ const survey = memoized([...RESOURCES.keys()], () => {
   const pods = judge(cluster.list("Pod"), podHealth);
   const unwellPods = pods.filter(({ object, health }) => isUnwell(health) && !isManaged(object));
   const others = OTHERS.flatMap((kind) => (kind === "Pod" ? unwellPods : topLevel(kind)));
-  const judged = [...nodes, ...workloads, ...others];
+  const judged = [...nodes, ...workloads, ...others, ...topLevel("BackupTarget")];
   const problems = ["error", "warning"].flatMap((level) => judged.filter((each) => each.health.level === level));
   return { nodes: tally(nodes), workloads: tally(workloads), pods: tally(pods), problems };
 });

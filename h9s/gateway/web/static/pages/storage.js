@@ -1,7 +1,7 @@
-// The page of claims, snapshots, volumes and storage classes.
+// The page of claims, snapshots, backups, volumes and storage classes.
 
 import { cluster, memoized } from "../cluster/state.js";
-import { pageHeader } from "../components/basics.js";
+import { age, pageHeader } from "../components/basics.js";
 import { h } from "../core/dom.js";
 import { bytes, parseQuantity } from "../core/format.js";
 import { route } from "../core/router.js";
@@ -38,6 +38,28 @@ const snapshotColumns = () => [
   AGE,
 ];
 
+const ageColumn = (title, field, otherwise) => ({
+  title,
+  class: "number",
+  sort: ({ status }) => -Date.parse(status?.[field]) || 0,
+  cell: ({ status }) => (status?.[field] ? age(status[field]) : otherwise),
+});
+const targetColumns = () => [
+  NAME,
+  STATUS,
+  textColumn("URL", ({ spec }) => spec.url, "extra muted"),
+  ageColumn("Last complete", "lastCompleteTime", "Never"),
+  ageColumn("Last proven", "lastProvenTime", "Never"),
+];
+// The object of a backup that was found in its target is younger than the backup.
+const backupColumns = () => [
+  NAME,
+  STATUS,
+  textColumn("Target", ({ spec }) => spec.targetName),
+  ageColumn("Age", "startTime", NONE),
+];
+const restoreColumns = () => [NAME, STATUS, textColumn("Backup", ({ spec }) => spec.backupName), AGE];
+
 const classColumns = () => [
   {
     ...NAME,
@@ -72,6 +94,9 @@ export default function Storage() {
         AGE,
       ]),
       sectionOf("ClaimSnapshot", "Snapshots", snapshotColumns),
+      sectionOf("BackupTarget", "Backup targets", targetColumns),
+      sectionOf("ClusterBackup", "Backups", backupColumns),
+      sectionOf("BackupRestore", "Restores", restoreColumns),
       { ...sectionOf("PersistentVolume", "Volumes", () => [NAME, STATUS, CLAIM, CLASS, SIZE, AGE]), objects: volumes },
       sectionOf("StorageClass", "Classes", classColumns),
     ],

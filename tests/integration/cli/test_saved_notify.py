@@ -1,0 +1,87 @@
+"""`howbectl notify --save`, and the part of the machine controller that follows it, with real notifiers."""
+
+import asyncio
+import random
+from contextlib import asynccontextmanager
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
+
+from h9s._pb.cluster_backups_pb2 import BackupTarget, BackupTargetSpec
+from h9s._pb.config_pb2 import Secret
+from h9s._pb.coordination_pb2 import Lease
+from h9s._pb.meta_pb2 import ObjectMeta
+from h9s.client.client import Client
+from h9s.clock import SystemClock
+from h9s.concurrency.tasks import cancel_and_wait
+from h9s.config import ClientConfig
+from h9s.conventions.notifications import NAME, NAMESPACE, Setting
+from h9s.machine.controller.notifications import Notifications
+from tests.waiting import until
+
+
+@asynccontextmanager
+async def webhook():
+    received = []
+
+    async def take(request):
+        received.append((await request.json())["text"])
+        return web.Response()
+
+    async with RawTestServer(take) as server:
+        yield str(server.make_url("/credential")), received
+
+
+@asynccontextmanager
+async def following(config, copy):
+    async with Client(ClientConfig.load(config), clock=SystemClock(), rng=random.Random()) as client:
+        task = asyncio.create_task(Notifications(client, machine="h1", config=config, copy=copy).run())
+        try:
+            yield client
+            assert not task.done()
+        finally:
+            await cancel_and_wait(task)
+
+
+async def test_a_server_follows_the_setting_and_outlives_a_bad_one(config, run, tmp_path, caplog, capfd):
+    copy = tmp_path / "copy"
+    async with webhook() as (url, received), following(config, copy) as client:
+        await client.create(Secret(metadata=ObjectMeta(name=NAME, namespace=NAMESPACE)))
+        await until(lambda: "the notifier has ended" in caplog.text)
+        said = await asyncio.to_thread(run, f"notify --webhook {url} --after 0s --name lab --save")
+        assert "servers that send them: h1" in said
+        assert Setting.of(Secret.FromString(copy.read_bytes())) == Setting(url, 0, "lab")
+        assert copy.stat().st_mode & 0o777 == 0o600
+
+        target = await client.create(
+            BackupTarget(metadata=ObjectMeta(name="away"), spec=BackupTargetSpec(url="/backups"))
+        )
+        for due, text in (
+            (1, "last proven never; a proven backup is overdue"),
+            (0, "away/proven is well again"),
+        ):
+            target.status.proven_due_time.seconds = due
+            target = await client.update_status(target)
+            await until(lambda: received)
+            assert text in received.pop()
+
+        await asyncio.to_thread(run, "notify --remove")
+        await until(lambda: not copy.exists())
+        assert not (await client.list(Lease, "h9s-system")).items
+    logged = capfd.readouterr().err
+    assert "write it again with" in logged
+    assert "credential" not in logged + said
+
+
+@pytest.mark.slow
+async def test_a_server_that_starts_without_the_cluster_reports_that(config, tmp_path):
+    own = ClientConfig.load(config)
+    ClientConfig(servers=("127.0.0.1:1",), ca=own.ca, certificate=own.certificate, key=own.key).save(
+        tmp_path / "config"
+    )
+    async with webhook() as (url, received):
+        (tmp_path / "copy").write_bytes(Setting(url, 0, "lab").as_secret().SerializeToString())
+        async with following(tmp_path / "config", tmp_path / "copy"):
+            await until(lambda: received)
+    assert received[0].startswith("[lab] Cluster lab does not answer")
