@@ -130,5 +130,6 @@ async def test_backups_are_measured_beside_restic(tmp_path: Path):
     for name in ("first backup", "second backup", "restore", "peak memory, restic"):
         assert results[f"1MB: {name}"]["ratio"] > 0
     assert results["1MB: frozen, second backup"]["value"] > 0
+    assert all(result["value"] > 0 for name, result in results.items() if "memory" in name)
     assert list(tmp_path.iterdir()) == []
     assert [command for command in running_commands() if f"{tmp_path}/bench-" in command] == []
