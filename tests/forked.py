@@ -1,8 +1,7 @@
 """Starts h9s' programs without importing them each time, which takes most of a short run.
 
 A launcher imports a program once, and forks a process for each run. That process has its own arguments,
-environment, directory and standard files, and ends as any other. All share one seed for hashes, so replicas,
-which must agree whatever their seeds are, are not started this way.
+environment, directory and standard files, and ends as any other.
 """
 
 from __future__ import annotations
@@ -28,6 +27,7 @@ _MODULES = {
         *("h9s.cli.__main__", "h9s.cli.root", "h9s.client.client", "h9s.client.grpc_transport", "yaml"),
         *("h9s.cli.commands.apply", "h9s.cli.commands.get", "h9s.cli.commands.stack"),
     ),
+    "howbe-apiserver": ("h9s.apiserver.__main__", "h9s.apiserver.server"),
     "howbelet": ("h9s.kubelet.__main__",),
 }
 _LONGEST_MESSAGE = 1 << 20
@@ -66,16 +66,17 @@ class Forked:
 
 
 async def start_forked(
-    program: str, *arguments: str, files: Sequence[IO[bytes]], env: Mapping[str, str]
+    program: str, *arguments: str, files: Sequence[IO[bytes]], env: Mapping[str, str], family: str = ""
 ) -> Forked:
-    """Start howbectl or howbelet. `files`: its standard input, output and errors."""
+    """Start a program. `files`: its standard input, output and errors. Processes of one `family` have the
+    same seed for hashes."""
     request = json.dumps([arguments, dict(env), os.getcwd()]).encode()
     reports, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     reports.setblocking(False)
     try:
         with theirs:
             socket.send_fds(
-                _launcher(program), [request], [theirs.fileno(), *(one.fileno() for one in files)]
+                _launcher(program, family), [request], [theirs.fileno(), *(one.fileno() for one in files)]
             )
         pid = await asyncio.get_running_loop().sock_recv(reports, _LONGEST_MESSAGE)
         assert pid, f"the launcher of {program} has ended; its errors are in the output of the first test"
@@ -86,7 +87,7 @@ async def start_forked(
 
 
 @functools.cache
-def _launcher(program: str) -> socket.socket:
+def _launcher(program: str, _family: str) -> socket.socket:
     requests, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     # Python remembers whether its standard files can seek: /dev/null can, as the files of each run.
     with theirs:

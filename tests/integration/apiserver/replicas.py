@@ -9,6 +9,7 @@ import random
 import signal
 import sys
 import urllib.request
+from tempfile import TemporaryFile
 
 import grpc
 import yaml
@@ -21,6 +22,7 @@ from h9s.client import Client, RetryPolicy
 from h9s.client.grpc_transport import open_channel
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
+from tests.forked import start_forked
 from tests.integration.commands import run_command
 from tests.integration.ports import free_ports
 
@@ -111,9 +113,9 @@ class Replicas:
 
     async def start(self, *names):
         for name in names:
-            log = (self.folder / f"{name}.log").open("ab")
-            self.processes[name] = await self._spawn("serve", name, log)
-            log.close()
+            with (self.folder / f"{name}.log").open("ab") as log:
+                started = self._spawn("serve", name, log) if name in self.programs else self._fork(name, log)
+                self.processes[name] = await started
 
     async def stop(self, *names, with_signal=signal.SIGTERM):
         for name in names:
@@ -159,6 +161,12 @@ class Replicas:
 
     def logs(self):
         return "\n".join(f"{path.name}:\n{path.read_text()}" for path in sorted(self.folder.glob("*.log")))
+
+    async def _fork(self, name, log):
+        command = ("howbe-apiserver", "serve", "--config", str(self.config_file(name)))
+        with TemporaryFile() as nothing:
+            # Replicas must agree although their seeds for hashes differ.
+            return await start_forked(*command, files=(nothing, log, log), env=os.environ, family=name)
 
     async def _spawn(self, command, name, output, *arguments):
         return await asyncio.create_subprocess_exec(
