@@ -154,7 +154,7 @@ class BackupTargetStatus(_message.Message):
     message: _builtins.str
     """Why it has failed."""
     server: _builtins.str
-    """The server that acts on it."""
+    """The server that has last opened it. Once one has, missing repositories are not created again."""
     owner: _builtins.str
     """Marks the backups that this cluster makes, and since when. A restored cluster has another mark."""
     backup_problem: _builtins.str
@@ -550,12 +550,15 @@ class BackupRestoreStatus(_message.Message):
     MESSAGE_FIELD_NUMBER: _builtins.int
     STEPS_FIELD_NUMBER: _builtins.int
     MADE_NAMESPACE_FIELD_NUMBER: _builtins.int
+    HAS_CHANGED_FIELD_NUMBER: _builtins.int
     phase: _builtins.str
     """Empty at first; then Planned, Running, and Succeeded or Failed."""
     message: _builtins.str
     """Its progress, or why it has failed."""
     made_namespace: _builtins.bool
     """It has made the namespace, and removes it if it fails."""
+    has_changed: _builtins.bool
+    """It has begun to change what the cluster had."""
     @_builtins.property
     def steps(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """What it creates, replaces and leaves out."""
@@ -567,10 +570,11 @@ class BackupRestoreStatus(_message.Message):
         message: _builtins.str = ...,
         steps: _abc.Iterable[_builtins.str] | None = ...,
         made_namespace: _builtins.bool = ...,
+        has_changed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["made_namespace", b"made_namespace", "message", b"message", "phase", b"phase", "steps", b"steps"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_changed", b"has_changed", "made_namespace", b"made_namespace", "message", b"message", "phase", b"phase", "steps", b"steps"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

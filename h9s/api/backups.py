@@ -21,16 +21,20 @@ NODE_FEATURE = "Backups"
 #: Of the targets' Secrets, and of the coordinator's Lease.
 NAMESPACE, LEASE = "h9s-system", "backups"
 
-#: On a claim: "false" leaves it out. "true" includes one that h9s has not provisioned. "live" reads its files
-#: while the pods run, without a copy.
-INCLUDE, LIVE = "h9s.io/backup", "live"
-#: On a pod: the names of volumes, with commas between them.
-INCLUDED_VOLUMES = ("h9s.io/backup-volumes", "backup.velero.io/backup-volumes")
+#: On a claim: "false" leaves it out of backups. "true" includes one on NFS or a host path. "live" reads its
+#: files while the pods run, without a copy.
+INCLUDE = "h9s.io/backup"
+LIVE = "live"
+#: On a pod: the NFS volumes, host paths and emptyDirs that backups include, separated by commas.
+_VOLUMES = "h9s.io/backup-volumes"
+INCLUDED_VOLUMES = (_VOLUMES, "backup.velero.io/backup-volumes")
 EXCLUDED_VOLUMES = "backup.velero.io/backup-volumes-excludes"
 #: A label on a claim, its volume or its namespace.
 EXCLUDED = "velero.io/exclude-from-backup"
-#: On a pod: shell commands for its first container.
-BEFORE, AFTER = "h9s.io/before-backup", "h9s.io/after-backup"
+#: On a pod: a shell command that its first container runs before a backup takes its volumes, within an hour.
+BEFORE = "h9s.io/before-backup"
+#: On a pod: a shell command for when a backup has taken its volumes, or has failed to.
+AFTER = "h9s.io/after-backup"
 #: How Velero's annotations for the same begin.
 VELERO_BEFORE, VELERO_AFTER = "pre.hook.backup.velero.io/", "post.hook.backup.velero.io/"
 

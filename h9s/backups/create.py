@@ -37,7 +37,7 @@ from h9s.clock import now_timestamp
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import DamagedError, H9sError, RefusedError
 from h9s.kubelet.images.threads import in_thread
-from h9s.restic.failures import is_targets_fault
+from h9s.restic.failures import TARGET_FULL, is_targets_fault
 from h9s.restic.repository import Repository
 
 logger = logging.getLogger(__name__)
@@ -82,6 +82,9 @@ class Creation:
             status.phase, status.message = backups.FAILED, str(error)
             del status.parts[:], status.not_covered[:]
         logger.info("backup %s: %s %s", backup.metadata.name, status.phase, status.message)
+        if any(TARGET_FULL in each for each in (status.message, *self._given_up.values())):
+            # Otherwise what a broken upload has left stays until the next cleanup: it need not be sent again.
+            await records.change(self._client, target, lambda it: it.status.unswept.append(status.repository))
         await self._record()
 
     async def _record(self) -> None:
@@ -148,6 +151,8 @@ class Creation:
         for part in group.parts:
             # A node says how it went, and nothing else.
             result = arrived.get(part.name) or BackupPart(problem=problem)
+            if part.files > 1 and result.files == 1:
+                self._backup.status.warnings.append(f"{backups.part_name(part)} is empty, but was not before")
             for name in (
                 "snapshot",
                 "path",

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from h9s._pb.apps_pb2 import Deployment, StatefulSet
 from h9s._pb.batch_pb2 import CronJob
-from h9s._pb.cluster_backups_pb2 import BackupPart
+from h9s._pb.cluster_backups_pb2 import BackupPart, ClusterBackup
 from h9s._pb.core_pb2 import Namespace, Node, Pod, PodSpec
 from h9s._pb.images_pb2 import LoadedImage
 from h9s._pb.snapshots_pb2 import ClaimSnapshot
@@ -54,6 +54,11 @@ def is_provisioned(volume: PersistentVolume) -> bool:
     return storage.is_local_path(volume) or replication.is_replicated(volume)
 
 
+def is_awaited(part: BackupPart) -> bool:
+    """Whether it is a folder that pods of a new cluster must wait for. An NFS server may have survived."""
+    return bool(part.source.ByteSize() and (part.snapshot or not part.source.HasField("nfs")))
+
+
 def has_hooks(pod: Pod) -> bool:
     """Whether it runs, and wants a command to run."""
     return pod.status.phase == "Running" and any(name in pod.metadata.annotations for name in _HOOKS)
@@ -97,14 +102,19 @@ class Inventory:
         self._state = state
         self._nodes = {node.metadata.name: node for node in state.of(Node)}
         self._able = [name for name, node in self._nodes.items() if not node_problem(node, name)]
-        #: Those that cannot be taken have their problem already.
+        #: Those that cannot be taken have their problem already. `files`: as in the last backup.
         self.parts: list[BackupPart] = []
         self.warnings: list[str] = []
         active = [pod for pod in state.of(Pod) if pods.is_active(pod) and not is_helper(pod)]
         left_out = [*self._claims(active), *self._pod_volumes(active), *self._leftovers(), *_NEVER_COVERED]
         self.not_covered = list(dict.fromkeys(left_out))
         self._images()
+        earlier = (
+            it for each in backups.newest_first(state.of(ClusterBackup))[::-1] for it in each.status.parts
+        )
+        files = {(it.namespace, it.name, it.volume_name): it.files for it in earlier if it.snapshot}
         for part in self.parts:
+            part.files = files.get((part.namespace, part.name, part.volume_name), 0)
             part.problem = part.problem or node_problem(self._nodes.get(part.node_name), part.node_name)
         self.groups = groups_of((part for part in self.parts if not part.problem), active)
         served = {pod.metadata.uid for group in self.groups for pod in group.pods}

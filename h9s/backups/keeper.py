@@ -6,6 +6,7 @@ import asyncio
 import copy
 import logging
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -23,7 +24,7 @@ from h9s.client import operations
 from h9s.clock import now_timestamp
 from h9s.concurrency.bounded import gather_bounded
 from h9s.concurrency.time_limit import is_set_within
-from h9s.errors import DamagedError, H9sError
+from h9s.errors import DamagedError, H9sError, NotFoundError
 from h9s.restic.credentials import CLUSTER
 from h9s.restic.repository import Repository, Snapshot
 
@@ -91,19 +92,17 @@ class Keeper:
             if not is_creating:
                 first = min(waiting, key=lambda each: int(each.metadata.resource_version))
                 tasks.start(first.metadata.uid, Creation(target, first, self._apiserver_config).run)
-        elif (
-            self._is_ours()
-            and not self._is_rebuilding()
-            and schedule.is_backup_due(target.record, own, clock.wall())
-        ):
-            await self._schedule()
-        elif busy == {"holders"} and not await self._clean_up(found, own):
+            return
+        # Before the next backup, which is always due if each takes longer than the schedule allows.
+        if busy == {"holders"}:
+            if await self._clean_up(found, own):
+                self.woken.set()
+                return
             asked = (each for each in finished if each.spec.trial != each.status.trial.number)
             if backup := next(asked, None) or schedule.backup_to_try(target.record, own, clock.wall()):
                 tasks.start(backup.metadata.uid, partial(try_backup, target, backup))
-
-    def _is_ours(self) -> bool:
-        return self.target.record.status.owner == self._owner
+        if not self._is_rebuilding() and schedule.is_backup_due(target.record, own, clock.wall()):
+            await self._schedule()
 
     async def _backups(self) -> list[ClusterBackup]:
         listed = await self._client.list(ClusterBackup)
@@ -130,7 +129,7 @@ class Keeper:
         """Open it from here, and from all nodes if it is new, was changed, or some of them could not."""
         target, clock = self.target, self._client.clock
         before = target.record.status
-        if not self._is_ours():
+        if before.owner != self._owner:
             now = now_timestamp(clock)
             await self._note(owner=self._owner, owner_time=now, last_schedule_time=now)
         try:
@@ -168,6 +167,23 @@ class Keeper:
         unrecorded = {each.metadata.uid: each for each in found if not each.status.snapshot}
         for snapshot in stored.values():
             await self._add(snapshot, unrecorded.pop(snapshot.tag(UID_TAG), None))
+        await self._look_for_parts()
+
+    async def _look_for_parts(self) -> None:
+        """Somebody may have removed their snapshots, or their whole repository."""
+        found = [
+            each for each in await self._backups() if each.status.phase in (backups.COMPLETE, backups.PARTIAL)
+        ]
+        there = {each.status.repository: {""} for each in found if each.status.parts}
+        for name, ids in there.items():
+            with suppress(NotFoundError):
+                ids.update(each.id for each in await self.target.repository(name).snapshots())
+        for backup in found:
+            if gone := [
+                it for it in backup.status.parts if it.snapshot not in there[backup.status.repository]
+            ]:
+                message = f"{backups.part_name(gone[0])} is not on the target any more"
+                await records.note(self._client, backup, phase=backups.DAMAGED, message=message)
 
     async def _add(self, snapshot: Snapshot, known: ClusterBackup | None) -> None:
         """`known`: its object, if a server was lost just before it could record the result."""

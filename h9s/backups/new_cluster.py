@@ -26,7 +26,7 @@ from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import controller_of, encode, object_key
 from h9s.apiserver.commit.object_metadata import new_uid
 from h9s.apiserver.secret_encryption import SecretEncryption
-from h9s.backups.inventory import is_provisioned, uses
+from h9s.backups.inventory import is_awaited, is_provisioned, uses
 from h9s.backups.objects import BINDING
 from h9s.backups.restore import GATE
 from h9s.backups.state import NAME_TAG, PHASE_TAG, REVISION_TAG, UID_TAG, SavedState, read_description
@@ -142,7 +142,7 @@ def _changed(state: SavedState, backup: ClusterBackup) -> Iterator[ApiObject]:
             for key in BINDING:
                 claim.metadata.annotations.pop(key, "")
             yield claim
-    folders = [part for part in backup.status.parts if part.snapshot and part.source.ByteSize()]
+    folders = [part for part in backup.status.parts if is_awaited(part)]
     for pod in filter(pods.is_active, state.of(Pod)):
         waits = any(uses(pod, part) for part in folders)
         # The others are made anew by their owners.

@@ -11,7 +11,7 @@ from h9s._pb import batch_pb2, config_pb2, core_pb2, rbac_pb2, services_pb2, vol
 from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s._pb.images_pb2 import LoadedImage
-from h9s.api import loaded_images, pods, storage
+from h9s.api import conditions, loaded_images, pods, storage
 from h9s.api.kinds import ADMISSION_GROUP, ApiObject, M, is_custom_group, kind_of
 from h9s.api.objects import controller_of, object_name
 from h9s.api.patch.undo import new_from_old
@@ -92,6 +92,8 @@ def _why_not_copied(obj: ApiObject) -> str:
     if isinstance(obj, config_pb2.Secret) and obj.type == _HELM_RELEASE:
         return "with it, Helm could change the original's objects"
     for spec in _pod_specs(obj):
+        if spec.host_network:
+            return "it would take the original's ports on the machines"
         mounts = (mount for each in (*spec.init_containers, *spec.containers) for mount in each.volume_mounts)
         written = {mount.name for mount in mounts if not mount.read_only}
         for volume in spec.volumes:
@@ -161,7 +163,18 @@ def renewed(saved: M, spec: BackupRestoreSpec, remarks: list[str]) -> M:
             new.spec.template.metadata.labels.pop(label, "")
     if spec.copy_to:
         _make_copy(new, spec, remarks)
+        if isinstance(new, batch_pb2.CronJob | batch_pb2.Job) and not has_finished(saved):
+            new.spec.suspend = True
+            remarks.append(f"suspend {object_name(new)}")
     return new
+
+
+def has_finished(obj: ApiObject) -> bool:
+    """Whether it is a Job that has."""
+    ends = ("Complete", "Failed")
+    return isinstance(obj, batch_pb2.Job) and any(
+        conditions.is_true(obj.status.conditions, it) for it in ends
+    )
 
 
 def _make_copy(new: ApiObject, spec: BackupRestoreSpec, remarks: list[str]) -> None:
@@ -172,10 +185,11 @@ def _make_copy(new: ApiObject, spec: BackupRestoreSpec, remarks: list[str]) -> N
         new.metadata.namespace = spec.copy_to
         if _HELM_NAMESPACE in new.metadata.annotations:
             new.metadata.annotations[_HELM_NAMESPACE] = spec.copy_to
-    if isinstance(new, batch_pb2.CronJob):
-        new.spec.suspend = True
-        remarks.append(f"suspend {object_name(new)}")
-    elif isinstance(new, rbac_pb2.RoleBinding):
+    for port in (port for pod in _pod_specs(new) for each in pod.containers for port in each.ports):
+        if port.host_port:
+            remarks.append(f"do not publish port {port.host_port} of {object_name(new)}")
+            port.ClearField("host_port")
+    if isinstance(new, rbac_pb2.RoleBinding):
         for subject in new.subjects:
             subject.namespace = spec.copy_to if subject.namespace == spec.namespace else subject.namespace
     elif isinstance(new, services_pb2.Service) and published_ports(new):

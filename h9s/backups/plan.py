@@ -19,14 +19,14 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.services_pb2 import Service
 from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
-from h9s.api import backups, conditions, loaded_images, replication, storage, tokens
+from h9s.api import backups, loaded_images, replication, storage, tokens
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.loaded_images import size_text
 from h9s.api.objects import new_controller_ref, object_name
 from h9s.api.patch.undo import new_from_old, restored
 from h9s.apiserver.allocations import required_allocations
 from h9s.backups import objects
-from h9s.backups.inventory import Group, groups_of, is_provisioned, node_problem, uses
+from h9s.backups.inventory import Group, groups_of, is_awaited, is_provisioned, node_problem, uses
 from h9s.backups.state import SavedState
 from h9s.client import operations
 from h9s.errors import RefusedError
@@ -91,7 +91,15 @@ class Plan:
         self._deliveries: dict[tuple[str, str], Delivery] = {}
         self._homes: dict[str, str] = {}
         #: The nodes of volumes that exist, by their saved claims.
-        self._places: dict[tuple[str, str], str] = {}
+        self._places = {
+            (self._spec.namespace or claim.namespace, claim.name): each.metadata.labels.get(
+                storage.HOSTNAME_LABEL
+            )
+            for each in present.volumes.values()
+            if each.status.phase == "Bound"
+            for claim in [each.spec.claim_ref]
+            if (self._spec.copy_to or self._spec.namespace) in ("", claim.namespace)
+        }
         if self._spec.storage_class_name and not self._provisioner(self._spec.storage_class_name):
             raise RefusedError(
                 f"there is no class {self._spec.storage_class_name!r} of local or replicated volumes"
@@ -136,9 +144,7 @@ class Plan:
             remark = ": with other node ports or another address, because its own are taken"
         is_built_in = isinstance(new, ServiceAccount) and new.metadata.name == "default"
         writes = [operations.update(new) if is_built_in and self.namespace else operations.create(new)]
-        if isinstance(saved, Job) and any(
-            conditions.is_true(saved.status.conditions, end) for end in ("Complete", "Failed")
-        ):
+        if isinstance(saved, Job) and objects.has_finished(saved):
             writes.append(operations.update_status(Job(metadata=new.metadata, status=saved.status)))
             remark = ": as finished, so it does not run again"
         self.steps.append(f"create {object_name(new)}{remark}")
@@ -196,11 +202,13 @@ class Plan:
             self._state.find(PersistentVolume, "", saved.spec.volume_name),
         )
         volume = None if current is None else present.volumes.get(current.spec.volume_name)
-        if volume is not None:
-            self._places[key] = volume.metadata.labels.get(storage.HOSTNAME_LABEL, "")
         if old is not None and not is_provisioned(old) and not self._spec.copy_to:
             if part is not None and part.snapshot:
                 self._deliveries[key] = Delivery(part)
+            elif self._spec.namespace:
+                lack = f"the files of {object_name(new)} ({part.problem if part else 'not covered'})"
+                self.missing += [lack] if self._spec.claim_name else []
+                self.steps.append(f"leave out {lack}")
             if current is None:
                 self._create(new, saved)
             return
@@ -265,7 +273,11 @@ class Plan:
             if spec.namespace in ("", pod.metadata.namespace) and spec.stack in ("", stack_of(pod))
         ]
         for part in self._backup.status.parts:
-            if "/" in part.name and not spec.claim_name and any(uses(pod, part) for pod in members):
+            if not spec.namespace and is_awaited(part) and not part.snapshot:
+                cure = "use another backup, or delete its pods to let them start without"
+                self.missing.append(f"{backups.part_name(part)} ({part.problem}): {cure}")
+                self.unplaced.append(part)
+            elif "/" in part.name and not spec.claim_name and any(uses(pod, part) for pod in members):
                 if part.snapshot and part.source.ByteSize() and not spec.copy_to:
                     self._deliveries[part.namespace, part.name] = Delivery(part)
                 else:
@@ -329,7 +341,10 @@ class Plan:
     def _assign(self, delivery: Delivery, node: str) -> None:
         delivery.node, order, size = node, delivery.order, size_text(delivery.part.size_bytes)
         if order is None:
-            self.steps.append(f"fill {backups.part_name(delivery.part)} if it is empty: {size} on {node}")
+            remark = ", where its pods have to run" * (not delivery.part.source.HasField("nfs"))
+            self.steps.append(
+                f"fill {backups.part_name(delivery.part)} if it is empty: {size} on {node}{remark}"
+            )
             return
         spec, wanted = order.spec, order.spec.storage_class_name
         spec.node_name, spec.storage_class_name = node, self._class_on(node, order)

@@ -48,7 +48,7 @@ from h9s.errors import DamagedError, H9sError, InvalidError, NotFoundError, Refu
 
 logger = logging.getLogger(__name__)
 
-#: On the pods of a restored cluster whose NFS volumes or host paths are not filled yet.
+#: A scheduling gate on the pods of a restored cluster whose NFS volumes or host paths are not filled yet.
 GATE = "h9s.io/restore"
 _NODES_SECONDS = 600.0
 _FIRST_POLL_SECONDS, _POLL_SECONDS = 0.02, 1.0
@@ -65,7 +65,6 @@ class Restoration:
         self._client, self._restore, self._targets = client, restore, targets
         self._bytes_done: dict[tuple[str, str], int] = {}
         self._steps: list[str] = []
-        self._has_changed = False
 
     async def run(self) -> None:
         """Plan it, and carry it out if it is confirmed. Raises H9sError if the apiservers fail."""
@@ -85,7 +84,11 @@ class Restoration:
             # The apiservers are away. It goes on when they are back.
             raise
         except (H9sError, OSError) as error:
-            outcome = "A part was restored: run it again" if self._has_changed else "Nothing was restored"
+            outcome = (
+                "A part was restored: run it again"
+                if self._restore.status.has_changed
+                else "Nothing was restored"
+            )
             phase, message = backups.FAILED, f"{error}. {outcome}"
             await self._take_back()
         logger.info("restore %s: %s %s", restore.metadata.name, phase, message)
@@ -203,10 +206,12 @@ class Restoration:
         await self._deliver([each for each in deliveries if each.order])
         for digest, images in plan.images.items():
             await self._load(digest, images)
-        await self._deliver([each for each in deliveries if not each.order])
+        if folders := [each for each in deliveries if not each.order]:
+            await self._deliver(folders)
+            await self._note(has_changed=True)
         orders = [each.order for each in deliveries if each.order]
         await self._allow(orders, "may_stop", lambda order: order.status.backup.stopped)
-        self._has_changed = True
+        await self._note(has_changed=True)
         # Before the objects: a StatefulSet would make itself an empty claim.
         await self._allow([each for each in orders if each.spec.create_only], "may_bind", snapshots.is_over)
         for commit in _commits(plan.writes):
@@ -239,7 +244,7 @@ class Restoration:
         for order in (await self._orders()).values():
             await self._client.commit([operations.delete(order)])
         name = self._restore.spec.copy_to or self._restore.spec.namespace
-        if self._restore.status.made_namespace and not self._has_changed:
+        if self._restore.status.made_namespace and not self._restore.status.has_changed:
             # Somebody may have begun to use it during the download.
             for kind in (Pod, PersistentVolumeClaim, Secret, Service):
                 if (await self._client.list(kind, name)).items:
@@ -260,7 +265,7 @@ class Restoration:
             except (RefusedError, DamagedError) as error:
                 problems.append(error.message)
                 return False
-            self._has_changed = True
+            await self._note(has_changed=True)
             return True
 
         async def restore_group(group: Sequence[Delivery]) -> None:
@@ -316,8 +321,10 @@ class Restoration:
         job, key = BackupJobRequest.Download(part=part), (part.namespace, part.name)
 
         def on_news(news: BackupJobResponse) -> None:
+            if news.warning and self._restore.spec.claim_name:
+                raise RefusedError("it has files, and is not h9s' own: empty it first")
             if news.warning:
-                self._steps.append(news.warning)
+                self._steps.append(f"warning: {news.warning}")
             elif news.bytes_done:
                 self._bytes_done[key] = min(news.bytes_done, part.size_bytes)
 

@@ -32,7 +32,9 @@ def is_backup_due(target: BackupTarget, own: Sequence[ClusterBackup], now: float
     if target.spec.schedule == backups.NEVER:
         return False
     last = target.status.last_schedule_time.seconds
-    has_failed = own and own[0].status.phase in (backups.FAILED, backups.DAMAGED)
+    has_failed = own and (
+        own[0].status.phase in (backups.FAILED, backups.DAMAGED) or _is_suspect(own[0], target)
+    )
     if has_failed and not _is_within(max(last, own[0].status.start_time.seconds), _RETRY_BACKUP, now):
         return True
     return last > now + _SKEW or 0 < _next_time(target.spec, last) <= now
@@ -48,7 +50,11 @@ def backup_to_try(target: BackupTarget, own: Sequence[ClusterBackup], now: float
         return None if _is_within(newest.status.trial.time.seconds, _RETRY_TRIAL, now) else newest
     for each in stored:
         trial = each.status.trial
-        if trial.problem or each.status.phase == backups.DAMAGED:
+        if (
+            trial.problem
+            or each.status.phase == backups.DAMAGED
+            or each.status.repository != newest.status.repository
+        ):
             break
         is_as_good = each.status.phase in (backups.COMPLETE, newest.status.phase)
         if is_as_good and _is_within(trial.time.seconds, target.spec.trial_days * DAY, now):
@@ -88,7 +94,9 @@ def sum_up(target: BackupTarget, own: Sequence[ClusterBackup], now: float) -> No
     """Write the ages into the status, in place. Others can then tell what is overdue without a
     coordinator."""
     spec, status = target.spec, target.status
-    believed = [each for each in own if each.status.start_time.seconds <= now + _SKEW]
+    believed = [
+        it for it in own if it.status.start_time.seconds <= now + _SKEW and not _is_suspect(it, target)
+    ]
     complete = next((each.status for each in believed if each.status.phase == backups.COMPLETE), None)
     proven = next((each.status for each in believed if backups.is_proven(each)), None)
     status.owner_time.seconds = min(status.owner_time.seconds, int(now))
@@ -99,7 +107,9 @@ def sum_up(target: BackupTarget, own: Sequence[ClusterBackup], now: float) -> No
     times["last_proven_time"] = proven.start_time.seconds if proven else 0
     if planned := _next_time(spec, times["last_complete_time"] or status.owner_time.seconds):
         times["complete_due_time"] = min(planned + _PATIENCE, _next_time(spec, planned) or planned)
-    first = min((each.status.start_time.seconds for each in believed), default=planned)
+    first = _next_time(spec, status.owner_time.seconds) or min(
+        (it.status.start_time.seconds for it in own), default=0
+    )
     if spec.trial_days and (tried := proven.trial.time.seconds if proven else first):
         times["proven_due_time"] = tried + (spec.trial_days + 1) * DAY
     for name, seconds in times.items():
@@ -107,6 +117,11 @@ def sum_up(target: BackupTarget, own: Sequence[ClusterBackup], now: float) -> No
         if seconds:
             getattr(status, name).seconds = int(seconds)
     status.backup_problem = backups.problem_of(own[0]) if own else ""
+
+
+def _is_suspect(backup: ClusterBackup, target: BackupTarget) -> bool:
+    """Whether it may share the damaged data of another."""
+    return backup.status.repository not in ("", volumes_repository(target))
 
 
 def _next_time(spec: BackupTargetSpec, after: float) -> float:

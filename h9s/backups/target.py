@@ -88,9 +88,7 @@ class Target:
             await cluster.create()
             key = await cluster.master_key()
         password = hmac.digest(key.encode(), b"h9s volumes", "sha256").hex()
-        if password != self._nodes_password:
-            self._nodes_password = password
-            self._key_ids.clear()
+        self._nodes_password, self._key_ids = password, {}
 
     def repository(self, name: str = CLUSTER) -> Repository:
         """With the user's password."""

@@ -47,7 +47,12 @@ async def download(
     """Have a node get a part. Damage is recorded, and raised."""
     try:
         repository = await target.for_nodes(backup.status.repository)
-        await target.run_job(node, BackupJobRequest(download=job), on_news, repository)
+        try:
+            await target.run_job(node, BackupJobRequest(download=job), on_news, repository)
+        except DamagedError as error:
+            # Reading takes no lock, so another cluster's cleanup may have moved the data meanwhile.
+            logger.warning("%s is read once more: %s", backups.part_name(job.part), error.message)
+            await target.run_job(node, BackupJobRequest(download=job), on_news, repository)
     except DamagedError as error:
         message = f"{backups.part_name(job.part)}: {error.message}"
         await give_up_repository(target, backup)

@@ -19,8 +19,12 @@ from h9s.errors import (
     UnauthenticatedError,
 )
 
-_FULL = r"no space left|quota|insufficient storage|storage ?full|minimum free|\(507\)|file too large"
+_FULL = (
+    r"no space left|quota exceeded|exceeded.*quota|insufficient storage|"
+    r"storage ?full|minimum free|\(507\)|file too large"
+)
 _MISSING = r"no such file|does not exist|not found|\(404\)"
+TARGET_FULL = "the target is full"
 #: A pack that is too short if it happens again and again; otherwise a connection that broke.
 CUT_OFF = "unexpected EOF"
 #: The first that matches a line counts.
@@ -37,11 +41,12 @@ _CAUSES: tuple[tuple[str, type[H9sError], str], ...] = (
     (
         rf"^(Save\(|unable to (create lock|save)|create repository)(?!.*restic-(temp|cache)).*({_FULL})",
         RefusedError,
-        "the target is full",
+        TARGET_FULL,
     ),
     (_FULL, DiskFullError, "a disk is full"),
     (
-        r"ciphertext verification|invalid data returned|wrong data returned|hash does not match|too short|"
+        r"ciphertext verification|invalid data returned|wrong data returned|hash does not match|"
+        r"file is too short|"
         rf"not found in (repository|index)|unknown blob|no matching ID|<data/.*({_MISSING}|{CUT_OFF})",
         DamagedError,
         "the target has damaged data",
@@ -83,10 +88,15 @@ def failure(complaints: Sequence[str], otherwise: str) -> H9sError:
     return known_cause(complaints) or RefusedError(otherwise + detail)
 
 
+def unreadable(complaint: str) -> H9sError:
+    """The error for a backup that lacks a file."""
+    return RefusedError(f"restic has left out files ({_short(complaint)})")
+
+
 def is_targets_fault(message: str) -> bool:
     """Whether an error's message says that any other upload from that machine would fail too."""
     return bool(
-        re.search(r"the target (is|hangs|keeps|refuses)|there is no repository|ssh has failed", message)
+        re.match(r"(node '[^']*': )?(the target (is|hangs|keeps|refuses)|there is no repo|ssh has)", message)
     )
 
 

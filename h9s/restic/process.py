@@ -64,9 +64,10 @@ class Run:
     on_written: Callable[[int], None] = lambda _: None
 
     pid: int = 0
+    code: int = 0
     complaints: list[str] = field(default_factory=list)
-    #: The files that it could not read.
-    unread: list[str] = field(default_factory=list)
+    #: Why a backup could not read files, by their paths. No name of theirs is taken for a cause.
+    unread: dict[str, str] = field(default_factory=dict)
 
     @property
     def holder(self) -> str:
@@ -135,13 +136,13 @@ class Run:
                 self.on_start(self.holder)
                 continue
             complaint, item = failures.complaint_of(line)
-            operation = failures.retried_operation(complaint)
-            if complaint and not (operation and failures.CUT_OFF in complaint):
+            operation = "" if item else failures.retried_operation(complaint)
+            if item and "backup" in self.arguments:
+                self.unread[item] = complaint
+            elif complaint and not (operation and failures.CUT_OFF in complaint):
                 self.complaints.append(complaint)
-            if item:
-                self.unread.append(item)
             if len(self.unread) > _MOST_COMPLAINTS:
-                raise failures.failure(self.complaints, "restic fails at many files")
+                raise failures.unreadable(complaint)
             del self.complaints[1:-_MOST_COMPLAINTS]
             # Newer versions would go on for a quarter of an hour, with each file.
             if operation:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
@@ -118,12 +117,14 @@ class Repository:
             nice=_LOW_PRIORITY,
             on_line=follow,
             locks=True,
-            codes=(0, _INCOMPLETE) if is_live else (0,),
+            codes=(0, _INCOMPLETE),
         )
+        for name, complaint in run.unread.items():
+            if not (is_live and await asyncio.to_thread(_has_vanished, folder / name)):
+                raise failures.unreadable(complaint)
         # A name that is missing beside others is only a remark.
         is_skipped = any(each.endswith("does not exist, skipping") for each in run.complaints)
-        is_unread = await asyncio.to_thread(any, map(os.path.lexists, map(folder.joinpath, run.unread)))
-        if is_skipped or is_unread or not summary.get("snapshot_id"):
+        if is_skipped or (run.code and not run.unread) or not summary.get("snapshot_id"):
             raise failures.failure(run.complaints, "restic has left out files")
         folders = sum(summary[f"dirs_{state}"] for state in ("new", "changed", "unmodified"))
         return Stored(
@@ -195,7 +196,7 @@ class Repository:
         run = Run(self.access, ("--json", cache, *arguments), **rest)
         if locks:
             run.on_start = lambda holder: self.on_holder(holder, True)
-        code = await run.finish()
+        code = run.code = await run.finish()
         error = (
             None if code in codes else failures.failure(run.complaints, f"restic has ended with code {code}")
         )
@@ -204,3 +205,12 @@ class Repository:
         if error is not None:
             raise error
         return run
+
+
+def _has_vanished(path: Path) -> bool:
+    """JSON cannot hold every name, so one with a replaced character may be there all the same."""
+    try:
+        path.lstat()
+    except OSError as error:
+        return isinstance(error, FileNotFoundError | NotADirectoryError) and "\ufffd" not in str(path)
+    return False

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import json
 import os
+import shutil
 import subprocess
 import tarfile
 from pathlib import Path
@@ -274,6 +275,9 @@ def test_files_come_back_without_h9s_and_backups_without_their_objects(site, tmp
     site.ok("backup target set away --trial-days 7")
     block_until(lambda: "lastProvenTime" in site.get("backuptarget away")["status"])
     assert "passed" in site.ok("backup ls")
+    plain_restic(volumes, "forget", left[0]["id"])
+    site.ok("backup target set away")
+    assert "is not on the target any more" in site.ok("backup describe tuesday")
 
 
 def test_a_damaged_pack_restores_nothing_and_the_next_backup_is_whole(site):
@@ -293,6 +297,8 @@ def test_a_damaged_pack_restores_nothing_and_the_next_backup_is_whole(site):
     assert "is DAMAGED" in site.fails("backup verify monday")
     site.ok("backup create tuesday")
     site.ok("backup verify tuesday")
+    shutil.rmtree(site.folder("log"))
+    assert "is gone: is its disk mounted?" in site.fails("backup create wednesday")
 
 
 def test_a_backup_outlasts_its_coordinator_and_is_partial_without_a_volume(site):

@@ -55,6 +55,8 @@ def hook_of(pod: core_pb2.Pod, *, is_before: bool) -> Hook | None:
         seconds = parse_duration(
             given.get(f"{prefix}timeout") or (_OWN_TIMEOUT if script else _VELERO_TIMEOUT)
         )
+        if seconds > parse_duration(_OWN_TIMEOUT):
+            raise ValueError(f"the timeout may be {_OWN_TIMEOUT} at most: all other volumes of the node wait")
     except (ValueError, RecursionError) as error:
         raise RefusedError(f"pod {pod.metadata.name!r} has wrong annotations {prefix}*: {error}") from None
     container = given.get(f"{prefix}container") or pod.spec.containers[0].name

@@ -35,8 +35,8 @@ from h9s.restic.repository import Repository
 
 logger = logging.getLogger(__name__)
 
-#: Where a download lies until it is whole.
-_INCOMING = ".h9s-restore"
+#: Where a download lies until it is whole, and what marks a folder that has only some of its entries yet.
+_INCOMING, _UNFINISHED = ".h9s-restore", ".h9s-restore-unfinished"
 _LIVE_CURE = f"if its files may be read while they change, annotate the claim with {backups.INCLUDE}=live"
 _SYNC_SECONDS, _SPACE_CHECK_SECONDS = 3600.0, 0.2
 
@@ -181,6 +181,8 @@ class Transfers:
             is_there = await asyncio.to_thread(folder.is_dir)
             async with self._scratch((folder if is_there else folder.parent) / _INCOMING) as scratch:
                 content = await self._fetch(part, scratch)
+                if await asyncio.to_thread(_has_data, folder):
+                    raise RefusedError("something has written to it meanwhile")
                 await in_thread(_move_entries if is_there else os.rename, content, folder)
             await _sync(folder)
 
@@ -233,8 +235,8 @@ class Transfers:
         elif path := source.host_path.path or source.local.path:
             # restic would store a link, and not what it leads to.
             folder = await asyncio.to_thread(Path(path).resolve)
-            if not folder.name:
-                raise RefusedError("a machine's root folder is not backed up")
+            if any(own.is_relative_to(folder) for own in (self._node.context.data_dir, Path("/etc/h9s"))):
+                raise RefusedError(f"{folder} has keys of the cluster, which other nodes must not read")
             yield folder
         else:
             pod_name, _, name = part.name.partition("/")
@@ -248,6 +250,9 @@ class Transfers:
         volume, _ = await context.client.look_up(PersistentVolume, part.volume_name)
         if volume is None or volume.metadata.HasField("deletion_timestamp"):
             raise RefusedError(f"the volume of {backups.part_name(part)} was deleted meanwhile")
+        path = volume.spec.local.path
+        if part.files > 1 and storage.is_local_path(volume) and not await in_thread(os.path.isdir, path):
+            raise RefusedError(f"{path} is gone: is its disk mounted?")
         return volume
 
     def _progress(self, before: int, count: int) -> None:
@@ -270,6 +275,8 @@ async def _sync(path: Path) -> None:
 
 
 def _has_data(path: Path) -> bool:
+    if (path / _UNFINISHED).exists():
+        raise RefusedError(f"an earlier restore was cut off, and has left {_UNFINISHED} in it: empty it")
     return (
         any(each.name not in (_INCOMING, "lost+found") for each in path.iterdir())
         if path.is_dir()
@@ -280,7 +287,9 @@ def _has_data(path: Path) -> bool:
 def _move_entries(content: Path, folder: Path) -> None:
     """`folder` may be a mount point, so it cannot be replaced."""
     status = content.stat()
+    (folder / _UNFINISHED).touch()
     for entry in content.iterdir():
         entry.rename(folder / entry.name)
     os.chown(folder, status.st_uid, status.st_gid)
     folder.chmod(status.st_mode)
+    (folder / _UNFINISHED).unlink()

@@ -33,6 +33,8 @@ _NOT_USED = (
 #: `iptables` lets packets of pods pass where Docker forbids it; volume snapshots use the next three, and
 #: cluster/compose.yaml the others.
 _PROGRAMS = ("iptables", "tar", "cp", "sync", "sh", "cat", "ls", "mount", "rm")
+#: For backups.
+_BACKUP_PROGRAMS, _AUTHORITIES = ("restic", "ssh"), Path("/etc/ssl/certs/ca-certificates.crt")
 _SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 #: Libraries that no other one names: they are loaded when they are needed.
 _LOADED_LATER = ("libnftables.so.1", "libgcc_s.so.1")
@@ -48,7 +50,8 @@ def add_system(root: ImageRoot) -> str:
     """Add everything but h9s and its packages; return the path of Python. Raises UsageError."""
     interpreter = Path(sys.executable).resolve()
     library = Path(sysconfig.get_path("stdlib"))
-    programs = [Path(found) for name in _PROGRAMS if (found := shutil.which(name, path=_SYSTEM_PATH))]
+    names = (*_PROGRAMS, *_BACKUP_PROGRAMS)
+    programs = [Path(found) for name in names if (found := shutil.which(name, path=_SYSTEM_PATH))]
     root.copy(interpreter)
     root.add_link("usr/local/bin/python3", str(interpreter))
     root.copy_tree(library, str(library).lstrip("/"), without=_NOT_USED)
@@ -72,6 +75,8 @@ def add_system(root: ImageRoot) -> str:
             root.copy_tree(path.resolve().parent / "xtables")
     # Where libraries are that are not at the usual places.
     root.copy(Path("/etc/ld.so.cache"))
+    if _AUTHORITIES.exists():
+        root.copy(_AUTHORITIES)
     for name, text in _FILES.items():
         root.add_file(name, text)
     for folder in _FOLDERS:

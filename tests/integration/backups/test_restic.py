@@ -160,3 +160,11 @@ async def test_the_password_of_nodes_does_not_open_objects_and_keys(tmp_path):
     assert PASSWORD not in str(given)
     with pytest.raises(UnauthenticatedError):
         await repository_at(tmp_path / "cluster", password=given.password).master_key()
+
+
+async def test_a_file_that_cannot_be_read_is_never_forgiven(place):
+    # Not even root can read this one from its beginning.
+    with pytest.raises(RefusedError, match="restic has left out files"):
+        await repository_at(place).back_up(
+            Path(f"/proc/{os.getpid()}"), ["comm", "mem"], host="a", tags=[], is_live=True
+        )

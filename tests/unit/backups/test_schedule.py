@@ -110,3 +110,16 @@ def test_a_target_that_never_gets_a_backup_is_overdue():
     assert backups.problems(made, START + 2 * DAY) == {
         "complete": "a complete backup is overdue: there is none"
     }
+
+
+def test_backups_that_may_share_damage_do_not_count():
+    made, own = target(), [backup(0, tried=0)]
+    own[0].status.repository, made.status.damaged_repositories = "volumes", 1
+    schedule.sum_up(made, own, START + HOUR)
+    assert (made.status.last_complete_time.seconds, made.status.last_proven_time.seconds) == (0, 0)
+    assert schedule.is_backup_due(made, own, START + HOUR)
+
+
+def test_a_proven_backup_is_overdue_although_retention_keeps_only_young_ones():
+    schedule.sum_up(made := target(), [backup(20, tried=20, problem="no room")], START + 20 * DAY)
+    assert "proven" in backups.problems(made, START + 20 * DAY)

@@ -78,6 +78,8 @@ reads reach back 10 minutes at most |
 | `clusterstatus` | `get` | `cluster status`; every user has it |
 | `backups`, `jointokens`, `upgrades` | `create` | making a backup, which has all objects; adding workers; \
 upgrading machines |
+| `backuptargets`, `clusterbackups`, `backuprestores` | all | `howbectl backup`. Who writes targets or \
+restores can get all data of the cluster |
 | `replicas` | `create`, `update`, `delete` | adding, promoting and removing a replica of the control \
 plane |
 | `users`, `clusternetworks` | all | managing them; `users/certificate` and `users/token` give credentials \
