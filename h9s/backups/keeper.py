@@ -64,7 +64,10 @@ class Keeper:
                     await self._round(tasks)
                 except H9sError as error:
                     logger.warning("target %s: %s", self.target.record.metadata.name, error.message)
-                await is_set_within(self.woken, _ROUND_SECONDS)
+                due_in = schedule.next_backup_time(self.target.record) - self._client.clock.wall()
+                await is_set_within(
+                    self.woken, max(due_in, 1) if -1 < due_in < _ROUND_SECONDS else _ROUND_SECONDS
+                )
 
     async def _round(self, tasks: Tasks) -> None:
         """One backup at a time, and beside it one trial."""

@@ -37,7 +37,12 @@ def is_backup_due(target: BackupTarget, own: Sequence[ClusterBackup], now: float
     )
     if has_failed and not _is_within(max(last, own[0].status.start_time.seconds), _RETRY_BACKUP, now):
         return True
-    return last > now + _SKEW or 0 < _next_time(target.spec, last) <= now
+    return last > now + _SKEW or 0 < next_backup_time(target) <= now
+
+
+def next_backup_time(target: BackupTarget) -> float:
+    """By the schedule alone; 0: never."""
+    return _next_time(target.spec, target.status.last_schedule_time.seconds)
 
 
 def backup_to_try(target: BackupTarget, own: Sequence[ClusterBackup], now: float) -> ClusterBackup | None:

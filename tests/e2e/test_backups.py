@@ -267,10 +267,11 @@ def test_files_come_back_without_h9s_and_backups_without_their_objects(site, tmp
 
     # Not even the loss of its object makes a backup's data garbage.
     site.ok("delete clusterbackup tuesday")
+    plain_restic(volumes, "backup", "--host=h9s-other", "--tag=backup=foreign,uid=1", tmp_path / "wrong")
     site.ok("backup rm monday --force")
     block_until(lambda: "unswept" not in site.get("backuptarget away")["status"])
     left = json.loads(plain_restic(volumes, "snapshots", "--json", "--no-lock"))
-    assert [each["tags"][0] for each in left] == ["backup=tuesday"] * 2
+    assert [each["tags"][0] for each in left] == ["backup=tuesday", "backup=tuesday", "backup=foreign"]
     assert "last complete backup" in site.fails("backup rm tuesday")
     site.ok("backup target set away --trial-days 7")
     block_until(lambda: "lastProvenTime" in site.get("backuptarget away")["status"])
@@ -278,6 +279,19 @@ def test_files_come_back_without_h9s_and_backups_without_their_objects(site, tmp
     plain_restic(volumes, "forget", left[0]["id"])
     site.ok("backup target set away")
     assert "is not on the target any more" in site.ok("backup describe tuesday")
+
+
+def test_the_schedule_makes_backups_and_retention_removes_them(site):
+    def complete():
+        found = site.get("clusterbackups")["items"]
+        return [
+            each["metadata"]["name"] for each in found if each.get("status", {}).get("phase") == "Complete"
+        ]
+
+    site.ok("delete statefulset/db pvc/data-db-0 pvc/log-db-0")
+    site.ok("backup target set away --keep-daily 1 --keep-weekly 0 --keep-monthly 0 --schedule", "@every 1s")
+    first = block_until(complete)[0]
+    assert block_until(lambda: first not in (names := complete()) and names)[0] > first
 
 
 def test_a_damaged_pack_restores_nothing_and_the_next_backup_is_whole(site):
@@ -329,9 +343,9 @@ def test_a_backup_outlasts_its_coordinator_and_is_partial_without_a_volume(site)
             "backup create tuesday"
         )
         assert "it lacks claim copy/data-db-0" in site.fails("backup restore tuesday --as copy")
-        for claim in ("data", "log"):
-            cure = f"backup restore monday -n shop --claim {claim}-db-0 --replace"
-            block_until(lambda cure=cure: f"`howbectl {cure}`" in site.ok("get events"))
+        cures = [f"backup restore monday -n shop --claim {claim}-db-0 --replace" for claim in ("data", "log")]
+        block_until(lambda: all(f"`howbectl {cure}`" in site.ok("get events") for cure in cures))
+        for cure in cures:
             site.ok(cure)
         assert site.starts() == "monday monday."
     finally:

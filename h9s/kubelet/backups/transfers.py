@@ -211,7 +211,7 @@ class Transfers:
     @asynccontextmanager
     async def _scratch(self, place: Path | None = None) -> AsyncIterator[Path]:
         """An empty folder below `place`, which only root can enter. One job has it at a time."""
-        home: Path = place or await in_thread(self._node.store.make_scratch)
+        home = await in_thread(self._node.store.make_scratch) if place is None else place
         async with self._node.scratch_locks.setdefault(home, asyncio.Lock()):
             await _remove(home)
             await in_thread(partial(home.mkdir, 0o700, exist_ok=True))

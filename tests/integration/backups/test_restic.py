@@ -1,5 +1,8 @@
 """What h9s assumes of restic, tried with Debian's version and with today's."""
 
+# Messages take dicts for their fields, which their stubs do not know.
+# mypy: disable-error-code="arg-type"
+
 from __future__ import annotations
 
 import asyncio

@@ -1,5 +1,8 @@
 """What a backup takes and names, and where a restore puts it."""
 
+# Messages take dicts for their fields, which their stubs do not know.
+# mypy: disable-error-code="arg-type"
+
 from __future__ import annotations
 
 import pytest

@@ -1,5 +1,8 @@
 """When backups and trials are due, and what retention keeps."""
 
+# Messages take dicts for their fields, which their stubs do not know.
+# mypy: disable-error-code="arg-type"
+
 from __future__ import annotations
 
 from datetime import UTC, datetime
@@ -35,7 +38,7 @@ def backup(day, phase=backups.COMPLETE, *, tried=None, problem="", scheduled=Tru
 
 def kept(made, **spec):
     """The days that are left if retention runs after each backup."""
-    own = []
+    own: list[ClusterBackup] = []
     for each in made:
         own = backups.newest_first([*own, each])
         gone = schedule.expired(target(**spec).spec, own)
