@@ -226,8 +226,8 @@ def _machine_errors(spec: core_pb2.PodSpec, path: str) -> FieldErrors:
 
 def pod_spec_update_errors(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> FieldErrors:
     """A pod's spec is immutable, with the exceptions of Kubernetes: container images, the node of an
-    unscheduled pod, an earlier activeDeadlineSeconds, additional tolerations, and the removal of scheduling
-    gates. Ephemeral containers have rules of their own."""
+    unscheduled pod, an earlier activeDeadlineSeconds, additional tolerations, additions to the nodeSelector
+    of a gated pod, and the removal of scheduling gates. Ephemeral containers have rules of their own."""
     if new == old:
         return []
     errors: FieldErrors = []
@@ -252,6 +252,8 @@ def pod_spec_update_errors(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> Fiel
     expected.ephemeral_containers.extend(new.ephemeral_containers)
     _allow_earlier_deadline(expected, new)
     _allow_added_tolerations(expected, new)
+    if old.scheduling_gates:
+        expected.node_selector.update({**new.node_selector, **old.node_selector})
     _allow_removed_gates(expected, new)
     if new == expected:
         return errors

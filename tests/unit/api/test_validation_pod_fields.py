@@ -198,6 +198,7 @@ def test_in_the_hosts_network_ports_are_the_hosts():
         ("priority: 1", "activeDeadlineSeconds: 8, priority: 1"),
         ("tolerations: [{key: a}]", "tolerations: [{key: b}, {key: a}]"),
         ("schedulingGates: [{name: a}, {name: b}]", "schedulingGates: [{name: b}]"),
+        ("schedulingGates: [{name: a}], nodeSelector: {a: b}", "nodeSelector: {a: b, c: d}"),
     ],
 )
 def test_what_may_change_in_a_pod(before, after):
