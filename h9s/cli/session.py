@@ -21,6 +21,8 @@ from h9s.clock import Clock, SystemClock, system_random
 from h9s.errors import TimeoutExpiredError, UnavailableError, UsageError
 
 if TYPE_CHECKING:
+    from asyncio import Runner
+
     from h9s.cli.resources.discovery import Discovery
     from h9s.client.client import Client
     from h9s.config import ClientConfig
@@ -152,15 +154,16 @@ class Session:
         config = load_config(self.find_config(), self.context)
         return replace(config, servers=tuple(self.server.split(",")), path=None) if self.server else config
 
-    def run(self, work: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
-        """Run `work` with a client of the cluster.
+    def run(self, work: Callable[[Client], Coroutine[Any, Any, T]], runner: Runner | None = None) -> T:
+        """Run `work` with a client of the cluster. Calls that follow a watch share its `runner`: gRPC may
+        report the watch's end late, and prints a traceback if that loop is closed.
 
         Raises what `work` raises. A connection error becomes a CommandError with the addresses that were
         tried.
         """
         import asyncio
 
-        return asyncio.run(self._with_client(work))
+        return (runner or asyncio).run(self._with_client(work))
 
     async def _with_client(self, work: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
         config = self.config

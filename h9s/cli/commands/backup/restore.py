@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import sys
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
@@ -68,12 +69,13 @@ def restore_command(
         raise UsageError("say what to restore: --namespace, --stack or --claim, or else only --lost")
     if replace and keep_existing:
         raise UsageError("--replace and --keep-existing exclude each other")
-    planned = run(session, lambda client: _plan(client, spec, joins=lost and not dry_run))
+    runner = click.get_current_context().with_resource(asyncio.Runner())
+    planned = run(session, lambda client: _plan(client, spec, joins=lost and not dry_run), runner)
     for step in planned.status.steps:
         click.echo(printable(step))
     asks = replace and not yes and sys.stdin.isatty()
     goes_on = planned.status.phase != backups.FAILED and not dry_run and (not asks or click.confirm("Go on?"))
-    ended = run(session, lambda client: _finish(client, planned, goes_on=goes_on))
+    ended = run(session, lambda client: _finish(client, planned, goes_on=goes_on), runner)
     for step in ended.status.steps:
         if step not in planned.status.steps:
             click.echo(printable(step))

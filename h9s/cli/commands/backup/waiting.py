@@ -31,10 +31,12 @@ T = TypeVar("T")
 _SILENCE_SECONDS = 15.0
 
 
-def run(session: Session, work: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
+def run(
+    session: Session, work: Callable[[Client], Coroutine[Any, Any, T]], runner: asyncio.Runner | None = None
+) -> T:
     """`Session.run`, with a plain message from older servers."""
     try:
-        return session.run(work)
+        return session.run(work, runner)
     except InvalidError as error:
         if is_unknown_kind(error):
             raise CommandError(
