@@ -51,6 +51,7 @@ class Present:
     allocations: Container[str]
     #: Those that an earlier attempt has made.
     orders: Mapping[str, ClaimRestore]
+    pods: Sequence[Pod] = ()
 
 
 @dataclass
@@ -306,6 +307,10 @@ class Plan:
             return []
         old, load = group.parts[0].node_name, Counter(self._homes.values())
         fixed = {*(each.node for each in deliveries), *(self._places.get(key) for key in keys)}
+        if any(each.part.source.HasField("host_path") for each in deliveries):
+            # A second run must not fill the folder of another node than the one where its pod is now.
+            uids = {pod.metadata.uid for pod in group.pods}
+            fixed |= {pod.spec.node_name for pod in self._present.pods if pod.metadata.uid in uids}
 
         def rank(name: str) -> tuple[object, ...]:
             fallbacks = sum(

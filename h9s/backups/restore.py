@@ -161,6 +161,7 @@ class Restoration:
             await self._by_name(PersistentVolume),
             await self._by_name(Allocation),
             await self._orders(),
+            (await self._client.list(Pod)).items,
         )
 
     async def _current(self, saved: ApiObject) -> ApiObject | None:
