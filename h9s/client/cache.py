@@ -94,7 +94,9 @@ class Cache:
 
         Raises errors that a retry would not fix (ForbiddenError).
         """
-        await list_and_watch(self._list, self._watch, backoff=self._backoff, name="cache")
+        await list_and_watch(
+            self._list, self._watch, client=self._client, backoff=self._backoff, name="cache"
+        )
 
     async def _list(self) -> None:
         revision = 0

@@ -33,7 +33,9 @@ from h9s.client.transport import (
 )
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import time_limit
+from h9s.conventions.generations import OUTDATED, REPLACED
 from h9s.errors import (
+    CompactedError,
     FutureRevisionError,
     H9sError,
     HistoryNotHeldError,
@@ -130,6 +132,8 @@ class Calls:
         self.rng = rng
         self.name = name
         self.observer = observer or _metrics_of(name)
+        #: That of the client's configuration.
+        self.generation: int | None = None
         #: How long the last answer took, by the path of its method.
         self._answer_seconds: dict[str, float] = {}
         self._longer_liveness, self._longer_liveness_until = policy.liveness, -math.inf
@@ -251,7 +255,11 @@ class Calls:
                 if not self.policy.waits_despite_refusal and (refusal := refusals.final(self.servers.known)):
                     self._observe(method, refusal.reason, started)
                     raise refusal from None
-                if isinstance(error, UntrustedServerError):
+                # The daemons of a replaced server would fill its log if their calls failed at once.
+                waits = self.generation is not None and (
+                    REPLACED in error.message or OUTDATED in error.message
+                )
+                if isinstance(error, UntrustedServerError) and not waits:
                     untrusted.add(server)
                 if isinstance(error, HistoryNotHeldError):
                     not_held = error
@@ -273,7 +281,8 @@ class Calls:
                     self._answer_seconds[method.path] = wait
                 is_refused = isinstance(error, NotConnectedError) and _REFUSED in error.message
                 quickest = min(quickest, self.clock.monotonic() - now if is_refused else 0.0)
-                last = error
+                if is_full or last is None or REPLACED not in last.message:
+                    last = error
             else:
                 self._answer_seconds[method.path] = self.clock.monotonic() - now
                 self._observe(method, "OK", started)
@@ -316,8 +325,11 @@ async def watch(
     position = request.after_revision
     backoff = calls.backoff()
     last_success = calls.clock.monotonic()
-    streams = 0
+    streams, generation = 0, calls.generation
     while True:
+        if calls.generation != generation:
+            # Two clusters that were restored from one backup use the same revisions for different changes.
+            raise CompactedError("the cluster was restored from a backup")
         server = calls.servers.for_reading()
         assert server is not None, "there always is a server as long as none is excluded"
         opened = calls.clock.monotonic()

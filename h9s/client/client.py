@@ -70,6 +70,7 @@ class Client:
         self._calls = Calls(
             self._transport, servers, policy=retry, clock=clock, rng=rng, name=name, observer=observer
         )
+        self._calls.generation = config.generation
         self._discovery = MemberDiscovery(self._calls, lambda: self.config)
         self._add_services()
 
@@ -106,7 +107,7 @@ class Client:
 
     def use(self, config: ClientConfig) -> None:
         """Use another certificate, or other CAs, from now on. Calls in progress continue."""
-        self.config = config
+        self.config, self._calls.generation = config, config.generation
         if isinstance(self._transport, GrpcTransport):
             self._transport.use(config)
 

@@ -56,6 +56,7 @@ async def list_and_watch(
     list_objects: Callable[[], Awaitable[None]],
     watch_objects: Callable[[], Awaitable[NoReturn]],
     *,
+    client: Client,
     backoff: Backoff,
     name: str,
     on_reconnect: Callable[[], None] = lambda: None,
@@ -65,10 +66,11 @@ async def list_and_watch(
     Lists again when the watch cannot continue from its revision. Raises errors that a retry would not fix,
     such as ForbiddenError. `name`: of what is watched, for the log.
     """
-    is_listed = False
+    is_listed, generation = False, client.config.generation
     while True:
         try:
-            if not is_listed:
+            if not is_listed or generation != client.config.generation:
+                is_listed, generation = False, client.config.generation
                 await list_objects()
                 is_listed = True
             await watch_objects()
@@ -260,6 +262,7 @@ class Informer(Collection[M]):
         await list_and_watch(
             self._list,
             self._watch,
+            client=self._client,
             backoff=self._backoff,
             name=self.cls.__name__,
             on_reconnect=self._reconnects.inc,

@@ -118,6 +118,7 @@ class ObjectWatches:
                 await list_and_watch(
                     partial(self._read, key, watched, backoff),
                     partial(self._watch, key, watched, backoff),
+                    client=self._client,
                     backoff=backoff,
                     name=name,
                 )

@@ -60,7 +60,13 @@ class OrderWatch:
         """Run until cancelled."""
         while True:
             try:
-                await list_and_watch(self._read, self._watch, backoff=self._backoff, name="orders to upgrade")
+                await list_and_watch(
+                    self._read,
+                    self._watch,
+                    client=self._client,
+                    backoff=self._backoff,
+                    name="orders to upgrade",
+                )
             except ForbiddenError as error:
                 logger.info("the servers have an older version, and give no orders yet: %s", error.message)
                 await asyncio.sleep(_OLD_SERVERS_SECONDS)

@@ -143,7 +143,7 @@ async def test_a_worker_stays_during_a_trial_then_moves_and_never_returns(machin
 
 
 @pytest.mark.slow
-async def test_a_worker_follows_a_second_restore_and_a_recovery(machines, tmp_path):
+async def test_a_worker_follows_a_second_restore_and_a_recovery(machines, tmp_path, capfd):
     old, new, worker = machines.machine(1), machines.machine(2), machines.machine(3, join=(1,))
     again = machines.machine(2, folder="again")
     await start(machines, old)
@@ -156,6 +156,7 @@ async def test_a_worker_follows_a_second_restore_and_a_recovery(machines, tmp_pa
             await restore_on(machines, server, file)
             node = await node_in(server)
             await call_howbelet(server, node)
+            await until(lambda: "Pod: listing again" in capfd.readouterr().err)
     async with client_of(again[1].admin_config) as client:
         await client.delete(core_pb2.Node, "m3")
     await machines.stop()

@@ -1,0 +1,75 @@
+"""A server returns after its cluster was restored on another machine, with its name and virtual address."""
+
+import pytest
+
+from cluster.lab.machines import MachineError
+from h9s.host.layout import Ports
+from tests.lab.machines.support import installed_laboratory, print_journals
+from tests.waiting import block_until
+
+pytestmark = pytest.mark.slow
+
+OLD, WORKER, NEW = "h1", "h2", "h3"
+POD = """
+apiVersion: v1
+kind: Pod
+metadata: {name: NAME}
+spec:
+  nodeName: h2
+  containers: [{name: main, image: busybox, imagePullPolicy: Never, command: [sleep, '10000']}]
+"""
+
+
+@pytest.fixture
+def lab():
+    with installed_laboratory(hosts=3) as lab:
+        yield lab
+        print_journals(lab)
+
+
+def test_it_says_so_and_leaves_the_restored_cluster_alone(lab):
+    def shell(host, line, **options):
+        return lab.run(host, "sh", "-c", line, timeout=300, **options)
+
+    def run_pod(host, name):
+        shell(host, "howbectl apply -f -", text=POD.replace("NAME", name))
+        block_until(lambda: "Running" in shell(host, f"howbectl get pod {name}"))
+        shell(host, f"howbectl exec {name} -- touch /mark")
+
+    def is_worker_well():
+        return "well" in shell(WORKER, "h9s status >&2 && echo well || true")
+
+    vip = lab.topology.free_address
+    shell(OLD, f"h9s server --install --vip {vip}")
+    token = shell(OLD, "sed -n 's/^server: //p' /var/lib/h9s/server/join-tokens.yaml")
+    shell(WORKER, f"h9s agent --install --join {vip} --token-file -", text=token)
+    config = "/var/lib/h9s/howbelet/howbelet.yaml"
+    shell(WORKER, f"sed -i '/^servers:/a - {vip}:{Ports().api}' {config}; systemctl restart h9s")
+    backup = shell(OLD, "cd /var/lib/h9s; h9s backup >&2; base64 $(ls -t backups/* | head -1); sync")
+    lab.lose_power(OLD)
+    shell(NEW, "base64 -d >/root/backup", text=backup)
+    restore = f"h9s server --install --restore /root/backup --vip {vip} --node-name {OLD} --token-file -"
+    shell(NEW, restore, text=token)
+    block_until(is_worker_well)
+    run_pod(NEW, "after")
+
+    lab.start_host(OLD)
+    lab.await_boot(OLD)
+    with pytest.raises(MachineError, match="was replaced"):
+        shell(OLD, "h9s server --install")
+    for command in ("h9s status", "h9s doctor"):
+        assert "was replaced" in shell(OLD, f"! {command}")
+    readyz = f"curl --silent --insecure https://127.0.0.1:{Ports().gateway}/readyz || true"
+    block_until(lambda: "was replaced" in shell(OLD, readyz))
+
+    # Now the old server is the only one, and the virtual address is free.
+    shell(NEW, "systemctl stop h9s")
+    shell(WORKER, "systemctl restart h9s")
+    block_until(lambda: "is not a server of this cluster" in shell(WORKER, "h9s doctor || true"))
+    assert vip not in shell(OLD, "ip address")
+    shell(NEW, "h9s server --install")
+    shell(OLD, "h9s uninstall --force --keep-copies --yes")
+    shell(NEW, f"howbectl get node {OLD}")
+    run_pod(NEW, "last")
+    shell(NEW, "howbectl exec after -- ls /mark")
+    block_until(is_worker_well)
