@@ -8,7 +8,10 @@ from typing import Any
 
 import pytest
 
+from cluster.lab.bare.installation import install_everywhere
 from cluster.lab.bare.laboratory import BareLaboratory
+from tests.backup_targets import PASSWORD, quick_target
+from tests.lab.machines import notes
 from tests.lab.machines.support import installed_laboratory
 
 HOST = "h1"
@@ -130,3 +133,23 @@ def test_ingresses_return_on_both_families_when_port_80_is_free_again(lab):
     await_condition("True")
     for address in ("127.0.0.1", "[::1]"):
         assert "nothing here" in lab.run(HOST, "curl", "--silent", f"http://{address}/")
+
+
+def test_a_backup_on_a_target_brings_all_back_before_a_pod_starts(lab):
+    """The last test: it replaces the cluster. test_backups.py has the whole story."""
+
+    def shell(script: str, text: str = "") -> str:
+        return lab.run(HOST, "sh", "-ec", script, text=text, timeout=300)
+
+    quick_target(lab.machine(HOST).path("/mnt/target"))
+    target = "/mnt/target --password-file /root/pw"
+    shell("cat >/root/pw", PASSWORD)
+    shell(f"howbectl delete pod idle --grace-period=1 --wait=false {notes.LOAD_IMAGE}")
+    shell("howbectl apply -f -", notes.MANIFESTS)
+    shell(f"howbectl backup target add away {target} --trial-days 0 --schedule never {notes.WRITE}")
+    shell("howbectl backup create monday")
+    shell(f"h9s uninstall --yes; rm -rf /var/lib/h9s /srv/*; docker rmi --force {notes.IMAGE}")
+    install_everywhere(lab)
+    shell(f"h9s server --install --restore {target}; howbectl backup restore monday --lost")
+    assert notes.await_answer(lab, HOST) == notes.WHOLE
+    assert shell(f"cat {notes.STARTS}") == notes.WHOLE
