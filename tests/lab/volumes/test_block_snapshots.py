@@ -76,12 +76,15 @@ class Primary:
             node = ask(self.volume.cluster, lambda client: client.get(Node, self.node))
             return replication.offer_of(node).free_bytes >> 20
 
+        def fill(left: int) -> None:
+            before = offered()
+            self.run(f"fallocate -l {before - left}M /var/lib/h9s/filler-{left}")
+            eventually(lambda: offered() < before // 2)
+
         try:
             # A large offer is rounded.
-            for left in (1024, size_mib):
-                before = offered()
-                self.run(f"fallocate -l {before - left}M /var/lib/h9s/filler-{left}")
-                eventually(lambda before=before: offered() < before // 2)
+            fill(1024)
+            fill(size_mib)
             yield
         finally:
             self.run("rm /var/lib/h9s/filler-*")
