@@ -404,8 +404,9 @@ def main(source: Path, home: Path, reserve: Reserve, archives: int) -> None:
     def answer(*, is_frozen: bool) -> None:
         result = errno.EIO, "the copy has failed: see the howbelet's log"
         try:
-            # Of this thread alone, for the disk too. Only root could raise it again.
-            os.nice(0 if is_frozen else _NICENESS)
+            # Of this thread alone, for the disk too. Only root could raise it again. Somebody waits for an
+            # archive, which on a busy machine would take many times as long.
+            os.nice(0 if is_frozen or archives else _NICENESS)
             stager = Stager(source, home, reserve, SystemClock(), is_frozen=is_frozen)
             stager.require_room(archives)
             stager.copy()
