@@ -91,7 +91,7 @@ class Creation:
         await records.change(self._client, self._backup, lambda it: it.status.CopyFrom(self._backup.status))
 
     def _progress(self) -> str:
-        done = sum(bool(part.snapshot or part.problem) for part in self._parts)
+        done = sum(bool(part.snapshot) for part in self._parts)
         read = size_text(sum(self._bytes_read.values()))
         return f"{done} of {len(self._parts)} volumes and images, {read}"
 
@@ -113,7 +113,11 @@ class Creation:
         status.parts.extend(inventory.parts)
         status.not_covered[:] = records.at_most(inventory.not_covered)
         status.warnings[:] = records.at_most(list(dict.fromkeys((*status.warnings, *inventory.warnings))))
-        missing = [f"{backups.part_name(part)}: {part.problem}" for part in status.parts if not part.snapshot]
+        by_cause: dict[str, list[str]] = {}
+        for part in status.parts:
+            if not part.snapshot:
+                by_cause.setdefault(part.problem, []).append(backups.part_name(part))
+        missing = [f"{', '.join(records.at_most(names, 3))}: {cause}" for cause, names in by_cause.items()]
         status.phase = backups.PARTIAL if missing else backups.COMPLETE
         status.message = "; ".join(records.at_most(missing, 3))
         status.snapshot = await self._store(state)

@@ -141,6 +141,7 @@ class Keeper:
             volumes = await target.for_nodes(schedule.volumes_repository(target.record), may_create=True)
             nodes = (await self._client.list(Node)).items if before.warnings or not before.phase else []
             problems = await gather_bounded(self._problem_of(node.metadata.name, volumes) for node in nodes)
+            problems.append(await asyncio.to_thread(self._same_disk))
         except (H9sError, OSError) as error:
             await self._note(phase=backups.FAILED, message=str(error))
             self._next_check = clock.monotonic() + _RETRY_SECONDS
@@ -148,6 +149,11 @@ class Keeper:
             warnings = list(filter(None, problems))
             await self._note(phase=backups.READY, message="", warnings=warnings, server=self._server)
             self._next_check, self._may_clean_again = clock.monotonic() + _CHECK_SECONDS, True
+
+    def _same_disk(self) -> str:
+        folder = Path(self.target.record.spec.url)
+        is_same = folder.is_absolute() and folder.stat().st_dev == self._apiserver_config.stat().st_dev
+        return f"{folder} is on the same disk as the cluster's data, and would be lost with it" * is_same
 
     async def _problem_of(self, node: str, repository: Repository) -> str:
         try:

@@ -72,6 +72,9 @@ def _comes_by_itself(obj: ApiObject, selecting: set[str]) -> bool:
         return owner is not None or not pods.is_active(obj) or is_helper(obj)
     if kind == "PersistentVolumeClaim":
         return owner is not None and owner.kind == "Pod"
+    service = (
+        name if kind in ("Service", "Endpoints") else obj.metadata.labels.get("kubernetes.io/service-name")
+    )
     return (
         kind in _TRANSIENT
         or obj.metadata.HasField("deletion_timestamp")
@@ -82,7 +85,7 @@ def _comes_by_itself(obj: ApiObject, selecting: set[str]) -> bool:
         )
         or (kind == "Endpoints" and name in selecting)
         or (kind, name) == ("ConfigMap", "kube-root-ca.crt")
-        or (obj.metadata.namespace, name) == ("default", "kubernetes")
+        or (obj.metadata.namespace, service) == ("default", "kubernetes")
     )
 
 

@@ -80,7 +80,7 @@ class Plan:
         self.steps: list[str] = []
         #: The data that would be replaced.
         self.replaced: list[str] = []
-        #: What is lost and stays so.
+        #: What cannot be restored, and why.
         self.missing: list[str] = []
         self.unplaced: list[BackupPart] = []
         self.namespace: Namespace | None = None
@@ -189,7 +189,7 @@ class Plan:
         elif current is None or not self._present.nodes.keys() & loaded_images.holders(current):
             part = backups.find_part(self._backup, "", new.spec.archive)
             if part is None or not part.snapshot:
-                self.missing.append(f"{name}: load it again")
+                self.missing.append(f"the backup lacks {name}: load it again")
             else:
                 self.images.setdefault(part.name, []).append(new)
                 self.steps.append(f"load {name}")
@@ -208,7 +208,7 @@ class Plan:
                 self._deliveries[key] = Delivery(part)
             elif self._spec.namespace:
                 lack = f"the files of {object_name(new)} ({part.problem if part else 'not covered'})"
-                self.missing += [lack] if self._spec.claim_name else []
+                self.missing += [f"the backup lacks {lack}"] if self._spec.claim_name else []
                 self.steps.append(f"leave out {lack}")
             if current is None:
                 self._create(new, saved)
@@ -255,8 +255,9 @@ class Plan:
         is_lost = current is None or (bool(current.spec.volume_name) and not has_volume)
         if self._spec.claim_name or (part is not None and is_lost):
             self.missing.append(
-                f"claim {new.metadata.namespace}/{new.metadata.name} "
-                f"({part.problem if part else 'not covered'}): "
+                f"the backup lacks claim "
+                f"{part.namespace if part else self._spec.namespace}/{new.metadata.name} "
+                f"({f'at that time, {part.problem}' if part else 'not covered'}): "
                 "restore it from another backup with --claim, or create it anew"
             )
         elif current is None:
@@ -276,7 +277,7 @@ class Plan:
         for part in self._backup.status.parts:
             if not spec.namespace and is_awaited(part) and not part.snapshot:
                 cure = "use another backup, or delete its pods to let them start without"
-                self.missing.append(f"{backups.part_name(part)} ({part.problem}): {cure}")
+                self.missing.append(f"the backup lacks {backups.part_name(part)} ({part.problem}): {cure}")
                 self.unplaced.append(part)
             elif "/" in part.name and not spec.claim_name and any(uses(pod, part) for pod in members):
                 if part.snapshot and part.source.ByteSize() and not spec.copy_to:
@@ -301,7 +302,7 @@ class Plan:
         if not able:
             causes = "; ".join(f"{name}: {why}" for name, why in list(obstacles.items())[:3])
             self.missing.append(
-                f"a node for {backups.part_name(group.parts[0])} ({causes or 'there is none'})"
+                f"no node can take {backups.part_name(group.parts[0])} ({causes or 'there is none'})"
             )
             self.unplaced += group.parts
             return []

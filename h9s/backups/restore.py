@@ -186,7 +186,7 @@ class Restoration:
 
     async def _check(self, plan: Plan) -> None:
         if plan.missing:
-            raise RefusedError(f"it lacks {'; '.join(records.at_most(plan.missing, 3))}")
+            raise RefusedError("; ".join(records.at_most(plan.missing, 3)))
         if plan.replaced and self._restore.spec.existing != backups.REPLACE:
             raise RefusedError(
                 f"it would replace {', '.join(records.at_most(plan.replaced, 3))}: say --replace, "
@@ -258,7 +258,7 @@ class Restoration:
 
     async def _restore_each(self, plan: Plan) -> None:
         """One application that cannot be restored does not keep the others down."""
-        problems, unfilled = [f"it lacks {each}" for each in plan.missing], list(plan.unplaced)
+        problems, unfilled = list(plan.missing), list(plan.unplaced)
 
         async def attempt(work: Awaitable[None]) -> bool:
             try:

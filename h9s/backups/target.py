@@ -10,9 +10,11 @@ import asyncio
 import copy
 import hmac
 import logging
+import shlex
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
+from pathlib import Path
 from typing import TypeVar
 
 from h9s._pb.cluster_backups_pb2 import BackupJobRequest, BackupJobResponse, BackupTarget, ClusterBackup
@@ -85,6 +87,9 @@ class Target:
         except NotFoundError:
             if not may_create:
                 raise
+            parent = Path(self.record.spec.url).parent
+            if parent.is_absolute() and not await asyncio.to_thread(parent.is_dir):
+                raise RefusedError(f"there is no folder {parent}: is it mounted?") from None
             await cluster.create()
             key = await cluster.master_key()
         password = hmac.digest(key.encode(), b"h9s volumes", "sha256").hex()
@@ -148,8 +153,8 @@ class Target:
                 while is_late or not await self._is_unlocked(repository):
                     if clock.monotonic() >= deadline:
                         raise RefusedError(
-                            f"{error.message}. If that process has ended, run `restic unlock --remove-all` "
-                            f"in {repository.access.url}"
+                            f"{error.message}. If that process has ended, run "
+                            f"`restic -r {shlex.quote(repository.access.url)} unlock --remove-all`"
                         ) from None
                     await asyncio.sleep(min(_LOCK_CHECK_SECONDS, timeout))
 

@@ -30,6 +30,11 @@ CUT_OFF = "unexpected EOF"
 #: The first that matches a line counts.
 _CAUSES: tuple[tuple[str, type[H9sError], str], ...] = (
     (r"^wrong password or no key", UnauthenticatedError, "the password is wrong"),
+    (
+        r"^cannot dump file: .*(not found in snapshot|should be a)",
+        RefusedError,
+        "there is no such file or folder",
+    ),
     (r"repository is already locked", ConflictError, "the target is locked"),
     (r"^subprocess ssh: (?!warning)", RefusedError, "ssh has failed"),
     (

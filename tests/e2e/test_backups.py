@@ -167,7 +167,9 @@ def site(shared_site, tmp_path):
     )
     site.ok("create namespace shop")
     site.ok("apply -f -", stdin=SHOP)
-    assert "Keep these outside the cluster" in site.ok(site.adding)
+    added = site.ok(site.adding)
+    assert "Keep these outside the cluster" in added
+    assert "is on the same disk" in added
     site.ok("rollout status statefulset/db")
     block_until((site.folder("data") / "starts").exists)
     site.write("monday")
@@ -339,10 +341,11 @@ def test_a_backup_outlasts_its_coordinator_and_is_partial_without_a_volume(site)
     site.cluster.stop(node)
     try:
         site.ok(f"delete node {node}")
-        assert f"is PARTIAL. It lacks claim shop/data-db-0: there is no node '{node}'" in site.fails(
-            "backup create tuesday"
+        assert (
+            f"is PARTIAL. It lacks claim shop/data-db-0, claim shop/log-db-0: there is no node '{node}'"
+            in site.fails("backup create tuesday")
         )
-        assert "it lacks claim copy/data-db-0" in site.fails("backup restore tuesday --as copy")
+        assert "the backup lacks claim shop/data-db-0" in site.fails("backup restore tuesday --as copy")
         cures = [f"backup restore monday -n shop --claim {claim}-db-0 --replace" for claim in ("data", "log")]
         block_until(lambda: all(f"`howbectl {cure}`" in site.ok("get events") for cure in cures))
         for cure in cures:

@@ -130,7 +130,7 @@ def test_volumes_stay_together_and_apart_on_other_nodes():
 def test_a_volume_goes_only_where_its_pod_can_run():
     state = State(*claim("a"), pod("db", "a", node_selector={"disk": "fast"}))
     assert places(planned(state, node("x"), node("y", disk="fast"))) == {"a": "y"}
-    assert planned(state, node("x")).missing[0].startswith("a node for claim shop/a (x: ")
+    assert planned(state, node("x")).missing[0].startswith("no node can take claim shop/a (x: ")
 
 
 @pytest.mark.parametrize("name", ["replicated", "unknown"])

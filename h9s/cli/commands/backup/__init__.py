@@ -125,7 +125,7 @@ def verify(session: Session, name: str) -> None:
 def get(session: Session, name: str, claim: str, path: str) -> None:
     """Print one file of a claim, or of POD/VOLUME. A folder comes as a tar archive.
 
-    This computer needs restic, and must reach the target.
+    PATH begins at the volume's root. This computer needs restic, and must reach the target.
     """
     from h9s.restic.repository import Repository
 

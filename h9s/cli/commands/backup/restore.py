@@ -57,7 +57,7 @@ def restore_command(
     """Restore the namespace that -n names, or one stack or claim. It shows its plan first.
 
     Nothing changes before all data has arrived, and objects that the backup does not have stay. A copy has
-    no Ingresses or published ports, and its CronJobs are suspended.
+    no Ingresses or published ports, and its CronJobs are suspended. A stack keeps its name.
     """
     if "" in fields.values():
         raise UsageError("a name is empty")
@@ -86,7 +86,11 @@ def restore_command(
 
 async def _plan(client: Client, spec: BackupRestoreSpec, *, joins: bool) -> BackupRestore:
     """`joins`: follow the restore with which the cluster began, if that is under way."""
-    await client.get(ClusterBackup, spec.backup_name)
+    if (await client.look_up(ClusterBackup, spec.backup_name))[0] is None:
+        raise CommandError(
+            f"there is no backup {spec.backup_name!r}. New ones of other clusters appear within an hour, or "
+            "with `howbectl backup target set NAME`"
+        )
     for other in (await client.list(BackupRestore)).items if joins else ():
         if other.spec.confirmed and not other.spec.namespace:
             is_same = other.spec.backup_name == spec.backup_name and not (

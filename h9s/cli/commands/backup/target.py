@@ -67,7 +67,10 @@ def add(session: Session, /, name: str, url: str, **options: Any) -> None:
 
     async def create(client: Client) -> tuple[BackupTarget, int]:
         for other in (await client.list(BackupTarget)).items:
-            if other.spec.url.rstrip("/") == url.rstrip("/") or other.metadata.name == name:
+            if other.metadata.name == name and not other.status.server:
+                # An earlier attempt was interrupted.
+                await _delete(client, name)
+            elif other.spec.url.rstrip("/") == url.rstrip("/") or other.metadata.name == name:
                 raise CommandError(
                     f"target {other.metadata.name!r} exists already: `backup target set` changes it"
                 )
@@ -106,7 +109,9 @@ def change(session: Session, /, name: str, **options: Any) -> None:
             if data:
                 await _write_and_try(client, target, before)
             raise CommandError(
-                printable(tried.status.message) + ". The old password and keys stay" * bool(data)
+                printable(tried.status.message)
+                + ". The settings are saved"
+                + ", but not the keys" * bool(data)
             )
         return tried
 

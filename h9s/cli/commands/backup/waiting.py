@@ -29,6 +29,7 @@ T = TypeVar("T")
 
 #: The coordinator renews its Lease more often.
 _SILENCE_SECONDS = 15.0
+_ELECTION_SECONDS = 5.0
 
 
 def run(
@@ -66,6 +67,6 @@ async def until(client: Client, obj: R, is_over: Callable[[R], object]) -> R:
 async def _warn_of_silence(client: Client) -> None:
     """A user who may not read Leases goes without this hint."""
     before, _ = await client.look_up(Lease, backups.LEASE, backups.NAMESPACE)
-    await asyncio.sleep(_SILENCE_SECONDS)
+    await asyncio.sleep(_SILENCE_SECONDS if before and before.spec.holder_identity else _ELECTION_SECONDS)
     if (await client.look_up(Lease, backups.LEASE, backups.NAMESPACE))[0] == before:
         print_warning("no server coordinates backups now. For a cluster of `h9s up`, start `h9s run-backups`")
