@@ -32,7 +32,7 @@ _NOT_USED = (
 )
 #: `iptables` lets packets of pods pass where Docker forbids it; volume snapshots use the next three, and
 #: cluster/compose.yaml the others.
-_PROGRAMS = ("iptables", "tar", "cp", "sync", "sh", "cat", "ls", "mount", "rm")
+_PROGRAMS = ("iptables", "tar", "du", "sync", "cp", "sh", "cat", "ls", "mount", "rm")
 #: For backups.
 _BACKUP_PROGRAMS, _AUTHORITIES = ("restic", "ssh"), Path("/etc/ssl/certs/ca-certificates.crt")
 _SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
