@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from cluster.lab.bare.installation import install_everywhere
 from cluster.lab.bare.laboratory import BareLaboratory
 from tests.backup_targets import PASSWORD, quick_target
 from tests.lab.machines import notes
@@ -135,7 +134,7 @@ def test_ingresses_return_on_both_families_when_port_80_is_free_again(lab):
         assert "nothing here" in lab.run(HOST, "curl", "--silent", f"http://{address}/")
 
 
-def test_a_backup_on_a_target_brings_all_back_before_a_pod_starts(lab):
+def test_a_backup_on_a_target_brings_all_back_before_a_pod_starts(lab: BareLaboratory):
     """The last test: it replaces the cluster. test_backups.py has the whole story."""
 
     def shell(script: str, text: str = "") -> str:
@@ -147,9 +146,11 @@ def test_a_backup_on_a_target_brings_all_back_before_a_pod_starts(lab):
     shell(f"howbectl delete pod idle --grace-period=1 --wait=false {notes.LOAD_IMAGE}")
     shell("howbectl apply -f -", notes.MANIFESTS)
     shell(f"howbectl backup target add away {target} --trial-days 0 --schedule never {notes.WRITE}")
-    shell("howbectl backup create monday")
-    shell(f"h9s uninstall --yes; rm -rf /var/lib/h9s /srv/*; docker rmi --force {notes.IMAGE}")
-    install_everywhere(lab)
+    shell("howbectl backup create monday; systemctl disable h9s")
+    lab.lose_power(HOST)
+    lab.start_host(HOST)
+    shell(f"docker rm --force $(docker ps --all --quiet); docker rmi {notes.IMAGE}")
+    shell("rm -r /var/lib/h9s /etc/h9s /srv/notes /srv/starts")
     shell(f"h9s server --install --restore {target}; howbectl backup restore monday --lost")
     assert notes.await_answer(lab, HOST) == notes.WHOLE
     assert shell(f"cat {notes.STARTS}") == notes.WHOLE
