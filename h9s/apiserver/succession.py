@@ -21,6 +21,7 @@ from h9s import pki
 from h9s._pb import coordination_pb2, core_pb2
 from h9s.api.kinds import kind_of
 from h9s.apiserver.auth.authentication import certificate_of
+from h9s.apiserver.auth.component_permissions import permissions_of
 from h9s.apiserver.settings import Settings
 from h9s.apiserver.stored_objects import find, require
 from h9s.client.election import NAMESPACE
@@ -100,7 +101,8 @@ class Succession:
         # People keep their certificates. So do nodes of older versions, whose daemons do not name themselves.
         agent = dict(context.invocation_metadata() or ()).get("user-agent", "")
         is_of_server = (
-            caller.role in (pki.ROLE_COMPONENT, pki.ROLE_GATEWAY, pki.ROLE_REPLICA)
+            caller.role in (pki.ROLE_GATEWAY, pki.ROLE_REPLICA)
+            or permissions_of(caller) is not None
             or (caller.role == pki.ROLE_ADMIN and caller.name.endswith(".machine-controller"))
             or caller.gateway
         )
@@ -167,11 +169,18 @@ class Succession:
                 _generation_at(howbelets.get(name, ""), pki.HOWBELET_NAME, tls),
             )
             if (newest := max(server, node)) >= self._generation:
-                self._witnesses[name] = Witness(name, newest > self._generation, server > self._generation)
+                # The apiserver of a trial may only be restarting.
+                was_server = name in self._witnesses and self._witnesses[name].is_server
+                has_moved = newest > self._generation
+                self._witnesses[name] = Witness(
+                    name, has_moved, has_moved and (server == newest or was_server)
+                )
 
         await asyncio.gather(*map(ask, apiservers))
         listed = [self._witnesses[name] for name in self._witnesses.keys() & {*nodes, *apiservers}]
-        self._evidence = {leads: evidence(listed, has_leader=leads) for leads in (True, False)}
+        # An election between two looks is no sign of anything.
+        had_leader = bool(self._store.leadership().leader_id)
+        self._evidence = {it: evidence(listed, has_leader=it or had_leader) for it in (True, False)}
 
 
 async def _generation_at(address: str, name: str, tls: ssl.SSLContext) -> int:

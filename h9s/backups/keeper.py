@@ -52,6 +52,8 @@ class Keeper:
         self._apiserver_config = apiserver_config
         self._is_rebuilding = is_rebuilding
         self.woken = asyncio.Event()
+        #: The name of the task that makes a backup.
+        self._last_created = ""
         self._next_check, self._may_clean_again = 0.0, True
 
     async def run(self) -> None:
@@ -74,12 +76,13 @@ class Keeper:
         target, clock = self.target, self._client.clock
         # Before the objects are read: a task that ends meanwhile would be started again.
         busy = tasks.running()
+        self._last_created = self._last_created if self._last_created in busy else ""
         await target.refresh()
         found = await self._backups()
         for key in busy - {"holders", *(each.metadata.uid for each in found if not each.spec.remove)}:
             await tasks.stop(key)
         waiting = [each for each in found if backups.is_unfinished(each) and not each.spec.remove]
-        is_creating = any(each.metadata.uid in busy for each in waiting)
+        is_creating = self._last_created in busy
         phase = target.record.status.phase
         is_doubtful = phase != backups.READY or any(each.status.attempts for each in waiting)
         if not phase or (
@@ -91,9 +94,10 @@ class Keeper:
         finished = [each for each in found if not (backups.is_unfinished(each) or each.spec.remove)]
         own = backups.newest_first(each for each in finished if each.status.owner == self._owner)
         await self._change(partial(schedule.sum_up, own=own, now=clock.wall()))
-        if waiting:
+        if waiting or is_creating:
             if not is_creating:
                 first = min(waiting, key=lambda each: int(each.metadata.resource_version))
+                self._last_created = first.metadata.uid
                 tasks.start(first.metadata.uid, Creation(target, first, self._apiserver_config).run)
             return
         # Before the next backup, which is always due if each takes longer than the schedule allows.

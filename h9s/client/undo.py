@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from h9s._pb import api_pb2
+from h9s._pb.cluster_backups_pb2 import BackupRestore, ClusterBackup
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api.custom_kinds import CustomKinds
@@ -25,6 +26,8 @@ Commit = Callable[[Sequence[api_pb2.Operation]], Awaitable[api_pb2.CommitRespons
 _NOT_CREATED_AGAIN: dict[type[ApiObject], str] = {
     ClaimSnapshot: "its archive is deleted, and a new one would have today's content",
     ClaimRestore: "it would replace the content of its claim once more",
+    ClusterBackup: "a new one would have today's content; one that its target still has comes back by itself",
+    BackupRestore: "it would replace data once more",
 }
 
 

@@ -54,6 +54,7 @@ spec:
 {apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {word: sesame}}
 """
 MONDAY = "{apiVersion: h9s.io/v1, kind: ClusterBackup, metadata: {name: monday}, spec: {targetName: away}}"
+RESTORE = "{apiVersion: h9s.io/v1, kind: BackupRestore, metadata: {name: again}, spec: {backupName: other}}"
 OTHERS = """
 apiVersion: v1
 kind: Service
@@ -218,6 +219,11 @@ def test_a_namespace_is_copied_replaced_and_brought_back(site):
     assert "replace secret/login" in site.ok("backup restore monday --replace")
     assert site.starts() == "monday monday."
     assert site.get("secret login")["data"] == {"word": "c2VzYW1l"}
+
+    site.ok("create -f -", stdin=RESTORE)
+    revision = site.get("backuprestore again")["metadata"]["resourceVersion"]
+    site.ok("delete backuprestore again")
+    assert "is not created again" in site.fails(f"undo backuprestore/again --to-revision {revision}")
 
     port = site.get("service db")["spec"]["ports"][0]["nodePort"]
     site.ok("delete namespace/shop crd/toys.example.com")

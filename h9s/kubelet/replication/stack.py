@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import json
+import logging
 import os
 import re
 from collections.abc import Sequence
@@ -22,6 +23,8 @@ from h9s.kubelet.replication.drbd import StepError, run
 from h9s.kubelet.replication.files import DATA, MIB, SNAPSHOT, CopyFiles
 from h9s.kubelet.replication.observed import STAND_ALONE, Attachment, Device
 from h9s.kubelet.volumes import linux_mounts
+
+logger = logging.getLogger(__name__)
 
 #: Has a file for each attachment, named as DRBD names the device to its handlers. Each boot empties it.
 RUN = Path("/run/h9s-replication")
@@ -186,7 +189,11 @@ class DeviceStack:
 
     async def remove_devices(self) -> None:
         """Undo `attach`, or as much of it as was done."""
-        await self.remove_snapshot("the volume's copy on this node was detached")
+        try:
+            await self.remove_snapshot("the volume's copy on this node was detached")
+        except OSError as error:
+            # Its devices have gone first. A disk that has failed must not keep the others.
+            logger.warning("the files of a snapshot of %s stay for now: %s", self.resource, error)
         if loops := self._loops():
             await run("drbdsetup", "down", self.resource)
             if self._mapped():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from h9s._pb import cluster_pb2
@@ -74,10 +74,17 @@ def load_client_config(paths: Iterable[Path]) -> ClientConfig | None:
 
 
 def open_client(
-    config: ClientConfig, *, clock: Clock, name: str, retry: RetryPolicy = DEFAULT_POLICY
+    config: ClientConfig,
+    *,
+    clock: Clock,
+    name: str,
+    retry: RetryPolicy = DEFAULT_POLICY,
+    upgrades: bool = False,
 ) -> Client:
-    """A client for the commands of this machine: it does not give up slow connections."""
-    config = with_generation(config)
+    """A client for the commands of this machine: it does not give up slow connections. `upgrades`: a machine
+    of an older version has no generation, even if it works in a restored cluster."""
+    bound = with_generation(config)
+    config = replace(bound, generation=None) if upgrades and not bound.generation else bound
     transport = GrpcTransport(config, changed_options=UNHURRIED_OPTIONS)
     return Client(config, clock=clock, rng=system_random(), retry=retry, name=name, transport=transport)
 

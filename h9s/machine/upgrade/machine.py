@@ -245,4 +245,4 @@ class MachineUpgrade:
         """A client with the most rights that this machine has."""
         config = load_client_config(client_configs(self._layout))
         assert config is not None, "every machine of a cluster has one"
-        return open_client(config, clock=self._clock, name="upgrade")
+        return open_client(config, clock=self._clock, name="upgrade", upgrades=True)

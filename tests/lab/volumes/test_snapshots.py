@@ -1,4 +1,4 @@
-"""Moves, snapshots, copies and stacks with replicated volumes, on real DRBD."""
+"""Moves, snapshots, copies, backups and stacks with replicated volumes, on real DRBD."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from typing import TypeAlias
 import pytest
 
 from cluster.lab.bare.volume_cluster import SERVER, VolumeCluster
+from tests.backup_programs import conda_program
+from tests.backup_targets import PASSWORD, quick_target
 from tests.waiting import block_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
@@ -133,3 +135,49 @@ def test_the_services_of_a_stack_fail_over_together(cluster: VolumeCluster, howb
     finally:
         cluster.lab.mend(first)
     await_two_copies(howbectl)
+
+
+NFS_CLAIM = """
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: files}
+spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteMany], nfs: {server: %s, path: /srv/files}}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: files, annotations: {h9s.io/backup: "true"}}
+spec: {accessModes: [ReadWriteMany], storageClassName: "", resources: {requests: {storage: 1Gi}}}
+"""
+
+
+def test_a_replicated_volume_and_one_on_nfs_come_back_from_a_rest_server(cluster, howbectl, tmp_path):
+    address = f"{cluster.lab.topology.neighbour_address}:8000"
+    server = [
+        conda_program("rclone"),
+        "serve",
+        "restic",
+        quick_target(tmp_path / "target"),
+        "--config=",
+        "--addr",
+        address,
+    ]
+    cluster.lab.neighbour.start_process(list(map(str, server)), log=tmp_path / "log", environment={})
+    howbectl("apply -f -", text=f"{MANIFEST % 'replicated'}---{NFS_CLAIM % cluster.lab.address('g2')}")
+    export = "echo '/srv/files *(rw,no_root_squash,no_subtree_check)' >>/etc/exports"
+    cluster.shell(
+        "g2", f"mkdir /srv/files; echo apples >/srv/files/order; {export}; systemctl start nfs-server"
+    )
+    await_output(cluster, "yes | head -c 18000000 >/data/large; cat /data/log", "start")
+    howbectl(
+        f"backup target add away rest:http://{address}/ --password-file /dev/stdin --trial-days 0 "
+        f"--schedule never",
+        text=PASSWORD,
+    )
+    print(howbectl("backup create monday"))
+    howbectl("exec db-0 -- rm /data/log /data/large")
+    cluster.shell("g2", "rm /srv/files/order")
+    assert "class replicated\n" in howbectl("backup restore monday --replace")
+    await_output(cluster, "wc -c </data/large; cat /data/log", "18000000 start start")
+    howbectl("wait pvc data --for condition=Replicated --timeout 150s")
+    assert cluster.shell("g2", "cd /srv/files; ls -A; cat order").split() == ["order", "apples"]
+    block_until(lambda: "borrowed" not in cluster.shell("g1", "cat /proc/mounts"))
