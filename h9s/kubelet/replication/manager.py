@@ -109,7 +109,8 @@ class ReplicationManager:
         self._is_leaving = True
         self._changed.set()
         if not await self._until(
-            lambda: not any(each.copy.attachment for each in workers), _SHUTDOWN_SECONDS
+            lambda: not any(each.copy.attachment or each.running is Step.DETACH for each in workers),
+            _SHUTDOWN_SECONDS,
         ):
             logger.warning("not all copies of replicated volumes could be detached")
         # Their primaries are frozen until they have recorded the loss, for which they may need this server.
