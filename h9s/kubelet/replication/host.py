@@ -198,6 +198,10 @@ async def detach_all(data_dir: Path) -> None:
         if copy.stack.state().is_frozen:
             await copy.depose()
         await copy.detach()
+    # A howbelet that ends while it detaches leaves devices without an attachment.
+    for note in filter(None, store.notes().values()):
+        record = note.record
+        await stack.DeviceStack(store, record.metadata.name, note.copy_id, record.spec.port).remove_devices()
     fencing.remove_helper(store.root)
     with closing(Nftables()) as nftables:
         nftables.run(removal(guard.TABLE))
