@@ -11,6 +11,8 @@ import random
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 
+from h9s._pb.apps_pb2 import DaemonSet
+from h9s._pb.batch_pb2 import CronJob
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.coordination_pb2 import Lease
@@ -26,9 +28,9 @@ from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import controller_of, encode, object_key
 from h9s.apiserver.commit.object_metadata import new_uid
 from h9s.apiserver.secret_encryption import SecretEncryption
+from h9s.backups import holds
 from h9s.backups.inventory import is_awaited, is_provisioned, uses
 from h9s.backups.objects import BINDING
-from h9s.backups.restore import GATE
 from h9s.backups.state import NAME_TAG, PHASE_TAG, REVISION_TAG, UID_TAG, SavedState, read_description
 from h9s.errors import RefusedError
 from h9s.restic.repository import Repository, Snapshot
@@ -143,12 +145,18 @@ def _changed(state: SavedState, backup: ClusterBackup) -> Iterator[ApiObject]:
                 claim.metadata.annotations.pop(key, "")
             yield claim
     folders = [part for part in backup.status.parts if is_awaited(part)]
+    workloads: list[holds.Workload] = [*state.of(CronJob), *state.of(DaemonSet)]
+    for workload in workloads:
+        if holds.needs_any(workload, folders):
+            holds.hold(workload)
+            yield workload
     for pod in filter(pods.is_active, state.of(Pod)):
-        waits = any(uses(pod, part) for part in folders)
+        owner = controller_of(pod)
+        waits = any(uses(pod, part) for part in folders) and (owner is None or owner.kind != "DaemonSet")
         # The others are made anew by their owners.
-        if waits or controller_of(pod) is None:
+        if waits or owner is None:
             if waits:
-                pod.spec.scheduling_gates.add(name=GATE)
+                pod.spec.scheduling_gates.add(name=holds.GATE)
             pod.spec.ClearField("ephemeral_containers")
             pod.status.CopyFrom(PodStatus(phase="Pending", qos_class=pod.status.qos_class))
             pod.spec.node_name = ""

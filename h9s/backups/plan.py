@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import cast
 
 from h9s._pb.api_pb2 import Operation
+from h9s._pb.apps_pb2 import DaemonSet
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.cluster_backups_pb2 import BackupPart, BackupRestore, ClusterBackup
 from h9s._pb.config_pb2 import Secret, ServiceAccount
@@ -22,7 +23,7 @@ from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, Storage
 from h9s.api import backups, loaded_images, replication, storage, tokens
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.loaded_images import size_text
-from h9s.api.objects import new_controller_ref, object_name
+from h9s.api.objects import controller_of, new_controller_ref, object_name
 from h9s.api.patch.undo import new_from_old, restored
 from h9s.apiserver.allocations import required_allocations
 from h9s.backups import objects
@@ -337,12 +338,21 @@ class Plan:
             if terms is not None and not matches_any(terms, name, node.metadata.labels):
                 return "the volume's nodeAffinity excludes it"
         for pod in group.pods:
-            wishes = requirements_of(new_from_old(pod, existing_owners=()))
+            wishes = requirements_of(self._successor(pod))
             for reason in (
                 each for check in filters.STATIC_FILTERS for each in check(wishes, observed_node(node))
             ):
                 return reason.detail
         return "it is cordoned" if node.spec.unschedulable else ""
+
+    def _successor(self, pod: Pod) -> Pod:
+        """That of a DaemonSet is tied to its node's name, which a new cluster need not have."""
+        new, owner = new_from_old(pod, existing_owners=()), controller_of(pod)
+        has_moved = not self._spec.namespace and pod.spec.node_name not in self._present.nodes
+        if has_moved and owner is not None and owner.kind == "DaemonSet":
+            saved = self._state.find(DaemonSet, pod.metadata.namespace, owner.name) or DaemonSet()
+            new.spec.affinity.CopyFrom(saved.spec.template.spec.affinity)
+        return new
 
     def _assign(self, delivery: Delivery, node: str) -> None:
         delivery.node, order, size = node, delivery.order, size_text(delivery.part.size_bytes)

@@ -15,6 +15,8 @@ from contextlib import suppress
 from functools import partial
 
 from h9s._pb.api_pb2 import Operation
+from h9s._pb.apps_pb2 import DaemonSet
+from h9s._pb.batch_pb2 import CronJob
 from h9s._pb.cluster_backups_pb2 import (
     BackupJobRequest,
     BackupJobResponse,
@@ -33,8 +35,9 @@ from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, Storage
 from h9s.api import backups, snapshots, storage
 from h9s.api.kinds import ApiObject, M, is_unknown_kind, kind_of
 from h9s.api.loaded_images import size_text
-from h9s.api.objects import kind_of_any
-from h9s.backups import objects, records
+from h9s.api.objects import kind_of_any, object_name
+from h9s.backups import holds, objects, records
+from h9s.backups.holds import GATE
 from h9s.backups.inventory import node_problem, uses
 from h9s.backups.plan import Delivery, Plan, Present
 from h9s.backups.target import Target
@@ -48,8 +51,6 @@ from h9s.errors import DamagedError, H9sError, InvalidError, NotFoundError, Refu
 
 logger = logging.getLogger(__name__)
 
-#: A scheduling gate on the pods of a restored cluster whose NFS volumes or host paths are not filled yet.
-GATE = "h9s.io/restore"
 _NODES_SECONDS = 600.0
 _FIRST_POLL_SECONDS, _POLL_SECONDS = 0.02, 1.0
 #: A transaction has room for twice as much.
@@ -286,8 +287,23 @@ class Restoration:
         for pod in (await self._client.list(Pod)).items:
             if any(gate.name == GATE for gate in pod.spec.scheduling_gates):
                 await self._release(pod, plan, unfilled)
+        await read_merge_write(self._client, self._workloads, partial(self._release_workloads, unfilled))
         if problems:
             raise RefusedError("; ".join(records.at_most(problems, 5)))
+
+    async def _workloads(self) -> list[holds.Workload]:
+        return [*(await self._client.list(CronJob)).items, *(await self._client.list(DaemonSet)).items]
+
+    async def _release_workloads(self, unfilled: Sequence[BackupPart], found: list[holds.Workload]) -> None:
+        held = list(filter(holds.release, found))
+        waiting = [each for each in held if holds.needs_any(each, unfilled)]
+        for commit in _commits([[operations.update(each)] for each in held if each not in waiting]):
+            await self._client.commit(commit)
+        for each in waiting:
+            cure = "resume it" if isinstance(each, CronJob) else f"remove its nodeSelector {GATE}"
+            self._steps.append(
+                f"warning: {object_name(each)} still waits for its files; to go without, {cure}"
+            )
 
     async def _release(self, pod: Pod, plan: Plan, unfilled: Sequence[BackupPart]) -> None:
         """Let a gated pod start where its host paths were filled."""

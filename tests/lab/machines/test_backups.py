@@ -6,6 +6,7 @@ import hmac
 import json
 import secrets
 import shutil
+import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -64,7 +65,43 @@ spec:
         volumeMounts: [{name: photos, mountPath: /photos}]
       volumes: [{name: photos, hostPath: {path: /srv/photos, type: DirectoryOrCreate}}]
 """
+#: These make new pods by themselves.
+METERS = PHOTOS.replace("Deployment", "DaemonSet").replace("photos", "meters")
+THUMBNAILS = """
+apiVersion: batch/v1
+kind: CronJob
+metadata: {name: thumbnails}
+spec:
+  schedule: "@yearly"
+  jobTemplate:
+    spec:
+      template:
+        spec:
+          restartPolicy: Never
+          containers: [{name: a, image: busybox}]
+          volumes: [{name: photos, hostPath: {path: /srv/photos}}]
+"""
 BACKUP = "{apiVersion: h9s.io/v1, kind: ClusterBackup, metadata: {name: %s}, spec: {targetName: away, %s}}"
+WEBHOOK = """
+import http.server, sys
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        print(self.rfile.read(int(self.headers["Content-Length"])), flush=True)
+        self.send_response(204)
+        self.end_headers()
+http.server.HTTPServer((sys.argv[1], 8080), Handler).serve_forever()
+"""
+FAILING_JOB = """
+apiVersion: batch/v1
+kind: Job
+metadata: {name: after-reboot}
+spec:
+  backoffLimit: 0
+  template:
+    spec:
+      restartPolicy: Never
+      containers: [{name: a, image: busybox, imagePullPolicy: Never, command: ["false"]}]
+"""
 
 
 class Site:
@@ -73,7 +110,7 @@ class Site:
     def __init__(self, lab, folder):
         self.lab, self.folder, self.server = lab, folder, OLD[0]
         self.address = lab.topology.neighbour_address
-        self.s3, self.bucket = f"s3:http://{self.address}:9000/h9s", folder / "s3/h9s"
+        self.s3, self.bucket = f"s3:https://{self.address}:9000/h9s", folder / "s3/h9s"
         self.sftp = f"sftp:root@{self.address}:{folder}/sftp"
         self.s3_key = secrets.token_hex(20)
         self.argument_lists = set()
@@ -90,6 +127,9 @@ class Site:
         )
         neighbour.run(["mkdir", "/run/sshd"])
         rclone = [conda_program("rclone"), "serve", "s3", self.bucket.parent, "--config="]
+        rclone += [f"--cert={folder}/s3.crt", f"--key={folder}/s3.key"]
+        openssl = f"openssl req -x509 -nodes -subj /CN=s3 -addext subjectAltName=IP:{self.address}".split()
+        run_here([*openssl, "-keyout", f"{folder}/s3.key", "-out", f"{folder}/s3.crt"])
         for command in (
             [system_program("sshd"), "-De", "-f", folder / "sshd_config"],
             [*rclone, f"--addr={self.address}:9000", f"--auth-key=h9s,{self.s3_key}"],
@@ -104,6 +144,8 @@ class Site:
         release = "        env: [{name: REVISION, value: '{{ .Release.Revision }}'}]\n        command:"
         for name, text in {
             "pw": PASSWORD,
+            "ca": (self.folder / "s3.crt").read_text(),
+            "known": f"{self.address} {(self.folder / 'host.pub').read_text()}",
             "keys": f"AWS_ACCESS_KEY_ID=h9s\nAWS_SECRET_ACCESS_KEY={self.s3_key}\n",
             "compose.yaml": COMPOSE,
             "chart/Chart.yaml": "{apiVersion: v2, name: notes, version: 1.0.0}",
@@ -221,6 +263,7 @@ def found_cluster(site):
     site.run(notes.LOAD_IMAGE)
     site.show(f"howbectl cordon {site.server}; howbectl stack deploy bank -c compose.yaml")
     site.run("howbectl apply -f -; howbectl rollout status deployment/photos", text=PHOTOS)
+    site.run("howbectl apply -f -; howbectl rollout status daemonset/meters", text=f"{METERS}---{THUMBNAILS}")
     site.run(f"helm install notes ./chart {notes.WRITE}")
     use_custom_kind_with_a_pods_token(site.lab, server=site.server, workload="deployment/notes")
     site.in_database("pgbench --initialize --scale=3")
@@ -229,9 +272,9 @@ def found_cluster(site):
 def back_up_under_load(site):
     """Returns the numbers of transactions that each backup may have."""
     site.run("cat >id", text=(site.folder / "user").read_text())
-    site.run("cat >known", text=f"{site.address} {(site.folder / 'host.pub').read_text()}")
     add = "howbectl backup target add --password-file pw --trial-days 0 --schedule never"
-    assert "warning" not in site.show(f"{add} away {site.s3} --env-file keys").lower()
+    assert "certificate" in site.show(f"! {add} away {site.s3} --env-file keys")
+    assert "warning" not in site.show(f"{add} away {site.s3} --env-file keys --ca-file ca").lower()
     assert (
         "warning" not in site.show(f"{add} nas {site.sftp} --ssh-key id --known-hosts known; rm id").lower()
     )
@@ -258,13 +301,14 @@ def rebuild(site, old_name):
     assert not any(
         site.run(f"docker images -q {DATABASE}; docker images -q {notes.IMAGE}", on=host) for host in NEW
     )
-    restore = f"h9s server --install --restore {site.s3} --env-file keys --password-file"
+    restore = f"h9s server --install --restore {site.s3} --env-file keys --ca-file ca --password-file"
     before = lab.new_files(site.server)
     assert "the password is wrong" in site.show(f"echo guess >/tmp/wrong; ! {restore} /tmp/wrong")
     assert lab.new_files(site.server) == before
 
     begin = time.monotonic()
     said = site.show(f"{restore} pw")
+    assert site.get("cronjob thumbnails")["spec"]["suspend"]
     site.join(said, "server", {NEW[1]: f"--node-name {old_name}", NEW[2]: ""})
     assert "`howbectl backup restore monday --lost`" in said
     site.show("howbectl backup restore monday --lost")
@@ -273,10 +317,13 @@ def rebuild(site, old_name):
     assert block_until(lambda: site.run("howbectl logs deployment/photos || true")) == "found started\n"
     print(f"from the restore command until everything answered: {time.monotonic() - begin:.1f} s")
     assert "".join(site.run(f"cat {notes.STARTS} || true", on=host) for host in NEW) == notes.WHOLE
+    assert not site.get("cronjob thumbnails")["spec"].get("suspend")
+    site.run("howbectl rollout status daemonset/meters")
+    block_until(lambda: site.run("howbectl logs -l app=meters").count("found started") == len(NEW))
 
 
 def go_on_working(site):
-    assert site.show("howbectl backup restore monday --lost").count("has files, and was left as it is") == 2
+    assert site.show("howbectl backup restore monday --lost").count("has files, and was left as it is") == 5
     assert site.get("size small")["value"] == 1
     site.show("helm upgrade notes ./chart --wait; howbectl rollout status deployment/notes")
     block_until(lambda: len(site.get("pods -l app=notes")["items"]) == 1)
@@ -340,3 +387,27 @@ def test_everything_comes_back_on_other_machines(site):
     lose_coordinator(site)
     site.require_sound_database(transactions["monday"])
     site.require_secrets_kept(NEW)
+
+
+def test_one_server_comes_back_from_sftp_and_notifies_after_a_reboot(tmp_path):
+    with installed_laboratory(hosts=2) as lab:
+        site, posts = Site(lab, tmp_path), tmp_path / "posts"
+        site.start_targets()
+        lab.neighbour.start_process([sys.executable, "-c", WEBHOOK, site.address], log=posts, environment={})
+        for host in ("h2", "h1"):
+            site.sit_at(host)
+            site.run("cat >id", text=(tmp_path / "user").read_text())
+        target = f"{site.sftp} --password-file pw --ssh-key id --known-hosts known"
+        site.run("h9s server --install")
+        site.run("howbectl apply -f -; howbectl rollout status deployment/photos", text=PHOTOS)
+        site.show(f"echo http://{site.address}:8080 >hook; howbectl notify --webhook-file hook --save")
+        site.show(f"howbectl backup target add nas {target}; howbectl backup create monday")
+        lab.lose_power("h1")
+
+        site.server = "h2"
+        site.show(f"h9s server --install --restore {target}; howbectl backup restore monday --lost")
+        assert block_until(lambda: site.run("howbectl logs deployment/photos || true")) == "found started\n"
+        lab.lose_power("h2")
+        lab.start_host("h2")
+        block_until(lambda: site.run("howbectl apply -f - || true", text=FAILING_JOB))
+        block_until(lambda: "after-reboot" in posts.read_text())

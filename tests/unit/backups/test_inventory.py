@@ -7,11 +7,14 @@ from __future__ import annotations
 
 import pytest
 
+from h9s._pb.apps_pb2 import DaemonSet
+from h9s._pb.batch_pb2 import CronJob
 from h9s._pb.cluster_backups_pb2 import BackupRestore, ClusterBackup
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api import backups, storage
 from h9s.api.kinds import ALL_KINDS_LEVEL
+from h9s.backups import holds
 from h9s.backups.inventory import Inventory
 from h9s.backups.plan import Plan, Present
 from h9s.backups.state import read_state
@@ -138,6 +141,30 @@ def test_the_plan_says_if_a_claim_gets_another_class(name):
     assert planned(State(*claim("a", storage_class=name)), node("x")).steps == [
         f"create claim shop/a: 0B on x, class local-path, because x cannot give it class '{name}'"
     ]
+
+
+def test_workloads_that_make_new_pods_wait_for_their_folders_and_are_then_as_before():
+    photos = [{"name": "photos", "host_path": {"path": "/photos"}}]
+    web = pod("web", annotations={backups.INCLUDED_VOLUMES[0]: "photos"}, volumes=photos)
+    other, folder = Inventory(State(*claim("a"), web)).parts
+    spec = {"template": {"spec": {"volumes": photos}}}
+    daemons = DaemonSet(metadata=web.metadata, spec=spec)
+    cron = CronJob(metadata=web.metadata, spec={"job_template": {"spec": spec}, "suspend": False})
+    for workload in (daemons, cron):
+        before = str(workload)
+        assert holds.needs_any(workload, [other, folder])
+        assert not holds.needs_any(workload, [other])
+        holds.hold(workload)
+        assert cron.spec.suspend or daemons.spec.template.spec.node_selector
+        assert holds.release(workload)
+        assert str(workload) == before
+
+
+def test_a_cronjob_that_its_user_has_suspended_stays_so():
+    cron = CronJob(spec={"suspend": True})
+    holds.hold(cron)
+    assert not holds.release(cron)
+    assert cron.spec.suspend
 
 
 async def test_a_backup_of_a_newer_version_is_refused_before_it_is_read():
