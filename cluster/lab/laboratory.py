@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 
@@ -14,10 +15,13 @@ from cluster.lab.hosts import Hosts
 from cluster.lab.layout import LabLayout
 from cluster.lab.machines import MachineError
 from cluster.lab.settings import LabSettings
-from h9s.host.layout import PROXY
+from h9s.host.layout import APISERVER, PROXY
 from h9s.programs.processes import ProcessRecord, running_process, save_record, tail
 
 ENGINE = "dockerd"
+#: All hosts share this machine's cores. With only a twentieth of one, a leader reads heartbeats so late that
+#: it takes sound nodes for lost.
+_APISERVER_NICE = -10
 _STOP_GRACE_SECONDS = 10.0
 
 
@@ -69,6 +73,10 @@ class Laboratory(Hosts):
             environment=self.environment,
         )
         save_record(record, self._record_file(name, component))
+        if component == APISERVER:
+            # Each component is a session. Not every kernel shares time out among those.
+            with suppress(FileNotFoundError):
+                Path(f"/proc/{record.pid}/autogroup").write_text(str(_APISERVER_NICE))
         return True
 
     def stop(self, name: str, component: str) -> bool:
