@@ -38,6 +38,11 @@ _CAUSES: tuple[tuple[str, type[H9sError], str], ...] = (
     (r"repository is already locked", ConflictError, "the target is locked"),
     (r"^subprocess ssh: (?!warning)", RefusedError, "ssh has failed"),
     (
+        r"x509: certificate signed by unknown authority",
+        RefusedError,
+        "the target is not trusted: give its authority with --ca-file",
+    ),
+    (
         r"access denied|signature we calculated|access key|\(40[13]\)",
         RefusedError,
         "the target refuses the keys",

@@ -97,8 +97,6 @@ def _outlook(backup: ClusterBackup, nodes: int) -> Iterator[str]:
     yield from (f"  not covered: {each}" for each in records.at_most(status.not_covered, _LISTED))
     if problem := backups.problem_of(backup):
         yield f"warning: {problem}"
-    yield (
-        f"Volumes and images ({size}) follow when {nodes} nodes are ready, or after 10 minutes. Each "
-        f"needs restic."
-    )
+    when = "a node is ready" if nodes == 1 else f"{nodes} nodes are ready, or after 10 minutes"
+    yield f"Volumes and images ({size}) follow when {when}. Each node needs restic."
     yield f"`howbectl backup restore {name} --lost` waits for that."

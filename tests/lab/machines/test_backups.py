@@ -273,7 +273,7 @@ def back_up_under_load(site):
     """Returns the numbers of transactions that each backup may have."""
     site.run("cat >id", text=(site.folder / "user").read_text())
     add = "howbectl backup target add --password-file pw --trial-days 0 --schedule never"
-    assert "certificate" in site.show(f"! {add} away {site.s3} --env-file keys")
+    assert "--ca-file" in site.show(f"! {add} away {site.s3} --env-file keys")
     assert "warning" not in site.show(f"{add} away {site.s3} --env-file keys --ca-file ca").lower()
     assert (
         "warning" not in site.show(f"{add} nas {site.sftp} --ssh-key id --known-hosts known; rm id").lower()
