@@ -25,6 +25,9 @@ NAMESPACE, LEASE = "h9s-system", "backups"
 #: files while the pods run, without a copy.
 INCLUDE = "h9s.io/backup"
 LIVE = "live"
+#: In a restored cluster, until NFS volumes and host paths are filled: a scheduling gate on their pods, and an
+#: annotation on their CronJobs and DaemonSets, which would make new pods without it.
+GATE = "h9s.io/restore"
 #: On a pod: the NFS volumes, host paths and emptyDirs that backups include, separated by commas.
 _VOLUMES = "h9s.io/backup-volumes"
 INCLUDED_VOLUMES = (_VOLUMES, "backup.velero.io/backup-volumes")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from h9s._pb.apps_pb2 import Deployment, StatefulSet
+from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from h9s._pb.batch_pb2 import CronJob
 from h9s._pb.cluster_backups_pb2 import BackupPart, ClusterBackup
 from h9s._pb.core_pb2 import Namespace, Node, Pod, PodSpec
@@ -13,7 +13,6 @@ from h9s._pb.images_pb2 import LoadedImage
 from h9s._pb.snapshots_pb2 import ClaimSnapshot
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Volume
 from h9s.api import backups, conditions, loaded_images, pods, replication, storage
-from h9s.api.kinds import ApiObject
 from h9s.api.objects import controller_of
 from h9s.backups.state import SavedState
 from h9s.conventions.stack_volumes import is_helper, may_hold_data
@@ -74,6 +73,13 @@ def uses(pod: Pod, part: BackupPart) -> bool:
     is_near = part.source.HasField("nfs") or pod.spec.node_name == part.node_name
     is_shared = bool(part.source.ByteSize()) and is_near and part.source in map(_source_of, pod.spec.volumes)
     return is_shared or pod.metadata.name == owner
+
+
+def would_use(workload: CronJob | DaemonSet, part: BackupPart) -> bool:
+    """Whether its pods mount the part if they run on its node."""
+    pod = Pod(spec=_pod_spec(workload))
+    pod.metadata.namespace, pod.spec.node_name = workload.metadata.namespace, part.node_name
+    return uses(pod, part)
 
 
 def groups_of(parts: Iterable[BackupPart], all_pods: Sequence[Pod]) -> list[Group]:
@@ -212,22 +218,15 @@ class Inventory:
                 yield f"volume {volume.metadata.name}: no claim has it"
         for snapshot in self._state.of(ClaimSnapshot):
             yield f"the volume snapshots in namespace {snapshot.metadata.namespace}"
-        idle: list[tuple[ApiObject, PodSpec]] = [
-            *((each, each.spec.job_template.spec.template.spec) for each in self._state.of(CronJob)),
-            *(
-                (each, each.spec.template.spec)
-                for each in self._state.of(Deployment)
-                if not each.status.replicas
-            ),
-            *(
-                (each, each.spec.template.spec)
-                for each in self._state.of(StatefulSet)
-                if not each.status.replicas
-            ),
+        idle: list[CronJob | DaemonSet | Deployment | StatefulSet] = [
+            *self._state.of(CronJob),
+            *(each for each in self._state.of(DaemonSet) if not each.status.current_number_scheduled),
+            *(each for each in self._state.of(Deployment) if not each.status.replicas),
+            *(each for each in self._state.of(StatefulSet) if not each.status.replicas),
         ]
-        for owner, spec in idle:
+        for owner in idle:
             title = f"{type(owner).__name__} {owner.metadata.namespace}/{owner.metadata.name}"
-            for each in spec.volumes:
+            for each in _pod_spec(owner).volumes:
                 if each.HasField("nfs") or may_hold_data(each.host_path.path):
                     yield f"volume {each.name} of {title}, while it has no pod: {_place(_source_of(each))}"
 
@@ -238,6 +237,11 @@ class Inventory:
             self.parts.append(
                 BackupPart(type=backups.IMAGE, name=image.spec.archive, node_name=holder, problem=problem)
             )
+
+
+def _pod_spec(workload: CronJob | DaemonSet | Deployment | StatefulSet) -> PodSpec:
+    spec = workload.spec.job_template.spec if isinstance(workload, CronJob) else workload.spec
+    return spec.template.spec
 
 
 def _listed(pod: Pod, *annotations: str) -> set[str]:

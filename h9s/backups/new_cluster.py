@@ -28,8 +28,7 @@ from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import controller_of, encode, object_key
 from h9s.apiserver.commit.object_metadata import new_uid
 from h9s.apiserver.secret_encryption import SecretEncryption
-from h9s.backups import holds
-from h9s.backups.inventory import is_awaited, is_provisioned, uses
+from h9s.backups.inventory import is_awaited, is_provisioned, uses, would_use
 from h9s.backups.objects import BINDING
 from h9s.backups.state import NAME_TAG, PHASE_TAG, REVISION_TAG, UID_TAG, SavedState, read_description
 from h9s.errors import RefusedError
@@ -145,10 +144,12 @@ def _changed(state: SavedState, backup: ClusterBackup) -> Iterator[ApiObject]:
                 claim.metadata.annotations.pop(key, "")
             yield claim
     folders = [part for part in backup.status.parts if is_awaited(part)]
-    workloads: list[holds.Workload] = [*state.of(CronJob), *state.of(DaemonSet)]
+    workloads: list[CronJob | DaemonSet] = [*state.of(CronJob), *state.of(DaemonSet)]
     for workload in workloads:
-        if holds.needs_any(workload, folders):
-            holds.hold(workload)
+        if any(would_use(workload, part) for part in folders):
+            workload.metadata.annotations[backups.GATE] = "waiting"
+            if isinstance(workload, DaemonSet):
+                workload.ClearField("status")
             yield workload
     for pod in filter(pods.is_active, state.of(Pod)):
         owner = controller_of(pod)
@@ -156,7 +157,7 @@ def _changed(state: SavedState, backup: ClusterBackup) -> Iterator[ApiObject]:
         # The others are made anew by their owners.
         if waits or owner is None:
             if waits:
-                pod.spec.scheduling_gates.add(name=holds.GATE)
+                pod.spec.scheduling_gates.add(name=backups.GATE)
             pod.spec.ClearField("ephemeral_containers")
             pod.status.CopyFrom(PodStatus(phase="Pending", qos_class=pod.status.qos_class))
             pod.spec.node_name = ""

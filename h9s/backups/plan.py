@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from typing import cast
 
 from h9s._pb.api_pb2 import Operation
-from h9s._pb.apps_pb2 import DaemonSet
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.cluster_backups_pb2 import BackupPart, BackupRestore, ClusterBackup
 from h9s._pb.config_pb2 import Secret, ServiceAccount
@@ -92,6 +91,10 @@ class Plan:
         self.images: dict[str, list[LoadedImage]] = {}
         self._deliveries: dict[tuple[str, str], Delivery] = {}
         self._homes: dict[str, str] = {}
+        before = {node.metadata.name for node in state.of(Node)}
+        gone, new = sorted(before - present.nodes.keys()), sorted(present.nodes.keys() - before)
+        #: Which node stands for which. Only if they pair up, so that no later attempt decides otherwise.
+        self._successors = dict(zip(gone, new, strict=True)) if len(gone) == len(new) else {}
         #: The nodes of volumes that exist, by their saved claims.
         self._places = {
             (self._spec.namespace or claim.namespace, claim.name): each.metadata.labels.get(
@@ -320,7 +323,8 @@ class Plan:
                 for each in deliveries
                 if each.order
             )
-            return name not in fixed, fallbacks, name != self._homes.get(old, old), load[name], name
+            home = self._homes.get(old) or self._successors.get(old, old)
+            return name not in fixed, fallbacks, name != home, load[name], name
 
         node = self._homes[old] = min(able, key=rank)
         for each in deliveries:
@@ -338,21 +342,18 @@ class Plan:
             if terms is not None and not matches_any(terms, name, node.metadata.labels):
                 return "the volume's nodeAffinity excludes it"
         for pod in group.pods:
-            wishes = requirements_of(self._successor(pod))
+            new, owner, old = new_from_old(pod, existing_owners=()), controller_of(pod), pod.spec.node_name
+            if owner is not None and owner.kind == "DaemonSet":
+                if name != self._successors.get(old, old):
+                    return f"a DaemonSet's files need a node named {old}, or as many nodes as before"
+                # It names the old node.
+                new.spec.ClearField("affinity")
+            wishes = requirements_of(new)
             for reason in (
                 each for check in filters.STATIC_FILTERS for each in check(wishes, observed_node(node))
             ):
                 return reason.detail
         return "it is cordoned" if node.spec.unschedulable else ""
-
-    def _successor(self, pod: Pod) -> Pod:
-        """That of a DaemonSet is tied to its node's name, which a new cluster need not have."""
-        new, owner = new_from_old(pod, existing_owners=()), controller_of(pod)
-        has_moved = not self._spec.namespace and pod.spec.node_name not in self._present.nodes
-        if has_moved and owner is not None and owner.kind == "DaemonSet":
-            saved = self._state.find(DaemonSet, pod.metadata.namespace, owner.name) or DaemonSet()
-            new.spec.affinity.CopyFrom(saved.spec.template.spec.affinity)
-        return new
 
     def _assign(self, delivery: Delivery, node: str) -> None:
         delivery.node, order, size = node, delivery.order, size_text(delivery.part.size_bytes)

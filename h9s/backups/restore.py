@@ -33,12 +33,12 @@ from h9s._pb.services_pb2 import Service
 from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api import backups, snapshots, storage
+from h9s.api.backups import GATE
 from h9s.api.kinds import ApiObject, M, is_unknown_kind, kind_of
 from h9s.api.loaded_images import size_text
 from h9s.api.objects import kind_of_any, object_name
-from h9s.backups import holds, objects, records
-from h9s.backups.holds import GATE
-from h9s.backups.inventory import node_problem, uses
+from h9s.backups import objects, records
+from h9s.backups.inventory import node_problem, uses, would_use
 from h9s.backups.plan import Delivery, Plan, Present
 from h9s.backups.target import Target
 from h9s.backups.trial import download, download_anywhere
@@ -47,7 +47,15 @@ from h9s.client.client import Client
 from h9s.client.images import name_images
 from h9s.client.updates import read_merge_write
 from h9s.concurrency.bounded import gather_bounded
-from h9s.errors import DamagedError, H9sError, InvalidError, NotFoundError, RefusedError, TimeoutExpiredError
+from h9s.errors import (
+    AdmissionError,
+    DamagedError,
+    H9sError,
+    InvalidError,
+    NotFoundError,
+    RefusedError,
+    TimeoutExpiredError,
+)
 
 logger = logging.getLogger(__name__)
 
@@ -286,24 +294,38 @@ class Restoration:
         await gather_bounded(map(restore_on, {group[0].node for group in plan.groups}))
         for pod in (await self._client.list(Pod)).items:
             if any(gate.name == GATE for gate in pod.spec.scheduling_gates):
-                await self._release(pod, plan, unfilled)
-        await read_merge_write(self._client, self._workloads, partial(self._release_workloads, unfilled))
+                with suppress(NotFoundError):
+                    await self._release(pod, plan, unfilled)
+        for cls in (CronJob, DaemonSet):
+            for each in (await self._client.list(kind_of(cls))).items:
+                if isinstance(each, CronJob | DaemonSet) and GATE in each.metadata.annotations:
+                    try:
+                        await self._release_workload(each, plan, unfilled)
+                    except (AdmissionError, RefusedError) as error:
+                        problems.append(f"{object_name(each)} keeps its annotation {GATE}: {error.message}")
         if problems:
             raise RefusedError("; ".join(records.at_most(problems, 5)))
 
-    async def _workloads(self) -> list[holds.Workload]:
-        return [*(await self._client.list(CronJob)).items, *(await self._client.list(DaemonSet)).items]
+    async def _release_workload(
+        self, workload: CronJob | DaemonSet, plan: Plan, unfilled: Sequence[BackupPart]
+    ) -> None:
+        if any(would_use(workload, part) for part in unfilled):
+            raise RefusedError("remove it to go without the missing files")
 
-    async def _release_workloads(self, unfilled: Sequence[BackupPart], found: list[holds.Workload]) -> None:
-        held = list(filter(holds.release, found))
-        waiting = [each for each in held if holds.needs_any(each, unfilled)]
-        for commit in _commits([[operations.update(each)] for each in held if each not in waiting]):
-            await self._client.commit(commit)
-        for each in waiting:
-            cure = "resume it" if isinstance(each, CronJob) else f"remove its nodeSelector {GATE}"
-            self._steps.append(
-                f"warning: {object_name(each)} still waits for its files; to go without, {cure}"
-            )
+        async def write(current: ApiObject) -> None:
+            current.metadata.annotations.pop(GATE, "")
+            await self._client.update(current)
+
+        key = kind_of(workload), workload.metadata.name, workload.metadata.namespace
+        with suppress(NotFoundError):
+            await read_merge_write(self._client, partial(self._client.get, *key), write)
+        if isinstance(workload, CronJob):
+            self._steps += [
+                f"warning: {object_name(workload)} finds {path} only if it runs on {each.node}"
+                for group in plan.groups
+                for each in group
+                if (path := each.part.source.host_path.path) and would_use(workload, each.part)
+            ]
 
     async def _release(self, pod: Pod, plan: Plan, unfilled: Sequence[BackupPart]) -> None:
         """Let a gated pod start where its host paths were filled."""

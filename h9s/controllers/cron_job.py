@@ -16,14 +16,14 @@ from typing import ClassVar
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, batch_pb2
-from h9s.api import conditions
+from h9s.api import backups, conditions
 from h9s.api.objects import controller_of, is_controlled_by, object_reference
 from h9s.client import operations
 from h9s.client.events import EventSeverity
 from h9s.client.informer import Key
 from h9s.controllers.adoption import metadata_for
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new, watch_own
-from h9s.controllers.decision import BATCH_SIZE, NOTHING_TO_DO, Decision, EventNote
+from h9s.controllers.decision import BATCH_SIZE, NOTHING_TO_DO, Decision, EventNote, wait_for_restore
 from h9s.controllers.job.job_spec import COMPLETE, FAILED, is_finished
 from h9s.controllers.workloads import guarded
 from h9s.errors import H9sError, InvalidError
@@ -54,6 +54,8 @@ def decide(observed: ObservedCronJob) -> Decision:
     cron_job = observed.cron_job
     if cron_job.metadata.HasField("deletion_timestamp"):
         return NOTHING_TO_DO
+    if backups.GATE in cron_job.metadata.annotations:
+        return wait_for_restore(cron_job)
     own = [job for job in observed.jobs if is_controlled_by(job, cron_job)]
     run = _Run(cron_job, own)
     requeue_after: float | None = None

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from itertools import accumulate
 
 from h9s._pb import api_pb2
+from h9s.api.backups import GATE
 from h9s.api.kinds import ApiObject, M
 from h9s.client.events import EventSeverity
 from h9s.errors import H9sError
@@ -56,6 +57,12 @@ class Decision:
 
 
 NOTHING_TO_DO = Decision()
+
+
+def wait_for_restore(owner: ApiObject) -> Decision:
+    """For a workload with the annotation `GATE`."""
+    message = f"it waits for its files from a backup; to go without them, remove its annotation {GATE}"
+    return Decision(event_notes=(EventNote(owner, "Warning", "WaitingForRestore", message),))
 
 
 def pod_notes(owner: ApiObject, first: int, *, created: int = 0, deleted: int = 0) -> tuple[EventNote, ...]:

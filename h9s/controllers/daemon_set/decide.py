@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 
 from h9s._pb import api_pb2, apps_pb2, core_pb2
-from h9s.api import pods
+from h9s.api import backups, pods
 from h9s.api.labels import Selector
 from h9s.client import operations
 from h9s.controllers.adoption import adopt_and_release, claim_objects
@@ -30,6 +30,7 @@ from h9s.controllers.decision import (
     earliest,
     first_batch,
     pod_notes,
+    wait_for_restore,
 )
 from h9s.controllers.refusals import stable_message
 from h9s.controllers.replica_set.decide import seconds_until_next_available
@@ -94,6 +95,8 @@ def decide(observed: ObservedDaemonSet) -> Decision:
     daemon_set = observed.daemon_set
     if daemon_set.metadata.HasField("deletion_timestamp") or not observed.namespace_active:
         return NOTHING_TO_DO
+    if backups.GATE in daemon_set.metadata.annotations:
+        return wait_for_restore(daemon_set)
     selector = Selector.from_label_selector(daemon_set.spec.selector)
     own = claim_objects(daemon_set, selector, observed.pods)
     revisions = claim_objects(daemon_set, selector, observed.revisions)

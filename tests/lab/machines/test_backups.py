@@ -308,7 +308,7 @@ def rebuild(site, old_name):
 
     begin = time.monotonic()
     said = site.show(f"{restore} pw")
-    assert site.get("cronjob thumbnails")["spec"]["suspend"]
+    block_until(lambda: "WaitingForRestore" in site.run("howbectl describe cronjob thumbnails"))
     site.join(said, "server", {NEW[1]: f"--node-name {old_name}", NEW[2]: ""})
     assert "`howbectl backup restore monday --lost`" in said
     site.show("howbectl backup restore monday --lost")
@@ -317,7 +317,7 @@ def rebuild(site, old_name):
     assert block_until(lambda: site.run("howbectl logs deployment/photos || true")) == "found started\n"
     print(f"from the restore command until everything answered: {time.monotonic() - begin:.1f} s")
     assert "".join(site.run(f"cat {notes.STARTS} || true", on=host) for host in NEW) == notes.WHOLE
-    assert not site.get("cronjob thumbnails")["spec"].get("suspend")
+    assert "h9s.io/restore" not in site.get("cronjob thumbnails")["metadata"].get("annotations", {})
     site.run("howbectl rollout status daemonset/meters")
     block_until(lambda: site.run("howbectl logs -l app=meters").count("found started") == len(NEW))
 

@@ -7,14 +7,11 @@ from __future__ import annotations
 
 import pytest
 
-from h9s._pb.apps_pb2 import DaemonSet
-from h9s._pb.batch_pb2 import CronJob
 from h9s._pb.cluster_backups_pb2 import BackupRestore, ClusterBackup
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api import backups, storage
 from h9s.api.kinds import ALL_KINDS_LEVEL
-from h9s.backups import holds
 from h9s.backups.inventory import Inventory
 from h9s.backups.plan import Plan, Present
 from h9s.backups.state import read_state
@@ -130,6 +127,18 @@ def test_volumes_stay_together_and_apart_on_other_nodes():
     assert places(planned(state, node("n2"), node("y"))) == {"a": "y", "b": "n2", "c": "y"}
 
 
+def test_the_folders_of_a_daemon_set_never_share_a_node():
+    wish, logs = {backups.INCLUDED_VOLUMES[0]: "data"}, [{"name": "data", "host_path": {"path": "/data"}}]
+    daemons = [pod(name, on=name, annotations=wish, volumes=logs) for name in ("n1", "n2")]
+    for each in daemons:
+        each.metadata.owner_references.add(kind="DaemonSet", name="meters", controller=True)
+    state = State(*daemons)
+    assert places(planned(state, *map(node, "zyx"))) == {"n1/data": "y", "n2/data": "z"}
+    fewer = planned(state, node("n1"))
+    assert places(fewer) == {"n1/data": "n1"}
+    assert "need a node named n2, or as many nodes as before" in fewer.missing[0]
+
+
 def test_a_volume_goes_only_where_its_pod_can_run():
     state = State(*claim("a"), pod("db", "a", node_selector={"disk": "fast"}))
     assert places(planned(state, node("x"), node("y", disk="fast"))) == {"a": "y"}
@@ -141,30 +150,6 @@ def test_the_plan_says_if_a_claim_gets_another_class(name):
     assert planned(State(*claim("a", storage_class=name)), node("x")).steps == [
         f"create claim shop/a: 0B on x, class local-path, because x cannot give it class '{name}'"
     ]
-
-
-def test_workloads_that_make_new_pods_wait_for_their_folders_and_are_then_as_before():
-    photos = [{"name": "photos", "host_path": {"path": "/photos"}}]
-    web = pod("web", annotations={backups.INCLUDED_VOLUMES[0]: "photos"}, volumes=photos)
-    other, folder = Inventory(State(*claim("a"), web)).parts
-    spec = {"template": {"spec": {"volumes": photos}}}
-    daemons = DaemonSet(metadata=web.metadata, spec=spec)
-    cron = CronJob(metadata=web.metadata, spec={"job_template": {"spec": spec}, "suspend": False})
-    for workload in (daemons, cron):
-        before = str(workload)
-        assert holds.needs_any(workload, [other, folder])
-        assert not holds.needs_any(workload, [other])
-        holds.hold(workload)
-        assert cron.spec.suspend or daemons.spec.template.spec.node_selector
-        assert holds.release(workload)
-        assert str(workload) == before
-
-
-def test_a_cronjob_that_its_user_has_suspended_stays_so():
-    cron = CronJob(spec={"suspend": True})
-    holds.hold(cron)
-    assert not holds.release(cron)
-    assert cron.spec.suspend
 
 
 async def test_a_backup_of_a_newer_version_is_refused_before_it_is_read():

@@ -185,6 +185,16 @@ def test_a_suspended_cron_job_starts_nothing():
     assert not world.jobs()
 
 
+def test_one_that_waits_for_a_restore_starts_nothing_and_says_so():
+    world = CronWorld()
+    held = copy.deepcopy(world.cron_job)
+    held.metadata.annotations["h9s.io/restore"] = "waiting"
+    world.put(held)
+    world.after(6000)
+    assert not world.jobs()
+    assert [note.reason for note in world.step().event_notes] == ["WaitingForRestore"]
+
+
 def test_jobs_may_overlap_unless_forbidden():
     world = CronWorld()
     world.after(600)
