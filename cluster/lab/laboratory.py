@@ -19,8 +19,8 @@ from h9s.host.layout import APISERVER, PROXY
 from h9s.programs.processes import ProcessRecord, running_process, save_record, tail
 
 ENGINE = "dockerd"
-#: All hosts share this machine's cores. With only a twentieth of one, a leader reads heartbeats so late that
-#: it takes sound nodes for lost.
+#: All hosts share this machine's cores. A leader that is short of CPU time reads heartbeats so late that it
+#: marks healthy nodes as not ready.
 _APISERVER_NICE = -10
 _STOP_GRACE_SECONDS = 10.0
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import cast
 
 from h9s._pb.api_pb2 import Operation
+from h9s._pb.apps_pb2 import DaemonSet
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.cluster_backups_pb2 import BackupPart, BackupRestore, ClusterBackup
 from h9s._pb.config_pb2 import Secret, ServiceAccount
@@ -344,10 +345,12 @@ class Plan:
         for pod in group.pods:
             new, owner, old = new_from_old(pod, existing_owners=()), controller_of(pod), pod.spec.node_name
             if owner is not None and owner.kind == "DaemonSet":
-                if name != self._successors.get(old, old):
+                is_local = not all(part.source.HasField("nfs") for part in group.parts)
+                if is_local and name != self._successors.get(old, old):
                     return f"a DaemonSet's files need a node named {old}, or as many nodes as before"
-                # It names the old node.
-                new.spec.ClearField("affinity")
+                # The pod's own affinity names the old node.
+                saved = self._state.find(DaemonSet, pod.metadata.namespace, owner.name) or DaemonSet()
+                new.spec.affinity.CopyFrom(saved.spec.template.spec.affinity)
             wishes = requirements_of(new)
             for reason in (
                 each for check in filters.STATIC_FILTERS for each in check(wishes, observed_node(node))

@@ -294,8 +294,7 @@ class Restoration:
         await gather_bounded(map(restore_on, {group[0].node for group in plan.groups}))
         for pod in (await self._client.list(Pod)).items:
             if any(gate.name == GATE for gate in pod.spec.scheduling_gates):
-                with suppress(NotFoundError):
-                    await self._release(pod, plan, unfilled)
+                await self._release(pod, plan, unfilled)
         for cls in (CronJob, DaemonSet):
             for each in (await self._client.list(kind_of(cls))).items:
                 if isinstance(each, CronJob | DaemonSet) and GATE in each.metadata.annotations:
@@ -310,7 +309,7 @@ class Restoration:
         self, workload: CronJob | DaemonSet, plan: Plan, unfilled: Sequence[BackupPart]
     ) -> None:
         if any(would_use(workload, part) for part in unfilled):
-            raise RefusedError("remove it to go without the missing files")
+            raise RefusedError("remove the annotation to go without the missing files")
 
         async def write(current: ApiObject) -> None:
             current.metadata.annotations.pop(GATE, "")
@@ -343,7 +342,8 @@ class Restoration:
                     current.spec.node_selector.setdefault(storage.HOSTNAME_LABEL, each.node)
             await self._client.update(current)
 
-        await read_merge_write(self._client, partial(self._client.get, Pod, name, namespace), write)
+        with suppress(NotFoundError):
+            await read_merge_write(self._client, partial(self._client.get, Pod, name, namespace), write)
 
     # -- parts
 

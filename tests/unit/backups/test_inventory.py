@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import pytest
 
+from h9s._pb.apps_pb2 import DaemonSet
 from h9s._pb.cluster_backups_pb2 import BackupRestore, ClusterBackup
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
@@ -127,7 +128,7 @@ def test_volumes_stay_together_and_apart_on_other_nodes():
     assert places(planned(state, node("n2"), node("y"))) == {"a": "y", "b": "n2", "c": "y"}
 
 
-def test_the_folders_of_a_daemon_set_never_share_a_node():
+def test_the_folders_of_a_daemon_set_go_to_different_nodes():
     wish, logs = {backups.INCLUDED_VOLUMES[0]: "data"}, [{"name": "data", "host_path": {"path": "/data"}}]
     daemons = [pod(name, on=name, annotations=wish, volumes=logs) for name in ("n1", "n2")]
     for each in daemons:
@@ -137,6 +138,22 @@ def test_the_folders_of_a_daemon_set_never_share_a_node():
     fewer = planned(state, node("n1"))
     assert places(fewer) == {"n1/data": "n1"}
     assert "need a node named n2, or as many nodes as before" in fewer.missing[0]
+
+
+@pytest.mark.parametrize(
+    ("source", "expected"),
+    [({"host_path": {"path": "/data"}}, {}), ({"nfs": {"server": "nas", "path": "/data"}}, {"a/data": "z"})],
+)
+def test_the_files_of_a_daemon_set_go_only_where_its_affinity_allows(source, expected):
+    owner = DaemonSet(metadata={"name": "meters"})
+    affinity = owner.spec.template.spec.affinity.node_affinity
+    term = affinity.required_during_scheduling_ignored_during_execution.node_selector_terms.add()
+    term.match_expressions.add(key="meter", operator="Exists")
+    daemon = pod("a", annotations={backups.INCLUDED_VOLUMES[0]: "data"}, volumes=[{"name": "data", **source}])
+    daemon.metadata.owner_references.add(kind="DaemonSet", name="meters", controller=True)
+    plan = planned(State(owner, daemon), node("x"), node("y"), node("z", meter="yes"))
+    assert places(plan) == expected
+    assert bool(plan.missing) != bool(expected)
 
 
 def test_a_volume_goes_only_where_its_pod_can_run():
