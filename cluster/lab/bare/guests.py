@@ -20,7 +20,7 @@ from cluster.lab.topology import Host
 from h9s.programs.processes import ProcessRecord
 
 #: Only what a guest writes takes room on this machine.
-_DISK_MIB = 12288
+_DISK_MIB = 16384
 _INIT = Path(__file__).with_name("guest-init.sh")
 _KERNEL_PACKAGE = "linux-image-amd64"
 #: What `_INIT` needs. The kernel loads others by itself.

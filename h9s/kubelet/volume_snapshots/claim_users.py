@@ -11,6 +11,7 @@ import asyncio
 import fcntl
 import json
 import logging
+import socket
 import subprocess
 import sys
 import threading
@@ -40,7 +41,8 @@ _THAW_RETRY_SECONDS = 1.0
 _STOP_CHECK_SECONDS = 0.05
 #: How long after the limit the guard leaves the thaw to the howbelet.
 _GUARD_DELAY_SECONDS = 1.0
-_EARLIER_GUARD_SECONDS = 30.0
+_EARLIER_GUARD_SECONDS = _GUARD_START_SECONDS = 30.0
+_NO_GUARD = "no pod was frozen, because the guard that thaws them has not started: see the howbelet's log"
 _NOT_THAWED = "a pod could not be thawed yet after the last snapshot"
 
 
@@ -133,22 +135,26 @@ class ClaimUsers:
             [str(self._note(each)) for each in ids],
             self._context.runtime.unpause_command(ids),
         )
-        # A guard holds it for life, so that none of an earlier freeze can thaw this one.
-        with (locks / namespace).open("wb") as lock:
-            await _acquire(lock)
+        ours, theirs = socket.socketpair()
+        with ours:
+            # A guard holds the lock for life, so that none of an earlier freeze can thaw this one.
+            with theirs, (locks / namespace).open("wb") as lock:
+                await _acquire(lock)
+                # Not through asyncio, which kills its children when it ends.
+                guard = subprocess.Popen(  # noqa: ASYNC220
+                    [sys.executable, "-IS", thaw_guard.__file__, json.dumps(order)],
+                    stdin=theirs.fileno(),
+                    stdout=lock,
+                    start_new_session=True,
+                )
+            threading.Thread(target=guard.wait, daemon=True).start()
+            # While it starts, a signal would end it, and it would take the processor from the frozen step.
+            if not await _says_ready(ours):
+                guard.kill()
+                raise RuntimeFailureError(_NO_GUARD)
             began = self._context.clock.monotonic()
-            # Not through asyncio, which kills its children when it ends.
-            guard = subprocess.Popen(  # noqa: ASYNC220
-                [sys.executable, "-IS", thaw_guard.__file__, json.dumps(order)],
-                stdin=subprocess.PIPE,
-                stdout=lock,
-                start_new_session=True,
-            )
-        try:
+            ours.send(b"\n")
             yield began
-        finally:
-            # Closes its input, and waits for its end.
-            threading.Thread(target=guard.communicate, daemon=True).start()
 
     @asynccontextmanager
     async def stopped(self, claim: ClaimKey) -> AsyncIterator[None]:
@@ -241,6 +247,15 @@ class ClaimUsers:
 
     def _note(self, container_id: str) -> Path:
         return self._notes / quote(container_id, safe="")
+
+
+async def _says_ready(guard: socket.socket) -> bool:
+    guard.setblocking(False)
+    try:
+        async with time_limit(_GUARD_START_SECONDS):
+            return bool(await asyncio.get_running_loop().sock_recv(guard, 1))
+    except TimeoutError:
+        return False
 
 
 async def _acquire(lock: BinaryIO) -> None:

@@ -1,7 +1,8 @@
 """Thaws containers in place of a howbelet that has died or hangs. Standalone: one starts with each freeze.
 
 Its argument is JSON: the seconds after which it acts (or null), the notes of the paused containers, and the
-command that thaws them. It also acts when its input closes. It ends as soon as the notes are gone.
+command that thaws them. Its input is a socket: it sends a byte when it is ready, and the answer starts its
+timer. It also acts when that socket closes. It ends as soon as the notes are gone.
 """
 
 from __future__ import annotations
@@ -23,6 +24,12 @@ def main(seconds: float | None, notes: list[str], command: list[str]) -> None:
     # `systemctl kill` signals all processes of the service.
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
+    try:
+        os.write(sys.stdin.fileno(), b"\n")
+        os.read(sys.stdin.fileno(), 1)
+    except ConnectionError:
+        # The howbelet has given up before it froze anything.
+        return
     select.select([sys.stdin], [], [], seconds)
     successes = 0
     for _ in range(_ATTEMPTS):

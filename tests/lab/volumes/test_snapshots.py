@@ -150,29 +150,25 @@ spec: {accessModes: [ReadWriteMany], storageClassName: "", resources: {requests:
 """
 
 
-def test_a_replicated_volume_and_one_on_nfs_come_back_from_a_rest_server(cluster, howbectl, tmp_path):
-    address = f"{cluster.lab.topology.neighbour_address}:8000"
-    server = [
-        conda_program("rclone"),
-        "serve",
-        "restic",
-        quick_target(tmp_path / "target"),
-        "--config=",
-        "--addr",
-        address,
-    ]
-    cluster.lab.neighbour.start_process(list(map(str, server)), log=tmp_path / "log", environment={})
+@pytest.fixture(scope="module")
+def rest_target(cluster, tmp_path_factory):
+    folder, address = tmp_path_factory.mktemp("rest"), f"{cluster.lab.topology.neighbour_address}:8000"
+    target = quick_target(folder / "target")
+    server = [str(conda_program("rclone")), "serve", "restic", str(target), "--config=", "--addr", address]
+    cluster.lab.neighbour.start_process(server, log=folder / "log", environment={})
+    block_until(lambda: "up" in cluster.shell(SERVER, f"curl -sI http://{address}/config && echo up || true"))
+    adding = "backup target add --password-file /dev/stdin --trial-days 0 --schedule never away"
+    cluster.howbectl(*adding.split(), f"rest:http://{address}/", text=PASSWORD)
+
+
+@pytest.mark.usefixtures("rest_target")
+def test_a_replicated_volume_and_one_on_nfs_come_back_from_a_rest_server(cluster, howbectl):
     howbectl("apply -f -", text=f"{MANIFEST % 'replicated'}---{NFS_CLAIM % cluster.lab.address('g2')}")
     export = "echo '/srv/files *(rw,no_root_squash,no_subtree_check)' >>/etc/exports"
     cluster.shell(
         "g2", f"mkdir /srv/files; echo apples >/srv/files/order; {export}; systemctl start nfs-server"
     )
     await_output(cluster, "yes | head -c 18000000 >/data/large; cat /data/log", "start")
-    howbectl(
-        f"backup target add away rest:http://{address}/ --password-file /dev/stdin --trial-days 0 "
-        f"--schedule never",
-        text=PASSWORD,
-    )
     print(howbectl("backup create monday"))
     howbectl("exec db-0 -- rm /data/log /data/large")
     cluster.shell("g2", "rm /srv/files/order")
@@ -181,3 +177,23 @@ def test_a_replicated_volume_and_one_on_nfs_come_back_from_a_rest_server(cluster
     howbectl("wait pvc data --for condition=Replicated --timeout 150s")
     assert cluster.shell("g2", "cd /srv/files; ls -A; cat order").split() == ["order", "apples"]
     block_until(lambda: "borrowed" not in cluster.shell("g1", "cat /proc/mounts"))
+
+
+@pytest.mark.usefixtures("rest_target")
+def test_a_larger_replicated_volume_is_frozen_no_longer(cluster, howbectl):
+    """It is nearly empty, since restic is slow in a guest."""
+
+    def frozen_seconds(backup: str) -> float:
+        howbectl("exec db-0 -- sh -c", "head -c 10000000 /dev/urandom >/data/large")
+        howbectl(f"backup create {backup}")
+        (part,) = json.loads(howbectl(f"get clusterbackup {backup} -o json"))["status"]["parts"]
+        return int(part["frozenMilliseconds"]) / 1000
+
+    seconds = {}
+    for size in (1, 10):
+        howbectl("apply -f -", text=(MANIFEST % "replicated").replace("32Mi", f"{size}G"))
+        await_output(cluster, f"set -- $(df -m /data | tail -n 1); echo $(($2 > {size * 850}))", "1")
+        await_two_copies(howbectl)
+        seconds[size] = [frozen_seconds(f"size-{size}-{number}") for number in range(3)]
+    print(f"seconds frozen, by GB: {seconds}")
+    assert 0 < min(seconds[10]) < 2 * min(seconds[1])

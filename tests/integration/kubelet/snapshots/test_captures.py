@@ -19,7 +19,8 @@ from h9s.api import replication
 from h9s.clock import SystemClock
 from h9s.errors import DiskFullError
 from h9s.kubelet.replication.manager import ReplicationManager
-from h9s.kubelet.runtime import Mount, Runtime
+from h9s.kubelet.runtime import Mount, Runtime, RuntimeFailureError
+from h9s.kubelet.volume_snapshots import claim_users, thaw_guard
 from h9s.kubelet.volume_snapshots.captures import FreezeLimitError
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from tests.integration.kubelet.drivers import Bench, Driver
@@ -77,6 +78,21 @@ async def test_all_volumes_are_taken_in_one_freeze_between_the_hooks(
         assert capture.folders[block] == tmp_path
     assert list(paused) == ["prepare", "before", "flush", "take", "after", "open", "use", "remove"]
     assert (paused["take"], sum(paused.values()), world.n1.files()) == (2, 2, [])
+
+
+@pytest.mark.parametrize("program", ["", "import signal; signal.pause()"], ids=["ends", "hangs"])
+async def test_nothing_is_frozen_without_a_guard(world, monkeypatch, tmp_path, program):
+    (tmp_path / "guard.py").write_text(program)
+    operations = []
+    world.n1.runtime.before = operations.append
+    with monkeypatch.context() as patch:
+        patch.setattr(thaw_guard, "__file__", str(tmp_path / "guard.py"))
+        patch.setattr(claim_users, "_GUARD_START_SECONDS", 0.5)
+        with pytest.raises(RuntimeFailureError, match="no pod was frozen"):
+            await kept_note(world)
+    assert "pause_container" not in operations
+    await kept_note(world)
+    assert "pause_container" in operations
 
 
 async def test_a_kept_copy_outlasts_a_missed_limit_but_not_its_use_or_volume(
