@@ -140,9 +140,7 @@ async def test_a_running_cluster_without_gateways_gets_them_and_keeps_its_pods(
 
 async def test_a_taken_port_is_reported_before_anything_is_started(state_dir: Path):
     base_port = find_base_port(workers=2, rng=system_random())
-    with socket.socket() as listener:
-        listener.bind((HOST, base_port + 50))
-        listener.listen()
+    with socket.create_server((HOST, base_port + 50)):
         done = await script("up", "--runtime=process", f"--base-port={base_port}", f"--state-dir={state_dir}")
     assert done.code == 2
     assert f"port {base_port + 50} on {HOST} (controller-manager: metrics) cannot be used" in done.err

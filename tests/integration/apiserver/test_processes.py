@@ -43,9 +43,7 @@ async def test_a_replica_starts_only_on_its_own_initialized_folder(tmp_path):
 
 async def test_a_port_that_is_taken_is_named(replicas):
     host, _, port = replicas.addresses["r1"].rpartition(":")
-    with socket.socket() as taken:
-        taken.bind((host, int(port)))
-        taken.listen()
+    with socket.create_server((host, int(port))):
         code, output = await replicas.run("serve", "r1")
     assert code == 2
     assert f"cannot listen on apiAddress {host}:{port}" in output

@@ -80,9 +80,9 @@ def test_a_program_that_does_not_exist_is_an_error(tmp_path: Path):
 
 def test_a_taken_port_is_named_with_its_purpose():
     (port,) = free_ports(1)
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", port))
-        listener.listen()
-        with pytest.raises(UsageError, match=rf"port {port} on 127.0.0.1 \(r1: API\) cannot be used"):
-            check_ports("r1", {port: "API"})
+    with (
+        socket.create_server(("127.0.0.1", port)),
+        pytest.raises(UsageError, match=rf"port {port} on 127.0.0.1 \(r1: API\) cannot be used"),
+    ):
+        check_ports("r1", {port: "API"})
     check_ports("r1", {port: "API"})
