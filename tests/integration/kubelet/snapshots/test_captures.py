@@ -83,7 +83,7 @@ async def test_all_volumes_are_taken_in_one_freeze_between_the_hooks(
 @pytest.mark.parametrize("program", ["", "import signal; signal.pause()"], ids=["ends", "hangs"])
 async def test_nothing_is_frozen_without_a_guard(world, monkeypatch, tmp_path, program):
     (tmp_path / "guard.py").write_text(program)
-    operations = []
+    operations: list[str] = []
     world.n1.runtime.before = operations.append
     with monkeypatch.context() as patch:
         patch.setattr(thaw_guard, "__file__", str(tmp_path / "guard.py"))
