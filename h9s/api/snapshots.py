@@ -66,6 +66,12 @@ def with_phase(obj: S, phase: str, message: str = "") -> S:
     return changed
 
 
+def outlasts_nodes(restore: ClaimRestore) -> bool:
+    """Whether it goes on if a node is lost. It has all its data and no pods, and other claims of the same
+    BackupRestore may have their new volumes already: to fail would leave them with data of two times."""
+    return restore.status.phase == BINDING and restore.status.backup.stopped
+
+
 def acting_node(obj: Order) -> str:
     """The node whose turn it is; "" if it is no node's."""
     if obj.status.phase == COPYING:

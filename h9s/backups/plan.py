@@ -300,6 +300,12 @@ class Plan:
         deliveries = [self._deliveries[key] for key in keys if key in self._deliveries]
         if not deliveries:
             return []
+        if all(each.node for each in deliveries):
+            # An earlier attempt has placed them. Their ClaimRestores know what a lost node means for them.
+            self._homes[group.parts[0].node_name] = deliveries[0].node
+            for each in deliveries:
+                self._assign(each, each.node)
+            return deliveries
         obstacles = {name: self._obstacle(node, group) for name, node in self._present.nodes.items()}
         if wanted := self._spec.node_name:
             obstacles = {wanted: obstacles.get(wanted, "there is no such node")}
@@ -367,7 +373,8 @@ class Plan:
             )
             return
         spec, wanted = order.spec, order.spec.storage_class_name
-        spec.node_name, spec.storage_class_name = node, self._class_on(node, order)
+        if not spec.node_name:
+            spec.node_name, spec.storage_class_name = node, self._class_on(node, order)
         step = (
             f"{'create' if spec.create_only else 'replace the data of'} claim "
             f"{order.metadata.namespace}/{spec.claim_name}"
@@ -390,6 +397,6 @@ class Plan:
         return storage.LOCAL_PATH_CLASS
 
     def _provisioner(self, class_name: str) -> str:
-        """ "Empty unless it is built in."""
+        """Empty unless it is built in."""
         found = self._present.classes.get(class_name, StorageClass()).provisioner
         return found if found in (replication.PROVISIONER, *storage.LOCAL_PATH_PROVISIONERS) else ""

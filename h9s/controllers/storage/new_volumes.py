@@ -140,6 +140,9 @@ def prepared_node(state: RestoreState) -> str:
         return restore.status.node_name
     if record is None or record.spec.released or record.metadata.HasField("deletion_timestamp"):
         raise RefusedError("the new volume was deleted meanwhile")
+    if snapshots.outlasts_nodes(restore):
+        primary = record.status.primary
+        return primary if primary in state.around.nodes else restore.status.node_name
     own = replication.copy_on(record, record.status.primary)
     if own is None:
         if record.status.message:

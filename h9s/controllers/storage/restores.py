@@ -151,7 +151,8 @@ def _follow(state: RestoreState) -> Decision:
         if problem := around.node_problem(status.node_name):
             raise RefusedError(f"{problem}: the volume has either all of its old content or all of the new")
         return NOTHING_TO_DO
-    around.require_nodes(status.node_name)
+    if not snapshots.outlasts_nodes(restore) or status.node_name not in around.nodes:
+        around.require_nodes(status.node_name)
     if status.snapshot_uid and (snapshot is None or snapshot.metadata.uid != status.snapshot_uid):
         raise RefusedError(f"snapshot {snapshots.snapshot_name_of(restore)!r} was deleted meanwhile")
     _require_same_claim(restore, around.claim)
@@ -182,9 +183,11 @@ def _require_same_claim(restore: ClaimRestore, claim: volumes_pb2.PersistentVolu
 
 def _require_old_volume_untouched(state: RestoreState) -> None:
     restore, around = state.restore, state.around
-    around.require_nodes(restore.status.old_node_name)
-    if (node := around.volume_node(restore.spec.claim_name)) != restore.status.old_node_name:
-        raise RefusedError(f"the volume has gone to node {node!r} meanwhile")
+    node = around.volume_node(restore.spec.claim_name)
+    if not snapshots.outlasts_nodes(restore):
+        around.require_nodes(restore.status.old_node_name)
+        if node != restore.status.old_node_name:
+            raise RefusedError(f"the volume has gone to node {node!r} meanwhile")
     assert around.volume is not None
     is_closed = around.volume.metadata.annotations.get(snapshots.CLOSED_BY) == restore.metadata.uid
     if not is_closed and restore.status.phase not in (snapshots.MEASURING, snapshots.PREPARING):

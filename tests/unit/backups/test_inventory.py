@@ -106,13 +106,14 @@ def test_every_volume_is_taken_missing_or_named():
     ]
 
 
-def planned(state, *nodes):
+def planned(state, *nodes, orders=()):
     """Into a cluster that has nothing but these nodes, which lack DRBD."""
     backup = ClusterBackup(status={"parts": Inventory(state).parts})
     for part in backup.status.parts:
         part.snapshot = "abc"
     classes = {each.metadata.name: each for each in (local_path_class(), replicated_class())}
-    present = Present({}, {each.metadata.name: each for each in nodes}, classes, {}, (), {})
+    made = {each.metadata.name: each for each in orders}
+    present = Present({}, {each.metadata.name: each for each in nodes}, classes, {}, (), made)
     return Plan(
         BackupRestore(spec={"namespace": "shop"}), backup, state, state.of(PersistentVolumeClaim), present
     )
@@ -160,6 +161,14 @@ def test_a_volume_goes_only_where_its_pod_can_run():
     state = State(*claim("a"), pod("db", "a", node_selector={"disk": "fast"}))
     assert places(planned(state, node("x"), node("y", disk="fast"))) == {"a": "y"}
     assert planned(state, node("x")).missing[0].startswith("no node can take claim shop/a (x: ")
+
+
+@pytest.mark.parametrize("nodes", [[node("y", "Unknown", disk="fast")], []], ids=["away", "deleted"])
+def test_after_a_failover_a_volume_stays_on_its_node_even_if_that_is_lost(nodes):
+    state = State(*claim("a"), pod("db", "a", node_selector={"disk": "fast"}))
+    first = planned(state, node("x"), node("y", disk="fast"))
+    second = planned(state, node("x"), *nodes, orders=[first.groups[0][0].order])
+    assert (places(second), second.missing, second.steps) == ({"a": "y"}, [], first.steps)
 
 
 @pytest.mark.parametrize("name", ["replicated", "unknown"])

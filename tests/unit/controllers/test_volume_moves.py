@@ -136,6 +136,37 @@ def test_a_restore_fills_a_new_volume_before_it_stops_the_pods(story: Story):
     assert story.record.spec.size_bytes == 3 * GI
 
 
+def begin_restore_from_backup(story, storage_class, until):
+    story.restore = ClaimRestore(spec=ClaimRestoreSpec(claim_name="data", backup_restore_uid="whole"))
+    story.restore.metadata.uid, story.restore.metadata.namespace = "order", "default"
+    story.restore.spec.node_name, story.restore.spec.storage_class_name = "n2", storage_class
+    story.restore.status.backup.may_stop = True
+    # The controller looks at pods only for a move.
+    story.pod.Clear()
+    story.run(until)
+
+
+@pytest.mark.parametrize("lost", ["n1", "n2"], ids=["old node", "new node"])
+@pytest.mark.parametrize("storage_class", ["local-path", "replicated"])
+@pytest.mark.parametrize(("phase", "end"), [("Stopping", "Failed"), ("Binding", "Succeeded")])
+def test_a_lost_node_ends_a_restore_from_a_backup_only_until_its_pods_have_stopped(
+    story, lost, storage_class, phase, end
+):
+    old = story.claim.spec.volume_name
+    begin_restore_from_backup(story, storage_class, phase)
+    assert story.restore.status.backup.stopped == (phase == "Binding")
+    story.nodes[lost].status.ClearField("conditions")
+    story.restore.status.backup.may_bind = True
+    assert story.run() == [end]
+    assert (story.claim.spec.volume_name == old) == (end == "Failed")
+
+
+def test_a_restore_from_a_backup_binds_no_volume_of_a_deleted_node(story):
+    begin_restore_from_backup(story, "local-path", "Binding")
+    story.nodes = {name: node for name, node in story.nodes.items() if name != "n2"}
+    assert (story.run(), story.restore.status.message) == (["Failed"], "there is no node 'n2'")
+
+
 @pytest.mark.parametrize(("name", "declared"), [("data", "local-path"), ("copy", "replicated")])
 def test_a_new_claim_is_as_large_and_replicated_as_its_source(story: Story, name: str, declared: str):
     story.claim = story.volume = None
