@@ -196,9 +196,9 @@ class Inventory:
             for name in sorted(wanted - {each.name for each in pod.spec.volumes}):
                 self.warnings.append(f"{_title(pod)} has no volume {name[:63]!r}, which its annotation names")
             for each in pod.spec.volumes:
-                if not (
-                    each.HasField("empty_dir") or each.HasField("nfs") or may_hold_data(each.host_path.path)
-                ):
+                path = each.host_path.path
+                is_folder = each.HasField("empty_dir") or each.HasField("nfs")
+                if not (is_folder or may_hold_data(path) or (path and each.name in wanted)):
                     continue
                 source = _source_of(each)
                 if each.name not in wanted:

@@ -92,7 +92,7 @@ class Keeper:
             found = await self._backups()
             waiting = [each for each in found if backups.is_unfinished(each) and not each.spec.remove]
         finished = [each for each in found if not (backups.is_unfinished(each) or each.spec.remove)]
-        own = backups.newest_first(each for each in finished if each.status.owner == self._owner)
+        own = self._own(found)
         await self._change(partial(schedule.sum_up, own=own, now=clock.wall()))
         if waiting or is_creating:
             if not is_creating:
@@ -114,6 +114,11 @@ class Keeper:
     async def _backups(self) -> list[ClusterBackup]:
         listed = await self._client.list(ClusterBackup)
         return [each for each in listed.items if each.spec.target_name == self.target.record.metadata.name]
+
+    def _own(self, found: Sequence[ClusterBackup]) -> list[ClusterBackup]:
+        """This cluster's finished ones, the newest first."""
+        finished = (each for each in found if not (backups.is_unfinished(each) or each.spec.remove))
+        return backups.newest_first(each for each in finished if each.status.owner == self._owner)
 
     async def _change(self, edit: Callable[[BackupTarget], None]) -> None:
         self.target.record = await records.change(self._client, self.target.record, edit)
@@ -145,7 +150,7 @@ class Keeper:
             volumes = await target.for_nodes(schedule.volumes_repository(target.record), may_create=True)
             nodes = (await self._client.list(Node)).items if before.warnings or not before.phase else []
             problems = await gather_bounded(self._problem_of(node.metadata.name, volumes) for node in nodes)
-            problems.append(await asyncio.to_thread(self._same_disk))
+            problems += [await asyncio.to_thread(self._same_disk), self._coming_loss(await self._backups())]
         except (H9sError, OSError) as error:
             await self._note(phase=backups.FAILED, message=str(error))
             self._next_check = clock.monotonic() + _RETRY_SECONDS
@@ -158,6 +163,12 @@ class Keeper:
         folder = Path(self.target.record.spec.url)
         is_same = folder.is_absolute() and folder.stat().st_dev == self._apiserver_config.stat().st_dev
         return f"{folder} is on the same disk as the cluster's data, and would be lost with it" * is_same
+
+    def _coming_loss(self, found: Sequence[ClusterBackup]) -> str:
+        record = self.target.record
+        count = len(schedule.expired(record.spec, self._own(found))) if schedule.is_new(record) else 0
+        cure = "to keep them, raise --keep-daily, --keep-weekly or --keep-monthly with `backup target set`"
+        return f"after the next scheduled backup, {count} of the older ones will go: {cure}" * bool(count)
 
     async def _problem_of(self, node: str, repository: Repository) -> str:
         try:
@@ -228,7 +239,10 @@ class Keeper:
         target = self.target
         status = target.record.status
         asked = [each for each in found if each.spec.remove]
-        doomed = [*asked, *schedule.expired(target.record.spec, own)]
+        doomed = [
+            *asked,
+            *([] if schedule.is_new(target.record) else schedule.expired(target.record.spec, own)),
+        ]
         for backup in doomed:
             if not backup.status.snapshot or backup.status.owner != self._owner:
                 await self._client.commit([operations.delete(backup)])

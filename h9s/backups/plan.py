@@ -5,8 +5,9 @@ from __future__ import annotations
 import copy
 import hashlib
 from collections import Counter
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import PurePosixPath
 from typing import cast
 
 from h9s._pb.api_pb2 import Operation
@@ -62,6 +63,21 @@ class Delivery:
     part: BackupPart
     node: str = ""
     order: ClaimRestore | None = None
+
+    @property
+    def path(self) -> PurePosixPath:
+        """Of a host path or an NFS export."""
+        source = self.part.source
+        return PurePosixPath(source.nfs.path or source.host_path.path or source.local.path)
+
+
+def queues_of(deliveries: Iterable[Delivery]) -> list[list[Delivery]]:
+    """One for each node and NFS server. A folder comes before those inside it, which would make it look
+    filled."""
+    queues: dict[str, list[Delivery]] = {}
+    for each in sorted(deliveries, key=lambda each: len(each.path.parts)):
+        queues.setdefault(each.part.source.nfs.server or each.node, []).append(each)
+    return list(queues.values())
 
 
 class Plan:
@@ -213,7 +229,10 @@ class Plan:
                 self._deliveries[key] = Delivery(part)
             elif self._spec.namespace:
                 lack = f"the files of {object_name(new)} ({part.problem if part else 'not covered'})"
-                self.missing += [f"the backup lacks {lack}"] if self._spec.claim_name else []
+                if self._spec.claim_name:
+                    self.missing.append(f"the backup lacks {lack}")
+                elif part is not None and current is None:
+                    self._refuse_to_start_without(part)
                 self.steps.append(f"leave out {lack}")
             if current is None:
                 self._create(new, saved)
@@ -290,6 +309,16 @@ class Plan:
                 else:
                     why = part.problem or "`howbectl backup get` has its files"
                     self.steps.append(f"leave out {backups.part_name(part)}: {why}")
+                    if not (spec.copy_to or any(uses(pod, part) for pod in self._present.pods)):
+                        self._refuse_to_start_without(part)
+
+    def _refuse_to_start_without(self, part: BackupPart) -> None:
+        """Its pods would take an empty folder for their data."""
+        if is_awaited(part) and self._spec.existing != backups.KEEP:
+            self.missing.append(
+                f"the backup lacks {backups.part_name(part)} (at that time, {part.problem}): use another "
+                "backup, or say --keep-existing to start its pods on what the folder has"
+            )
 
     # -- nodes and classes
 

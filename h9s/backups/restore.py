@@ -1,6 +1,6 @@
 """Carries out a BackupRestore. After a failover it is planned again, and finds its ClaimRestores by name.
 
-Nothing that exists changes before all data has arrived and the apiservers have agreed to all objects. Then
+No claim or object changes before all data has arrived and the apiservers have agreed to all objects. Then
 the pods of the claims that are replaced stop, the objects are written, and those claims get their volumes:
 so no program meets the data of another version.
 """
@@ -39,7 +39,7 @@ from h9s.api.loaded_images import size_text
 from h9s.api.objects import kind_of_any, object_name
 from h9s.backups import objects, records
 from h9s.backups.inventory import node_problem, uses, would_use
-from h9s.backups.plan import Delivery, Plan, Present
+from h9s.backups.plan import Delivery, Plan, Present, queues_of
 from h9s.backups.target import Target
 from h9s.backups.trial import download, download_anywhere
 from h9s.client import operations
@@ -201,7 +201,9 @@ class Restoration:
                 f"it would replace {', '.join(records.at_most(plan.replaced, 3))}: say --replace, "
                 "--keep-existing, or --as NAMESPACE for a copy"
             )
-        first = [] if plan.namespace is None else [operations.create(plan.namespace)]
+        await self._try_writes(plan, [] if plan.namespace is None else [operations.create(plan.namespace)])
+
+    async def _try_writes(self, plan: Plan, first: list[Operation]) -> None:
         claims = [[operations.create(claim)] for claim in plan.new_claims]
         for commit in _commits([*claims, *plan.writes]):
             await self._client.commit([*first, *commit], dry_run=True)
@@ -216,11 +218,11 @@ class Restoration:
         await self._deliver([each for each in deliveries if each.order])
         for digest, images in plan.images.items():
             await self._load(digest, images)
-        if folders := [each for each in deliveries if not each.order]:
-            await self._deliver(folders)
-            await self._note(has_changed=True)
+        await self._deliver([each for each in deliveries if not each.order])
         orders = [each.order for each in deliveries if each.order]
         await self._allow(orders, "may_stop", lambda order: order.status.backup.stopped)
+        # Others may have written objects during the download.
+        await self._try_writes(plan, [])
         await self._note(has_changed=True)
         # Before the objects: a StatefulSet would make itself an empty claim.
         await self._allow([each for each in orders if each.spec.create_only], "may_bind", snapshots.is_over)
@@ -278,20 +280,33 @@ class Restoration:
             await self._note(has_changed=True)
             return True
 
-        async def restore_group(group: Sequence[Delivery]) -> None:
-            await self._deliver(group)
+        async def restore_claims(group: Sequence[Delivery]) -> None:
+            await self._deliver([each for each in group if each.order])
             orders = [each.order for each in group if each.order]
             await self._allow(orders, "may_stop", lambda order: order.status.backup.stopped)
             await self._allow(orders, "may_bind", snapshots.is_over)
 
         async def restore_on(node: str) -> None:
             for group in plan.groups:
-                if group[0].node == node and not await attempt(restore_group(group)):
+                has_claims = group[0].node == node and any(each.order for each in group)
+                if has_claims and not await attempt(restore_claims(group)):
                     unfilled.extend(each.part for each in group)
+
+        async def fill(queue: Sequence[Delivery]) -> None:
+            failed: list[Delivery] = []
+            for each in queue:
+                # The next attempt must find the outer folder empty.
+                is_inside = any(each.path.is_relative_to(outer.path) for outer in failed)
+                if is_inside or not await attempt(self._download(each)):
+                    failed.append(each)
+            unfilled.extend(each.part for each in failed)
 
         for digest, images in plan.images.items():
             await attempt(self._load(digest, images))
         await gather_bounded(map(restore_on, {group[0].node for group in plan.groups}))
+        await gather_bounded(
+            map(fill, queues_of(it for group in plan.groups for it in group if not it.order))
+        )
         for pod in (await self._client.list(Pod)).items:
             if any(gate.name == GATE for gate in pod.spec.scheduling_gates):
                 await self._release(pod, plan, unfilled)
@@ -348,12 +363,11 @@ class Restoration:
     # -- parts
 
     async def _deliver(self, deliveries: Sequence[Delivery]) -> None:
-        async def deliver_to(node: str) -> None:
-            for each in deliveries:
-                if each.node == node:
-                    await self._download(each)
+        async def work_off(queue: Sequence[Delivery]) -> None:
+            for each in queue:
+                await self._download(each)
 
-        await gather_bounded(map(deliver_to, {each.node for each in deliveries}))
+        await gather_bounded(map(work_off, queues_of(deliveries)))
 
     async def _download(self, delivery: Delivery) -> None:
         part, order = delivery.part, delivery.order
@@ -378,6 +392,8 @@ class Restoration:
             await download(self._target, self._backup, delivery.node, job, on_news)
         if order is not None:
             await self._until(order, lambda it: it.status.phase != snapshots.UNPACKING)
+        else:
+            await self._note(has_changed=True)
         self._bytes_done[key] = part.size_bytes
 
     async def _load(self, digest: str, images: Sequence[LoadedImage]) -> None:

@@ -67,6 +67,12 @@ def backup_to_try(target: BackupTarget, own: Sequence[ClusterBackup], now: float
     return newest
 
 
+def is_new(target: BackupTarget) -> bool:
+    """Whether its schedule has not started a backup yet. Until then retention waits: the target may have
+    been added again, and has forgotten how many backups it kept."""
+    return target.status.last_schedule_time.seconds <= target.status.owner_time.seconds
+
+
 def expired(spec: BackupTargetSpec, own: Sequence[ClusterBackup]) -> list[ClusterBackup]:
     """The scheduled backups that retention does not keep. Only days, weeks and months that have a backup
     count, so neither a long failure nor a wrong clock empties the target."""

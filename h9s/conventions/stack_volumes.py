@@ -43,7 +43,8 @@ HELPER_IMAGE = f"{SANDBOX_REPOSITORY}:1"
 #: archive, and `unpack FOLDER` reads one. `list` names the VOLUMEs that end with the container.
 ARCHIVE, PACK, UNPACK, LIST = "/h9s/archive", "pack", "unpack", "list"
 
-_NO_DATA = re.compile(r"/(?:dev|proc|sys|run|var/run|etc/localtime|etc/timezone)(?:/|$)")
+#: Desktops mount disks below /run/media.
+_NO_DATA = re.compile(r"/(?:dev|proc|sys|(?:var/)?run(?!/media(?:/|$))|etc/localtime|etc/timezone)(?:/|$)")
 
 
 def may_hold_data(host_path: str) -> bool:

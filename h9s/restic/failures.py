@@ -63,6 +63,8 @@ _CAUSES: tuple[tuple[str, type[H9sError], str], ...] = (
     ),
 )
 _RETRY = re.compile(r"(.*?) returned error, retrying after \S+:")
+#: In the URL of a REST server or a proxy. restic repeats one that it cannot parse.
+_PASSWORD = re.compile(r"(://[^:/@\s]*:)\S*@")
 _LONGEST = 300
 
 
@@ -74,7 +76,7 @@ def complaint_of(line: bytes) -> tuple[str, str]:
         item = fields.get("item", "")
         error = fields.get("error") or {}
         text = fields.get("message") or f"{item}: {error.get('message', 'it cannot be read')}"
-    return text.removeprefix("Fatal: ").partition("\n")[0], item
+    return _PASSWORD.sub(r"\1***@", text.removeprefix("Fatal: ").partition("\n")[0]), item
 
 
 def retried_operation(complaint: str) -> str:

@@ -6,6 +6,7 @@ import io
 import json
 import os
 import shutil
+import signal
 import subprocess
 import tarfile
 from pathlib import Path
@@ -55,6 +56,15 @@ spec:
 """
 MONDAY = "{apiVersion: h9s.io/v1, kind: ClusterBackup, metadata: {name: monday}, spec: {targetName: away}}"
 RESTORE = "{apiVersion: h9s.io/v1, kind: BackupRestore, metadata: {name: again}, spec: {backupName: other}}"
+FOLDERS = """
+apiVersion: v1
+kind: Pod
+metadata: {name: web, annotations: {h9s.io/backup-volumes: "uploads,app"}}
+spec:
+  terminationGracePeriodSeconds: 0
+  containers: [{name: web, image: busybox, command: [sleep, "1000"]}]
+  volumes: [{name: uploads, hostPath: {path: %(app)s/uploads}}, {name: app, hostPath: {path: %(app)s}}]
+"""
 OTHERS = """
 apiVersion: v1
 kind: Service
@@ -110,7 +120,8 @@ class Site:
             self.coordinator = subprocess.Popen(command, stderr=log)
 
     def run(self, line, *more, stdin=None):
-        arguments = ["--config", self.cluster.layout.admin_config, "-n", self.namespace, *line.split(), *more]
+        namespace = ["-n", self.namespace] if self.namespace else []
+        arguments = ["--config", self.cluster.layout.admin_config, *namespace, *line.split(), *more]
         return CliRunner().invoke(program.howbectl, list(map(str, arguments)), input=stdin)
 
     def ok(self, line, *more, stdin=None):
@@ -289,6 +300,47 @@ def test_files_come_back_without_h9s_and_backups_without_their_objects(site, tmp
     assert "is not on the target any more" in site.ok("backup describe tuesday")
 
 
+def test_nothing_is_restored_if_an_object_gets_in_the_way_during_the_download(site):
+    site.ok("backup create monday")
+    site.write("tuesday")
+    site.ok("delete secret login")
+    order = {"backupName": "monday", "namespace": "shop", "existing": "Replace", "confirmed": True}
+    restore = {
+        "apiVersion": "h9s.io/v1",
+        "kind": "BackupRestore",
+        "metadata": {"name": "late"},
+        "spec": order,
+    }
+    howbelet = site.cluster.record(site.get("pod db-0")["spec"]["nodeName"]).pid
+    os.kill(howbelet, signal.SIGSTOP)
+    try:
+        site.ok("create -f -", stdin=json.dumps(restore))
+        block_until(lambda: site.get("claimrestores")["items"])
+        site.ok("create secret generic login")
+    finally:
+        os.kill(howbelet, signal.SIGCONT)
+    block_until(lambda: site.get("backuprestore late")["status"]["phase"] != "Running")
+    assert site.get("backuprestore late")["status"]["message"].endswith("Nothing was restored")
+    assert (site.folder("data") / "note").read_text() == "tuesday "
+    site.ok("delete backuprestore late")
+
+
+def test_a_host_path_comes_back_whole_although_another_lies_inside(site, tmp_path):
+    app = tmp_path / "app"
+    (app / "uploads").mkdir(parents=True)
+    (app / "settings").write_text("dark")
+    (app / "uploads/photo").write_text("cat")
+    site.ok("delete statefulset/db pvc/data-db-0 pvc/log-db-0")
+    site.ok("apply -f -", stdin=FOLDERS % {"app": app})
+    site.ok("wait --for=condition=Ready pod/web")
+    site.ok("backup create monday")
+    for what in ("-n shop", "--lost"):
+        shutil.rmtree(app)
+        site.namespace = "" if what == "--lost" else "shop"
+        site.ok(f"backup restore monday {what}")
+        assert [(app / name).read_text() for name in ("settings", "uploads/photo")] == ["dark", "cat"]
+
+
 def test_the_schedule_makes_backups_and_retention_removes_them(site):
     def complete():
         found = site.get("clusterbackups")["items"]
@@ -300,6 +352,19 @@ def test_the_schedule_makes_backups_and_retention_removes_them(site):
     site.ok("backup target set away --keep-daily 1 --keep-weekly 0 --keep-monthly 0 --schedule", "@every 1s")
     first = block_until(complete)[0]
     assert block_until(lambda: first not in (names := complete()) and names)[0] > first
+
+
+def test_a_target_that_is_added_again_warns_before_retention_removes_anything(site):
+    site.ok("delete statefulset/db pvc/data-db-0 pvc/log-db-0")
+    for name in ("monday", "tuesday"):
+        site.ok("create -f -", stdin=MONDAY.replace("monday", name).replace("away", "away, scheduled: true"))
+        site.ok(f"wait clusterbackup/{name} --for=jsonpath={{.status.phase}}=Complete")
+    site.ok("backup target rm away")
+    block_until(lambda: not site.get("clusterbackups")["items"])
+    assert "1 of the older ones will go" in site.ok(site.adding)
+    # A trial comes after any cleanup.
+    site.ok("backup verify tuesday")
+    assert len(site.get("clusterbackups")["items"]) == 2
 
 
 def test_a_damaged_pack_restores_nothing_and_the_next_backup_is_whole(site):

@@ -17,6 +17,7 @@ from h9s._pb import core_pb2
 from h9s._pb.cluster_backups_pb2 import BackupJobRequest, BackupJobResponse, BackupPart
 from h9s._pb.volumes_pb2 import PersistentVolume
 from h9s.api import backups, storage
+from h9s.api.pods import is_active
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.errors import DiskFullError, RefusedError
 from h9s.kubelet.backups.hooks import between_hooks
@@ -119,8 +120,20 @@ class Transfers:
                     part.frozen_milliseconds = round(capture.frozen_seconds * 1000)
                     await self._store(job, [part], [capture.folders[part.volume_name]])
             for part in live:
-                async with self._opened(part) as folder:
-                    await self._store(job, [part], [folder], is_live=True)
+                await self._store_live(job, part)
+
+    async def _store_live(self, job: BackupJobRequest.Upload, part: BackupPart) -> None:
+        """Files may vanish meanwhile, but not because the whole folder is being removed."""
+        async with self._opened(part) as folder:
+            inode = await asyncio.to_thread(_inode, folder)
+            await self._store(job, [part], [folder], is_live=True)
+            if await asyncio.to_thread(_inode, folder) != inode:
+                raise RefusedError(f"{folder} was removed or replaced while it was read")
+        # A removal that has only begun shows in the objects.
+        if part.type == backups.CLAIM:
+            await self._volume(part)
+        elif not part.source.ByteSize():
+            self._empty_dir(part)
 
     async def _store(
         self,
@@ -235,15 +248,19 @@ class Transfers:
         elif path := source.host_path.path or source.local.path:
             # restic would store a link, and not what it leads to.
             folder = await asyncio.to_thread(Path(path).resolve)
-            if any(own.is_relative_to(folder) for own in (self._node.context.data_dir, Path("/etc/h9s"))):
+            if await asyncio.to_thread(_has_keys, folder, self._node.context.data_dir, self._node.store.root):
                 raise RefusedError(f"{folder} has keys of the cluster, which other nodes must not read")
             yield folder
         else:
-            pod_name, _, name = part.name.partition("/")
-            pod = self._node.context.desired.find(part.namespace, pod_name) or core_pb2.Pod()
-            if (volume := next((each for each in pod.spec.volumes if each.name == name), None)) is None:
-                raise RefusedError("its pod was deleted meanwhile")
-            yield volumes.empty_dirs.path(pod, volume)
+            yield self._empty_dir(part)
+
+    def _empty_dir(self, part: BackupPart) -> Path:
+        pod_name, _, name = part.name.partition("/")
+        pod = self._node.context.desired.find(part.namespace, pod_name) or core_pb2.Pod()
+        volume = next((each for each in pod.spec.volumes if each.name == name), None)
+        if volume is None or not is_active(pod):
+            raise RefusedError("its pod has ended meanwhile")
+        return self._node.volumes.empty_dirs.path(pod, volume)
 
     async def _volume(self, part: BackupPart) -> PersistentVolume:
         context = self._node.context
@@ -272,6 +289,23 @@ async def _sync(path: Path) -> None:
     ended = await run_program(("sync", "--file-system", str(path)), seconds=_SYNC_SECONDS)
     if ended.code:
         raise RefusedError(ended.errors.strip())
+
+
+def _inode(path: Path) -> int | None:
+    return path.stat().st_ino if path.exists() else None
+
+
+def _has_keys(folder: Path, data_dir: Path, volumes: Path) -> bool:
+    """Whether it is above or among h9s' own files. An installed machine and `h9s up` keep those of all
+    their programs beside the howbelet's."""
+    state = data_dir.resolve()
+    if any(state.with_name(name).exists() for name in ("machine.yaml", "howbectl.yaml")):
+        state = state.parent
+    is_volume = folder.is_relative_to(volumes.resolve())
+    return any(
+        own.is_relative_to(folder) or (folder.is_relative_to(own) and not is_volume)
+        for own in (state, Path("/etc/h9s").resolve())
+    )
 
 
 def _has_data(path: Path) -> bool:

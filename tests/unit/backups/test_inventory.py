@@ -106,17 +106,24 @@ def test_every_volume_is_taken_missing_or_named():
     ]
 
 
-def planned(state, *nodes, orders=()):
+@pytest.mark.parametrize(("path", "is_named"), [("/run/media/ann/disk", True), ("/run/app", False)])
+def test_a_host_path_that_is_asked_for_is_taken_wherever_it_lies(path, is_named):
+    folder = [{"name": "data", "host_path": {"path": path}}]
+    asking = pod("web", annotations={backups.INCLUDED_VOLUMES[0]: "data"}, volumes=folder)
+    assert [part.name for part in Inventory(State(asking)).parts] == ["web/data"]
+    assert (path in Inventory(State(pod("web", volumes=folder))).not_covered[0]) == is_named
+
+
+def planned(state, *nodes, orders=(), pods=(), **spec):
     """Into a cluster that has nothing but these nodes, which lack DRBD."""
     backup = ClusterBackup(status={"parts": Inventory(state).parts})
     for part in backup.status.parts:
-        part.snapshot = "abc"
+        part.snapshot = "" if part.problem else "abc"
     classes = {each.metadata.name: each for each in (local_path_class(), replicated_class())}
     made = {each.metadata.name: each for each in orders}
-    present = Present({}, {each.metadata.name: each for each in nodes}, classes, {}, (), made)
-    return Plan(
-        BackupRestore(spec={"namespace": "shop"}), backup, state, state.of(PersistentVolumeClaim), present
-    )
+    present = Present({}, {each.metadata.name: each for each in nodes}, classes, {}, (), made, pods)
+    restore = BackupRestore(spec={"namespace": "shop", **spec})
+    return Plan(restore, backup, state, state.of(PersistentVolumeClaim), present)
 
 
 def places(plan):
@@ -155,6 +162,15 @@ def test_the_files_of_a_daemon_set_go_only_where_its_affinity_allows(source, exp
     plan = planned(State(owner, daemon), node("x"), node("y"), node("z", meter="yes"))
     assert places(plan) == expected
     assert bool(plan.missing) != bool(expected)
+
+
+def test_no_pod_is_started_unasked_on_a_host_path_that_the_backup_lacks():
+    folder = [{"name": "data", "host_path": {"path": "/data"}}]
+    web = pod("web", on="dead", annotations={backups.INCLUDED_VOLUMES[0]: "data"}, volumes=folder)
+    state = State(web)
+    assert "lacks volume shop/web/data (at that time, node 'dead'" in planned(state, node("x")).missing[0]
+    assert not planned(state, node("x"), existing=backups.KEEP).missing
+    assert not planned(state, node("x"), pods=[web]).missing
 
 
 def test_a_volume_goes_only_where_its_pod_can_run():
