@@ -21,8 +21,9 @@ from h9s.pki import Identity, make_csr
 
 logger = logging.getLogger(__name__)
 
-#: Longer than an election: the time between two looks, and for each answer.
-_SECONDS = 2.0
+_ANSWER_SECONDS = 2.0
+#: Between two looks. Servers that have just started can need several rounds to elect a leader.
+_ELECTION_SECONDS = 6.0
 
 
 async def follow_restores(
@@ -35,11 +36,11 @@ async def follow_restores(
         transport = GrpcTransport(replace(client.config, generation=None), changed_options=UNHURRIED_OPTIONS)
         try:
             found = await _successor(client, transport)
-            await asyncio.sleep(_SECONDS)
+            await asyncio.sleep(_ELECTION_SECONDS if found else _ANSWER_SECONDS)
             if found and (server := await _successor(client, transport)):
                 key, signing = make_csr(Identity.of_certificate(client.config.certificate).name)
                 request = RENEW_CERTIFICATE.request(certificate_signing_request_pem=signing)
-                answer = await transport.unary(server, RENEW_CERTIFICATE, request, timeout=_SECONDS)
+                answer = await transport.unary(server, RENEW_CERTIFICATE, request, timeout=_ANSWER_SECONDS)
                 renewal.save(replace(client.config, certificate=answer.certificate_pem, key=key))
                 logger.warning("this node now belongs to the restored cluster at %s", server)
                 # This finds its servers, and stores them for the other daemons.
@@ -56,7 +57,7 @@ async def _successor(client: Client, transport: GrpcTransport) -> str:
 
     async def ask(server: str) -> None:
         try:
-            status = await transport.unary(server, STATUS, STATUS.request(), timeout=_SECONDS)
+            status = await transport.unary(server, STATUS, STATUS.request(), timeout=_ANSWER_SECONDS)
             if status.leader_id:
                 working[generations.of_cluster(status.cluster_id)] = server
         except H9sError as error:

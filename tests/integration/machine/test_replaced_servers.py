@@ -195,6 +195,9 @@ async def test_three_old_servers_and_a_restore_at_the_address_of_one(machines, t
     with pytest.raises(RefusedError, match=r"has m3\."):
         await ready(first)
     await machines.start(second[1])
+    # A worker stays only with servers that have a leader.
+    async with client_of(second[1].admin_config) as client:
+        await client.list(core_pb2.Node)
     async with howbelet(worker):
         node = await node_in(second)
         await ready(first)
