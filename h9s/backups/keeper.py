@@ -165,8 +165,8 @@ class Keeper:
         return f"{folder} is on the same disk as the cluster's data, and would be lost with it" * is_same
 
     def _coming_loss(self, found: Sequence[ClusterBackup]) -> str:
-        record = self.target.record
-        count = len(schedule.expired(record.spec, self._own(found))) if schedule.is_new(record) else 0
+        record, own = self.target.record, self._own(found)
+        count = len(schedule.expired(record.spec, own)) if schedule.is_new(record, own) else 0
         cure = "to keep them, raise --keep-daily, --keep-weekly or --keep-monthly with `backup target set`"
         return f"after the next scheduled backup, {count} of the older ones will go: {cure}" * bool(count)
 
@@ -239,10 +239,8 @@ class Keeper:
         target = self.target
         status = target.record.status
         asked = [each for each in found if each.spec.remove]
-        doomed = [
-            *asked,
-            *([] if schedule.is_new(target.record) else schedule.expired(target.record.spec, own)),
-        ]
+        expired = [] if schedule.is_new(target.record, own) else schedule.expired(target.record.spec, own)
+        doomed = [*asked, *expired]
         for backup in doomed:
             if not backup.status.snapshot or backup.status.owner != self._owner:
                 await self._client.commit([operations.delete(backup)])

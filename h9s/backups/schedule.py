@@ -67,10 +67,11 @@ def backup_to_try(target: BackupTarget, own: Sequence[ClusterBackup], now: float
     return newest
 
 
-def is_new(target: BackupTarget) -> bool:
-    """Whether its schedule has not started a backup yet. Until then retention waits: the target may have
-    been added again, and has forgotten how many backups it kept."""
-    return target.status.last_schedule_time.seconds <= target.status.owner_time.seconds
+def is_new(target: BackupTarget, own: Sequence[ClusterBackup]) -> bool:
+    """Whether it has got no scheduled backup since it was added. Until then retention waits: the target may
+    have been added again, and has forgotten how many backups it kept."""
+    added = target.status.owner_time.seconds
+    return not any(each.spec.scheduled and each.status.start_time.seconds > added for each in own)
 
 
 def expired(spec: BackupTargetSpec, own: Sequence[ClusterBackup]) -> list[ClusterBackup]:

@@ -359,6 +359,9 @@ def test_a_target_that_is_added_again_warns_before_retention_removes_anything(si
     for name in ("monday", "tuesday"):
         site.ok("create -f -", stdin=MONDAY.replace("monday", name).replace("away", "away, scheduled: true"))
         site.ok(f"wait clusterbackup/{name} --for=jsonpath={{.status.phase}}=Complete")
+        if name == "monday":
+            # The last proven one stays, but only its object knows of the trial.
+            site.ok("backup verify monday")
     site.ok("backup target rm away")
     block_until(lambda: not site.get("clusterbackups")["items"])
     assert "1 of the older ones will go" in site.ok(site.adding)
