@@ -13,6 +13,9 @@ from pathlib import Path
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.poly1305 import Poly1305
 
+from h9s._pb.cluster_backups_pb2 import ResticRepository
+from h9s.restic.repository import Repository
+
 PASSWORD = "correct horse-7"
 
 
@@ -52,6 +55,13 @@ def _sealed(key: bytes, document: object) -> bytes:
 
 def _text(data: bytes) -> str:
     return base64.b64encode(data).decode()
+
+
+def repository_at(url, **fields):
+    """As h9s opens it, with the user's password."""
+    access = ResticRepository(url=str(url), password=PASSWORD, timeout_seconds=100)
+    access.MergeFrom(ResticRepository(**fields))
+    return Repository(access)
 
 
 def plain_restic(repository: Path, *arguments: object) -> bytes:

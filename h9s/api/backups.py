@@ -73,6 +73,17 @@ def is_proven(backup: ClusterBackup) -> bool:
     return status.phase == COMPLETE and status.HasField("trial") and not status.trial.problem
 
 
+def volumes_repository(target: BackupTarget) -> str:
+    """Where new parts go. restic would reuse damaged data, and version 0.14 cannot repair it."""
+    count = target.status.damaged_repositories
+    return f"volumes-{count + 1}" if count else "volumes"
+
+
+def is_suspect(backup: ClusterBackup, target: BackupTarget) -> bool:
+    """Whether it may share the damaged data of another."""
+    return backup.status.repository not in ("", volumes_repository(target))
+
+
 def newest_first(backups: Iterable[ClusterBackup]) -> list[ClusterBackup]:
     """Backups of one owner. Revisions give the order, since a clock may have been wrong."""
     return sorted(

@@ -19,7 +19,7 @@ from h9s._pb.cluster_backups_pb2 import (
 from h9s.api import backups
 from h9s.api.kinds import ALL_KINDS_LEVEL
 from h9s.api.loaded_images import size_text
-from h9s.backups import records, schedule
+from h9s.backups import records
 from h9s.backups.inventory import Group, Inventory, has_hooks
 from h9s.backups.state import (
     ARCHIVE,
@@ -97,7 +97,7 @@ class Creation:
 
     async def _make(self) -> None:
         status = self._backup.status
-        status.repository = schedule.volumes_repository(self._target.record)
+        status.repository = backups.volumes_repository(self._target.record)
         repository = await self._target.for_nodes(status.repository, may_create=True)
         state = await take_state(self._client, self._apiserver_config)
         status.revision, status.objects = state.summary.header.revision, state.summary.objects
@@ -149,7 +149,7 @@ class Creation:
         except H9sError as error:
             problem = error.message
             if isinstance(error, DamagedError):
-                await give_up_repository(self._target, self._backup)
+                await give_up_repository(self._target, self._backup.status.repository)
             elif is_targets_fault(problem):
                 self._given_up[node] = problem
         for part in group.parts:

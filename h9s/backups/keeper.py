@@ -16,10 +16,10 @@ from h9s._pb.core_pb2 import Node
 from h9s.api import backups
 from h9s.backups import records, schedule
 from h9s.backups.create import Creation
-from h9s.backups.state import NAME_TAG, UID_TAG, read_description
+from h9s.backups.state import DAMAGED_TAG, NAME_TAG, UID_TAG, damage_of, read_description
 from h9s.backups.target import Target
 from h9s.backups.tasks import Tasks
-from h9s.backups.trial import try_backup
+from h9s.backups.trial import give_up_repository, try_backup
 from h9s.client import operations
 from h9s.clock import now_timestamp
 from h9s.concurrency.bounded import gather_bounded
@@ -147,7 +147,7 @@ class Keeper:
         try:
             await target.open(may_create=not before.server)
             await self._mirror()
-            volumes = await target.for_nodes(schedule.volumes_repository(target.record), may_create=True)
+            volumes = await target.for_nodes(backups.volumes_repository(target.record), may_create=True)
             nodes = (await self._client.list(Node)).items if before.warnings or not before.phase else []
             problems = await gather_bounded(self._problem_of(node.metadata.name, volumes) for node in nodes)
             problems += [await asyncio.to_thread(self._same_disk), self._coming_loss(await self._backups())]
@@ -194,20 +194,19 @@ class Keeper:
         await self._look_for_parts()
 
     async def _look_for_parts(self) -> None:
-        """Somebody may have removed their snapshots, or their whole repository."""
+        """Somebody may have removed their snapshots or their whole repository, or have found them damaged."""
         found = [
             each for each in await self._backups() if each.status.phase in (backups.COMPLETE, backups.PARTIAL)
         ]
-        there = {each.status.repository: {""} for each in found if each.status.parts}
-        for name, ids in there.items():
+        for name in sorted({each.status.repository for each in found if each.status.parts}):
+            stored = []
             with suppress(NotFoundError):
-                ids.update(each.id for each in await self.target.repository(name).snapshots())
-        for backup in found:
-            if gone := [
-                it for it in backup.status.parts if it.snapshot not in there[backup.status.repository]
-            ]:
-                message = f"{backups.part_name(gone[0])} is not on the target any more"
-                await records.note(self._client, backup, phase=backups.DAMAGED, message=message)
+                stored = await self.target.repository(name).snapshots()
+            if any(each.tag(DAMAGED_TAG) for each in stored):
+                await give_up_repository(self.target, name)
+            for backup in found:
+                if backup.status.repository == name and (message := damage_of(backup, stored)):
+                    await records.note(self._client, backup, phase=backups.DAMAGED, message=message)
 
     async def _add(self, snapshot: Snapshot, known: ClusterBackup | None) -> None:
         """`known`: its object, if a server was lost just before it could record the result."""
@@ -283,6 +282,6 @@ class Keeper:
             garbage = [each.id for each in ours if each.tag(UID_TAG) not in needed]
             await target.locked(repository, partial(Repository.forget, snapshots=garbage))
             # restic refuses to prune a damaged repository while a snapshot needs what is missing.
-            if name == schedule.volumes_repository(target.record) or len(garbage) == len(stored):
+            if name == backups.volumes_repository(target.record) or len(garbage) == len(stored):
                 await target.locked(repository, Repository.prune)
             await self._note(unswept=unswept)

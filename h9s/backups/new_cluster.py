@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import copy
 import random
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 
 from h9s._pb.apps_pb2 import DaemonSet
@@ -21,6 +22,7 @@ from h9s._pb.images_pb2 import LoadedImage
 from h9s._pb.log_pb2 import Transaction
 from h9s._pb.network_pb2 import Allocation
 from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.services_pb2 import EndpointSlice
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api import backups, pods
@@ -30,8 +32,18 @@ from h9s.apiserver.commit.object_metadata import new_uid
 from h9s.apiserver.secret_encryption import SecretEncryption
 from h9s.backups.inventory import is_awaited, is_provisioned, uses, would_use
 from h9s.backups.objects import BINDING
-from h9s.backups.state import NAME_TAG, PHASE_TAG, REVISION_TAG, UID_TAG, SavedState, read_description
-from h9s.errors import RefusedError
+from h9s.backups.state import (
+    NAME_TAG,
+    PHASE_TAG,
+    REVISION_TAG,
+    UID_TAG,
+    SavedState,
+    damage_of,
+    read_description,
+)
+from h9s.conventions.gateways import API_NAMESPACE, SLICE_PREFIX
+from h9s.errors import NotFoundError, RefusedError
+from h9s.restic.credentials import CLUSTER
 from h9s.restic.repository import Repository, Snapshot
 from h9s.store.keyspace import KeyspaceEditor
 from h9s.store.model import KeyValue
@@ -40,9 +52,10 @@ from h9s.store.snapshot import StateSnapshot
 _LISTED = 10
 
 
-async def choose_backup(repository: Repository, name: str) -> ClusterBackup:
+async def choose_backup(repository_at: Callable[[str], Repository], name: str) -> ClusterBackup:
     """The one of this name or snapshot id, or else the newest. It does not guess between clusters, nor
-    between a partial backup and an older one. Raises H9sError."""
+    between a partial or damaged backup and an older one. Raises H9sError."""
+    repository = repository_at(CLUSTER)
     stored = [each for each in await repository.snapshots() if each.tag(UID_TAG)]
     # By the clusters' revisions, since a clock may have been wrong.
     stored.sort(key=lambda each: (int(each.tag(REVISION_TAG) or 0), each.time), reverse=True)
@@ -54,6 +67,12 @@ async def choose_backup(repository: Repository, name: str) -> ClusterBackup:
     if len({each.host for each in named}) > 1:
         raise _undecided("the target has backups of several clusters", named)
     backup = await read_description(repository, named[0].id)
+    parts = []
+    if backup.status.parts:
+        with suppress(NotFoundError):
+            parts = await repository_at(backup.status.repository).snapshots()
+    if damage := damage_of(backup, parts):
+        backup.status.phase, backup.status.message = backups.DAMAGED, damage
     if not name and (problem := backups.problem_of(backup)):
         raise _undecided(f"the newest {problem}", stored)
     return backup
@@ -123,6 +142,9 @@ def _gone(state: SavedState) -> Iterator[ApiObject]:
     yield from filter(is_provisioned, state.of(PersistentVolume))
     yield from (each for each in state.of(Allocation) if each.spec.owner.kind == "Node")
     yield from (each for each in state.of(Lease) if each.metadata.namespace == backups.NAMESPACE)
+    for each in state.of(EndpointSlice):
+        if each.metadata.namespace == API_NAMESPACE and each.metadata.name.startswith(SLICE_PREFIX):
+            yield each
     # Jobs may still have to count those that have ended.
     yield from (each for each in state.of(Pod) if not pods.is_terminal(each))
 

@@ -65,6 +65,11 @@ class Delivery:
     order: ClaimRestore | None = None
 
     @property
+    def is_host_path(self) -> bool:
+        """Whether it goes into a folder of the node that is not h9s' own."""
+        return self.order is None and not self.part.source.HasField("nfs")
+
+    @property
     def path(self) -> PurePosixPath:
         """Of a host path or an NFS export."""
         source = self.part.source
@@ -335,8 +340,17 @@ class Plan:
             for each in deliveries:
                 self._assign(each, each.node)
             return deliveries
-        obstacles = {name: self._obstacle(node, group) for name, node in self._present.nodes.items()}
-        if wanted := self._spec.node_name:
+        obstacles = {
+            name: self._obstacle(node, group) or self._rival_on(name, deliveries)
+            for name, node in self._present.nodes.items()
+        }
+        # A second run must not fill the folder of another node than the one where its pod is now.
+        uids = {pod.metadata.uid for pod in group.pods}
+        has_host_path = any(each.part.source.HasField("host_path") for each in deliveries)
+        settled = {
+            pod.spec.node_name for pod in self._present.pods if pod.metadata.uid in uids and has_host_path
+        }
+        if (wanted := self._spec.node_name) and (self._spec.namespace or not any(settled)):
             obstacles = {wanted: obstacles.get(wanted, "there is no such node")}
         able = [name for name, why in obstacles.items() if not why]
         if not able:
@@ -347,11 +361,7 @@ class Plan:
             self.unplaced += group.parts
             return []
         old, load = group.parts[0].node_name, Counter(self._homes.values())
-        fixed = {*(each.node for each in deliveries), *(self._places.get(key) for key in keys)}
-        if any(each.part.source.HasField("host_path") for each in deliveries):
-            # A second run must not fill the folder of another node than the one where its pod is now.
-            uids = {pod.metadata.uid for pod in group.pods}
-            fixed |= {pod.spec.node_name for pod in self._present.pods if pod.metadata.uid in uids}
+        fixed = {*settled, *(each.node for each in deliveries), *(self._places.get(key) for key in keys)}
 
         def rank(name: str) -> tuple[object, ...]:
             fallbacks = sum(
@@ -366,6 +376,22 @@ class Plan:
         for each in deliveries:
             self._assign(each, each.node or node)
         return deliveries
+
+    def _rival_on(self, node: str, deliveries: Sequence[Delivery]) -> str:
+        """Two nodes had different files at the same path, and one node cannot have both."""
+        folders = [each for each in deliveries if each.is_host_path]
+        for other in self._deliveries.values() if folders and self._spec.existing != backups.KEEP else ():
+            if (
+                other.node == node
+                and other.is_host_path
+                and other.part.node_name != folders[0].part.node_name
+            ):
+                for each in folders:
+                    if each.path.is_relative_to(other.path) or other.path.is_relative_to(each.path):
+                        return (
+                            f"it gets the {other.path} of {other.part.node_name}, so another node must join"
+                        )
+        return ""
 
     def _obstacle(self, node: Node, group: Group) -> str:
         name = node.metadata.name
@@ -396,7 +422,7 @@ class Plan:
     def _assign(self, delivery: Delivery, node: str) -> None:
         delivery.node, order, size = node, delivery.order, size_text(delivery.part.size_bytes)
         if order is None:
-            remark = ", where its pods have to run" * (not delivery.part.source.HasField("nfs"))
+            remark = ", where its pods have to run" * delivery.is_host_path
             self.steps.append(
                 f"fill {backups.part_name(delivery.part)} if it is empty: {size} on {node}{remark}"
             )

@@ -145,7 +145,8 @@ class Restoration:
         deadline = clock.monotonic() + _NODES_SECONDS
         while (count := len(await self._able_nodes())) < (wanted if clock.monotonic() < deadline else 1):
             await self._note(
-                message=f"{count} of {wanted} nodes are ready; it waits up to 10 minutes for the others"
+                message=f"{count} of {wanted} nodes are ready; it waits up to 10 minutes for the others. To "
+                f"go on now, delete backuprestore/{self._restore.metadata.name} and restore with --lost"
             )
             await asyncio.sleep(_POLL_SECONDS)
 
@@ -231,6 +232,12 @@ class Restoration:
         await self._allow(
             [each for each in orders if not each.spec.create_only], "may_bind", snapshots.is_over
         )
+        nodes = await self._by_name(Node)
+        self._steps += [
+            f"warning: {backups.part_name(each.part)} is restored, but {problem}"
+            for each in deliveries
+            if (problem := node_problem(nodes.get(each.node), each.node))
+        ]
 
     async def _restore_owners(self, chosen: Sequence[ApiObject]) -> None:
         """Owners have new uids."""

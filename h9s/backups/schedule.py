@@ -21,19 +21,13 @@ _RETRY_BACKUP, _RETRY_TRIAL = HOUR, 6 * HOUR
 _PATIENCE = 6 * HOUR
 
 
-def volumes_repository(target: BackupTarget) -> str:
-    """Where new parts go. restic would reuse damaged data, and version 0.14 cannot repair it."""
-    count = target.status.damaged_repositories
-    return f"volumes-{count + 1}" if count else "volumes"
-
-
 def is_backup_due(target: BackupTarget, own: Sequence[ClusterBackup], now: float) -> bool:
     """However many times were missed, one backup makes up for them."""
     if target.spec.schedule == backups.NEVER:
         return False
     last = target.status.last_schedule_time.seconds
     has_failed = own and (
-        own[0].status.phase in (backups.FAILED, backups.DAMAGED) or _is_suspect(own[0], target)
+        own[0].status.phase in (backups.FAILED, backups.DAMAGED) or backups.is_suspect(own[0], target)
     )
     if has_failed and not _is_within(max(last, own[0].status.start_time.seconds), _RETRY_BACKUP, now):
         return True
@@ -107,7 +101,7 @@ def sum_up(target: BackupTarget, own: Sequence[ClusterBackup], now: float) -> No
     coordinator."""
     spec, status = target.spec, target.status
     believed = [
-        it for it in own if it.status.start_time.seconds <= now + _SKEW and not _is_suspect(it, target)
+        it for it in own if it.status.start_time.seconds <= now + _SKEW and not backups.is_suspect(it, target)
     ]
     complete = next((each.status for each in believed if each.status.phase == backups.COMPLETE), None)
     proven = next((each.status for each in believed if backups.is_proven(each)), None)
@@ -129,11 +123,6 @@ def sum_up(target: BackupTarget, own: Sequence[ClusterBackup], now: float) -> No
         if seconds:
             getattr(status, name).seconds = int(seconds)
     status.backup_problem = backups.problem_of(own[0]) if own else ""
-
-
-def _is_suspect(backup: ClusterBackup, target: BackupTarget) -> bool:
-    """Whether it may share the damaged data of another."""
-    return backup.status.repository not in ("", volumes_repository(target))
 
 
 def _next_time(spec: BackupTargetSpec, after: float) -> float:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import io
 import tarfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import aclosing
 from pathlib import Path
 from typing import cast
@@ -29,7 +29,7 @@ from h9s.errors import DamagedError, RefusedError, UnsupportedError
 from h9s.files.backup_file import MAGIC, BackupReader, encode_frame
 from h9s.files.durable import write_private
 from h9s.restic.process import in_memory
-from h9s.restic.repository import Repository
+from h9s.restic.repository import Repository, Snapshot
 from h9s.store import backup as backup_format
 from h9s.store.keyspace import KeyspaceView
 
@@ -38,6 +38,8 @@ OBJECTS, CA, CA_KEY = "cluster.backup", "ca.crt", "ca.key"
 SECRET_KEYS, JOIN_TOKENS = "secret-keys.yaml", "join-tokens.yaml"
 #: How the tags of its snapshot begin. Those of the parts have the first two.
 NAME_TAG, UID_TAG, PHASE_TAG, REVISION_TAG = "backup=", "uid=", "status=", "revision="
+#: Of a snapshot among the parts that tells other clusters in which backup a restore has met damage.
+DAMAGED_TAG = "damaged="
 
 
 class SavedState:
@@ -105,6 +107,17 @@ async def read_description(repository: Repository, snapshot: str) -> ClusterBack
         raise DamagedError(f"{DESCRIPTION} in snapshot {snapshot} is damaged: {error}") from error
     backup.status.snapshot = snapshot
     return backup
+
+
+def damage_of(backup: ClusterBackup, stored: Sequence[Snapshot]) -> str:
+    """What the snapshots in the repository of its parts show; "" if nothing. A trial of its own counts for
+    more than an earlier one's verdict: the repository may have been repaired."""
+    there = {"", *(each.id for each in stored)}
+    for part in backup.status.parts:
+        if part.snapshot not in there:
+            return f"{backups.part_name(part)} is not on the target any more"
+    is_marked = any(each.tag(DAMAGED_TAG) == backup.status.snapshot for each in stored)
+    return "a restore has met damaged data in it" * (is_marked and not backup.status.HasField("trial"))
 
 
 async def read_state(repository: Repository, backup: ClusterBackup) -> SavedState:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import tempfile
 from collections import deque
 from collections.abc import Callable
+from pathlib import Path
 
 from h9s._pb.cluster_backups_pb2 import (
     BackupJobRequest,
@@ -16,9 +18,9 @@ from h9s._pb.cluster_backups_pb2 import (
 )
 from h9s._pb.core_pb2 import Node
 from h9s.api import backups
-from h9s.backups import records, schedule
+from h9s.backups import records
 from h9s.backups.inventory import node_problem
-from h9s.backups.state import read_description, read_state
+from h9s.backups.state import DAMAGED_TAG, UID_TAG, read_description, read_state
 from h9s.backups.target import Target
 from h9s.clock import now_timestamp
 from h9s.errors import DamagedError, H9sError, RefusedError
@@ -28,13 +30,29 @@ logger = logging.getLogger(__name__)
 _NODES_TRIED = 3
 
 
-async def give_up_repository(target: Target, backup: ClusterBackup) -> None:
-    """The repository of the backup's parts is damaged: let the next backup begin a new one."""
+async def give_up_repository(target: Target, name: str) -> None:
+    """This repository of parts is damaged: let the next backup begin a new one."""
 
     def count(record: BackupTarget) -> None:
-        record.status.damaged_repositories += schedule.volumes_repository(record) == backup.status.repository
+        record.status.damaged_repositories += backups.volumes_repository(record) == name
 
     target.record = await records.change(target.client, target.record, count)
+
+
+async def _mark_as_damaged(target: Target, backup: ClusterBackup, message: str) -> None:
+    """On the target, where it outlives this cluster. The mark is removed with the backup's parts."""
+    status = backup.status
+    try:
+        uid = (await read_description(target.repository(), status.snapshot)).metadata.uid
+        tags = (UID_TAG + uid, DAMAGED_TAG + status.snapshot)
+        with tempfile.TemporaryDirectory() as folder:
+            await asyncio.to_thread(Path(folder, "damage").write_text, f"{message}\n")
+            await target.locked(
+                await target.for_nodes(status.repository),
+                lambda it: it.back_up(Path(folder), ["damage"], host=status.owner, tags=tags),
+            )
+    except (H9sError, OSError) as error:
+        logger.warning("the target has no note that %s is damaged: %s", backup.metadata.name, error)
 
 
 async def download(
@@ -55,8 +73,9 @@ async def download(
             await target.run_job(node, BackupJobRequest(download=job), on_news, repository)
     except DamagedError as error:
         message = f"{backups.part_name(job.part)}: {error.message}"
-        await give_up_repository(target, backup)
+        await give_up_repository(target, backup.status.repository)
         await records.note(target.client, backup, phase=backups.DAMAGED, message=message)
+        await _mark_as_damaged(target, backup, message)
         raise DamagedError(message) from error
     except H9sError as error:
         raise RefusedError(f"{backups.part_name(job.part)}: {error.message}") from error

@@ -36,7 +36,7 @@ def obstacle(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVol
         claims = [volume.spec.claim_ref.name for volume in held]
         restore = (
             f"restore a snapshot that another node has (`howbectl volume restore -n {namespace} SNAPSHOT "
-            "--node NODE`), or "
+            "--node NODE`) or a backup (`howbectl backup ls`), or "
         )
         return (
             f"its volume ({', '.join(claims)}) is on that machine, so the pod cannot run on another node. "

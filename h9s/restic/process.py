@@ -150,7 +150,9 @@ class Run:
                 times.append(asyncio.get_running_loop().time())
                 is_hopeless = len(times) > 2 and ("<config" in operation or failures.known_cause([complaint]))
                 if is_hopeless or (len(times) > 2 and times[-1] - times[0] > self.repository.timeout_seconds):
-                    raise failures.failure([complaint], "the target keeps failing")
+                    # Some servers have no other answer for a full disk than for any fault.
+                    guess = ", and may be full" * operation.startswith("Save(")
+                    raise failures.failure([complaint], f"the target keeps failing{guess}")
 
 
 def _usage(pid: int) -> tuple[int, int, float]:

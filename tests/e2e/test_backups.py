@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 import json
 import os
@@ -14,11 +15,13 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from h9s.backups.new_cluster import choose_backup
 from h9s.cli import root as program
+from h9s.errors import RefusedError
 from h9s.local.layout import Layout
 from h9s.local.manager import take_down
 from tests.backup_programs import system_program
-from tests.backup_targets import PASSWORD, damage_largest_pack, plain_restic, quick_target
+from tests.backup_targets import PASSWORD, damage_largest_pack, plain_restic, quick_target, repository_at
 from tests.e2e.conftest import start
 from tests.waiting import block_until
 
@@ -371,6 +374,7 @@ def test_a_target_that_is_added_again_warns_before_retention_removes_anything(si
 
 
 def test_a_damaged_pack_restores_nothing_and_the_next_backup_is_whole(site):
+    site.ok("backup create sunday")
     (site.folder("log") / "large").write_bytes(os.urandom(2**20))
     site.ok("backup create monday")
     site.write("tuesday")
@@ -385,8 +389,16 @@ def test_a_damaged_pack_restores_nothing_and_the_next_backup_is_whole(site):
     block_until(lambda: "copy" not in site.ok("get namespaces"))
     block_until(lambda: len(list(site.cluster.layout.state_dir.glob("n*/local-path/pvc-*"))) == 2)
     assert "is DAMAGED" in site.fails("backup verify monday")
+    # The target knows it too.
+    with pytest.raises(RefusedError, match="the newest backup monday is DAMAGED"):
+        asyncio.run(choose_backup(lambda name: repository_at(site.target / name), ""))
+    site.ok("backup target rm away")
+    block_until(lambda: not site.get("clusterbackups")["items"])
+    site.ok(site.adding)
+    assert site.get("clusterbackup monday")["status"]["phase"] == "Damaged"
     site.ok("backup create tuesday")
     site.ok("backup verify tuesday")
+    assert "may share data with a damaged backup: sunday\n" in site.ok("backup ls")
     shutil.rmtree(site.folder("log"))
     assert "is gone: is its disk mounted?" in site.fails("backup create wednesday")
 

@@ -57,9 +57,8 @@ class TargetBackup:
         """The cluster has its old join tokens in place of those that are empty. Raises H9sError; nothing was
         changed then."""
         spec = BackupTargetSpec(url=self.url, timeout_seconds=_TIMEOUT_SECONDS)
-        repository = Repository(access_to(spec, self.keys))
-        backup = await choose_backup(repository, self.name)
-        state = await read_state(repository, backup)
+        backup = await choose_backup(lambda name: Repository(access_to(spec, self.keys, name)), self.name)
+        state = await read_state(Repository(access_to(spec, self.keys)), backup)
         if JOIN_TOKENS in state.files:
             with in_memory(state.files[JOIN_TOKENS]) as path:
                 old = load_tokens(Path(path))

@@ -17,25 +17,19 @@ from types import SimpleNamespace
 
 import pytest
 
-from h9s._pb.cluster_backups_pb2 import BackupTarget, BackupTargetSpec, ResticRepository
+from h9s._pb.cluster_backups_pb2 import BackupTarget, BackupTargetSpec
 from h9s.backups import target as targets
 from h9s.clock import SystemClock
 from h9s.errors import DamagedError, NotFoundError, RefusedError, UnauthenticatedError, UnsupportedError
 from h9s.restic.repository import Repository
 from tests.backup_programs import conda_program, system_program
-from tests.backup_targets import PASSWORD, damage_largest_pack, quick_repository, quick_target
+from tests.backup_targets import PASSWORD, damage_largest_pack, quick_repository, quick_target, repository_at
 from tests.waiting import until
 
 
 @pytest.fixture(autouse=True, params=[system_program, conda_program], ids=["debian", "today"])
 def restic(request, monkeypatch):
     monkeypatch.setenv("PATH", f"{request.param('restic').parent}:{os.environ['PATH']}")
-
-
-def repository_at(url, **fields):
-    return Repository(
-        ResticRepository(**{"url": str(url), "password": PASSWORD, "timeout_seconds": 100} | fields)
-    )
 
 
 @pytest.fixture

@@ -319,6 +319,7 @@ def rebuild(site, old_name):
     assert "".join(site.run(f"cat {notes.STARTS} || true", on=host) for host in NEW) == notes.WHOLE
     assert "h9s.io/restore" not in site.get("cronjob thumbnails")["metadata"].get("annotations", {})
     site.run("howbectl rollout status daemonset/meters")
+    assert lab.address(OLD[0]) not in site.run("howbectl cluster status")
     block_until(lambda: site.run("howbectl logs -l app=meters").count("found started") == len(NEW))
 
 

@@ -148,6 +148,17 @@ def test_the_folders_of_a_daemon_set_go_to_different_nodes():
     assert "need a node named n2, or as many nodes as before" in fewer.missing[0]
 
 
+def test_the_host_paths_of_two_nodes_never_meet_on_one():
+    wish, folder = {backups.INCLUDED_VOLUMES[0]: "data"}, [{"name": "data", "host_path": {"path": "/data"}}]
+    pods = [pod(name, on=on, annotations=wish, volumes=folder) for name, on in (("a", "n1"), ("b", "n2"))]
+    state = State(*pods)
+    fewer = planned(state, node("x"))
+    assert places(fewer) == {"a/data": "x"}
+    assert "(x: it gets the /data of n1, so another node must join)" in fewer.missing[0]
+    again = planned(state, node("x"), node("w"), pods=[pod("a", on="x")], namespace="", node_name="w")
+    assert places(again) == {"a/data": "x", "b/data": "w"}
+
+
 @pytest.mark.parametrize(
     ("source", "expected"),
     [({"host_path": {"path": "/data"}}, {}), ({"nfs": {"server": "nas", "path": "/data"}}, {"a/data": "z"})],

@@ -39,6 +39,7 @@ def volume_on(*nodes, namespace="default", provisioner=storage.LOCAL_PATH):
         (owned("StatefulSet"), volume_on("n1"), "is off and run `howbectl delete node n1`", "can replace"),
         (owned("StatefulSet", claim="data"), volume_on("n1"), "volume (data) is on that machine", "replace"),
         (owned("ReplicaSet", claim="data"), volume_on("n1"), "howbectl volume restore", "replace"),
+        (owned("ReplicaSet", claim="data"), volume_on("n1"), "howbectl backup ls", "replace"),
         (
             owned("Job", claim="data"),
             volume_on("n1", provisioner=""),

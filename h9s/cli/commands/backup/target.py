@@ -70,10 +70,10 @@ def add(session: Session, /, name: str, url: str, **options: Any) -> None:
             if other.metadata.name == name and not other.status.server:
                 # An earlier attempt was interrupted.
                 await _delete(client, name)
-            elif other.spec.url.rstrip("/") == url.rstrip("/") or other.metadata.name == name:
-                raise CommandError(
-                    f"target {other.metadata.name!r} exists already: `backup target set` changes it"
-                )
+            elif other.metadata.name == name:
+                raise CommandError(f"target {name!r} exists already: `backup target set` changes it")
+            elif other.spec.url.rstrip("/") == url.rstrip("/"):
+                raise CommandError(f"target {other.metadata.name!r} has this URL already")
         target = BackupTarget(metadata=ObjectMeta(name=name), spec=BackupTargetSpec(url=url, **options))
         target = await _write_and_try(client, target, data)
         if target.status.phase != backups.READY:

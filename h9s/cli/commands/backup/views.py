@@ -34,6 +34,15 @@ def listing(
         rows.append((each.metadata.name, each.spec.target_name, phase, age, size, _trial(each, now), maker))
     yield align(rows) if found else "No backups yet."
     yield from backup_status.lines(targets, now)
+    for target in targets:
+        suspects = [
+            each.metadata.name
+            for each in found
+            if each.spec.target_name == target.metadata.name and each.status.phase == backups.COMPLETE
+            if backups.is_suspect(each, target)
+        ]
+        if suspects:
+            yield f"not counted, since they may share data with a damaged backup: {', '.join(suspects)}"
     for restore in restores:
         if restore.spec.confirmed and restore.status.phase != backups.SUCCEEDED:
             yield (
@@ -63,13 +72,15 @@ def description(backup: ClusterBackup, now: float) -> Iterator[str]:
             f"cluster {status.snapshot}",
         ),
     ]
+    first_with: dict[str, str] = {}
     for part in status.parts:
         is_frozen = part.snapshot and part.type == backups.CLAIM and not part.live
         frozen = f"{part.frozen_milliseconds / 1000:.2f}s" if is_frozen else "-"
-        place = f"{status.repository} {part.snapshot}" if part.snapshot else f"MISSING: {part.problem}"
-        rows.append(
-            (backups.part_name(part), part.node_name or "-", size_text(part.size_bytes), frozen, place)
-        )
+        name = backups.part_name(part)
+        first = first_with.setdefault(part.problem, name)
+        cause = part.problem if first == name else f"as {first}"
+        place = f"{status.repository} {part.snapshot}" if part.snapshot else f"MISSING: {cause}"
+        rows.append((name, part.node_name or "-", size_text(part.size_bytes), frozen, place))
     yield align(rows).rstrip()
     yield "not covered:"
     yield from (f"  {each}" for each in status.not_covered)
