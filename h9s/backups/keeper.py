@@ -168,7 +168,10 @@ class Keeper:
         record, own = self.target.record, self._own(found)
         count = len(schedule.expired(record.spec, own)) if schedule.is_new(record, own) else 0
         cure = "to keep them, raise --keep-daily, --keep-weekly or --keep-monthly with `backup target set`"
-        return f"after the next scheduled backup, {count} of the older ones will go: {cure}" * bool(count)
+        return (
+            f"retention does not keep {count} of its backups, which go after the next scheduled one: {cure}"
+            * bool(count)
+        )
 
     async def _problem_of(self, node: str, repository: Repository) -> str:
         try:
@@ -278,8 +281,9 @@ class Keeper:
             name = unswept.pop()
             repository = cluster if name == CLUSTER else await target.for_nodes(name)
             stored = [] if name == CLUSTER else await repository.snapshots()
-            ours = (each for each in stored if each.host == self._owner)
-            garbage = [each.id for each in ours if each.tag(UID_TAG) not in needed]
+            unneeded = [it for it in stored if it.host == self._owner and it.tag(UID_TAG) not in needed]
+            # A mark of damage warns of the whole repository, so it goes last.
+            garbage = [it.id for it in unneeded if len(unneeded) == len(stored) or not it.tag(DAMAGED_TAG)]
             await target.locked(repository, partial(Repository.forget, snapshots=garbage))
             # restic refuses to prune a damaged repository while a snapshot needs what is missing.
             if name == backups.volumes_repository(target.record) or len(garbage) == len(stored):

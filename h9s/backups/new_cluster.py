@@ -9,7 +9,6 @@ from __future__ import annotations
 import copy
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from datetime import UTC, datetime
 
 from h9s._pb.apps_pb2 import DaemonSet
@@ -42,7 +41,7 @@ from h9s.backups.state import (
     read_description,
 )
 from h9s.conventions.gateways import API_NAMESPACE, SLICE_PREFIX
-from h9s.errors import NotFoundError, RefusedError
+from h9s.errors import H9sError, RefusedError
 from h9s.restic.credentials import CLUSTER
 from h9s.restic.repository import Repository, Snapshot
 from h9s.store.keyspace import KeyspaceEditor
@@ -67,11 +66,13 @@ async def choose_backup(repository_at: Callable[[str], Repository], name: str) -
     if len({each.host for each in named}) > 1:
         raise _undecided("the target has backups of several clusters", named)
     backup = await read_description(repository, named[0].id)
-    parts = []
-    if backup.status.parts:
-        with suppress(NotFoundError):
-            parts = await repository_at(backup.status.repository).snapshots()
-    if damage := damage_of(backup, parts):
+    try:
+        parts = await repository_at(backup.status.repository).snapshots() if backup.status.parts else []
+        damage = damage_of(backup, parts)
+    except H9sError as error:
+        # Whoever names it still gets its objects and keys.
+        damage = f"its volumes cannot be read: {error.message}"
+    if damage:
         backup.status.phase, backup.status.message = backups.DAMAGED, damage
     if not name and (problem := backups.problem_of(backup)):
         raise _undecided(f"the newest {problem}", stored)

@@ -137,7 +137,7 @@ class Plan:
         self._add_folders(pods)
         groups = groups_of((part for part in backup.status.parts if part.type != backups.IMAGE), pods)
         # Nodes that are still there keep their own volumes, before others are spread.
-        groups.sort(key=lambda group: group.parts[0].node_name not in present.nodes)
+        groups.sort(key=lambda it: (not self._settled_on(it), it.parts[0].node_name not in present.nodes))
         #: Those of each belong to the same pods.
         self.groups = [placed for group in groups if (placed := self._place(group))]
 
@@ -334,23 +334,18 @@ class Plan:
         deliveries = [self._deliveries[key] for key in keys if key in self._deliveries]
         if not deliveries:
             return []
-        if all(each.node for each in deliveries):
+        if earlier := next((each.node for each in deliveries if each.node), ""):
             # An earlier attempt has placed them. Their ClaimRestores know what a lost node means for them.
-            self._homes[group.parts[0].node_name] = deliveries[0].node
+            self._homes[group.parts[0].node_name] = earlier
             for each in deliveries:
-                self._assign(each, each.node)
+                self._assign(each, each.node or earlier)
             return deliveries
         obstacles = {
             name: self._obstacle(node, group) or self._rival_on(name, deliveries)
             for name, node in self._present.nodes.items()
         }
-        # A second run must not fill the folder of another node than the one where its pod is now.
-        uids = {pod.metadata.uid for pod in group.pods}
-        has_host_path = any(each.part.source.HasField("host_path") for each in deliveries)
-        settled = {
-            pod.spec.node_name for pod in self._present.pods if pod.metadata.uid in uids and has_host_path
-        }
-        if (wanted := self._spec.node_name) and (self._spec.namespace or not any(settled)):
+        settled = self._settled_on(group)
+        if (wanted := self._spec.node_name) and (self._spec.namespace or not settled):
             obstacles = {wanted: obstacles.get(wanted, "there is no such node")}
         able = [name for name, why in obstacles.items() if not why]
         if not able:
@@ -361,7 +356,7 @@ class Plan:
             self.unplaced += group.parts
             return []
         old, load = group.parts[0].node_name, Counter(self._homes.values())
-        fixed = {*settled, *(each.node for each in deliveries), *(self._places.get(key) for key in keys)}
+        fixed = {*settled, *(self._places.get(key) for key in keys)}
 
         def rank(name: str) -> tuple[object, ...]:
             fallbacks = sum(
@@ -374,8 +369,25 @@ class Plan:
 
         node = self._homes[old] = min(able, key=rank)
         for each in deliveries:
-            self._assign(each, each.node or node)
+            self._assign(each, node)
         return deliveries
+
+    def _settled_on(self, group: Group) -> set[str]:
+        """Where pods use its host paths now. A second run must not fill the folder of another node."""
+        paths = {(part.namespace, part.source.host_path.path) for part in group.parts}
+        if not any(path for _, path in paths):
+            return set()
+        uids = {pod.metadata.uid for pod in group.pods}
+        users = [pod for pod in self._present.pods if pod.metadata.uid in uids]
+        if not (users or self._spec.namespace):
+            # They have been replaced.
+            users = [
+                pod
+                for pod in self._present.pods
+                for each in pod.spec.volumes
+                if each.HasField("host_path") and (pod.metadata.namespace, each.host_path.path) in paths
+            ]
+        return {pod.spec.node_name for pod in users} - {""}
 
     def _rival_on(self, node: str, deliveries: Sequence[Delivery]) -> str:
         """Two nodes had different files at the same path, and one node cannot have both."""
@@ -440,9 +452,9 @@ class Plan:
     def _class_on(self, node: str, order: ClaimRestore) -> str:
         """The one that is asked for, or else the default, or else a local one."""
         default = storage.default_class(self._present.classes.values()) or StorageClass()
-        lacks_drbd = replication.offer_of(self._present.nodes[node]).problem or replication.refusal(
-            order.status.backup.claim
-        )
+        lacks_drbd = replication.offer_of(
+            self._present.nodes.get(node, Node())
+        ).problem or replication.refusal(order.status.backup.claim)
         for name in (order.spec.storage_class_name, default.metadata.name):
             provisioner = self._provisioner(name)
             if self._spec.storage_class_name or (

@@ -216,12 +216,17 @@ class Restoration:
         if plan.namespace is not None:
             await self._client.create(plan.namespace)
         deliveries = [each for group in plan.groups for each in group]
-        await self._deliver([each for each in deliveries if each.order])
-        for digest, images in plan.images.items():
-            await self._load(digest, images)
-        await self._deliver([each for each in deliveries if not each.order])
         orders = [each.order for each in deliveries if each.order]
+        is_begun = self._restore.status.has_changed
+        if not any(each.status.backup.may_stop for each in orders):
+            await self._deliver([each for each in deliveries if each.order])
+            for digest, images in plan.images.items():
+                await self._load(digest, images)
+            await self._deliver([each for each in deliveries if not each.order])
         await self._allow(orders, "may_stop", lambda order: order.status.backup.stopped)
+        # A sound volume must not give way to one on a lost node, unless others have done so already.
+        for cause in () if is_begun else await self._on_lost_nodes(deliveries):
+            raise RefusedError(cause)
         # Others may have written objects during the download.
         await self._try_writes(plan, [])
         await self._note(has_changed=True)
@@ -232,11 +237,14 @@ class Restoration:
         await self._allow(
             [each for each in orders if not each.spec.create_only], "may_bind", snapshots.is_over
         )
+        self._steps += [f"warning: {cause}" for cause in await self._on_lost_nodes(deliveries)]
+
+    async def _on_lost_nodes(self, deliveries: Sequence[Delivery]) -> list[str]:
         nodes = await self._by_name(Node)
-        self._steps += [
-            f"warning: {backups.part_name(each.part)} is restored, but {problem}"
+        return [
+            f"the new volume of {backups.part_name(each.part)} cannot be used: {problem}"
             for each in deliveries
-            if (problem := node_problem(nodes.get(each.node), each.node))
+            if each.order and (problem := node_problem(nodes.get(each.node), each.node))
         ]
 
     async def _restore_owners(self, chosen: Sequence[ApiObject]) -> None:

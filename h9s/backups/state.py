@@ -110,14 +110,15 @@ async def read_description(repository: Repository, snapshot: str) -> ClusterBack
 
 
 def damage_of(backup: ClusterBackup, stored: Sequence[Snapshot]) -> str:
-    """What the snapshots in the repository of its parts show; "" if nothing. A trial of its own counts for
-    more than an earlier one's verdict: the repository may have been repaired."""
+    """What the snapshots in the repository of its parts show; "" if nothing. A trial that has passed since
+    counts for more than a mark: the repository may have been repaired."""
     there = {"", *(each.id for each in stored)}
     for part in backup.status.parts:
         if part.snapshot not in there:
             return f"{backups.part_name(part)} is not on the target any more"
-    is_marked = any(each.tag(DAMAGED_TAG) == backup.status.snapshot for each in stored)
-    return "a restore has met damaged data in it" * (is_marked and not backup.status.HasField("trial"))
+    passed = 0 if backup.status.trial.problem else backup.status.trial.time.seconds
+    is_marked = any(it.tag(DAMAGED_TAG) == backup.status.snapshot and it.time > passed for it in stored)
+    return "a restore has met damaged data in it" * is_marked
 
 
 async def read_state(repository: Repository, backup: ClusterBackup) -> SavedState:

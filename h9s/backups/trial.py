@@ -40,7 +40,7 @@ async def give_up_repository(target: Target, name: str) -> None:
 
 
 async def _mark_as_damaged(target: Target, backup: ClusterBackup, message: str) -> None:
-    """On the target, where it outlives this cluster. The mark is removed with the backup's parts."""
+    """On the target, where it outlives this cluster. The mark goes with its repository's last backup."""
     status = backup.status
     try:
         uid = (await read_description(target.repository(), status.snapshot)).metadata.uid

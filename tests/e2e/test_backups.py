@@ -367,7 +367,7 @@ def test_a_target_that_is_added_again_warns_before_retention_removes_anything(si
             site.ok("backup verify monday")
     site.ok("backup target rm away")
     block_until(lambda: not site.get("clusterbackups")["items"])
-    assert "1 of the older ones will go" in site.ok(site.adding)
+    assert "retention does not keep 1 of its backups" in site.ok(site.adding)
     # A trial comes after any cleanup.
     site.ok("backup verify tuesday")
     assert len(site.get("clusterbackups")["items"]) == 2
@@ -399,6 +399,10 @@ def test_a_damaged_pack_restores_nothing_and_the_next_backup_is_whole(site):
     site.ok("backup create tuesday")
     site.ok("backup verify tuesday")
     assert "may share data with a damaged backup: sunday\n" in site.ok("backup ls")
+    for name, is_marked in (("monday", True), ("sunday", False)):
+        site.ok(f"backup rm {name}")
+        block_until(lambda: "unswept" not in site.get("backuptarget away")["status"])
+        assert (b"damaged=" in plain_restic(site.target / "volumes", "snapshots", "--no-lock")) == is_marked
     shutil.rmtree(site.folder("log"))
     assert "is gone: is its disk mounted?" in site.fails("backup create wednesday")
 

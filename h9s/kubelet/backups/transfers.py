@@ -125,10 +125,14 @@ class Transfers:
     async def _store_live(self, job: BackupJobRequest.Upload, part: BackupPart) -> None:
         """Files may vanish meanwhile, but not because the whole folder is being removed."""
         async with self._opened(part) as folder:
-            inode = await asyncio.to_thread(_inode, folder)
-            await self._store(job, [part], [folder], is_live=True)
-            if await asyncio.to_thread(_inode, folder) != inode:
-                raise RefusedError(f"{folder} was removed or replaced while it was read")
+            # While it is open, no new folder can get its inode.
+            handle = await asyncio.to_thread(os.open, folder, os.O_PATH)
+            try:
+                await self._store(job, [part], [folder], is_live=True)
+                if not await asyncio.to_thread(_leads_to, folder, handle):
+                    raise RefusedError(f"{folder} was removed or replaced while it was read")
+            finally:
+                os.close(handle)
         # A removal that has only begun shows in the objects.
         if part.type == backups.CLAIM:
             await self._volume(part)
@@ -291,8 +295,8 @@ async def _sync(path: Path) -> None:
         raise RefusedError(ended.errors.strip())
 
 
-def _inode(path: Path) -> int | None:
-    return path.stat().st_ino if path.exists() else None
+def _leads_to(path: Path, handle: int) -> bool:
+    return path.exists() and os.path.samestat(path.stat(), os.fstat(handle))
 
 
 def _has_keys(folder: Path, data_dir: Path, volumes: Path) -> bool:

@@ -157,6 +157,10 @@ def test_the_host_paths_of_two_nodes_never_meet_on_one():
     assert "(x: it gets the /data of n1, so another node must join)" in fewer.missing[0]
     again = planned(state, node("x"), node("w"), pods=[pod("a", on="x")], namespace="", node_name="w")
     assert places(again) == {"a/data": "x", "b/data": "w"}
+    present = [pod("successor of a", on="x", volumes=folder), pod("b", on="", volumes=folder)]
+    assert places(planned(state, node("x"), node("w"), pods=present, namespace="")) == places(again)
+    present = [pod("a", on="", volumes=folder), pod("b", on="x", volumes=folder)]
+    assert places(planned(state, node("x"), pods=present, namespace="")) == {"b/data": "x"}
 
 
 @pytest.mark.parametrize(
@@ -192,10 +196,13 @@ def test_a_volume_goes_only_where_its_pod_can_run():
 
 @pytest.mark.parametrize("nodes", [[node("y", "Unknown", disk="fast")], []], ids=["away", "deleted"])
 def test_after_a_failover_a_volume_stays_on_its_node_even_if_that_is_lost(nodes):
-    state = State(*claim("a"), pod("db", "a", node_selector={"disk": "fast"}))
+    wish, folder = {backups.INCLUDED_VOLUMES[0]: "data"}, [{"name": "data", "host_path": {"path": "/data"}}]
+    state = State(
+        *claim("a"), pod("db", "a", annotations=wish, volumes=folder, node_selector={"disk": "fast"})
+    )
     first = planned(state, node("x"), node("y", disk="fast"))
     second = planned(state, node("x"), *nodes, orders=[first.groups[0][0].order])
-    assert (places(second), second.missing, second.steps) == ({"a": "y"}, [], first.steps)
+    assert (places(second), second.missing, second.steps) == ({"a": "y", "db/data": "y"}, [], first.steps)
 
 
 @pytest.mark.parametrize("name", ["replicated", "unknown"])

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import shutil
 from types import SimpleNamespace
 
 import pytest
@@ -62,5 +61,11 @@ async def test_a_folder_that_goes_while_it_is_read_is_not_reported(machine, tmp_
     assert await upload(machine, folder, pod=pod)
     with pytest.raises(RefusedError, match="its pod has ended meanwhile"):
         await upload(machine, folder, pod=pod, meanwhile=pod.metadata.deletion_timestamp.SetInParent)
-    with pytest.raises(RefusedError, match="was removed or replaced while it was read"):
-        await upload(machine, folder, meanwhile=lambda: shutil.rmtree(folder))
+
+    def replace():
+        folder.rmdir()
+        folder.mkdir()
+
+    for change in (replace, folder.rmdir):
+        with pytest.raises(RefusedError, match="was removed or replaced while it was read"):
+            await upload(machine, folder, meanwhile=change)
