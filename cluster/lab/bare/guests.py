@@ -45,6 +45,9 @@ _KERNEL_OPTIONS = (
     *("lsm=apparmor", "randomize_kstack_offset=off", "hardened_usercopy=off"),
     # The emulator reuses what it has translated only for code at the same address.
     "norandmaps",
+    # QEMU 7.2 can leave wrong flags after cmpxchg16b, which the kernel uses for each allocation. If an
+    # interrupt comes just then, the kernel panics with a double fault.
+    "clearcpuid=cx16",
     *(f"systemd.mask={unit}.service" for unit in _NEEDLESS),
 )
 _DOOR = """\

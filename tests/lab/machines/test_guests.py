@@ -198,3 +198,9 @@ async def test_a_pod_that_takes_all_memory_ends_alone(cluster: BareLaboratory, c
     )
     assert howbectl(cluster, "exec", "modest", "--", "echo", "alive") == "alive\n"
     assert components(cluster, "g2") == before
+
+
+def test_the_kernel_avoids_the_instruction_that_the_emulator_gets_wrong(cluster):
+    features = cluster.run("g1", "grep", "^flags", "/proc/cpuinfo", timeout=TIMEOUT).split()
+    assert "sse4_2" in features
+    assert "cx16" not in features
