@@ -11,6 +11,7 @@ store keeps the revision beside the bytes, and it is filled in when an object is
 from __future__ import annotations
 
 import copy
+from typing import TypeAlias
 
 from google.protobuf.any_pb2 import Any as PbAny
 from google.protobuf.message import DecodeError
@@ -28,6 +29,8 @@ from h9s.api.kinds import (
 from h9s.errors import InvalidError
 
 _CUSTOM_OBJECT = extensions_pb2.CustomObject.DESCRIPTOR.full_name
+#: (namespace, name); the namespace of cluster-scoped objects is "".
+Key: TypeAlias = tuple[str, str]
 
 
 def encode(message: ApiObject) -> bytes:
@@ -92,6 +95,11 @@ def object_reference(message: ApiObject) -> meta_pb2.ObjectReference:
         uid=metadata.uid,
         resource_version=metadata.resource_version,
     )
+
+
+def key_of(obj: ApiObject) -> Key:
+    """The namespace and name of an object."""
+    return obj.metadata.namespace, obj.metadata.name
 
 
 def object_key(kind: Kind, namespace: str, name: str) -> str:

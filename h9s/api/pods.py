@@ -362,3 +362,9 @@ def as_container(ephemeral: core_pb2.EphemeralContainer) -> core_pb2.Container:
     container = core_pb2.Container.FromString(ephemeral.SerializeToString())
     container.DiscardUnknownFields()
     return container
+
+
+def unscheduled_message(pod: core_pb2.Pod) -> str:
+    """The message of the pod's condition PodScheduled while it is False; else ""."""
+    condition = conditions.get(pod.status.conditions, "PodScheduled")
+    return condition.message if condition is not None and condition.status == "False" else ""

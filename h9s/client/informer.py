@@ -15,9 +15,11 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Mapping
 from contextlib import aclosing
 from types import MappingProxyType
-from typing import Any, Generic, NoReturn, TypeAlias, TypeVar
+from typing import Any, Generic, NoReturn, TypeVar
 
-from h9s.api.kinds import ApiObject, M, is_unknown_kind, kind_of
+from h9s.api.kinds import M, is_unknown_kind, kind_of
+from h9s.api.objects import Key as Key
+from h9s.api.objects import key_of as key_of
 from h9s.client import metrics
 from h9s.client.client import Client
 from h9s.client.results import EventType
@@ -27,14 +29,7 @@ from h9s.errors import CompactedError, FutureRevisionError, H9sError, InvalidErr
 logger = logging.getLogger(__name__)
 
 _UPGRADE_SECONDS = 10.0
-#: (namespace, name); the namespace of cluster-scoped objects is "".
-Key: TypeAlias = tuple[str, str]
 V = TypeVar("V", bound=Hashable)
-
-
-def key_of(obj: ApiObject) -> Key:
-    """The namespace and name of an object."""
-    return obj.metadata.namespace, obj.metadata.name
 
 
 def call_handler(handler: Callable[[M | None, M | None], None], old: M | None, new: M | None) -> None:

@@ -7,12 +7,12 @@ import copy
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import NamedTuple
 
 from h9s._pb import api_pb2, core_pb2
 from h9s.api import storage
 from h9s.client import Client, EventRecorder, operations
 from h9s.errors import ConflictError, H9sError, NotFoundError
+from h9s.placement.state import Binding
 from h9s.placement.volume_binding import ClaimBinding
 from h9s.scheduler import metrics
 
@@ -24,14 +24,6 @@ _CONFLICT_SECONDS = 0.02
 _ERROR_SECONDS = 1.0
 #: How many pods are bound in one commit at most.
 _MAX_PODS_PER_COMMIT = 32
-
-
-class Binding(NamedTuple):
-    """A pod as it was when it was scheduled, its node, and what its claims are bound to."""
-
-    pod: core_pb2.Pod
-    node: core_pb2.Node
-    claim_bindings: tuple[ClaimBinding, ...] = ()
 
 
 class Binder:

@@ -18,12 +18,6 @@ POD_SCHEDULED = "PodScheduled"
 UNSCHEDULABLE = "Unschedulable"
 
 
-def unscheduled_message(pod: core_pb2.Pod) -> str:
-    """The message of the pod's condition PodScheduled while it is False; else ""."""
-    condition = conditions.get(pod.status.conditions, POD_SCHEDULED)
-    return condition.message if condition is not None and condition.status == "False" else ""
-
-
 def set_unscheduled(
     pod: core_pb2.Pod, message: str, now: Timestamp, *, reason: str = UNSCHEDULABLE
 ) -> api_pb2.Operation:

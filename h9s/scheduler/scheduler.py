@@ -4,21 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
 from typing import Any, NoReturn
 
 from h9s._pb import coordination_pb2, core_pb2
 from h9s.api.conditions import GATED, GATED_MESSAGE
+from h9s.api.pods import unscheduled_message
 from h9s.client import Client, EventRecorder
 from h9s.client.cache import Cache
 from h9s.client.election import NAMESPACE
 from h9s.clock import now_timestamp
 from h9s.errors import ConflictError, H9sError, NotFoundError
+from h9s.placement.state import CLASSES, SchedulingCycle, SchedulingState
 from h9s.scheduler import metrics
 from h9s.scheduler.binding import Binder, batches
-from h9s.scheduler.pod_status import UNSCHEDULABLE, set_unscheduled, unscheduled_message
-from h9s.scheduler.state import SchedulingCycle, SchedulingState
-from h9s.scheduler.storage_cache import CLASSES
+from h9s.scheduler.pod_status import UNSCHEDULABLE, set_unscheduled
 
 logger = logging.getLogger(__name__)
 
@@ -32,17 +31,14 @@ class Scheduler:
         self._client = client
         self._recorder = EventRecorder(client, COMPONENT)
         self._binder = Binder(client, self._recorder, on_failure=self._retry)
-        self._cache = Cache(client, (core_pb2.Namespace, core_pb2.Node, core_pb2.Pod, *CLASSES))
+        self._cache = Cache(client, CLASSES)
         self._state = SchedulingState()
         self._wakeup = asyncio.Event()
         metrics.PODS.labels("round").set_function(lambda: self._state.waiting_count)
         metrics.PODS.labels("change").set_function(lambda: self._state.unschedulable_count)
         metrics.PODS.labels("binding").set_function(lambda: self._state.binding_count)
-        self._observe(core_pb2.Namespace, self._state.observe_namespace)
-        self._observe(core_pb2.Node, self._state.observe_node)
-        self._observe(core_pb2.Pod, self._state.observe_pod)
-        for cls in CLASSES:
-            self._observe(cls, self._state.observe_storage)
+        for collection in self._cache.collections:
+            collection.add_handler(self._observe)
 
     async def watch(self) -> None:
         """Keep the cache current and write events, until cancelled."""
@@ -66,12 +62,9 @@ class Scheduler:
             self._state.forget_all_assumed()
         raise AssertionError("scheduling does not end")
 
-    def _observe(self, cls: type[Any], observe: Callable[[Any, Any], None]) -> None:
-        def on_change(old: Any, new: Any) -> None:
-            observe(old, new)
-            self._wake()
-
-        self._cache.of(cls).add_handler(on_change)
+    def _observe(self, old: Any, new: Any) -> None:
+        self._state.observe(old, new)
+        self._wake()
 
     def _wake(self) -> None:
         if self._state.waiting_count:

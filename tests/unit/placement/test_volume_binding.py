@@ -8,8 +8,8 @@ from h9s.api.pods import Resources
 from h9s.placement.node import ObservedNode
 from h9s.placement.pod_requirements import PodRequirements
 from h9s.placement.schedule import ScheduleResult, schedule_pods
+from h9s.placement.storage_cache import StorageCache
 from h9s.placement.volume_binding import ClaimBinding, PodClaims, StorageObjects, VolumeBinding, claims_of_pod
-from h9s.scheduler.storage_cache import StorageCache
 
 GI = 1024**3
 KEY = ("default", "data")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 
 from h9s._pb import core_pb2, meta_pb2
-from h9s.scheduler.state import SchedulingCycle, SchedulingState
+from h9s.placement.state import SchedulingCycle, SchedulingState
 
 
 def make_node(name: str = "n1", *, cpu: str = "4", ready: bool = True, **spec) -> core_pb2.Node:

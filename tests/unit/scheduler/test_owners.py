@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from h9s._pb import core_pb2
-from h9s.scheduler.state import SchedulingState
+from h9s.placement.state import SchedulingState
 from tests.unit.scheduler.builders import bound, make_node, make_pod
 
 

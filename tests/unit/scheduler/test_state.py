@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from h9s.api.conditions import GATED_MESSAGE
+from h9s.placement.state import MAX_PODS_PER_ROUND, SchedulingCycle
 from h9s.scheduler.pod_status import POD_SCHEDULED
-from h9s.scheduler.state import MAX_PODS_PER_ROUND, SchedulingCycle
 from tests.unit.scheduler.builders import (
     bound,
     changed,

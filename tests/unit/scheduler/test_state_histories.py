@@ -9,8 +9,7 @@ from h9s._pb import core_pb2
 from h9s.placement.filters import rejections
 from h9s.placement.node import observed_node
 from h9s.placement.pod_requirements import requirements_of
-from h9s.scheduler.binding import Binding
-from h9s.scheduler.state import SchedulingState
+from h9s.placement.state import Binding, SchedulingState
 from tests.unit.scheduler.builders import (
     changed,
     make_node,

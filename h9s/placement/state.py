@@ -16,24 +16,33 @@ from typing import Any, NamedTuple
 from h9s._pb import core_pb2
 from h9s.api import pods
 from h9s.api.conditions import GATED_MESSAGE
-from h9s.client.informer import Key, key_of
+from h9s.api.objects import Key, key_of
+from h9s.placement.assigned_pods import AssignedPods, affects_other_pods
 from h9s.placement.node import ObservedNode, observed_node
 from h9s.placement.plugin import Plugin
 from h9s.placement.pod_info import depends_on_pods
 from h9s.placement.pod_requirements import PodRequirements, held_by, requirements_of
 from h9s.placement.replica_spread import ReplicaSpread, spread_owner_of
-from h9s.placement.schedule import Unschedulable, schedule_pods
+from h9s.placement.schedule import ScheduleResult, Unschedulable, schedule_pods
+from h9s.placement.storage_cache import CLASSES as STORAGE_CLASSES
+from h9s.placement.storage_cache import StorageCache, is_relevant
 from h9s.placement.volume_binding import ClaimBinding, PodClaims, VolumeBinding, claims_of_pod
-from h9s.scheduler.assigned_pods import AssignedPods, affects_other_pods
-from h9s.scheduler.binding import Binding
-from h9s.scheduler.pod_status import unscheduled_message
-from h9s.scheduler.storage_cache import StorageCache, is_relevant
 
+#: The kinds that scheduling depends on.
+CLASSES = (core_pb2.Namespace, core_pb2.Node, core_pb2.Pod, *STORAGE_CLASSES)
 #: `spec.schedulerName` of the pods that are scheduled here.
 SCHEDULER_NAMES = ("", "default-scheduler")
 #: How many pods one round schedules at most: meanwhile the process does nothing else, and has a lease to
 #: renew.
 MAX_PODS_PER_ROUND = 500
+
+
+class Binding(NamedTuple):
+    """A pod as it was when it was scheduled, its node, and what its claims are bound to."""
+
+    pod: core_pb2.Pod
+    node: core_pb2.Node
+    claim_bindings: tuple[ClaimBinding, ...] = ()
 
 
 class SchedulingCycle(NamedTuple):
@@ -111,6 +120,18 @@ class SchedulingState:
 
     # -- changes
 
+    def observe(self, old: Any, new: Any) -> None:
+        """An object of one of `CLASSES` has been created (`old` is None), changed or deleted."""
+        match old if new is None else new:
+            case core_pb2.Pod():
+                self.observe_pod(old, new)
+            case core_pb2.Node():
+                self.observe_node(old, new)
+            case core_pb2.Namespace():
+                self.observe_namespace(old, new)
+            case _:
+                self.observe_storage(old, new)
+
     def observe_node(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> None:
         """A node has been created, changed or deleted."""
         if new is None:
@@ -151,7 +172,7 @@ class SchedulingState:
         elif new.spec.scheduler_name not in SCHEDULER_NAMES:
             return
         elif new.spec.scheduling_gates:
-            if unscheduled_message(new) != GATED_MESSAGE:
+            if pods.unscheduled_message(new) != GATED_MESSAGE:
                 self._gated[key] = new
         else:
             self._gated.pop(key, None)
@@ -182,19 +203,7 @@ class SchedulingState:
         queue = sorted(self._waiting.items(), key=lambda item: item[1].sequence)[:MAX_PODS_PER_ROUND]
         for key, _ in queue:
             del self._waiting[key]
-        nodes, volume_binding = self._current_observed(), self._volume_binding(queue)
-        plugins: list[Plugin[Key]] = [] if volume_binding is None else [volume_binding]
-        if self._assigned_pods.have_affinity or any(pending.depends_on_pods for _, pending in queue):
-            pending_pods = {key: (pending.pod, pending.requirements) for key, pending in queue}
-            plugins += self._assigned_pods.plugins(pending_pods, nodes)
-        result = schedule_pods(
-            [(key, pending.requirements) for key, pending in queue],
-            nodes,
-            plugins=plugins,
-            replica_spread=ReplicaSpread(
-                {key: pending.owner for key, pending in queue if pending.owner}, self._pods_per_owner
-            ),
-        )
+        result, volume_binding = self._place(queue)
         bindings, unschedulable = [], []
         for key, pending in queue:
             name = result.nodes.get(key)
@@ -228,7 +237,33 @@ class SchedulingState:
         for pending in list(self._assumed.values()):
             self.forget_assumed(pending.pod)
 
+    # -- questions
+
+    def try_pod(self, pod: core_pb2.Pod) -> str | Unschedulable:
+        """The node that a pod without one would get now, without preemption, or why none. Changes nothing."""
+        key = key_of(pod)
+        result, _ = self._place([(key, _pending(pod, 0))])
+        return result.nodes.get(key) or result.unschedulable[key]
+
     # -- internals
+
+    def _place(
+        self, queue: Sequence[tuple[Key, _PendingPod]]
+    ) -> tuple[ScheduleResult[Key], VolumeBinding[Key] | None]:
+        nodes, volume_binding = self._current_observed(), self._volume_binding(queue)
+        plugins: list[Plugin[Key]] = [] if volume_binding is None else [volume_binding]
+        if self._assigned_pods.have_affinity or any(pending.depends_on_pods for _, pending in queue):
+            pending_pods = {key: (pending.pod, pending.requirements) for key, pending in queue}
+            plugins += self._assigned_pods.plugins(pending_pods, nodes)
+        result = schedule_pods(
+            [(key, pending.requirements) for key, pending in queue],
+            nodes,
+            plugins=plugins,
+            replica_spread=ReplicaSpread(
+                {key: pending.owner for key, pending in queue if pending.owner}, self._pods_per_owner
+            ),
+        )
+        return result, volume_binding
 
     def _assume(
         self, key: Key, pending: _PendingPod, node_name: str, claim_bindings: tuple[ClaimBinding, ...]
@@ -264,7 +299,7 @@ class SchedulingState:
         queue = next((each for each in queues if key in each), self._waiting)
         known = queue.get(key)
         # Any change, also the write of an earlier message, makes the write of the last one fail.
-        is_unexplained = queue is self._unschedulable and unscheduled_message(pod) != queue[key].message
+        is_unexplained = queue is self._unschedulable and pods.unscheduled_message(pod) != queue[key].message
         if known is not None and not is_unexplained and not _may_fit_now(known.pod, pod):
             queue[key] = replace(known, pod=pod)
             return
@@ -272,14 +307,7 @@ class SchedulingState:
         if queue is self._unschedulable:
             del queue[key]
             queue = self._waiting
-        queue[key] = _PendingPod(
-            pod,
-            requirements_of(pod),
-            sequence,
-            claims_of_pod(pod),
-            depends_on_pods(pod),
-            spread_owner_of(pod),
-        )
+        queue[key] = _pending(pod, sequence)
 
     def _retry_unschedulable(self) -> None:
         self._waiting.update(self._unschedulable)
@@ -338,6 +366,12 @@ class SchedulingState:
             del nodes[node]
         if not nodes:
             del self._pods_per_owner[owner]
+
+
+def _pending(pod: core_pb2.Pod, sequence: int) -> _PendingPod:
+    return _PendingPod(
+        pod, requirements_of(pod), sequence, claims_of_pod(pod), depends_on_pods(pod), spread_owner_of(pod)
+    )
 
 
 def _may_fit_now(old: core_pb2.Pod, new: core_pb2.Pod) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from h9s._pb import core_pb2
-from h9s.client.informer import Key
+from h9s.api.objects import Key
 from h9s.placement.node import ObservedNode
 from h9s.placement.plugin import Plugin
 from h9s.placement.pod_affinity import PodAffinity
