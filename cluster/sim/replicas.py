@@ -68,6 +68,8 @@ class SimReplicas:
         self.retired: set[str] = set()
         #: Called after every change of a replica's role.
         self.on_role_change: Callable[[str, Leadership], None] = lambda name, leadership: None
+        #: Called once for each revision, when the first replica has applied it.
+        self.on_revision: Callable[[RevisionRecord], None] = lambda record: None
         self._rng = rng
         self._disks = {name: SimDisk(rng, on_sync=partial(self._synced, name)) for name in names}
         self._archives = {name: SimArchive(self._disks[name]) for name in names}
@@ -326,6 +328,9 @@ class SimReplicas:
         self.failures.append(reason)
 
     def _applied(self, name: str, records: Sequence[RevisionRecord]) -> None:
+        for record in records:
+            if record.revision > self.history_checker.revision:
+                self.on_revision(record)
         self.history_checker.applied(name, records)
         self.recorder.applied(name, records)
 

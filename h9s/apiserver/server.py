@@ -49,7 +49,7 @@ from h9s.apiserver.health import Health
 from h9s.apiserver.nodes.component_monitor import ComponentMonitor
 from h9s.apiserver.nodes.heartbeat_streams import HeartbeatStreams
 from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels, HowbeletProbe
-from h9s.apiserver.nodes.node_monitor import NodeMonitor
+from h9s.apiserver.nodes.node_monitor import NodeMonitor, Prober
 from h9s.apiserver.nodes.proxy_monitor import ProxyMonitor
 from h9s.apiserver.oidc.setting import CurrentProvider
 from h9s.apiserver.reads.watch_hub import WatchHub
@@ -89,6 +89,7 @@ from h9s.apiserver.webhooks.client import WebhookClient
 from h9s.apiserver.webhooks.conversion import Converter
 from h9s.apiserver.worker_processes import WorkerProcesses
 from h9s.client.grpc_transport import SERVER_OPTIONS, GrpcTransport
+from h9s.client.transport import Transport
 from h9s.clock import Clock
 
 logger = logging.getLogger(__name__)
@@ -145,7 +146,10 @@ class ApiServer:
         secret_keys: Sequence[SecretKey] = (),
         administration: MemberAdministration | None = None,
         health: Health | None = None,
+        transport: Transport | None = None,
+        prober: Prober | None = None,
     ) -> None:
+        """`transport` reaches other replicas, and `prober` silent nodes; by default over the real network."""
         timings = settings.timings
         self._store = store
         self._settings = settings
@@ -200,10 +204,14 @@ class ApiServer:
             committer=self._committer,
             clock=clock,
             grace_period=grace_period,
-            prober=HowbeletProbe(self._channels),
+            prober=prober or HowbeletProbe(self._channels),
         )
         self._heartbeats = HeartbeatStreams(
-            store, self._monitor, transport=self._replicas, clock=clock, grace_period=grace_period
+            store,
+            self._monitor,
+            transport=transport or self._replicas,
+            clock=clock,
+            grace_period=grace_period,
         )
         #: The progress of howbe-proxies and ingress controllers.
         self.proxies = ProxyMonitor(store, clock=clock)
@@ -230,21 +238,7 @@ class ApiServer:
                 await server.start()
             logger.info("serving the API on port %d", self.api_port)
             on_started()
-            async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(self._audit.run(), name="audit-log")
-                tasks.create_task(self._hub.run(), name="watch-hub")
-                tasks.create_task(self._monitor.run(), name="node-monitor")
-                tasks.create_task(self._heartbeats.run(), name="heartbeats")
-                tasks.create_task(self.proxies.run(), name="proxy-monitor")
-                components = ComponentMonitor(
-                    self._store, proxies=self.proxies, committer=self._committer, clock=self._clock
-                )
-                tasks.create_task(components.run(), name="component-monitor")
-                tasks.create_task(self._health.run(self._store, self.succession), name="health")
-                tasks.create_task(self._identity.run(), name="certificates")
-                tasks.create_task(self._keep_system_objects(), name="system-objects")
-                tasks.create_task(AddressRepair(self._store, self._committer).run(), name="addresses")
-                tasks.create_task(self._sessions.run(), name="sessions")
+            await self.run_tasks()
         finally:
             await asyncio.gather(*(server.stop(grace=_STOP_GRACE_SECONDS) for server in servers))
             self._provider.close()
@@ -253,8 +247,26 @@ class ApiServer:
             await self._channels.close()
             await self._replicas.close()
 
+    async def run_tasks(self) -> None:
+        """The part of `run` that needs no ports."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._audit.run(), name="audit-log")
+            tasks.create_task(self._hub.run(), name="watch-hub")
+            tasks.create_task(self._monitor.run(), name="node-monitor")
+            tasks.create_task(self._heartbeats.run(), name="heartbeats")
+            tasks.create_task(self.proxies.run(), name="proxy-monitor")
+            components = ComponentMonitor(
+                self._store, proxies=self.proxies, committer=self._committer, clock=self._clock
+            )
+            tasks.create_task(components.run(), name="component-monitor")
+            tasks.create_task(self._health.run(self._store, self.succession), name="health")
+            tasks.create_task(self._identity.run(), name="certificates")
+            tasks.create_task(self._keep_system_objects(), name="system-objects")
+            tasks.create_task(AddressRepair(self._store, self._committer).run(), name="addresses")
+            tasks.create_task(self._sessions.run(), name="sessions")
+
     def _api_server(self) -> Listeners:
-        services = self._services()
+        services = self.services()
 
         def add_services(server: grpc.aio.Server) -> None:
             for add, service in services:
@@ -305,7 +317,7 @@ class ApiServer:
             request_timeout=self._settings.timings.request_timeout_ms / 1000,
         )
 
-    def _services(self) -> list[tuple[Callable[[Any, grpc.aio.Server], None], object]]:
+    def services(self) -> list[tuple[Callable[[Any, grpc.aio.Server], None], object]]:
         """The services, each with the function that adds it to a server."""
         timings = self._settings.timings
         tokens, users = self._tokens, self._users

@@ -10,7 +10,7 @@ import asyncio
 import logging
 from collections import ChainMap
 from collections.abc import Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Executor, ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from typing import NoReturn
@@ -94,9 +94,10 @@ class Howbelet:
         network: PodNetwork | None = None,
         image_store: ImageStore | None = None,
         read_gauges: Callable[[], Reading] | None = None,
+        disk: Executor | None = None,
     ) -> None:
         """`network` connects the pods; None: the runtime does. `image_store` None: no image is removed.
-        `read_gauges` measures the machine; None: no pod is evicted."""
+        `read_gauges` measures the machine; None: no pod is evicted. `disk` writes checkpoints, in order."""
         self._runtime, self._clock, self._settings = runtime, clock, settings
         #: Set from when workers may run.
         self._loaded = asyncio.Event()
@@ -108,7 +109,7 @@ class Howbelet:
         )
         self._statuses = StatusManager(client)
         self._informer = Informer(client, core_pb2.Pod, field_selector=f"spec.nodeName={settings.node_name}")
-        self._disk = ThreadPoolExecutor(1, thread_name_prefix="checkpoint")
+        self._disk = disk or ThreadPoolExecutor(1, thread_name_prefix="checkpoint")
         self.desired = DesiredPods(
             PodCheckpoint(data_dir / "pods", run=self._disk.submit),
             on_change=self._on_pod_change,
@@ -186,9 +187,8 @@ class Howbelet:
             client, may_get_traffic=self._services.may_select, wake=self._pods.wake
         )
         nfs = NfsMounts(data_dir / linux_mounts.NFS_FOLDER, on_change=on_change)
-        self._volumes = VolumeManager(
-            data_dir, may_mount=linux_mounts.may_mount(), nfs=nfs, replicated=self._replication
-        )
+        may_mount = self._settings.mounts and linux_mounts.may_mount()
+        self._volumes = VolumeManager(data_dir, may_mount=may_mount, nfs=nfs, replicated=self._replication)
         self._run_options = RunOptionsGenerator(
             self._objects,
             self._volumes,
@@ -456,7 +456,7 @@ class Howbelet:
             await asyncio.sleep(pause)
 
     def _compare(self, everything: Mapping[str, ObservedPod]) -> None:
-        for uid in self._workers.keys() | everything.keys() | self.desired.uids():
+        for uid in sorted(self._workers.keys() | everything.keys() | self.desired.uids()):
             worker, there = self._workers.get(uid), everything.get(uid)
             if worker is None or there is None or there != worker.observed:
                 self._pods.wake(uid)

@@ -77,5 +77,7 @@ class HowbeletSettings:
     devices: tuple[DevicePattern, ...] = ()
     #: Whether the node offers the machine's GPUs.
     gpus: bool = False
+    #: Whether it mounts file systems if it has the right to.
+    mounts: bool = True
     image_gc: ImageGcPolicy = field(default_factory=ImageGcPolicy)
     eviction: EvictionPolicy = field(default_factory=EvictionPolicy)

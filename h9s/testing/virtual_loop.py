@@ -60,9 +60,11 @@ class VirtualTimeLoop(asyncio.BaseEventLoop):
         """Nobody sleeps, hence nobody has to be woken."""
 
 
-def run_virtual(main: Callable[[], Coroutine[Any, Any, T]]) -> T:
+def run_virtual(
+    main: Callable[[], Coroutine[Any, Any, T]], *, new_loop: type[VirtualTimeLoop] = VirtualTimeLoop
+) -> T:
     """Run `main()` to its end on a new virtual-time loop; cancel what it left behind."""
-    loop = VirtualTimeLoop()
+    loop = new_loop()
     try:
         asyncio.set_event_loop(loop)
         return loop.run_until_complete(main())

@@ -1,0 +1,288 @@
+"""A simulated cluster: starts the programs of its machines, and takes their power or their network."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import os
+import random
+import tempfile
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, TypeVar, cast
+
+from cluster.sim.observed_store import EPOCH
+from cluster.sim.replicas import SimReplicas
+from cluster.sim.whole.calls import ApiNetwork, Process
+from cluster.sim.whole.invariants import Invariants
+from cluster.sim.whole.loop import SimLoop
+from cluster.sim.whole.nodes import NodeSpec, SimRuntime, run_howbelet
+from h9s import pki
+from h9s._pb import core_pb2
+from h9s.api.kinds import ApiObject, M
+from h9s.api.stacks import SERVER_LABEL
+from h9s.apiserver.auth.server_certificate import Pki, ServerIdentity
+from h9s.apiserver.nodes.node_health import ProbeResult
+from h9s.apiserver.secret_encryption import SecretKey
+from h9s.apiserver.server import ApiServer
+from h9s.apiserver.settings import PkiSettings, ReplicaSettings, Settings
+from h9s.client import Client
+from h9s.client.batching import BatchingClient
+from h9s.client.control_loops import ControlLoops
+from h9s.client.election import CONTROL_LOOP_TIMINGS, LeaderElection
+from h9s.clock import Clock, LoopClock
+from h9s.config import ClientConfig
+from h9s.controllers import manager
+from h9s.errors import ConflictError
+from h9s.raft.replicated_store import ReplicatedStore
+from h9s.raft.settings import RaftSettings, StoreSettings
+from h9s.scheduler.scheduler import Scheduler
+from h9s.testing.virtual_loop import run_virtual
+
+T = TypeVar("T")
+
+APISERVER, SCHEDULER, CONTROLLERS, HOWBELET = "apiserver", "scheduler", "controller-manager", "howbelet"
+#: Howbelets sync their files, which costs nothing in memory.
+_FOLDER = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
+_BEGINNING = cast(Clock, SimpleNamespace(wall=lambda: EPOCH))
+
+
+class SimCluster:
+    """Each server runs the whole control plane. A node of the same name shares its machine."""
+
+    def __init__(
+        self,
+        nodes: Sequence[NodeSpec],
+        servers: Sequence[str],
+        *,
+        seed: int,
+        folder: Path,
+        settings: manager.Settings,
+    ) -> None:
+        self.nodes = {node.name: node for node in nodes}
+        self.servers = tuple(servers)
+        self.machines = sorted({*self.nodes, *servers})
+        self.loop = cast(SimLoop, asyncio.get_running_loop())
+        self.clock = LoopClock(self.loop)
+        #: What controller managers and apiservers get when they start.
+        self.settings, self.secret_keys = settings, [SecretKey("first", bytes(32))]
+        self._rng, self._folder = random.Random(seed), folder
+        self.replicas = SimReplicas(
+            servers,
+            rng=self._new_rng(),
+            loop=self.loop,
+            latency=0.002,
+            raft_settings=RaftSettings(),
+            store_settings=StoreSettings(),
+        )
+        self.trace, self.fail = self.replicas.trace, self.replicas.fail
+        self.runtimes: dict[str, SimRuntime] = {}
+        self.invariants = Invariants(self.runtimes, self.trace, self.fail)
+        self.replicas.on_revision = self.invariants.applied
+        for name in self.nodes:
+            on_start = functools.partial(self.invariants.started, name)
+            self.runtimes[name] = SimRuntime(self.clock, self._new_rng(), on_start)
+        self._network = ApiNetwork(self._new_rng())
+        self._processes: dict[tuple[str, str], Process] = {}
+        self.admin = self._client(
+            Process(self._network, "", _credential("admin", pki.ROLE_ADMIN).certificate)
+        )
+
+    @property
+    def store(self) -> ReplicatedStore:
+        """The leader's."""
+        return self.replicas.stores[self.replicas.ready_leaders()[0]]
+
+    def objects(self, cls: type[M]) -> list[M]:
+        """The stored ones, without a call. Not for Secrets, Leases and Events. Do not change them."""
+        return self.invariants.objects(cls)
+
+    async def create(self, objects: Iterable[ApiObject]) -> None:
+        """Create them one after the other."""
+        for each in objects:
+            await self.admin.create(each)
+
+    async def edit(self, obj: M, change: Callable[[M], object]) -> M:
+        """Update the stored object of this name."""
+        while True:
+            stored = await self.admin.get(type(obj), obj.metadata.name, obj.metadata.namespace)
+            change(stored)
+            try:
+                return await self.admin.update(stored)
+            except ConflictError:
+                continue
+
+    async def rest(self, quiet: float = 20.0, *, within: float = 600.0) -> None:
+        """Wait until no container starts and only Leases and Events change for `quiet` seconds. The default
+        outlasts a failover and the eviction from a lost node. Raises AssertionError."""
+        deadline, wait = self.loop.time() + within, quiet
+        while wait > 1e-6:
+            assert self.loop.time() < deadline, f"the cluster does not come to rest in {within:g} s"
+            await asyncio.sleep(wait)
+            assert not self.replicas.failures, self.replicas.failures[0]
+            wait = self.invariants.changed_at + quiet - self.loop.time()
+
+    def cut(self, machine: str) -> None:
+        """Pull the machine's cable. Its containers keep running."""
+        self.trace(f"{machine} is cut off")
+        self._network.cut(machine)
+        for other in self._peers(machine):
+            self.replicas.network.drop_messages(machine, other)
+            self.replicas.network.drop_messages(other, machine)
+
+    async def power_off(self, machine: str) -> None:
+        """The machine stops without a word, and keeps its disk."""
+        self.cut(machine)
+        for program in self._programs(machine):
+            await self.kill(machine, program)
+        if machine in self.runtimes:
+            self.runtimes[machine].lose_power()
+
+    async def kill(self, machine: str, program: str) -> None:
+        """Kill a program if it runs."""
+        if process := self._processes.pop((machine, program), None):
+            self.trace(f"the {program} of {machine} is killed")
+            process.kill()
+            if program == APISERVER:
+                await self.replicas.crash(machine)
+
+    async def power_on(self, machine: str) -> None:
+        """Undo `cut`, `power_off` and `kill`."""
+        self.trace(f"{machine} is up")
+        if machine in self._network.unreachable:
+            self._network.unreachable.remove(machine)
+            for other in self._peers(machine):
+                self.replicas.network.heal_one(machine, other)
+                self.replicas.network.reset(machine, other)
+        for program in self._programs(machine):
+            if (machine, program) not in self._processes:
+                await self._start(machine, program)
+
+    def _peers(self, machine: str) -> list[str]:
+        others = sorted({*self.servers} - {machine} - self._network.unreachable)
+        return others if machine in self.servers else []
+
+    def _programs(self, machine: str) -> list[str]:
+        return [APISERVER, SCHEDULER, CONTROLLERS] * (machine in self.servers) + [HOWBELET] * (
+            machine in self.nodes
+        )
+
+    async def _start(self, machine: str, program: str) -> None:
+        role = {APISERVER: pki.ROLE_REPLICA, HOWBELET: pki.ROLE_NODE}.get(program, pki.ROLE_COMPONENT)
+        credential = _credential(f"{machine}.{program}" if role == pki.ROLE_COMPONENT else machine, role)
+        process = self._processes[machine, program] = Process(self._network, machine, credential.certificate)
+        main: Coroutine[Any, Any, None]
+        if program == APISERVER:
+            await self.replicas.start(machine)
+            main = self._apiserver(process, credential).run_tasks()
+        else:
+            main = self._run_howbelet(process) if program == HOWBELET else self._run_elected(process, program)
+        process.run(main, lambda error: self.fail(f"the {program} of {machine} ended with {error!r}"))
+
+    def _apiserver(self, process: Process, credential: pki.Credential) -> ApiServer:
+        name, unused = process.machine, self._folder / "unused"
+        replicas = tuple(ReplicaSettings(each, each, each) for each in self.servers)
+        server = ApiServer(
+            self.replicas.stores[name],
+            settings=Settings("sim", name, unused, name, name, "", "", replicas, PkiSettings(*[unused] * 4)),
+            identity=ServerIdentity(Pki(_authority(), credential), settings=None, clock=self.clock),
+            clock=self.clock,
+            rng=self._new_rng(),
+            secret_keys=self.secret_keys,
+            transport=process,
+            prober=_Prober(process, self._processes),
+        )
+        for add, service in server.services():
+            add(service, cast(Any, process))
+        self._network.servers[name] = process
+        return server
+
+    async def _run_howbelet(self, process: Process) -> None:
+        node = self.nodes[process.machine]
+        if node.name in self.servers:
+            node = replace(node, labels={**node.labels, SERVER_LABEL: "true"})
+        async with self._client(process, BatchingClient) as client:
+            await run_howbelet(node, client, self.runtimes[node.name], self._folder / node.name)
+
+    async def _run_elected(self, process: Process, program: str) -> None:
+        async with (
+            self._client(process, BatchingClient) as client,
+            self._client(process) as leases,
+            asyncio.TaskGroup() as group,
+        ):
+            loops: ControlLoops = (
+                Scheduler(client)
+                if program == SCHEDULER
+                else manager.ControllerManager(client, self.settings)
+            )
+            election = LeaderElection(
+                leases, f"howbe-{program}", process.machine, timings=CONTROL_LOOP_TIMINGS
+            )
+            group.create_task(loops.watch())
+            group.create_task(election.run(loops.lead))
+
+    def _client(self, process: Process, cls: type[Client] = Client) -> Client:
+        config = ClientConfig(self.servers, _authority().certificate, process.certificate, b"")
+        return cls(config, clock=self.clock, rng=self._new_rng(), transport=process)
+
+    def _new_rng(self) -> random.Random:
+        return random.Random(self._rng.getrandbits(64))
+
+
+@dataclass
+class _Prober:
+    own: Process
+    processes: dict[tuple[str, str], Process]
+
+    async def probe(self, node: core_pb2.Node) -> ProbeResult:
+        if not self.own.network.connects(self.own.machine, node.metadata.name):
+            await asyncio.sleep(1.0)
+            return ProbeResult.NO_ANSWER
+        return (
+            ProbeResult.HEALTHY if (node.metadata.name, HOWBELET) in self.processes else ProbeResult.REFUSED
+        )
+
+
+@functools.cache
+def _authority() -> pki.Credential:
+    # Its certificate is stored, and sizes steer the simulated disks. One in four has the greatest length.
+    return max(
+        (pki.create_ca("sim", clock=_BEGINNING) for _ in range(64)), key=lambda each: len(each.certificate)
+    )
+
+
+@functools.cache
+def _credential(name: str, role: str) -> pki.Credential:
+    return pki.issue(_authority(), common_name=name, organization=role, clock=_BEGINNING)
+
+
+def simulate(
+    story: Callable[[SimCluster], Awaitable[T]],
+    nodes: Sequence[NodeSpec],
+    *,
+    servers: Sequence[str] = ("server",),
+    seed: int = 0,
+    settings: manager.Settings | None = None,
+) -> T:
+    """Run `story` on a new cluster whose nodes are ready. Raises AssertionError if an invariant breaks."""
+
+    async def main() -> T:
+        cluster = SimCluster(
+            nodes, servers, seed=seed, folder=Path(folder), settings=settings or manager.Settings()
+        )
+        try:
+            for machine in cluster.machines:
+                await cluster.power_on(machine)
+            await cluster.rest(3.0)
+            result = await story(cluster)
+            assert not cluster.replicas.failures, cluster.replicas.failures[0]
+            return result
+        finally:
+            for machine in cluster.machines:
+                await cluster.power_off(machine)
+            await asyncio.sleep(10.0)
+
+    with tempfile.TemporaryDirectory(prefix="h9s-sim-", dir=_FOLDER) as folder:
+        return run_virtual(main, new_loop=SimLoop)
