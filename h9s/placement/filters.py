@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from h9s.placement.node import ObservedNode
 from h9s.placement.node_affinity import matches_any
@@ -20,6 +21,16 @@ from h9s.syntax.suggestions import nearest
 OTHER_PODS = "otherPods"
 
 
+class Shortage(NamedTuple):
+    """A resource of which a node has too little. cpu is in thousandths; `free` is negative on a node that is
+    overcommitted."""
+
+    resource: str
+    requested: int
+    free: int
+    allocatable: int
+
+
 @dataclass(frozen=True)
 class Reason:
     """Why a node cannot take a pod. Nodes with equal `summary` texts are counted together (as in
@@ -28,6 +39,9 @@ class Reason:
     filter: str
     summary: str
     detail: str
+    shortage: Shortage | None = None
+    #: Those that the pod would have to tolerate.
+    taints: tuple[Taint, ...] = ()
 
     def __str__(self) -> str:
         return self.detail
@@ -51,7 +65,8 @@ def _valid_pod(requirements: PodRequirements, node: ObservedNode) -> list[Reason
 def _schedulable(requirements: PodRequirements, node: ObservedNode) -> list[Reason]:
     if not node.unschedulable or untolerated(requirements.tolerations, _CORDONED_TAINTS) is None:
         return []
-    return [Reason("schedulable", "node(s) were unschedulable", "unschedulable: the node is cordoned")]
+    detail = "unschedulable: the node is cordoned"
+    return [Reason("schedulable", "node(s) were unschedulable", detail, taints=_CORDONED_TAINTS)]
 
 
 def _ready(requirements: PodRequirements, node: ObservedNode) -> list[Reason]:
@@ -59,17 +74,18 @@ def _ready(requirements: PodRequirements, node: ObservedNode) -> list[Reason]:
         return []
     if node.not_ready_taints and untolerated(requirements.tolerations, node.not_ready_taints) is None:
         return []
-    return [Reason("ready", "node(s) were not ready", f"not ready: {node.not_ready}")]
+    detail = f"not ready: {node.not_ready}"
+    return [Reason("ready", "node(s) were not ready", detail, taints=node.not_ready_taints)]
 
 
 def _taints(requirements: PodRequirements, node: ObservedNode) -> list[Reason]:
     if not node.taints:
         return []
-    taint = untolerated(requirements.tolerations, node.taints)
-    if taint is None:
+    taints = tuple(each for each in node.taints if untolerated(requirements.tolerations, (each,)))
+    if not taints:
         return []
-    text = f"untolerated taint {describe(taint)}"
-    return [Reason("taints", f"node(s) had {text}", text)]
+    text = f"untolerated taint {describe(taints[0])}"
+    return [Reason("taints", f"node(s) had {text}", text, taints=taints)]
 
 
 def _node_selector(requirements: PodRequirements, node: ObservedNode) -> list[Reason]:
@@ -123,7 +139,8 @@ def _resources(requirements: PodRequirements, node: ObservedNode) -> list[Reason
     reasons = []
     if node.pod_count >= node.max_pods:
         detail = f"Too many pods: {node.pod_count} of at most {node.max_pods}"
-        reasons.append(Reason("resources", "Too many pods", detail))
+        shortage = Shortage("pods", 1, node.max_pods - node.pod_count, node.max_pods)
+        reasons.append(Reason("resources", "Too many pods", detail, shortage))
     rows = (
         ("cpu", requirements.requests.cpu_millis, node.free.cpu_millis, node.allocatable.cpu_millis, _cores),
         (
@@ -138,7 +155,8 @@ def _resources(requirements: PodRequirements, node: ObservedNode) -> list[Reason
         # A pod that requests nothing fits even on an overcommitted node.
         if requested and requested > free:
             detail = f"requested {text(requested)}, free {text(max(free, 0))} of {text(allocatable)}"
-            reasons.append(Reason("resources", f"Insufficient {name}", f"Insufficient {name}: {detail}"))
+            summary, shortage = f"Insufficient {name}", Shortage(name, requested, free, allocatable)
+            reasons.append(Reason("resources", summary, f"{summary}: {detail}", shortage))
     for name, amount in requirements.extended:
         offered = node.extended.get(name, 0)
         free = offered - node.extended_requested.get(name, 0)
@@ -149,7 +167,8 @@ def _resources(requirements: PodRequirements, node: ObservedNode) -> list[Reason
             summary = f"Insufficient {name}"
             if name not in node.extended and (meant := _similar_resource(name, node.extended)):
                 summary += f" (did you mean {meant}?)"
-            reasons.append(Reason("resources", summary, f"{summary}: {detail}"))
+            shortage = Shortage(name, amount, free, offered)
+            reasons.append(Reason("resources", summary, f"{summary}: {detail}", shortage))
     return reasons
 
 

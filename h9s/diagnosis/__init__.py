@@ -1,0 +1,1 @@
+"""Says why an object is unwell, and what to do next."""

@@ -1,0 +1,178 @@
+"""What each node lacks for a pending pod, and the smallest change that would place it.
+
+A change is made to a copy of the pod, which the scheduler then tries. A toleration stands in for mending a
+node's state.
+"""
+
+from __future__ import annotations
+
+import copy
+import math
+from collections.abc import Callable, Iterator, Sequence
+
+from h9s._pb.core_pb2 import Pod
+from h9s.api.objects import controller_of
+from h9s.placement import taints
+from h9s.placement.filters import Reason, Shortage
+from h9s.placement.schedule import NodeRejection, Unschedulable
+from h9s.placement.state import SchedulingState
+from h9s.syntax import quantity
+
+#: How many nodes are tried. Of those that fail in the same way, only the closest counts.
+_CANDIDATES = 5
+_MEBIBYTE = 2**20
+#: Stands for the node in a change, until the scheduler has chosen it.
+_NODE = "<node>"
+_PRESSURES = {taint.key: condition for condition, taint in taints.PRESSURE_TAINTS.items()}
+
+
+def failed_constraints(rejection: NodeRejection) -> tuple[str, ...]:
+    """All that a node fails, such as `cpu 300m short (500m requested, 200m of 2 free)`."""
+    return tuple(map(_constraint, _distinct(rejection.reasons)))
+
+
+def smallest_change(pod: Pod, state: SchedulingState) -> str:
+    """What would give a node to a pod without one, as an instruction without a full stop; "" if it fits as
+    it is. Changes neither argument."""
+    refusal = state.try_pod(pod)
+    return "" if isinstance(refusal, str) else change_after(refusal, pod, state)
+
+
+def change_after(refusal: Unschedulable, pod: Pod, state: SchedulingState) -> str:
+    """`smallest_change`, for a caller that has tried the pod."""
+    if not refusal.rejections:
+        return "add a node: `h9s join-command` prints how"
+    owner = controller_of(pod)
+    # No change moves a pod away from its data, or a DaemonSet's pod to another node.
+    fixed = {"pod", "volumes", "nodeAffinity" if owner and owner.kind == "DaemonSet" else ""}
+    ranked = sorted(refusal.rejections, key=lambda each: sum(map(_cost, _distinct(each.reasons))))
+    closest: dict[tuple[str, ...], NodeRejection] = {}
+    for each in ranked:
+        if fixed.isdisjoint(reason.filter for reason in each.reasons):
+            closest.setdefault(tuple(reason.summary for reason in each.reasons), each)
+    tried = (_change_for(each, pod, state) for each in list(closest.values())[:_CANDIDATES])
+    obstacle = refusal.cause or f"on {ranked[0].node}, {'; '.join(failed_constraints(ranked[0]))}"
+    return next(filter(None, tried), f"mend this first: {obstacle}")
+
+
+def _distinct(reasons: Sequence[Reason]) -> Iterator[Reason]:
+    """Each taint by itself, without those that only repeat that the node is cordoned or not ready."""
+    implied = {taint.key for each in reasons if each.filter != "taints" for taint in each.taints}
+    for each in reasons:
+        if each.filter != "taints":
+            yield each
+            continue
+        for taint in each.taints:
+            if taint.key not in implied:
+                yield Reason("taints", "", f"untolerated taint {taints.describe(taint)}", taints=(taint,))
+
+
+def _cost(reason: Reason) -> float:
+    """Putting a node back to work is less than giving up resources, which is less than giving up a rule."""
+    if reason.shortage:
+        return 2 - max(reason.shortage.free, 0) / reason.shortage.requested
+    return {"schedulable": 0.5, "ready": 0.9}.get(reason.filter, 2.5)
+
+
+def _change_for(rejection: NodeRejection, pod: Pod, state: SchedulingState) -> str:
+    """Returns "" if the scheduler still refuses. One rule about other pods can hide the next."""
+    pod, (node, reasons), changes = copy.deepcopy(pod), rejection, list[str]()
+    while True:
+        new = [text for each in _distinct(reasons) if (text := _mend(pod, each)) not in changes]
+        if not new or not all(new):
+            return ""
+        changes += new
+        result = state.try_pod(pod)
+        if isinstance(result, str):
+            node = result
+            break
+        reasons = next(each.reasons for each in result.rejections if each.node == node)
+        # No change of the pod can stand in for a free place.
+        if all(each.shortage and each.shortage.resource == "pods" for each in reasons):
+            break
+    return f"{', and '.join(changes).replace(_NODE, node)}; then it fits on {node}"
+
+
+def _mend(pod: Pod, reason: Reason) -> str:
+    """Change the pod so that the reason no longer holds. Returns what a user would do; "" if nothing."""
+    spec = pod.spec
+    for taint in reason.taints:
+        spec.tolerations.add(key=taint.key, value=taint.value)
+    if reason.shortage:
+        return _lower_request(pod, reason.shortage)
+    match reason.filter:
+        case "schedulable":
+            return f"run `howbectl uncordon {_NODE}`"
+        case "ready":
+            return f"bring {_NODE} back (`howbectl why node/{_NODE}`)"
+        case "taints" if reason.taints[0].key in _PRESSURES:
+            return f"end the {_PRESSURES[reason.taints[0].key]} of {_NODE} (`howbectl why node/{_NODE}`)"
+        case "taints":
+            return f"let the pod tolerate the taint {taints.describe(reason.taints[0])}"
+        case "features":
+            spec.resources.ClearField("limits")
+            return f"upgrade {_NODE}"
+        case "nodeSelector":
+            labels = reason.summary.rpartition(" ")[2]
+            for label in labels.split(","):
+                spec.node_selector.pop(label.partition("=")[0], None)
+            return f"take {labels} out of the pod's nodeSelector (or label {_NODE} so)"
+        case "nodeAffinity":
+            spec.affinity.ClearField("node_affinity")
+            return "make the pod's node affinity preferred instead of required"
+        case "hostPorts":
+            for container in (*spec.init_containers, *spec.containers):
+                container.ClearField("ports")
+            return f"give the pod another host port ({reason.detail})"
+    return _relax(pod, reason.summary)
+
+
+def _relax(pod: Pod, summary: str) -> str:
+    if "topology spread" in summary:
+        pod.spec.ClearField("topology_spread_constraints")
+        return "set whenUnsatisfiable: ScheduleAnyway in the pod's topology spread constraints"
+    if "existing pods" in summary:
+        pod.metadata.ClearField("labels")
+        return "relax the anti-affinity of the running pods that select this one"
+    if "pod anti-affinity" in summary:
+        pod.spec.affinity.ClearField("pod_anti_affinity")
+        return "make the pod's anti-affinity preferred instead of required"
+    if "pod affinity" in summary:
+        pod.spec.affinity.ClearField("pod_affinity")
+        return "make the pod's affinity to other pods preferred instead of required"
+    return ""
+
+
+def _lower_request(pod: Pod, shortage: Shortage) -> str:
+    name, requested, free, allocatable = shortage
+    missing, left = _amount(name, requested - free, math.ceil), _amount(name, max(free, 0), math.floor)
+    if name == "pods":
+        return f"move {missing} of its pods off {_NODE}"
+    containers = (*pod.spec.init_containers, *pod.spec.containers)
+    for resources in (pod.spec.resources, *(each.resources for each in containers)):
+        resources.requests.pop(name, None)
+        resources.limits.pop(name, None)
+    containers[-1].resources.requests[name] = left
+    make_room = f"free {missing} of {name} on {_NODE}" if requested <= allocatable else ""
+    if free <= 0:
+        return make_room or f"remove the pod's request for {name}"
+    lower = f"lower the pod's {name} request from {_amount(name, requested, math.ceil)} to {left}"
+    return f"{lower} (or {make_room})" if make_room else lower
+
+
+def _constraint(reason: Reason) -> str:
+    if reason.shortage is None or reason.shortage.resource == "pods":
+        return reason.detail
+    name, requested, free, allocatable = reason.shortage
+    missing, wanted = (_amount(name, each, math.ceil) for each in (requested - free, requested))
+    left, whole = (_amount(name, each, math.floor) for each in (max(free, 0), allocatable))
+    return f"{name} {missing} short ({wanted} requested, {left} of {whole} free)"
+
+
+def _amount(resource: str, amount: int, rounded: Callable[[float], int]) -> str:
+    """As a manifest has it. What is needed is rounded up and what is there down, so that advice holds."""
+    if resource == "cpu":
+        return quantity.format_millis(amount)
+    if resource in ("memory", "ephemeral-storage") and amount >= _MEBIBYTE:
+        return quantity.format_bytes(rounded(amount / _MEBIBYTE) * _MEBIBYTE)
+    return str(amount)
