@@ -15,11 +15,12 @@ A field that h9s cannot act on is refused, or gets a warning and is checked less
 - {path: code, h9s: '20[01] .*: $IGNORED".*'}
 - {case: '.*\.(dataSource|dataSourceRef|deprecatedTopology|volumeAttributesClassName)\b.*', path: code, h9s: '20[01].*|422 .*cannot be changed.*'}
 - {path: 'body.*\.(dataSource|dataSourceRef|deprecatedTopology)'}
-PriorityClasses and RuntimeClasses have no effect, and h9s warns of that:
-- {case: (scheduling|node)\..*, path: warnings}
-- {case: 'node\..*|scheduling\..* = ""', path: code, h9s: '201 .* is stored, but .*'}
-- {case: "v1 Pod: .*", path: body.spec.(priority|preemptionPolicy), kubernetes: '0|"PreemptLowerPriority"', h9s: absent}
-- {case: ".*v1 Pod: spec.preemptionPolicy .*", path: code, h9s: '201.*|422 .*cannot be changed.*'}
+RuntimeClasses have no effect, and h9s warns of that:
+- {case: node\..*, path: warnings}
+- {case: node\..*, path: code, h9s: '201 .* is stored, but .*'}
+A pod whose PriorityClass is missing, or that gives another priority than its class, gets a warning instead of a refusal; and any pod may say that it never preempts:
+- {case: '.*(priority|preemptionPolicy).*', path: warnings, h9s: '.*PriorityClass.*'}
+- {case: '.*v1 Pod: .*(priority|preemptionPolicy).*', path: code, kubernetes: '403.*', h9s: '201.*'}
 h9s also warns of roles and bindings that grant nothing, of Ingresses that nobody serves, and of a scale that changes nothing:
 - {case: rbac\..*, path: warnings, kubernetes: absent}
 - {case: ".* Ingress: .*", path: warnings, h9s: '.*no controller has the class.*'}

@@ -37,8 +37,6 @@ _NOT_RUN = {
     "Namespaces [Serial] should ensure that all ": _NO_TOKEN_SECRETS,
     "ServiceAccounts should allow opting out of API token automount": _NO_TOKEN_SECRETS,
     "ServiceAccounts should mount an API token into pods": _NO_TOKEN_SECRETS,
-    "PreemptionExecutionPath": Result(Verdict.NOT_YET, "not run: needs preemption"),
-    "SchedulerPreemption [Serial] validates": Result(Verdict.NOT_YET, "not run: needs preemption"),
     "Should recreate evicted statefulset": Result(
         Verdict.NEVER, "not run: a pod whose host port is in use waits for it; the test wants it to fail"
     ),

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api import components, conditions, stacks
+from h9s.api.priorities import CRITICAL, SYSTEM_CLASSES
 from h9s.errors import InvalidError
 from h9s.syntax import quantity
 from h9s.syntax.quantity import ResourceList, parse_resource_list
@@ -26,10 +27,6 @@ PENDING, RUNNING, SUCCEEDED, FAILED, UNKNOWN = PHASES = (
 
 #: In a node's `declared_features`: it limits a pod as a whole, or says that it cannot.
 OWN_RESOURCES_FEATURE = "PodLevelResources"
-
-#: The priority of Kubernetes' classes for critical pods, and their names.
-_CRITICAL_PRIORITY = 2_000_000_000
-_CRITICAL_CLASSES = ("system-cluster-critical", "system-node-critical")
 
 
 class Resources(NamedTuple):
@@ -109,7 +106,11 @@ def is_available(pod: core_pb2.Pod, min_ready_seconds: int, now: float) -> bool:
 
 def is_critical(pod: core_pb2.Pod) -> bool:
     """Whether other pods need it, so that it ends after them when its machine shuts down."""
-    return pod.spec.priority >= _CRITICAL_PRIORITY or pod.spec.priority_class_name in _CRITICAL_CLASSES
+    spec = pod.spec
+    # A pod from before classes acted has only the name.
+    return (
+        spec.priority >= CRITICAL if spec.HasField("priority") else spec.priority_class_name in SYSTEM_CLASSES
+    )
 
 
 def is_terminal(pod: core_pb2.Pod) -> bool:

@@ -76,9 +76,9 @@ from h9s.apiserver.succession import Succession
 from h9s.apiserver.system_objects.address_repair import AddressRepair
 from h9s.apiserver.system_objects.bootstrap import (
     complete_network,
-    create_namespaces,
+    create_permanent_objects,
     create_system_objects,
-    keep_namespaces,
+    keep_permanent_objects,
 )
 from h9s.apiserver.system_objects.extension_authentication import ExtensionAuthentication
 from h9s.apiserver.system_objects.gateway_monitor import GatewayMonitor
@@ -406,7 +406,7 @@ class ApiServer:
 
     async def _keep_system_objects(self) -> None:
         await create_system_objects(self._store, self._committer, network=self._settings.network)
-        await create_namespaces(self._store, self._committer)
+        await create_permanent_objects(self._store, self._committer)
         roles = SystemRoles(self._store, self._committer)
         await roles.check()
         extensions = ExtensionAuthentication(self._store, self._committer, self._identity)
@@ -414,7 +414,7 @@ class ApiServer:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(roles.run(), name="system-roles")
             tasks.create_task(complete_network(self._store, self._committer), name="cluster-network")
-            tasks.create_task(keep_namespaces(self._store, self._committer), name="namespaces")
+            tasks.create_task(keep_permanent_objects(self._store, self._committer), name="namespaces")
             signer = Signer(
                 self._store, self._committer, identity=self._identity, audit=self._audit, clock=self._clock
             )

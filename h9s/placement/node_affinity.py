@@ -99,6 +99,14 @@ def matches_any(terms: Terms, name: str, labels: Mapping[str, str]) -> bool:
     return any(term.matches(name, labels) for term in terms)
 
 
+def named_nodes(terms: Terms | None) -> Iterable[str] | None:
+    """The only nodes that can match, if the terms name them as those of a DaemonSet's pod do."""
+    match terms:
+        case (Term(fields=(Requirement(key, "In", names),)),) if key == NAME_FIELD:
+            return names
+    return None
+
+
 def matches(spec: core_pb2.PodSpec, node: core_pb2.Node) -> bool:
     """Whether the node matches the pod's nodeSelector and required node affinity."""
     labels = node.metadata.labels

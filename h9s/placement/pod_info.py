@@ -9,9 +9,12 @@ from h9s._pb import core_pb2, meta_pb2, placement_pb2
 from h9s.api.label_keys import merged_values
 from h9s.api.labels import Operator, Requirement, Selector
 from h9s.errors import InvalidError
+from h9s.syntax.caches import bounded_cache
 
 #: Labels of namespaces, by name.
 NamespaceLabels = Mapping[str, Mapping[str, str]]
+#: The weight with which pods that require affinity to a pod prefer to have it near: Kubernetes' default.
+_REQUIRED_AFFINITY_WEIGHT = 1
 
 
 class PodAffinityTerm(NamedTuple):
@@ -69,6 +72,17 @@ class PodInfo(NamedTuple):
     preferred: tuple[WeightedPodAffinityTerm, ...] = ()
     spread_constraints: tuple[SpreadConstraint, ...] = ()
     is_terminating: bool = False
+    #: It is not on its node yet, but waits for room there.
+    is_nominated: bool = False
+
+    @property
+    def terms_for_others(self) -> Sequence[tuple[int | None, PodAffinityTerm]]:
+        """The terms that later pods heed, with weights; None for required anti-affinity."""
+        return [
+            *((None, term) for term in self.anti_affinity),
+            *((_REQUIRED_AFFINITY_WEIGHT, term) for term in self.affinity),
+            *self.preferred,
+        ]
 
     @property
     def has_affinity(self) -> bool:
@@ -76,23 +90,29 @@ class PodInfo(NamedTuple):
         return bool(self.affinity or self.anti_affinity or self.preferred)
 
 
-def depends_on_pods(pod: core_pb2.Pod) -> bool:
-    """Whether the pod may have affinity terms or spread constraints; quicker than reading them."""
-    spec = pod.spec
-    return spec.HasField("affinity") or len(spec.topology_spread_constraints) > 0
-
-
 def read_pod_info(pod: core_pb2.Pod) -> PodInfo:
-    """The pod as plain values. Never fails: a selector that is not valid matches nothing."""
-    metadata = pod.metadata
-    is_terminating = metadata.HasField("deletion_timestamp")
-    if not depends_on_pods(pod):
-        return PodInfo(metadata.namespace, dict(metadata.labels), is_terminating=is_terminating)
-    spec = pod.spec
+    """The pod as plain values, which replicas share. Never fails: a selector that is not valid matches
+    nothing."""
+    metadata, spec, terms = pod.metadata, pod.spec, b""
+    if spec.HasField("affinity") or spec.topology_spread_constraints:
+        part = core_pb2.PodSpec(
+            affinity=spec.affinity, topology_spread_constraints=spec.topology_spread_constraints
+        )
+        part.affinity.ClearField("node_affinity")
+        terms = part.SerializeToString(deterministic=True)
+    labels = metadata.labels
+    pairs = tuple([(key, labels[key]) for key in sorted(labels)])
+    return _read(metadata.namespace, pairs, terms, metadata.HasField("deletion_timestamp"))
+
+
+@bounded_cache(8192)
+def _read(namespace: str, labels: tuple[tuple[str, str], ...], terms: bytes, is_terminating: bool) -> PodInfo:
+    pod = PodInfo(namespace, dict(labels), is_terminating=is_terminating)
+    if not terms:
+        return pod
+    spec = core_pb2.PodSpec.FromString(terms)
     affinity, anti_affinity = spec.affinity.pod_affinity, spec.affinity.pod_anti_affinity
-    return PodInfo(
-        namespace=metadata.namespace,
-        labels=dict(metadata.labels),
+    return pod._replace(
         affinity=_terms(affinity.required_during_scheduling_ignored_during_execution, pod),
         anti_affinity=_terms(anti_affinity.required_during_scheduling_ignored_during_execution, pod),
         preferred=(
@@ -100,23 +120,22 @@ def read_pod_info(pod: core_pb2.Pod) -> PodInfo:
             *_weighted_terms(anti_affinity.preferred_during_scheduling_ignored_during_execution, pod, -1),
         ),
         spread_constraints=tuple(_spread_constraint(each, pod) for each in spec.topology_spread_constraints),
-        is_terminating=is_terminating,
     )
 
 
-def _terms(terms: Iterable[placement_pb2.PodAffinityTerm], pod: core_pb2.Pod) -> tuple[PodAffinityTerm, ...]:
+def _terms(terms: Iterable[placement_pb2.PodAffinityTerm], pod: PodInfo) -> tuple[PodAffinityTerm, ...]:
     return tuple(_term(each, pod) for each in terms)
 
 
 def _weighted_terms(
-    terms: Iterable[placement_pb2.WeightedPodAffinityTerm], pod: core_pb2.Pod, sign: int
+    terms: Iterable[placement_pb2.WeightedPodAffinityTerm], pod: PodInfo, sign: int
 ) -> tuple[WeightedPodAffinityTerm, ...]:
     return tuple(
         WeightedPodAffinityTerm(sign * each.weight, _term(each.pod_affinity_term, pod)) for each in terms
     )
 
 
-def _term(term: placement_pb2.PodAffinityTerm, pod: core_pb2.Pod) -> PodAffinityTerm:
+def _term(term: placement_pb2.PodAffinityTerm, pod: PodInfo) -> PodAffinityTerm:
     has_namespace_selector = term.HasField("namespace_selector")
     is_own_namespace = not term.namespaces and not has_namespace_selector
     return PodAffinityTerm(
@@ -126,15 +145,13 @@ def _term(term: placement_pb2.PodAffinityTerm, pod: core_pb2.Pod) -> PodAffinity
             match_label_keys=term.match_label_keys,
             mismatch_label_keys=term.mismatch_label_keys,
         ),
-        namespaces=(*sorted(term.namespaces), *((pod.metadata.namespace,) if is_own_namespace else ())),
+        namespaces=(*sorted(term.namespaces), *((pod.namespace,) if is_own_namespace else ())),
         namespace_selector=_selector(term.namespace_selector if has_namespace_selector else None, pod),
         topology_key=term.topology_key,
     )
 
 
-def _spread_constraint(
-    constraint: placement_pb2.TopologySpreadConstraint, pod: core_pb2.Pod
-) -> SpreadConstraint:
+def _spread_constraint(constraint: placement_pb2.TopologySpreadConstraint, pod: PodInfo) -> SpreadConstraint:
     selector = constraint.label_selector if constraint.HasField("label_selector") else None
     return SpreadConstraint(
         selector=_selector(selector, pod, match_label_keys=constraint.match_label_keys),
@@ -149,7 +166,7 @@ def _spread_constraint(
 
 def _selector(
     selector: meta_pb2.LabelSelector | None,
-    pod: core_pb2.Pod,
+    pod: PodInfo,
     *,
     match_label_keys: Sequence[str] = (),
     mismatch_label_keys: Sequence[str] = (),
@@ -164,7 +181,7 @@ def _selector(
         requirements = Selector.from_label_selector(selector).requirements
     except InvalidError:
         return None
-    labels = pod.metadata.labels
+    labels = pod.labels
     own_labels = [
         Requirement(key, operator, (labels[key],))
         for keys, operator in ((match_label_keys, Operator.IN), (mismatch_label_keys, Operator.NOT_IN))

@@ -6,7 +6,8 @@ Pods with equal requirements, such as replicas, are interchangeable for the sche
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import NamedTuple
 
 from h9s._pb import core_pb2
@@ -74,7 +75,12 @@ class PodRequirements:
     #: What is not valid in the pod's spec. Such a pod fits nowhere.
     error: str = ""
 
-    @property
+    @cached_property
+    def static_part(self) -> PodRequirements:
+        """Without what the pod takes of a node: all that the static filters read."""
+        return replace(self, requests=NO_RESOURCES, host_ports=(), extended=())
+
+    @cached_property
     def nonzero_requests(self) -> Resources:
         """The requests, with a default where cpu or memory is not requested."""
         return Resources(
@@ -87,12 +93,17 @@ def requirements_of(pod: core_pb2.Pod) -> PodRequirements:
     """What the pod requires. Never fails: validation accepts only valid pods, but one that an older version
     accepted must not keep the others from being scheduled."""
     # Replicas have equal specs: a lookup is quicker than reading each of them.
-    return _requirements_of(pod.spec.SerializeToString())
+    spec = core_pb2.PodSpec()
+    spec.CopyFrom(pod.spec)
+    spec.node_name = ""
+    return _requirements_of(spec.SerializeToString(deterministic=True))
 
 
 def held_by(pod: core_pb2.Pod) -> PodRequirements:
     """What a pod takes of the node that it has: during a resize, the larger of before and after. Never
     fails."""
+    if not (pod.status.container_statuses or pod.status.init_container_statuses):
+        return requirements_of(pod)
     try:
         return requirements_of(resize.on_its_node(pod))
     except InvalidError:

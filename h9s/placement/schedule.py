@@ -1,22 +1,29 @@
-"""Chooses nodes for a batch of pods: one pod after the other, each on the least loaded node that it fits,
-taking the pods before it into account."""
+"""Chooses a node for a pod: of those that it fits, the cheapest. Or says why there is none."""
 
 from __future__ import annotations
 
-import heapq
-from collections import Counter
-from collections.abc import Sequence
+import bisect
+from collections import Counter, OrderedDict
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Generic, NamedTuple, TypeVar
+from functools import cached_property
+from typing import NamedTuple
 
+from h9s.placement import pod_affinity, topology_spread
+from h9s.placement.cluster import Cluster, ObservedPod
 from h9s.placement.filters import Reason, has_capacity, passes_static_filters, rejections
-from h9s.placement.node import ObservedNode
-from h9s.placement.plugin import CycleState, Plugin
+from h9s.placement.node_affinity import named_nodes
+from h9s.placement.plugin import CycleState
+from h9s.placement.pod_counts import DomainCounts
 from h9s.placement.pod_requirements import PodRequirements
-from h9s.placement.replica_spread import ReplicaSpread, spread_cost
+from h9s.placement.replica_spread import spread_cost
 from h9s.placement.score import Score, score
 
-K = TypeVar("K")
+#: How many rankings are kept at most, and how many nodes in all of them together.
+_MAX_RANKINGS, _MAX_RANKED = 256, 200_000
+#: An owner with pods on more nodes than this gets a ranking of its own. Fewer are quickly passed over.
+_FEW_NODES = 128
+_NO_PODS: Mapping[str, int] = {}
 
 
 class NodeRejection(NamedTuple):
@@ -38,8 +45,12 @@ class Unschedulable:
         """`0/3 nodes are available: 1 node(s) were unschedulable, 2 Insufficient cpu.`
 
         A node counts only under the first filter that rejected it: missing cpu does not matter on a node
-        that is cordoned. Within that filter it counts under every reason.
+        that is cordoned. Of resources, it counts under each that is short.
         """
+        return self._summary
+
+    @cached_property
+    def _summary(self) -> str:
         if not self.rejections:
             return "0/0 nodes are available: no node has joined yet."
         if self.cause:
@@ -47,8 +58,8 @@ class Unschedulable:
         counts = Counter(
             reason.summary
             for rejection in self.rejections
-            for reason in rejection.reasons
-            if reason.filter == rejection.reasons[0].filter
+            for index, reason in enumerate(rejection.reasons)
+            if not index or reason.filter == rejection.reasons[0].filter == "resources"
         )
         reasons = ", ".join(sorted(f"{count} {summary}" for summary, count in counts.items()))
         return f"0/{len(self.rejections)} nodes are available: {reasons}."
@@ -57,7 +68,7 @@ class Unschedulable:
         """The summary, and the details of up to `limit` nodes."""
         if self.cause:
             return self.summary()
-        shown = "; ".join(self.details()[:limit])
+        shown = "; ".join(Unschedulable(self.rejections[:limit]).details())
         more = f"; and {len(self.rejections) - limit} more nodes" if len(self.rejections) > limit else ""
         return f"{self.summary()} {shown}{more}".strip()
 
@@ -66,149 +77,141 @@ class Unschedulable:
         return tuple(f"{each.node}: {'; '.join(map(str, each.reasons))}" for each in self.rejections)
 
 
-@dataclass(frozen=True)
-class ScheduleResult(Generic[K]):
-    """The name of the node for each pod, or why there is none. Every pod is in exactly one of the two."""
+class _Ranking:
+    """The nodes that have room for one sort of pod, by score, in groups that plugins cannot tell apart.
 
-    nodes: dict[K, str]
-    unschedulable: dict[K, Unschedulable]
-
-
-def schedule_pods(
-    pods: Sequence[tuple[K, PodRequirements]],
-    nodes: Sequence[ObservedNode],
-    *,
-    plugins: Sequence[Plugin[K]] = (),
-    replica_spread: ReplicaSpread[K] | None = None,
-) -> ScheduleResult[K]:
-    """Choose nodes for the pods, in their order. The result does not depend on the order of the nodes."""
-    batch: _Batch[K] = _Batch(nodes, plugins, replica_spread or ReplicaSpread({}, {}))
-    for pod, requirements in pods:
-        batch.schedule(pod, requirements)
-    return ScheduleResult(batch.chosen, batch.unschedulable)
-
-
-class _Batch(Generic[K]):
-    """One batch of pods.
-
-    Nodes only fill up, so the score of a node can only get worse. Therefore there is a heap of scores for
-    each kind of requirements: the best node is found by looking at the top again if its node has changed
-    since, without scoring every node for every pod. A controller that has pods on nodes needs a heap of its
-    own. Pods for which a plugin has a say are compared on all nodes that pass the static filters.
+    So only the first of each group can be the best node. A node's score and group change only with its own
+    pods: no pod has to look at all nodes.
     """
 
-    def __init__(
-        self, nodes: Sequence[ObservedNode], plugins: Sequence[Plugin[K]], replica_spread: ReplicaSpread[K]
-    ) -> None:
-        self.chosen: dict[K, str] = {}
-        self.unschedulable: dict[K, Unschedulable] = {}
-        self._nodes = {node.name: node for node in sorted(nodes, key=lambda node: node.name)}
-        self._plugins = plugins
-        self._replica_spread = replica_spread
-        self._heaps: dict[tuple[PodRequirements, str], list[Score]] = {}
-        #: The nodes that pass the static filters.
-        self._suitable_nodes: dict[PodRequirements, list[str]] = {}
-        self._explained: dict[PodRequirements, Unschedulable] = {}
+    def __init__(self, requirements: PodRequirements, counts: Sequence[DomainCounts], owner: str) -> None:
+        self.groups: dict[Hashable, list[Score]] = {}
+        self._requirements, self._counts, self._owner = requirements, counts, owner
+        self._places: dict[str, tuple[Hashable, Score]] = {}
+        self._revision = 0
 
-    def schedule(self, pod: K, requirements: PodRequirements) -> None:
-        states = [state for plugin in self._plugins if (state := plugin.pre_filter(pod)) is not None]
-        owner = self._replica_spread.owner(pod)
-        if states:
-            name = self._best_node_with_plugins(requirements, states, owner)
+    def update(self, cluster: Cluster, suitable: Collection[str]) -> int:
+        """Move the nodes that have changed, and return their number."""
+        names = suitable
+        if self._revision:
+            names = [name for name in cluster.changed_since(self._revision) if name in suitable]
+        self._revision = cluster.revision
+        replicas = cluster.pods_per_owner.get(self._owner, _NO_PODS)
+        for name in names:
+            if place := self._places.pop(name, None):
+                group = self.groups[place[0]]
+                del group[bisect.bisect_left(group, place[1])]
+                if not group:
+                    del self.groups[place[0]]
+            if has_capacity(self._requirements, node := cluster.node(name)):
+                signature = (replicas.get(name, 0), *[each.signature(name) for each in self._counts])
+                place = self._places[name] = signature, score(self._requirements, node)
+                bisect.insort(self.groups.setdefault(signature, []), place[1])
+        return len(names)
+
+
+class NodeChooser:
+    """Its answers depend only on how the cluster is now, not on earlier questions or the order of nodes."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._generation = cluster.generation
+        self._suitable: dict[Hashable, Collection[str]] = {}
+        self._rankings = OrderedDict[Hashable, _Ranking]()
+        #: How many nodes it has looked at, ever.
+        self.work = 0
+
+    def pre_filter(self, pod: ObservedPod, volumes: CycleState | None = None) -> list[CycleState]:
+        """Begin a pod's turn. Returns the states of the plugins that have a say."""
+        counts = self._cluster.counts
+        counts.forget(only_if_many=True)
+        affinity = pod_affinity.pre_filter(pod.info, counts)
+        spread = topology_spread.pre_filter(pod.info, pod.requirements, counts)
+        return [state for state in (volumes, affinity, spread) if state is not None]
+
+    def suitable(self, requirements: PodRequirements) -> Collection[str]:
+        """The nodes that pass the static filters."""
+        if self._generation != self._cluster.generation:
+            self._generation = self._cluster.generation
+            self._suitable.clear()
+            self._rankings.clear()
+        if (found := self._suitable.get(requirements.static_part)) is None:
+            if self._are_too_many(self._suitable):
+                self._suitable.clear()
+            nodes = self._cluster.empty_nodes
+            names = [name for name in named_nodes(requirements.node_terms) or nodes if name in nodes]
+            self.work += len(names)
+            found = dict.fromkeys(name for name in names if passes_static_filters(requirements, nodes[name]))
+            self._suitable[requirements.static_part] = found
+        return found
+
+    def best(self, pod: ObservedPod, states: Sequence[CycleState]) -> str | None:
+        """The node for the pod; None if it fits nowhere."""
+        if any(state.counts is None for state in states):
+            scores = self.scores(pod, states, self.suitable(pod.requirements))
         else:
-            name = self._best_node(requirements, owner)
-        if name is None:
-            self.unschedulable[pod] = (
-                self._explain_with_plugins(requirements, states) if states else self._explain(requirements)
-            )
-            return
-        self.chosen[pod] = name
-        node = self._nodes[name] = self._nodes[name].with_pod(requirements)
-        self._replica_spread.reserve(pod, name)
-        for plugin in self._plugins:
-            plugin.reserve(pod, node)
+            scores = self._with_plugins(pod, states, self._candidates(pod, states))
+        return min(scores).name if scores else None
 
-    def _best_node(self, requirements: PodRequirements, owner: str) -> str | None:
-        counts = self._replica_spread.pods_per_node(owner)
-        heap = self._heaps.get((requirements, owner))
-        if heap is None:
-            heap = [
-                score(requirements, node, extra=spread_cost(counts.get(node.name, 0)))
-                for node in self._nodes.values()
-                if passes_static_filters(requirements, node) and has_capacity(requirements, node)
-            ]
-            heapq.heapify(heap)
-            self._heaps[requirements, owner] = heap
-        while heap:
-            node = self._nodes[heap[0].name]
-            if not has_capacity(requirements, node):
-                heapq.heappop(heap)
-                continue
-            current = score(requirements, node, extra=spread_cost(counts.get(node.name, 0)))
-            if current == heap[0]:
-                return node.name
-            heapq.heapreplace(heap, current)
-        return None
-
-    def _best_node_with_plugins(
-        self, requirements: PodRequirements, states: Sequence[CycleState], owner: str
-    ) -> str | None:
+    def scores(
+        self, pod: ObservedPod, states: Sequence[CycleState], suitable: Collection[str]
+    ) -> list[Score]:
+        """Of each of these nodes that the pod fits."""
         if any(state.rejection for state in states):
-            return None
-        suitable = self._suitable_nodes.get(requirements)
-        if suitable is None:
-            suitable = [
-                node.name for node in self._nodes.values() if passes_static_filters(requirements, node)
-            ]
-            self._suitable_nodes[requirements] = suitable
-        candidates = [
-            node
-            for name in suitable
-            if has_capacity(requirements, node := self._nodes[name])
-            and not any(state.filter(node) for state in states)
-        ]
-        counts = self._replica_spread.pods_per_node(owner)
-        costs = [
-            sum(each)
-            for each in zip(
-                *(state.score(candidates) for state in states),
-                [spread_cost(counts.get(node.name, 0)) for node in candidates],
-                strict=True,
-            )
-        ]
-        scores = (score(requirements, node, extra=cost) for node, cost in zip(candidates, costs, strict=True))
-        best = min(scores, default=None)
-        return None if best is None else best.name
+            return []
+        self.work += len(suitable)
+        nodes = (node for node in map(self._cluster.node, suitable) if has_capacity(pod.requirements, node))
+        return self._with_plugins(pod, states, (score(pod.requirements, node) for node in nodes))
 
-    def _explain_with_plugins(
-        self, requirements: PodRequirements, states: Sequence[CycleState]
-    ) -> Unschedulable:
-        cause = next((state.rejection for state in states if state.rejection), "")
-        if cause:
+    def explain(self, pod: ObservedPod, states: Sequence[CycleState]) -> Unschedulable:
+        """For a pod that fits nowhere: every constraint that each node fails."""
+        names = sorted(self._cluster.empty_nodes)
+        self.work += len(names)
+        if cause := next((state.rejection for state in states if state.rejection), ""):
             reasons = (Reason("pod", cause, cause),)
-            return Unschedulable(tuple(NodeRejection(name, reasons) for name in self._nodes), cause)
-        return Unschedulable(
-            tuple(
-                NodeRejection(node.name, (*rejections(requirements, node), *_plugin_rejections(states, node)))
-                for node in self._nodes.values()
+            return Unschedulable(tuple(NodeRejection(name, reasons) for name in names), cause)
+        found = []
+        for node in map(self._cluster.node, names):
+            of_plugins = (reason for state in states for reason in state.reasons(node))
+            found.append(NodeRejection(node.name, (*rejections(pod.requirements, node), *of_plugins)))
+        return Unschedulable(tuple(found))
+
+    def _candidates(self, pod: ObservedPod, states: Sequence[CycleState]) -> Iterator[Score]:
+        """A few nodes with room, among which is the best, and one of every group."""
+        suitable = self.suitable(pod.requirements)
+        replicas = self._cluster.pods_per_owner.get(pod.owner, _NO_PODS)
+        owner = pod.owner if len(replicas) > _FEW_NODES else ""
+        sort = pod.requirements, tuple(each for state in states for each in state.counts or ()), owner
+        ranking = self._rankings.pop(sort, None) or _Ranking(*sort)
+        if self._are_too_many(self._rankings):
+            self._rankings.popitem(last=False)
+        self._rankings[sort] = ranking
+        self.work += ranking.update(self._cluster, suitable) + len(ranking.groups)
+        for group in ranking.groups.values():
+            fewest = None
+            for each in group:
+                count = replicas.get(each.name, 0)
+                if fewest is None or count < fewest:
+                    fewest = count
+                    yield each
+                if owner or not count:
+                    break
+
+    def _with_plugins(
+        self, pod: ObservedPod, states: Sequence[CycleState], scores: Iterable[Score]
+    ) -> list[Score]:
+        """Those that the plugins allow, with their costs and that of the pod's replicas."""
+        allowed, node = list(scores), self._cluster.node
+        for state in states:
+            allowed = [each for each in allowed if state.allows(node(each.name))]
+        replicas = self._cluster.pods_per_owner.get(pod.owner, _NO_PODS)
+        nodes = [node(each.name) for each in allowed]
+        return [
+            Score(cost + sum(more, spread_cost(replicas.get(name, 0))), pod_count, name)
+            for (cost, pod_count, name), *more in zip(
+                allowed, *(state.score(nodes) for state in states), strict=True
             )
-        )
+        ]
 
-    def _explain(self, requirements: PodRequirements) -> Unschedulable:
-        if requirements not in self._explained:
-            self._explained[requirements] = Unschedulable(
-                tuple(
-                    NodeRejection(node.name, rejections(requirements, node)) for node in self._nodes.values()
-                )
-            )
-        return self._explained[requirements]
-
-
-def _plugin_rejections(states: Sequence[CycleState], node: ObservedNode) -> list[Reason]:
-    """The plugins' reasons; of several about other pods only the first."""
-    found: dict[str, Reason] = {}
-    for state in states:
-        reason = state.filter(node)
-        if reason is not None:
-            found.setdefault(reason.filter, reason)
-    return list(found.values())
+    def _are_too_many(self, kept: Collection[Hashable]) -> bool:
+        return len(kept) >= _MAX_RANKINGS or len(kept) * len(self._cluster.empty_nodes) > _MAX_RANKED

@@ -28,14 +28,14 @@ class Score(NamedTuple):
     name: str
 
 
-def score(requirements: PodRequirements, node: ObservedNode, *, extra: float = 0.0) -> Score:
+def score(requirements: PodRequirements, node: ObservedNode) -> Score:
     """The load that the node would have with the pod, which is the mean of the requested fractions of its
-    cpu and memory, plus the cost of preferences that it does not meet, plus `extra`. Among equals the node
-    with fewer pods is better. The score never gets better when pods are added to the node."""
-    after = node.nonzero_requested.plus(requirements.nonzero_requests)
-    cpu = _fraction(after.cpu_millis, node.allocatable.cpu_millis)
-    memory = _fraction(after.memory_bytes, node.allocatable.memory_bytes)
-    cost = (cpu + memory) / 2 + extra
+    cpu and memory, plus the cost of preferences that it does not meet. Among equals the node
+    with fewer pods is better."""
+    held, own = node.nonzero_requested, requirements.nonzero_requests
+    cpu = _fraction(held.cpu_millis + own.cpu_millis, node.allocatable.cpu_millis)
+    memory = _fraction(held.memory_bytes + own.memory_bytes, node.allocatable.memory_bytes)
+    cost = (cpu + memory) / 2
     if requirements.preferences or node.taints or node.not_ready or node.unschedulable:
         cost += _preference_cost(requirements, node)
     return Score(cost, node.pod_count, node.name)

@@ -3,38 +3,44 @@
 No I/O: it is updated with each change, in order, and decides the next round. As in Kubernetes a pod is
 assumed to be on its node from the moment that this is decided, so that no two rounds give away the same
 resources. It stays assumed until it is seen with a node or deleted, or its binding has failed.
+
+A pod that waits for its victims to end holds room on its nominated node in the same way, but gives it up
+while pods of higher priority have their turn.
 """
 
 from __future__ import annotations
 
 import itertools
-from collections import Counter, defaultdict
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Hashable, Mapping, Sequence
+from dataclasses import dataclass
+from types import MappingProxyType
 from typing import Any, NamedTuple
 
-from h9s._pb import core_pb2
+from h9s._pb import core_pb2, policy_pb2
 from h9s.api import pods
 from h9s.api.conditions import GATED_MESSAGE
 from h9s.api.objects import Key, key_of
-from h9s.placement.assigned_pods import AssignedPods, affects_other_pods
-from h9s.placement.node import ObservedNode, observed_node
-from h9s.placement.plugin import Plugin
-from h9s.placement.pod_info import depends_on_pods
-from h9s.placement.pod_requirements import PodRequirements, held_by, requirements_of
-from h9s.placement.replica_spread import ReplicaSpread, spread_owner_of
-from h9s.placement.schedule import ScheduleResult, Unschedulable, schedule_pods
+from h9s.api.priorities import PREEMPT_LOWER
+from h9s.placement.cluster import Cluster, ObservedPod, observed_pod
+from h9s.placement.node import observed_node
+from h9s.placement.plugin import CycleState
+from h9s.placement.preemption import Nomination, Preemption
+from h9s.placement.schedule import NodeChooser, Unschedulable
 from h9s.placement.storage_cache import CLASSES as STORAGE_CLASSES
 from h9s.placement.storage_cache import StorageCache, is_relevant
-from h9s.placement.volume_binding import ClaimBinding, PodClaims, VolumeBinding, claims_of_pod
+from h9s.placement.volume_binding import ClaimBinding, VolumeBinding
 
 #: The kinds that scheduling depends on.
-CLASSES = (core_pb2.Namespace, core_pb2.Node, core_pb2.Pod, *STORAGE_CLASSES)
+CLASSES = (core_pb2.Namespace, core_pb2.Node, core_pb2.Pod, policy_pb2.PodDisruptionBudget, *STORAGE_CLASSES)
 #: `spec.schedulerName` of the pods that are scheduled here.
 SCHEDULER_NAMES = ("", "default-scheduler")
 #: How many pods one round schedules at most: meanwhile the process does nothing else, and has a lease to
 #: renew.
 MAX_PODS_PER_ROUND = 500
+#: For the same reason, a round ends when it has looked at so many nodes and possible victims.
+_MAX_WORK_PER_ROUND = 50_000
+#: Of one pod in one round: they share a transaction.
+_MAX_VICTIMS = 32
 
 
 class Binding(NamedTuple):
@@ -51,31 +57,25 @@ class SchedulingCycle(NamedTuple):
     bindings: list[Binding]
     unschedulable: list[tuple[core_pb2.Pod, Unschedulable]]
     gated: list[core_pb2.Pod]
+    #: For those of the unschedulable pods for which room is made.
+    nominations: Mapping[Key, Nomination] = MappingProxyType({})
 
 
-@dataclass(frozen=True)
+@dataclass
 class _PendingPod:
-    """A pod without a node. Those with a lower `sequence` are scheduled first."""
+    """A pod without a node. Of equal priorities, a lower `sequence` is scheduled first."""
 
     pod: core_pb2.Pod
-    requirements: PodRequirements
+    observed: ObservedPod
     sequence: int
-    claims: PodClaims | None = None
-    #: Whether it depends on other pods where it can go.
-    depends_on_pods: bool = False
-    owner: str = ""
-    #: What its condition is to say while it fits nowhere.
+    #: What its status is to say while it fits nowhere.
+    nominated_node: str
     message: str = ""
 
-
-@dataclass(frozen=True)
-class _AssignedPod:
-    """What a pod takes of its node, bound or assumed."""
-
-    node: str
-    requirements: PodRequirements
-    claims: PodClaims | None = None
-    owner: str = ""
+    @property
+    def is_explained(self) -> bool:
+        told = pods.unscheduled_message(self.pod), self.pod.status.nominated_node_name
+        return told == (self.message, self.nominated_node)
 
 
 class SchedulingState:
@@ -83,13 +83,14 @@ class SchedulingState:
 
     def __init__(self) -> None:
         self._nodes: dict[str, core_pb2.Node] = {}
-        #: Views of the nodes without pods, and with the assigned pods.
-        self._empty_observed: dict[str, ObservedNode] = {}
-        self._observed: dict[str, ObservedNode] = {}
-        self._assigned: dict[Key, _AssignedPod] = {}
-        self._assigned_by_node: dict[str, set[Key]] = {}
-        #: By owner: the number of its pods on each node.
-        self._pods_per_owner: defaultdict[str, Counter[str]] = defaultdict(Counter)
+        #: It has the assigned pods, which are bound or assumed, and the nominated ones.
+        self._cluster = Cluster()
+        self._assigned: dict[Key, core_pb2.Pod] = {}
+        self._nominated: dict[Key, _PendingPod] = {}
+        #: Victims whose deletion has not been seen yet, and for which pod they go.
+        self._condemned: dict[Key, Key] = {}
+        self._chooser = NodeChooser(self._cluster)
+        self._preemption = Preemption(self._cluster, self._assigned, self._condemned)
         #: Pods for the next round; pods that fit nowhere, until something changes; and pods that are being
         #: bound.
         self._waiting: dict[Key, _PendingPod] = {}
@@ -98,7 +99,11 @@ class SchedulingState:
         #: What the claims of assumed pods are being bound to.
         self._claim_bindings: dict[Key, tuple[ClaimBinding, ...]] = {}
         self._storage = StorageCache()
-        self._assigned_pods = AssignedPods()
+        #: Unschedulable pods for which it matters where other pods are.
+        self._dependent: set[Key] = set()
+        #: Whether the last round was spent on pods that failed again. Then retries are put off, or the pods
+        #: behind them might never have their turn.
+        self._is_stuck = self._owes_retry = False
         self._sequence = itertools.count()
         #: Pods with scheduling gates that no round has reported yet.
         self._gated: dict[Key, core_pb2.Pod] = {}
@@ -106,7 +111,7 @@ class SchedulingState:
     @property
     def waiting_count(self) -> int:
         """The number of pods that the next round has to deal with."""
-        return len(self._waiting) + len(self._gated)
+        return len(self._waiting) + len(self._gated) + self._owes_retry * len(self._unschedulable)
 
     @property
     def unschedulable_count(self) -> int:
@@ -129,6 +134,8 @@ class SchedulingState:
                 self.observe_node(old, new)
             case core_pb2.Namespace():
                 self.observe_namespace(old, new)
+            case policy_pb2.PodDisruptionBudget() as budget:
+                self._preemption.observe_budget(budget, exists=new is not None)
             case _:
                 self.observe_storage(old, new)
 
@@ -136,17 +143,14 @@ class SchedulingState:
         """A node has been created, changed or deleted."""
         if new is None:
             assert old is not None
-            for known in (self._nodes, self._empty_observed, self._observed):
-                known.pop(old.metadata.name, None)
-            # Topology spread constraints count the remaining domains.
-            self._retry_dependent()
-            return
-        name = new.metadata.name
-        self._nodes[name] = new
-        empty = observed_node(new)
-        if empty != self._empty_observed.get(name):
-            self._empty_observed[name] = empty
-            self._observed.pop(name, None)
+            name, empty = old.metadata.name, None
+            self._nodes.pop(name, None)
+            self._preemption.forget(name)
+        else:
+            name, empty = new.metadata.name, observed_node(new)
+            self._nodes[name] = new
+        if empty != self._cluster.empty_nodes.get(name):
+            self._cluster.set_node(name, empty)
             self._retry_unschedulable()
 
     def observe_pod(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> None:
@@ -161,14 +165,7 @@ class SchedulingState:
         if pods.is_terminal(new) or (not new.spec.node_name and new.metadata.HasField("deletion_timestamp")):
             self._remove(key)
         elif new.spec.node_name:
-            self._remove_pending(key)
-            assigned = _AssignedPod(
-                new.spec.node_name, held_by(new), claims_of_pod(new), spread_owner_of(new)
-            )
-            self._assign(key, assigned)
-            self._assigned_pods.add(key, new.spec.node_name, new)
-            if old is None or affects_other_pods(old, new):
-                self._retry_dependent()
+            self._observe_bound(key, new)
         elif new.spec.scheduler_name not in SCHEDULER_NAMES:
             return
         elif new.spec.scheduling_gates:
@@ -184,42 +181,71 @@ class SchedulingState:
         retried = [
             key
             for key, pending in self._unschedulable.items()
-            if pending.claims is not None
-            and any(obj is not None and is_relevant(obj, pending.claims) for obj in (old, new))
+            if pending.observed.claims is not None
+            and any(obj is not None and is_relevant(obj, pending.observed.claims) for obj in (old, new))
         ]
         for key in retried:
             self._waiting[key] = self._unschedulable.pop(key)
 
     def observe_namespace(self, old: core_pb2.Namespace | None, new: core_pb2.Namespace | None) -> None:
         """A namespace has been created, changed or deleted."""
-        if self._assigned_pods.observe_namespace(old, new):
-            self._retry_dependent()
+        known = self._cluster.counts.namespaces
+        if new is None:
+            assert old is not None
+            known.pop(old.metadata.name, None)
+        elif known.get(new.metadata.name) == dict(new.metadata.labels):
+            return
+        else:
+            known[new.metadata.name] = dict(new.metadata.labels)
+        self._cluster.counts.forget()
+        self._retry_unschedulable()
 
     # -- rounds
 
     def schedule(self) -> SchedulingCycle:
-        """Decide on the pods that have waited longest, at most `MAX_PODS_PER_ROUND`. Those that get a node
-        are assumed; those that fit nowhere wait for a change."""
-        queue = sorted(self._waiting.items(), key=lambda item: item[1].sequence)[:MAX_PODS_PER_ROUND]
-        for key, _ in queue:
-            del self._waiting[key]
-        result, volume_binding = self._place(queue)
-        bindings, unschedulable = [], []
+        """Decide on at most `MAX_PODS_PER_ROUND` pods: those of the highest priority, and of these the ones
+        that have waited longest. Those that get a node are assumed; the others wait for a change."""
+        queue = self._queue()
+        nominations: dict[Key, Nomination] = {}
+        cycle = SchedulingCycle([], [], list(self._gated.values()), nominations)
+        self._gated.clear()
+        volumes = self._volume_binding({key: pending.observed for key, pending in queue})
+        preempting, explained = set(self._condemned.values()), dict[Hashable, Unschedulable]()
+        limit, has_advanced, has_freed = self._work + _MAX_WORK_PER_ROUND, False, False
         for key, pending in queue:
-            name = result.nodes.get(key)
-            if name is None:
-                self._unschedulable[key] = replace(pending, message=result.unschedulable[key].summary())
-                unschedulable.append((pending.pod, result.unschedulable[key]))
+            if self._work > limit:
+                break
+            del self._waiting[key]
+            self._release_nominated(key)
+            held = pending.nominated_node
+            states = self._chooser.pre_filter(pending.observed, volumes.pre_filter(key))
+            name = self._choose(pending, states)
+            has_advanced |= name is not None or not pending.message
+            if name is not None:
+                volumes.reserve(key, self._cluster.node(name))
+                self._assume(key, pending, name, volumes.claim_bindings(key))
+                cycle.bindings.append(Binding(pending.pod, self._nodes[name], volumes.claim_bindings(key)))
             else:
-                claim_bindings = volume_binding.claim_bindings(key) if volume_binding is not None else ()
-                self._assume(key, pending, name, claim_bindings)
-                bindings.append(Binding(pending.pod, self._nodes[name], claim_bindings))
-        if bindings:
+                why = self._set_aside(key, pending, states, explained)
+                # Another write of its status would make the preemption fail that is on its way.
+                if held and key in preempting:
+                    self._hold_nominated(key, pending)
+                    continue
+                cycle.unschedulable.append((pending.pod, why))
+                if nomination := self._preempt(key, pending, states):
+                    nominations[key] = nomination
+            has_freed |= held not in ("", name or pending.nominated_node)
+        self._is_stuck = bool(self._waiting) and not has_advanced
+        if has_freed or self._owes_retry:
+            self._retry_unschedulable()
+        elif cycle.bindings:
             # Pods that were tried before these may have affinity to them.
             self._retry_dependent()
-        gated = list(self._gated.values())
-        self._gated.clear()
-        return SchedulingCycle(bindings, unschedulable, gated)
+        return cycle
+
+    def forget_victims(self, pod: core_pb2.Pod) -> None:
+        """The pod's preemption has failed: its victims stay, and it is decided again."""
+        self._pardon([victim for victim, key in self._condemned.items() if key == key_of(pod)])
 
     def forget_assumed(self, pod: core_pb2.Pod) -> None:
         """The binding has failed: the pod waits again. Does nothing if the pod has been seen with a node or
@@ -233,53 +259,127 @@ class SchedulingState:
             self._waiting[key] = pending
 
     def forget_all_assumed(self) -> None:
-        """As `forget_assumed`, for all pods that are being bound."""
+        """As `forget_assumed` and `forget_victims`, for all pods."""
         for pending in list(self._assumed.values()):
             self.forget_assumed(pending.pod)
+        self._pardon(list(self._condemned))
 
     # -- questions
 
     def try_pod(self, pod: core_pb2.Pod) -> str | Unschedulable:
         """The node that a pod without one would get now, without preemption, or why none. Changes nothing."""
-        key = key_of(pod)
-        result, _ = self._place([(key, _pending(pod, 0))])
-        return result.nodes.get(key) or result.unschedulable[key]
+        observed, states = self._ask(pod)
+        return self._chooser.best(observed, states) or self._chooser.explain(observed, states)
 
-    # -- internals
+    def costs(self, pod: core_pb2.Pod) -> dict[str, float]:
+        """The cost of each node that a pod without one fits now. Lower is better; 1 is what a full node costs
+        more than an empty one. Changes nothing."""
+        observed, states = self._ask(pod)
+        scores = self._chooser.scores(observed, states, self._chooser.suitable(observed.requirements))
+        return {each.name: each.cost for each in sorted(scores)}
 
-    def _place(
-        self, queue: Sequence[tuple[Key, _PendingPod]]
-    ) -> tuple[ScheduleResult[Key], VolumeBinding[Key] | None]:
-        nodes, volume_binding = self._current_observed(), self._volume_binding(queue)
-        plugins: list[Plugin[Key]] = [] if volume_binding is None else [volume_binding]
-        if self._assigned_pods.have_affinity or any(pending.depends_on_pods for _, pending in queue):
-            pending_pods = {key: (pending.pod, pending.requirements) for key, pending in queue}
-            plugins += self._assigned_pods.plugins(pending_pods, nodes)
-        result = schedule_pods(
-            [(key, pending.requirements) for key, pending in queue],
-            nodes,
-            plugins=plugins,
-            replica_spread=ReplicaSpread(
-                {key: pending.owner for key, pending in queue if pending.owner}, self._pods_per_owner
-            ),
+    def _ask(self, pod: core_pb2.Pod) -> tuple[ObservedPod, list[CycleState]]:
+        key, observed = key_of(pod), observed_pod(pod)
+        return observed, self._chooser.pre_filter(
+            observed, self._volume_binding({key: observed}).pre_filter(key)
         )
-        return result, volume_binding
+
+    # -- a pod's turn
+
+    @property
+    def _work(self) -> int:
+        return self._chooser.work + self._preemption.work
+
+    def _queue(self) -> list[tuple[Key, _PendingPod]]:
+        if self._nominated and self._waiting:
+            highest = max(pending.observed.priority for pending in self._waiting.values())
+            for key, pending in list(self._nominated.items()):
+                if pending.observed.priority < highest:
+                    self._release_nominated(key)
+                    self._retry(key)
+        return sorted(
+            self._waiting.items(),
+            key=lambda item: (-item[1].observed.priority, not item[1].nominated_node, item[1].sequence),
+        )[:MAX_PODS_PER_ROUND]
+
+    def _choose(self, pending: _PendingPod, states: Sequence[CycleState]) -> str | None:
+        pod, name = pending.observed, pending.nominated_node
+        if (
+            name
+            and name in self._chooser.suitable(pod.requirements)
+            and self._chooser.scores(pod, states, [name])
+        ):
+            return name
+        return self._chooser.best(pod, states)
+
+    def _set_aside(
+        self,
+        key: Key,
+        pending: _PendingPod,
+        states: Sequence[CycleState],
+        explained: dict[Hashable, Unschedulable],
+    ) -> Unschedulable:
+        """Let the pod wait for a change. Replicas share the round's first explanation."""
+        pod = pending.observed
+        sort = pod.requirements, id(pod.info) if states else None, pod.claims
+        why = explained[sort] = explained.get(sort) or self._chooser.explain(pod, states)
+        pending.message = why.summary()
+        self._unschedulable[key] = pending
+        if pod.info.has_affinity or pod.info.spread_constraints:
+            self._dependent.add(key)
+        return why
+
+    def _preempt(self, key: Key, pending: _PendingPod, states: Sequence[CycleState]) -> Nomination | None:
+        found = self._nomination(pending, states)
+        pending.nominated_node = "" if found is None else found.node
+        if found is None:
+            return None
+        found = found._replace(victims=found.victims[:_MAX_VICTIMS])
+        self._condemned.update((key_of(victim.pod), key) for victim in found.victims)
+        self._hold_nominated(key, pending)
+        return found
+
+    def _nomination(self, pending: _PendingPod, states: Sequence[CycleState]) -> Nomination | None:
+        pod, held = pending.observed, pending.nominated_node
+        # Only admission fills in the policy: pods from before priorities acted preempt nobody.
+        if pending.pod.spec.preemption_policy != PREEMPT_LOWER or any(state.rejection for state in states):
+            return None
+        suitable = self._chooser.suitable(pod.requirements)
+        if held in suitable and self._preemption.nominate(pod, states, [held]) == Nomination(held):
+            return Nomination(held)
+        if min(self._cluster.priorities, default=pod.priority) >= pod.priority:
+            return None
+        return self._preemption.nominate(pod, states, suitable)
+
+    def _hold_nominated(self, key: Key, pending: _PendingPod) -> None:
+        pod = pending.observed
+        self._nominated[key] = pending
+        self._cluster.add(
+            key, pod._replace(info=pod.info._replace(is_nominated=True)), pending.nominated_node
+        )
+
+    def _release_nominated(self, key: Key) -> None:
+        if self._nominated.pop(key, None) is not None:
+            self._cluster.remove(key)
+
+    def _pardon(self, victims: Sequence[Key]) -> None:
+        for key in victims:
+            del self._condemned[key]
+            self._preemption.forget(self._cluster.node_of[key])
+        self._retry_unschedulable()
 
     def _assume(
         self, key: Key, pending: _PendingPod, node_name: str, claim_bindings: tuple[ClaimBinding, ...]
     ) -> None:
         self._assumed[key] = pending
-        self._assign(key, _AssignedPod(node_name, pending.requirements, pending.claims, pending.owner))
-        self._assigned_pods.add(key, node_name, pending.pod)
+        self._assign(key, pending.pod, pending.observed, node_name)
         if claim_bindings:
             self._claim_bindings[key] = claim_bindings
 
-    def _volume_binding(self, queue: Sequence[tuple[Key, _PendingPod]]) -> VolumeBinding[Key] | None:
-        pod_claims = {key: pending.claims for key, pending in queue if pending.claims is not None}
-        if not pod_claims:
-            return None
+    def _volume_binding(self, pending: Mapping[Key, ObservedPod]) -> VolumeBinding[Key]:
+        pod_claims = {key: pod.claims for key, pod in pending.items() if pod.claims is not None}
         assumed = (
-            (self._assigned[key].node, binding)
+            (self._cluster.node_of[key], binding)
             for key, bindings in self._claim_bindings.items()
             for binding in bindings
         )
@@ -287,38 +387,34 @@ class SchedulingState:
             self._storage.objects, pod_claims, assumed=assumed, nodes_using=self._storage.nodes_using
         )
 
-    def _current_observed(self) -> list[ObservedNode]:
-        for name, empty in self._empty_observed.items():
-            if name not in self._observed:
-                keys = self._assigned_by_node.get(name, ())
-                self._observed[name] = empty.with_pods(self._assigned[key].requirements for key in keys)
-        return list(self._observed.values())
+    # -- queues
 
     def _enqueue(self, key: Key, pod: core_pb2.Pod) -> None:
-        queues = (self._assumed, self._unschedulable, self._waiting)
-        queue = next((each for each in queues if key in each), self._waiting)
-        known = queue.get(key)
-        # Any change, also the write of an earlier message, makes the write of the last one fail.
-        is_unexplained = queue is self._unschedulable and pods.unscheduled_message(pod) != queue[key].message
-        if known is not None and not is_unexplained and not _may_fit_now(known.pod, pod):
-            queue[key] = replace(known, pod=pod)
+        known = self._assumed.get(key) or self._unschedulable.get(key) or self._waiting.get(key)
+        if known is None:
+            nominated = pod.status.nominated_node_name
+            self._waiting[key] = _PendingPod(pod, observed_pod(pod), next(self._sequence), nominated)
             return
-        sequence = next(self._sequence) if known is None else known.sequence
-        if queue is self._unschedulable:
-            del queue[key]
-            queue = self._waiting
-        queue[key] = _pending(pod, sequence)
+        before, known.pod, known.observed = known.observed, pod, observed_pod(pod)
+        # Any change, also the write of an earlier message, makes the write of the last one fail.
+        if known.observed != before or not known.is_explained:
+            self._retry(key)
+
+    def _retry(self, key: Key) -> None:
+        if key in self._unschedulable:
+            self._waiting[key] = self._unschedulable.pop(key)
 
     def _retry_unschedulable(self) -> None:
-        self._waiting.update(self._unschedulable)
-        self._unschedulable.clear()
+        self._owes_retry = self._is_stuck
+        if not self._is_stuck:
+            self._waiting.update(self._unschedulable)
+            self._unschedulable.clear()
+            self._dependent.clear()
 
     def _retry_dependent(self) -> None:
-        """Retry the unschedulable pods that depend on other pods."""
-        if not self._unschedulable:
-            return
-        for key in [key for key, pending in self._unschedulable.items() if pending.depends_on_pods]:
-            self._waiting[key] = self._unschedulable.pop(key)
+        self._owes_retry |= self._is_stuck and bool(self._dependent)
+        while self._dependent and not self._is_stuck:
+            self._retry(self._dependent.pop())
 
     def _remove(self, key: Key) -> None:
         self._remove_pending(key)
@@ -327,54 +423,45 @@ class SchedulingState:
     def _remove_pending(self, key: Key) -> None:
         self._gated.pop(key, None)
         self._claim_bindings.pop(key, None)
-        for queue in (self._waiting, self._unschedulable, self._assumed):
-            queue.pop(key, None)
-
-    def _assign(self, key: Key, assigned: _AssignedPod) -> None:
-        if self._assigned.get(key) == assigned:
-            return
-        self._unassign(key)
-        self._assigned[key] = assigned
-        if assigned.claims is not None:
-            self._storage.add_pod(key, assigned.claims, assigned.node)
-        if assigned.owner:
-            self._pods_per_owner[assigned.owner][assigned.node] += 1
-        self._assigned_by_node.setdefault(assigned.node, set()).add(key)
-        observed = self._observed.get(assigned.node)
-        if observed is not None:
-            self._observed[assigned.node] = observed.with_pod(assigned.requirements)
-
-    def _unassign(self, key: Key) -> None:
-        """The pod's node has free resources again, which unschedulable pods may need."""
-        assigned = self._assigned.pop(key, None)
-        if assigned is not None:
-            self._assigned_pods.remove(key)
-            if assigned.claims is not None:
-                self._storage.remove_pod(key, assigned.claims)
-            if assigned.owner:
-                self._remove_from_owner(assigned.owner, assigned.node)
-            self._assigned_by_node[assigned.node].discard(key)
-            if not self._assigned_by_node[assigned.node]:
-                del self._assigned_by_node[assigned.node]
-            self._observed.pop(assigned.node, None)
+        self._dependent.discard(key)
+        self._assumed.pop(key, None)
+        pending = self._waiting.pop(key, None) or self._unschedulable.pop(key, None)
+        if pending is not None and pending.nominated_node:
+            self._release_nominated(key)
             self._retry_unschedulable()
 
-    def _remove_from_owner(self, owner: str, node: str) -> None:
-        nodes = self._pods_per_owner[owner]
-        nodes[node] -= 1
-        if not nodes[node]:
-            del nodes[node]
-        if not nodes:
-            del self._pods_per_owner[owner]
+    # -- pods that have a node
 
+    def _observe_bound(self, key: Key, pod: core_pb2.Pod) -> None:
+        self._remove_pending(key)
+        name, observed = pod.spec.node_name, observed_pod(pod)
+        self._assigned[key] = pod
+        if (known := self._cluster.pods_on(name).get(key)) != observed:
+            ending = known and known._replace(info=known.info._replace(is_terminating=True))
+            self._unassign(key, frees=observed != ending)
+            self._assign(key, pod, observed, name)
+            self._retry_dependent()
+        elif observed.info.is_terminating:
+            # Its grace period may be shorter now.
+            self._preemption.forget(name)
+        else:
+            return
+        # Those that wait for room on this node may now wait in vain.
+        for other in self._nominated and self._nominated.keys() & self._cluster.pods_on(name).keys():
+            self._retry(other)
 
-def _pending(pod: core_pb2.Pod, sequence: int) -> _PendingPod:
-    return _PendingPod(
-        pod, requirements_of(pod), sequence, claims_of_pod(pod), depends_on_pods(pod), spread_owner_of(pod)
-    )
+    def _assign(self, key: Key, pod: core_pb2.Pod, observed: ObservedPod, node_name: str) -> None:
+        self._assigned[key] = pod
+        self._cluster.add(key, observed, node_name)
+        if observed.claims is not None:
+            self._storage.add_pod(key, observed.claims, node_name)
 
-
-def _may_fit_now(old: core_pb2.Pod, new: core_pb2.Pod) -> bool:
-    """Whether a change of a pending pod may make it fit: of its tolerations, say, or of the labels that the
-    anti-affinity of other pods selects."""
-    return old.spec != new.spec or old.metadata.labels != new.metadata.labels
+    def _unassign(self, key: Key, *, frees: bool = True) -> None:
+        """`frees`: whether unschedulable pods may fit now."""
+        if (observed := self._cluster.remove(key)) is not None:
+            del self._assigned[key]
+            self._condemned.pop(key, None)
+            if observed.claims is not None:
+                self._storage.remove_pod(key, observed.claims)
+            if frees:
+                self._retry_unschedulable()

@@ -3,95 +3,86 @@ costs."""
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Generic, NamedTuple, TypeAlias, TypeVar
+from collections.abc import Sequence
+from typing import NamedTuple
 
 from h9s.placement.filters import OTHER_PODS, Reason, matches_node_affinity, tolerates_taints
 from h9s.placement.node import ObservedNode
+from h9s.placement.pod_counts import DomainCounts, PodCounts
 from h9s.placement.pod_info import PodInfo, SpreadConstraint
 from h9s.placement.pod_requirements import PodRequirements
-
-K = TypeVar("K")
-#: The nodes that count for a constraint: name and domain.
-CountedNodes: TypeAlias = Sequence[tuple[str, str]]
 
 #: What a node in the fullest domain costs more than one in the emptiest. 1 is the cost of a fully loaded
 #: node.
 _FULLEST_DOMAIN_COST = 2.0
+_UNMET = "didn't match pod topology spread constraints"
 
 
-class TopologySpread(Generic[K]):
-    """A `Plugin`."""
+def pre_filter(pod: PodInfo, requirements: PodRequirements, pods: PodCounts) -> TopologySpreadState | None:
+    """None if the pod has no constraint."""
+    states = [_state(each, pod, requirements, pods) for each in pod.spread_constraints]
+    return TopologySpreadState(states) if states else None
 
-    def __init__(
-        self,
-        pending_pods: Mapping[K, tuple[PodInfo, PodRequirements]],
-        nodes: Sequence[ObservedNode],
-        assigned_pods: Iterable[tuple[str, PodInfo]],
-    ) -> None:
-        """`pending_pods`: those to schedule. `assigned_pods`: those that have a node, with its name."""
-        self._pending_pods = pending_pods
-        self._nodes = nodes
-        self._assigned_pods = list(assigned_pods)
-        #: By namespace and constraint: the number of pods on each node that it selects.
-        self._counts: dict[tuple[str, SpreadConstraint], Counter[str]] = {}
-        self._counted_nodes: dict[
-            tuple[tuple[SpreadConstraint, ...], PodRequirements], list[CountedNodes]
-        ] = {}
 
-    def pre_filter(self, pod: K) -> TopologySpreadState | None:
-        info, requirements = self._pending_pods[pod]
-        constraints = info.spread_constraints
-        if not constraints:
-            return None
-        nodes = self._counted_nodes.get((constraints, requirements))
-        if nodes is None:
-            required_keys = [each.topology_key for each in constraints if each.is_required]
-            nodes = [counted_nodes(each, required_keys, requirements, self._nodes) for each in constraints]
-            self._counted_nodes[constraints, requirements] = nodes
-        return TopologySpreadState(
-            [
-                constraint_state(constraint, self._count(info.namespace, constraint), info, each)
-                for constraint, each in zip(constraints, nodes, strict=True)
-            ]
+def _state(
+    constraint: SpreadConstraint, pod: PodInfo, requirements: PodRequirements, pods: PodCounts
+) -> ConstraintState:
+    selector = constraint.selector
+    required_keys = tuple(each.topology_key for each in pod.spread_constraints if each.is_required)
+
+    def includes(node: ObservedNode) -> bool:
+        return (
+            all(key in node.labels for key in required_keys)
+            and (not constraint.honors_node_affinity or matches_node_affinity(requirements, node))
+            and (not constraint.honors_taints or tolerates_taints(requirements, node))
         )
 
-    def reserve(self, pod: K, node: ObservedNode) -> None:
-        info, _ = self._pending_pods[pod]
-        self._assigned_pods.append((node.name, info))
-        for (namespace, constraint), counts in self._counts.items():
-            if _is_counted(namespace, constraint, info):
-                counts[node.name] += 1
+    def selects(other: PodInfo) -> bool:
+        is_counted = not other.is_terminating and other.namespace == pod.namespace
+        return is_counted and selector is not None and selector.matches(other.labels)
 
-    def _count(self, namespace: str, constraint: SpreadConstraint) -> Counter[str]:
-        counts = self._counts.get((namespace, constraint))
-        if counts is None:
-            counts = Counter(
-                name for name, pod in self._assigned_pods if _is_counted(namespace, constraint, pod)
-            )
-            self._counts[namespace, constraint] = counts
-        return counts
+    included = (
+        required_keys,
+        constraint.honors_node_affinity and (requirements.node_selector, requirements.node_terms),
+        constraint.honors_taints and requirements.tolerations,
+    )
+    topology = pods.topology(constraint.topology_key, included, includes)
+    counts = pods.count((pod.namespace, selector), topology, selector, selects)
+    return ConstraintState(constraint, counts, selector is not None and selector.matches(pod.labels))
 
 
 class ConstraintState(NamedTuple):
-    """One constraint for one pod: the number of pods in each domain, and how many a domain may have so that
-    the pod can be added."""
+    """One constraint for one pod."""
 
     constraint: SpreadConstraint
-    counts: Mapping[str, int]
-    max_count: int
+    counts: DomainCounts
+    selects_itself: bool
 
-    def filter(self, node: ObservedNode) -> str:
-        """Why the node cannot take the pod; "" if it can."""
-        if not self.constraint.is_required:
-            return ""
-        value = node.labels.get(self.constraint.topology_key)
-        if value is None:
-            return "didn't match pod topology spread constraints (missing required label)"
-        if self.counts.get(value, 0) > self.max_count:
-            return "didn't match pod topology spread constraints"
-        return ""
+    def allows(self, node: ObservedNode) -> bool:
+        """Whether the node can take the pod."""
+        constraint = self.constraint
+        return not constraint.is_required or (
+            constraint.topology_key in node.labels and self._skew(node) <= constraint.max_skew
+        )
+
+    def reason(self, node: ObservedNode) -> Reason:
+        """Why it cannot."""
+        constraint, counts, _ = self
+        if constraint.topology_key not in node.labels:
+            detail = f"{_UNMET}: there is no label {constraint.topology_key}"
+            return Reason(OTHER_PODS, f"node(s) {_UNMET} (missing required label)", detail)
+        others = f"the emptiest domain {counts.least}"
+        if counts.topology.size < constraint.min_domains:
+            others = f"only {counts.topology.size} of {constraint.min_domains} domains (minDomains) exist"
+        detail = (
+            f"{_UNMET}: {counts.describe(node)} with {constraint.selector or 'any labels'} and {others}, so "
+            f"the skew would be {self._skew(node)} (maxSkew is {constraint.max_skew})"
+        )
+        return Reason(OTHER_PODS, f"node(s) {_UNMET}", detail)
+
+    def _skew(self, node: ObservedNode) -> int:
+        constraint, counts, own = self
+        return counts.at(node) + own - (counts.least if counts.topology.size >= constraint.min_domains else 0)
 
 
 class TopologySpreadState(NamedTuple):
@@ -100,11 +91,15 @@ class TopologySpreadState(NamedTuple):
     constraints: Sequence[ConstraintState]
     rejection: str = ""
 
-    def filter(self, node: ObservedNode) -> Reason | None:
-        for constraint in self.constraints:
-            if text := constraint.filter(node):
-                return Reason(OTHER_PODS, f"node(s) {text}", text)
-        return None
+    @property
+    def counts(self) -> Sequence[DomainCounts]:
+        return [each.counts for each in self.constraints]
+
+    def allows(self, node: ObservedNode) -> bool:
+        return all(each.allows(node) for each in self.constraints)
+
+    def reasons(self, node: ObservedNode) -> Sequence[Reason]:
+        return [each.reason(node) for each in self.constraints if not each.allows(node)]
 
     def score(self, nodes: Sequence[ObservedNode]) -> Sequence[float]:
         """For constraints that are not required: 0 in the emptiest domains; a node in no domain costs as
@@ -113,8 +108,7 @@ class TopologySpreadState(NamedTuple):
         for constraint, counts, _ in self.constraints:
             if constraint.is_required:
                 continue
-            values = [node.labels.get(constraint.topology_key) for node in nodes]
-            found = [counts.get(value, 0) if value is not None else None for value in values]
+            found = [counts.at(node) if constraint.topology_key in node.labels else None for node in nodes]
             known = [count for count in found if count is not None]
             least, most = min(known, default=0), max(known, default=0)
             for index, count in enumerate(found):
@@ -123,42 +117,3 @@ class TopologySpreadState(NamedTuple):
                 elif most > least:
                     costs[index] += _FULLEST_DOMAIN_COST * (count - least) / (most - least)
         return costs
-
-
-def counted_nodes(
-    constraint: SpreadConstraint,
-    required_keys: Sequence[str],
-    requirements: PodRequirements,
-    nodes: Iterable[ObservedNode],
-) -> CountedNodes:
-    """The nodes that have all labels of the pod's required constraints and, as far as the constraint honors
-    that, match its node affinity and have no taint that it does not tolerate."""
-    return [
-        (node.name, node.labels[constraint.topology_key])
-        for node in nodes
-        if constraint.topology_key in node.labels
-        and all(key in node.labels for key in required_keys)
-        and (not constraint.honors_node_affinity or matches_node_affinity(requirements, node))
-        and (not constraint.honors_taints or tolerates_taints(requirements, node))
-    ]
-
-
-def constraint_state(
-    constraint: SpreadConstraint, pods_per_node: Mapping[str, int], pod: PodInfo, nodes: CountedNodes
-) -> ConstraintState:
-    """The constraint for a pod, given how many pods on each node it selects."""
-    counts: dict[str, int] = {}
-    for name, value in nodes:
-        counts[value] = counts.get(value, 0) + pods_per_node.get(name, 0)
-    least = min(counts.values(), default=0) if len(counts) >= constraint.min_domains else 0
-    selects_itself = constraint.selector is not None and constraint.selector.matches(pod.labels)
-    return ConstraintState(constraint, counts, least + constraint.max_skew - (1 if selects_itself else 0))
-
-
-def _is_counted(namespace: str, constraint: SpreadConstraint, pod: PodInfo) -> bool:
-    return (
-        not pod.is_terminating
-        and pod.namespace == namespace
-        and constraint.selector is not None
-        and constraint.selector.matches(pod.labels)
-    )

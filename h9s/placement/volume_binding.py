@@ -88,7 +88,7 @@ def claims_of_pod(pod: core_pb2.Pod) -> PodClaims | None:
 
 
 class VolumeBinding(Generic[K]):
-    """A `Plugin`. A volume that is reserved for one pod's claim is not given to another."""
+    """For one round. A volume that is reserved for one pod's claim is not given to another."""
 
     def __init__(
         self,
@@ -116,6 +116,7 @@ class VolumeBinding(Generic[K]):
         return self._claim_bindings.get(pod, ())
 
     def pre_filter(self, pod: K) -> _VolumeBindingState | None:
+        """None if the pod has no claims."""
         pod_claims = self._pod_claims.get(pod)
         if pod_claims is None:
             return None
@@ -131,11 +132,12 @@ class VolumeBinding(Generic[K]):
         )
 
     def reserve(self, pod: K, node: ObservedNode) -> None:
+        """The pod gets this node."""
         state = self.pre_filter(pod)
         if state is None:
             return
-        bindings = state.bind(node)
-        assert not isinstance(bindings, Reason)
+        bindings, reasons = state.bind(node)
+        assert not reasons
         self._claim_bindings[pod] = bindings
         self._used_claims.update(dict.fromkeys(self._pod_claims[pod].claims, (node.name,)))
         for binding in bindings:
@@ -213,11 +215,14 @@ class _VolumeBindingState:
 
     def __init__(self, *, rejection: str = "", claims: Sequence[_ClaimState] = ()) -> None:
         self.rejection = rejection
+        self.counts = None
         self._claims = claims
 
-    def filter(self, node: ObservedNode) -> Reason | None:
-        bindings = self.bind(node)
-        return bindings if isinstance(bindings, Reason) else None
+    def allows(self, node: ObservedNode) -> bool:
+        return not self.reasons(node)
+
+    def reasons(self, node: ObservedNode) -> Sequence[Reason]:
+        return self.bind(node)[1]
 
     def score(self, nodes: Sequence[ObservedNode]) -> Sequence[float]:
         volumes = filter(
@@ -226,23 +231,25 @@ class _VolumeBindingState:
         primaries = [each.metadata.labels.get(storage.HOSTNAME_LABEL) for each in volumes]
         return [_SWITCHOVER_COST * any(each != node.name for each in primaries) for node in nodes]
 
-    def bind(self, node: ObservedNode) -> tuple[ClaimBinding, ...] | Reason:
-        """What the claims would be bound to on the node, or why not all of them can be bound there."""
+    def bind(self, node: ObservedNode) -> tuple[tuple[ClaimBinding, ...], list[Reason]]:
+        """What the claims would be bound to on the node, and why some cannot be bound there."""
         bindings: list[ClaimBinding] = []
+        reasons = []
         taken: set[str] = set()
         copy_bytes = 0
         for claim in self._claims:
             binding = _bind_claim(claim, node, taken)
             if isinstance(binding, Reason):
-                return binding
+                reasons.append(binding)
+                continue
             if binding.volume is not None:
                 taken.add(binding.volume.metadata.name)
             elif claim.needs_copy:
                 copy_bytes += replication.volume_bytes(volume_matching.requested_bytes(claim.claim))
             bindings.append(binding)
         if copy_bytes and (why := node.offer.obstacle(copy_bytes)):
-            return Reason("volumes", f"node(s) can't take a replicated volume ({why})", why)
-        return tuple(bindings)
+            reasons.append(Reason("volumes", f"node(s) can't take a replicated volume ({why})", why))
+        return tuple(bindings), reasons
 
 
 def _bind_claim(state: _ClaimState, node: ObservedNode, taken: set[str]) -> ClaimBinding | Reason:

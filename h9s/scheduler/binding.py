@@ -20,8 +20,8 @@ logger = logging.getLogger(__name__)
 
 #: How long to wait before a pod whose binding failed is scheduled again, in seconds. After a conflict the
 #: change that caused it arrives in the meantime.
-_CONFLICT_SECONDS = 0.02
-_ERROR_SECONDS = 1.0
+CONFLICT_SECONDS = 0.02
+ERROR_SECONDS = 1.0
 #: How many pods are bound in one commit at most.
 _MAX_PODS_PER_COMMIT = 32
 
@@ -62,12 +62,12 @@ class Binder:
         except (ConflictError, NotFoundError) as error:
             logger.debug("%s was not bound to %s: %s", full_name, name, error.message)
             metrics.ATTEMPTS.labels("conflict").inc()
-            await asyncio.sleep(_CONFLICT_SECONDS)
+            await asyncio.sleep(CONFLICT_SECONDS)
         except H9sError as error:
             logger.warning("%s could not be bound to %s: %s", full_name, name, error.message)
             metrics.ATTEMPTS.labels("error").inc()
             self._recorder.record(pod, "Warning", "FailedBinding", error.message)
-            await asyncio.sleep(_ERROR_SECONDS)
+            await asyncio.sleep(ERROR_SECONDS)
         else:
             self._record_bound(binding)
             return

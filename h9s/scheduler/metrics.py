@@ -12,6 +12,18 @@ ATTEMPTS = Counter(
     ["result"],
     registry=REGISTRY,
 )
+PREEMPTIONS = Counter(
+    "h9s_scheduler_preemptions_total",
+    "Attempts to delete pods for one of higher priority: done, conflict (something had changed), error.",
+    ["result"],
+    registry=REGISTRY,
+)
+VICTIMS = Counter(
+    "h9s_scheduler_preemption_victims_total",
+    "Pods that were preempted, by whether disruption budgets were kept or broken.",
+    ["budgets"],
+    registry=REGISTRY,
+)
 PODS = Gauge(
     "h9s_scheduler_pods",
     "Pods without a node, by what they wait for: a round, a change, their binding.",

@@ -7,17 +7,18 @@ import logging
 from typing import Any, NoReturn
 
 from h9s._pb import coordination_pb2, core_pb2
-from h9s.api.conditions import GATED, GATED_MESSAGE
+from h9s.api.objects import key_of
 from h9s.api.pods import unscheduled_message
 from h9s.client import Client, EventRecorder
 from h9s.client.cache import Cache
 from h9s.client.election import NAMESPACE
 from h9s.clock import now_timestamp
 from h9s.errors import ConflictError, H9sError, NotFoundError
+from h9s.placement.preemption import Nomination
 from h9s.placement.state import CLASSES, SchedulingCycle, SchedulingState
 from h9s.scheduler import metrics
-from h9s.scheduler.binding import Binder, batches
-from h9s.scheduler.pod_status import UNSCHEDULABLE, set_unscheduled
+from h9s.scheduler.binding import CONFLICT_SECONDS, ERROR_SECONDS, Binder, batches
+from h9s.scheduler.commits import Commit, leave_pending, mark_gated, preemption_message
 
 logger = logging.getLogger(__name__)
 
@@ -78,24 +79,55 @@ class Scheduler:
     def _carry_out(self, decided: SchedulingCycle, group: asyncio.TaskGroup) -> None:
         for bindings in batches(decided.bindings):
             group.create_task(self._binder.bind_batch(bindings))
+        now = now_timestamp(self._client.clock)
         for pod, why in decided.unschedulable:
             metrics.ATTEMPTS.labels("unschedulable").inc()
             if why.summary() != unscheduled_message(pod):
                 self._recorder.record(pod, "Warning", "FailedScheduling", why.explanation())
-                group.create_task(self._write_condition(pod, why.summary(), UNSCHEDULABLE))
+            nomination = decided.nominations.get(key_of(pod))
+            commit = leave_pending(pod, why, nomination, now)
+            if nomination is not None and nomination.victims:
+                group.create_task(self._preempt(pod, nomination, commit))
+            elif commit:
+                group.create_task(self._write_condition(pod, commit))
         for pod in decided.gated:
-            group.create_task(self._write_condition(pod, GATED_MESSAGE, GATED))
+            group.create_task(self._write_condition(pod, mark_gated(pod, now)))
+
+    async def _preempt(self, pod: core_pb2.Pod, nomination: Nomination, commit: Commit) -> None:
+        node, victims = nomination
+        try:
+            await self._client.commit(commit)
+        except (ConflictError, NotFoundError) as error:
+            logger.debug("nothing was preempted for %s: %s", pod.metadata.name, error.message)
+            metrics.PREEMPTIONS.labels("conflict").inc()
+            await asyncio.sleep(CONFLICT_SECONDS)
+        except H9sError as error:
+            logger.warning("nothing could be preempted for %s: %s", pod.metadata.name, error.message)
+            metrics.PREEMPTIONS.labels("error").inc()
+            self._recorder.record(pod, "Warning", "FailedPreemption", error.message)
+            await asyncio.sleep(ERROR_SECONDS)
+        else:
+            metrics.PREEMPTIONS.labels("done").inc()
+            message = f"Waiting for {len(victims)} preempted pod(s) to leave node {node}"
+            self._recorder.record(pod, "Normal", "Preempting", message)
+            for victim in victims:
+                metrics.VICTIMS.labels("broken" if victim.broken_budget else "kept").inc()
+                self._recorder.record(
+                    victim.pod, "Normal", "Preempted", preemption_message(victim, pod, node)
+                )
+            return
+        self._state.forget_victims(pod)
+        self._wake()
 
     def _retry(self, pod: core_pb2.Pod) -> None:
         """The pod could not be bound."""
         self._state.forget_assumed(pod)
         self._wake()
 
-    async def _write_condition(self, pod: core_pb2.Pod, message: str, reason: str) -> None:
+    async def _write_condition(self, pod: core_pb2.Pod, commit: Commit) -> None:
         """Write why the pod is pending, unless it has changed since: that change starts another round."""
-        now = now_timestamp(self._client.clock)
         try:
-            await self._client.commit([set_unscheduled(pod, message, now, reason=reason)])
+            await self._client.commit(commit)
         except (ConflictError, NotFoundError) as error:
             logger.debug("the condition of %s was not written: %s", pod.metadata.name, error.message)
         except H9sError as error:

@@ -32,6 +32,39 @@ after a minute, doubling up to an hour, and within a minute after a change of th
 hosts in a week, the next takes 60 hours. |
 | `CertificateRecordLeft` | A TXT record could not be removed. | h9s keeps trying for a week. |
 """
+_PREEMPTION = """\
+## Priorities and preemption
+
+A pod that fits nowhere preempts pods of lower priority on one ready node, if it then fits there. The
+scheduler chooses the node that breaks the fewest disruption budgets, and then the one with the least
+important and the fewest victims. As in Kubernetes, it breaks a budget if it finds no other room.
+
+| event | of | meaning |
+|---|---|---|
+| `Preempting` | the waiting pod | `status.nominatedNodeName` has the node. Only a higher priority can take \
+the room there. If the node is lost, the pod looks for another at once. |
+| `Preempted` | a victim | It is deleted with its grace period, and has the condition `DisruptionTarget` \
+with the reason `PreemptionByScheduler`. The message names a broken budget. |
+| `FailedPreemption` | the waiting pod | The deletion failed, perhaps because of a webhook. It is tried \
+again each second. |
+
+Unlike in Kubernetes:
+
+- Nobody is preempted if pods that are ending make enough room and have a grace period of 30 s at most.
+- Nobody is preempted for a claim that is `ReadWriteOncePod`.
+- A pod whose workload sets `nodeName` is no victim, since its successor would take the room again. Nor is
+  one that names a class, but was created before classes acted.
+
+These get a warning and the event `NotActedOn`; a strict request is refused:
+
+| a pod or template has | the priority of its pods |
+|---|---|
+| a class that does not exist | that of the class with `globalDefault` (of several, the lowest), or 0 |
+| another `priority` than its class | that of the class |
+| a `priority` without a class | that number, and `preemptionPolicy: Never` |
+| in a [confined namespace](../security.md#confined-namespaces), a system class or a number above the \
+default | the default |
+"""
 _RESIZING = """\
 ## Resizing a pod
 
@@ -99,4 +132,4 @@ and `cause`.
 
 def page() -> str:
     """The text."""
-    return document(_HEAD, _CERTIFICATES, _RESIZING, _TOKEN, _POD_NETWORK, _NOTIFICATIONS)
+    return document(_HEAD, _CERTIFICATES, _PREEMPTION, _RESIZING, _TOKEN, _POD_NETWORK, _NOTIFICATIONS)

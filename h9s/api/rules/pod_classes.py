@@ -4,28 +4,27 @@ from __future__ import annotations
 
 from h9s._pb import pod_classes_pb2
 from h9s.api import rules
+from h9s.api.priorities import NEVER, PREEMPT_LOWER, SYSTEM_CLASSES
 from h9s.api.rules import check, set_missing
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.scheduling import toleration_errors
 from h9s.syntax.quantity import make_canonical
 
 _HIGHEST_PRIORITY = 1_000_000_000
-#: Kubernetes' own classes. A copy of another cluster's objects has them.
-_SYSTEM_PRIORITIES = {"system-cluster-critical": 2_000_000_000, "system-node-critical": 2_000_001_000}
 
 
 @rules.defaults
 def _priority_class_defaults(priority: pod_classes_pb2.PriorityClass) -> None:
     set_missing(priority, value=0)
-    priority.preemption_policy = priority.preemption_policy or "PreemptLowerPriority"
+    priority.preemption_policy = priority.preemption_policy or PREEMPT_LOWER
 
 
 @rules.spec
 def priority_class_errors(priority: pod_classes_pb2.PriorityClass) -> FieldErrors:
     name = priority.metadata.name
-    errors = check.enum("preemptionPolicy", priority.preemption_policy, ("PreemptLowerPriority", "Never"))
+    errors = check.enum("preemptionPolicy", priority.preemption_policy, (PREEMPT_LOWER, NEVER))
     if name.startswith("system-"):
-        if _SYSTEM_PRIORITIES.get(name) != priority.value:
+        if SYSTEM_CLASSES.get(name) != priority.value:
             errors += check.error("metadata.name", "names that begin with 'system-' are reserved")
     elif priority.value > _HIGHEST_PRIORITY:
         errors += check.error("value", f"must be at most {_HIGHEST_PRIORITY}")

@@ -20,12 +20,15 @@ from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s.api import storage
 from h9s.api.custom_kinds import CustomKinds
 from h9s.api.kinds import APPLICATIONS_LEVEL, EXTENSIONS_LEVEL, REPLICATION_LEVEL, ApiObject, Kind, kind_of
-from h9s.api.objects import decode, encode
+from h9s.api.manifests.unsupported_fields import IgnoredField
+from h9s.api.objects import controller_of, decode, encode
+from h9s.api.priorities import PRIORITY_LEVEL
 from h9s.api.quotas import count_resource, counted_custom_kinds, counted_kinds
 from h9s.apiserver.admission import (
     image_volumes,
     limit_ranges,
     pod_resources,
+    priority,
     quotas,
     replicated_volumes,
     service_accounts,
@@ -63,6 +66,8 @@ class Admission:
         self._custom_kinds = custom_kinds
         self._keys = keys
         self._charged_quotas: list[TrackedKey] = []
+        #: Of new pods, by operation.
+        self._unmet_priorities: dict[int, list[IgnoredField]] = {}
         self._now = now
         self._rng = rng
         self.addresses = Addresses(keys, now=now, rng=rng)
@@ -81,7 +86,7 @@ class Admission:
     # Mutate
 
     def mutate_create(self, new: ApiObject, index: int) -> bool:
-        """Set the service account of a valid new pod, its token, and the defaults of LimitRanges, in place.
+        """Set a valid new pod's service account, token, priority and defaults of LimitRanges, in place.
 
         Returns whether it must be validated again. Raises ForbiddenError if the service account is missing.
         """
@@ -95,14 +100,21 @@ class Admission:
         service_accounts.set_account(new, account)
         if self._cluster_level() >= EXTENSIONS_LEVEL:
             service_accounts.mount_token(new, account)
+        level = self._cluster_level()
+        if index not in self._unmet_priorities and controller_of(new) is None:
+            self._unmet_priorities[index] = [*priority.unmet_fields(new, self._keys, level)]
+        if level >= PRIORITY_LEVEL:
+            priority.set_priority(new, self._keys)
         image_volumes.add_claim(new, self._keys)
         ranges = self._limit_ranges(namespace, index)
         return bool(ranges) and limit_ranges.set_resource_defaults(new, ranges)
 
     def mutate_update(self, new: ApiObject, old: ApiObject) -> None:
-        """Keep the service account, addresses and transport of `old` where `new` has none, in place."""
+        """Keep the account, priority, addresses and transport of `old` where `new` has none, in place."""
         service_accounts.keep_account(new, old)
         self.addresses.keep(new, old)
+        if isinstance(new, core_pb2.Pod) and isinstance(old, core_pb2.Pod):
+            priority.keep_priority(new, old, self._keys)
         if isinstance(new, network_pb2.ClusterNetwork) and isinstance(old, type(new)):
             transport.keep(new.spec, old.spec)
 
@@ -118,6 +130,15 @@ class Admission:
         if not (isinstance(old, core_pb2.Pod) and old.spec.node_name):
             # Unguarded: a node's status changes for many other reasons.
             service_accounts.fit_token_to_node(new, self._keys.peek(_NODE, "", node_name))
+
+    def unmet_priority(self, new: ApiObject, old: ApiObject | None, index: int) -> list[IgnoredField]:
+        """The fields about priority that do not act as they say, without those that `old` had."""
+        if isinstance(new, core_pb2.Pod) or controller_of(new) is not None:
+            return self._unmet_priorities.get(index, [])
+        level = self._cluster_level()
+        found = [*priority.unmet_fields(new, self._keys, level)]
+        known = [*priority.unmet_fields(old, self._keys, level)] if found and old is not None else []
+        return [each for each in found if each not in known]
 
     # Validate
 

@@ -40,13 +40,13 @@ class Permissions:
 
 _REPORTS = {_EVENT: frozenset({_Op.CREATE, _Op.UPDATE})}
 _PERMISSIONS = {
-    # Binds pods, and claims to volumes.
+    # Binds and preempts pods, and binds claims to volumes.
     "scheduler": Permissions(
         unreadable=frozenset({_SECRET, _CONFIG_MAP}),
         writes={
             **_REPORTS,
             _LEASE: frozenset({_Op.CREATE, _Op.UPDATE, _Op.DELETE}),
-            kind_of(core_pb2.Pod): frozenset({_Op.UPDATE, _Op.UPDATE_STATUS}),
+            kind_of(core_pb2.Pod): frozenset({_Op.UPDATE, _Op.UPDATE_STATUS, _Op.DELETE}),
             kind_of(volumes_pb2.PersistentVolume): frozenset({_Op.UPDATE}),
             kind_of(volumes_pb2.PersistentVolumeClaim): frozenset({_Op.UPDATE}),
         },

@@ -200,7 +200,8 @@ class Draft:
             and (why := claim_warning(new, self.keys, self.context.cluster_level()))
         ):
             self.warnings.append(api_pb2.Warning(operation=index, message=why))
-        self._report(kind, new, ignored_fields.found_in(new, known), index)
+        unmet = self.admission.unmet_priority(new, known, index)
+        self._report(kind, new, [*ignored_fields.found_in(new, known), *unmet], index)
         # Without a path: clients take that for a field without effect.
         self.warnings += (api_pb2.Warning(operation=index, message=each) for each in advice_for(new, old))
 

@@ -16,12 +16,14 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, apps_pb2, batch_pb2, config_pb2, core_pb2, meta_pb2
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition
+from h9s._pb.pod_classes_pb2 import PriorityClass
 from h9s.api import conditions, label_keys, pods
 from h9s.api.cluster_network import CLUSTER_NETWORK
 from h9s.api.components import LIVENESS
 from h9s.api.custom_kinds import CLEANUP_FINALIZER
 from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, Kind, kind_of
 from h9s.api.objects import object_reference
+from h9s.api.priorities import SYSTEM_CLASSES
 from h9s.errors import ForbiddenError, InvalidError
 from h9s.syntax import names
 from h9s.syntax.cron_schedules import SCHEDULE_CHANGE_ANNOTATION
@@ -245,13 +247,15 @@ def request_deletion(
 ) -> None:
     """Mark the object as being deleted, in place; `is_gone` then says whether it can be removed at once.
 
-    Raises InvalidError on a bad policy or grace period, ForbiddenError for a system namespace or the network.
+    Raises InvalidError on a bad policy or grace period, ForbiddenError for what every cluster needs.
     """
     policy = operation.propagation_policy
     if policy not in _FINALIZER_OF_POLICY:
         raise InvalidError(f"propagationPolicy {policy!r} is none of Background, Foreground, Orphan")
     if kind is NAMESPACE and target.metadata.name in SYSTEM_NAMESPACES:
         raise ForbiddenError(f"namespace {target.metadata.name!r} cannot be deleted")
+    if isinstance(target, PriorityClass) and target.metadata.name in SYSTEM_CLASSES:
+        raise ForbiddenError(f"the system's PriorityClass {target.metadata.name!r} cannot be deleted")
     if kind is CLUSTER_NETWORK:
         raise ForbiddenError("the ClusterNetwork cannot be deleted: nodes and services use its addresses")
     metadata = target.metadata

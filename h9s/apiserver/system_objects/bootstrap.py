@@ -1,5 +1,5 @@
-"""Creates the ClusterNetwork and the system namespaces of a new cluster, and completes those of an upgraded
-one."""
+"""Creates the ClusterNetwork, the system namespaces and the system's PriorityClasses of a new cluster, and
+completes those of an upgraded one."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ from h9s._pb import core_pb2, network_pb2
 from h9s.api import cluster_network
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import object_key
+from h9s.api.priorities import PRIORITY_LEVEL, SYSTEM_CLASSES
+from h9s.apiserver.admission.priority import system_class
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import FIRST_NAMESPACES, SYSTEM_NAMESPACES
 from h9s.apiserver.stored_objects import find
@@ -38,19 +40,20 @@ async def create_system_objects(
             await asyncio.sleep(_LOOK_SECONDS)
 
 
-async def create_namespaces(store: Store, committer: Committer) -> None:
-    """Create the system namespaces that are missing, if this replica leads. Those of users stay as they
-    are."""
+async def create_permanent_objects(store: Store, committer: Committer) -> None:
+    """Create the system namespaces and PriorityClasses that are missing, if this replica leads. Those of
+    users stay as they are."""
     if store.leadership().ready:
-        for namespace in _missing(store, [_namespace(name) for name in SYSTEM_NAMESPACES]):
-            await _create(namespace, committer)
+        classes = SYSTEM_CLASSES if store.cluster_level() >= PRIORITY_LEVEL else ()
+        for each in _missing(store, [*map(_namespace, SYSTEM_NAMESPACES), *map(system_class, classes)]):
+            await _create(each, committer)
 
 
-async def keep_namespaces(store: Store, committer: Committer) -> None:
-    """`create_namespaces` until cancelled: an older leader may have begun to delete one."""
+async def keep_permanent_objects(store: Store, committer: Committer) -> None:
+    """`create_permanent_objects` until cancelled: an older leader may have begun to delete one."""
     while True:
         await sleep_until_next(_UPGRADE_LOOK_SECONDS)
-        await create_namespaces(store, committer)
+        await create_permanent_objects(store, committer)
 
 
 async def complete_network(store: Store, committer: Committer) -> None:

@@ -15,7 +15,11 @@ from h9s.syntax.durations import human_duration
 
 def describe_pod(description: Description, pod: core_pb2.Pod) -> None:
     """Add the state of the pod and of its containers."""
+    if pod.spec.HasField("priority"):
+        description.add("Priority", str(pod.spec.priority))
+    description.add_if_set("Priority Class Name", pod.spec.priority_class_name)
     description.add("Node", _node_and_ip(pod))
+    description.add_if_set("Nominated Node", pod.status.nominated_node_name)
     if pod.status.HasField("start_time"):
         description.add("Start Time", format_time(pod.status.start_time))
     description.add_labels(pod)

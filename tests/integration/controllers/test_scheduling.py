@@ -127,3 +127,20 @@ async def test_a_gated_pod_says_so_and_is_placed_when_the_gate_is_gone():
         await plane.until(lambda: "Scheduling is blocked due to non-empty scheduling gates" in reasons(plane))
         await plane.edit(core_pb2.Pod, "a", lambda pod: pod.spec.scheduling_gates.pop())
         await plane.until(lambda: len(plane.running()) == 1)
+
+
+async def test_a_higher_class_preempts_a_pod_but_not_one_whose_template_names_the_node():
+    async with control_plane() as plane:
+        await plane.apply(
+            "{apiVersion: scheduling.k8s.io/v1, kind: PriorityClass, metadata: {name: high}, value: 5}"
+        )
+        apart = ANTI_AFFINITY % "web"
+        await plane.apply(deployment("pinned", 1, f"nodeName: n1\n      {apart}"))
+        await plane.apply(
+            deployment("batch", 1, f"nodeSelector: {{kubernetes.io/hostname: n2}}\n      {apart}")
+        )
+        await plane.until(lambda: len(plane.running()) == 2)
+        await plane.apply(deployment("web", 1, "priorityClassName: high"))
+        await plane.until(
+            lambda: [nodes_of(plane, app) for app in ("pinned", "batch", "web")] == [["n1"], [], ["n2"]]
+        )

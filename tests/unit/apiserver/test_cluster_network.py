@@ -13,7 +13,11 @@ from h9s.apiserver.auth.authorization import authorize_read, authorize_reference
 from h9s.apiserver.auth.user_info import SYSTEM
 from h9s.apiserver.commit.object_metadata import FIRST_NAMESPACES, NAMESPACE, SYSTEM_NAMESPACES
 from h9s.apiserver.settings import default_network
-from h9s.apiserver.system_objects.bootstrap import complete_network, create_system_objects, keep_namespaces
+from h9s.apiserver.system_objects.bootstrap import (
+    complete_network,
+    create_system_objects,
+    keep_permanent_objects,
+)
 from h9s.client.operations import create, delete, update, update_status
 from h9s.errors import ForbiddenError, InvalidError, RefusedError
 from h9s.store.protocol import Leadership
@@ -61,7 +65,7 @@ async def test_an_upgraded_cluster_gets_the_namespaces_that_it_lacks():
     mine = core_pb2.Namespace()
     mine.metadata.name, mine.metadata.labels["mine"] = "kube-public", "yes"
     await cluster.commit(create(mine))
-    keeping = asyncio.create_task(keep_namespaces(cluster.store, cluster.committer))
+    keeping = asyncio.create_task(keep_permanent_objects(cluster.store, cluster.committer))
     await asyncio.sleep(3)
     keeping.cancel()
     for name in SYSTEM_NAMESPACES:

@@ -52,9 +52,9 @@ def test_a_failure_has_its_cause(exit_code: int, output: str, reason: str):
 
 
 def test_tests_of_missing_features_do_not_run():
-    assert result_without_running("[sig-scheduling] SchedulerPreemption [Serial] validates it") == Result(
-        Verdict.NOT_YET, "not run: needs preemption"
-    )
+    result = result_without_running("[sig-apps] StatefulSet Should recreate evicted statefulset")
+    assert result is not None
+    assert (result.verdict, result.reason.partition(":")[0]) == (Verdict.NEVER, "not run")
     assert result_without_running(WEBHOOK) is None
     assert result_without_running(DNS) is None
 

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from h9s._pb import core_pb2, meta_pb2, placement_pb2
 from h9s.api.labels import Selector
 from h9s.api.pods import Resources
+from h9s.placement.cluster import ObservedPod
 from h9s.placement.node import ObservedNode
-from h9s.placement.pod_affinity import PodAffinity
 from h9s.placement.pod_info import (
     PodAffinityTerm,
     PodInfo,
@@ -20,8 +20,7 @@ from h9s.placement.pod_info import (
     read_pod_info,
 )
 from h9s.placement.pod_requirements import PodRequirements, requirements_of
-from h9s.placement.schedule import ScheduleResult, schedule_pods
-from h9s.placement.topology_spread import TopologySpread
+from tests.unit.placement.batches import ScheduleResult, cluster_of, schedule_pods
 
 GI = 1024**3
 HOST, ZONE = "kubernetes.io/hostname", "zone"
@@ -58,10 +57,11 @@ def place_all(
     namespaces: dict[str, dict[str, str]] | None = None,
     requirements: PodRequirements = PodRequirements(),  # noqa: B008
 ) -> ScheduleResult[int]:
-    infos = dict(enumerate(pending_pods))
-    affinity = PodAffinity(infos, nodes, placed, namespaces or {})
-    spread = TopologySpread({index: (info, requirements) for index, info in infos.items()}, nodes, placed)
-    return schedule_pods([(index, requirements) for index in infos], nodes, plugins=[affinity, spread])
+    cluster = cluster_of(nodes)
+    cluster.counts.namespaces.update(namespaces or {})
+    for index, (name, info) in enumerate(placed):
+        cluster.counts.add(("placed", str(index)), info, name)
+    return schedule_pods(enumerate(ObservedPod(requirements, info) for info in pending_pods), cluster)
 
 
 def places(*args, **kwargs) -> list[str]:
@@ -275,6 +275,7 @@ apps = st.sampled_from(["web", "db"])
 terms = st.builds(term, st.sampled_from(["app=web", "app=db", "app"]), st.sampled_from([HOST, ZONE]))
 pod_infos = st.builds(
     PodInfo,
+    is_nominated=st.just(False),
     namespace=st.sampled_from(["default", "other"]),
     labels=apps.map(lambda app: {"app": app}),
     affinity=st.lists(terms, max_size=1).map(tuple),
@@ -389,3 +390,21 @@ def test_pods_that_nobody_has_to_do_with_are_placed_as_if_alone(names):
     requirements = requirements_of(core_pb2.Pod())
     alone = schedule_pods([(index, requirements) for index in range(len(names))], NODES)
     assert place_all([pod(name) for name in names], requirements=requirements) == alone
+
+
+def test_a_node_is_told_every_constraint_that_it_fails_and_counts_under_the_first():
+    web = pod(
+        "web",
+        affinity=(term("app=db"),),
+        anti_affinity=(term("app=web", ZONE),),
+        spread_constraints=(spread("app=web"),),
+    )
+    placed = [("a1", pod("web")), ("a2", pod("web")), ("a1", pod("shy", anti_affinity=(term("app=web"),)))]
+    why = place_all([web], placed).unschedulable[0]
+    assert why.summary() == "0/4 nodes are available: 4 node(s) didn't match pod affinity rules."
+    assert [reason.detail.partition(": ")[2] for reason in why.rejections[0].reasons] == [
+        f"{HOST}=a1 has 0 pod(s) with app=db",
+        "zone=a has 2 pod(s) with app=web",
+        f"{HOST}=a1 has 1 pod(s) that keep away from pods with app=web",
+        "zone=a has 2 pod(s) with app=web and the emptiest domain 0, so the skew would be 3 (maxSkew is 1)",
+    ]

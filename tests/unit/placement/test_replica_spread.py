@@ -7,12 +7,13 @@ from hypothesis import strategies as st
 
 from h9s._pb import core_pb2
 from h9s.api.pods import Resources
+from h9s.placement.cluster import ObservedPod
 from h9s.placement.filters import rejections
 from h9s.placement.node import ObservedNode
 from h9s.placement.pod_requirements import PodRequirements
-from h9s.placement.replica_spread import ReplicaSpread, spread_cost, spread_owner_of
-from h9s.placement.schedule import schedule_pods
+from h9s.placement.replica_spread import spread_cost, spread_owner_of
 from h9s.placement.score import score
+from tests.unit.placement.batches import PLAIN, cluster_of, schedule_pods
 
 GI = 1024**3
 
@@ -26,9 +27,10 @@ def make_node(name, *, load=0.0, **fields):
 
 
 def bind(owners, nodes, *, placed=None, requirements=PodRequirements()):  # noqa: B008
-    pods = [(index, requirements) for index in range(len(owners))]
+    cluster = cluster_of(nodes)
+    cluster.pods_per_owner.update({owner: Counter(counts) for owner, counts in (placed or {}).items()})
     return schedule_pods(
-        pods, nodes, replica_spread=ReplicaSpread(dict(enumerate(owners)), placed or {})
+        enumerate(ObservedPod(requirements, PLAIN, owner) for owner in owners), cluster
     ).nodes
 
 
@@ -78,7 +80,9 @@ def test_a_batch_is_placed_like_its_pods_one_by_one(owners, loads, placed):
     expected = {}
     for index, owner in enumerate(owners):
         scores = [
-            score(requirements, node, extra=spread_cost(counts[owner][node.name] if owner else 0))
+            (own := score(requirements, node))._replace(
+                cost=own.cost + spread_cost(counts[owner][node.name] if owner else 0)
+            )
             for node in current.values()
             if not rejections(requirements, node)
         ]

@@ -10,9 +10,10 @@ from h9s.placement.filters import has_capacity, passes_static_filters, rejection
 from h9s.placement.node import ObservedNode
 from h9s.placement.node_affinity import Requirement, Term, matches_any
 from h9s.placement.pod_requirements import HostPort, NodePreference, PodRequirements
-from h9s.placement.schedule import ScheduleResult, Unschedulable, schedule_pods
+from h9s.placement.schedule import Unschedulable
 from h9s.placement.score import score
 from h9s.placement.taints import Taint, Toleration
+from tests.unit.placement.batches import ScheduleResult, schedule_pods
 
 GI = 1024**3
 

@@ -7,9 +7,9 @@ from h9s.api import storage
 from h9s.api.pods import Resources
 from h9s.placement.node import ObservedNode
 from h9s.placement.pod_requirements import PodRequirements
-from h9s.placement.schedule import ScheduleResult, schedule_pods
 from h9s.placement.storage_cache import StorageCache
 from h9s.placement.volume_binding import ClaimBinding, PodClaims, StorageObjects, VolumeBinding, claims_of_pod
+from tests.unit.placement.batches import ScheduleResult, schedule_pods
 
 GI = 1024**3
 KEY = ("default", "data")
@@ -68,9 +68,7 @@ def place_users(
         for index, claims in enumerate(pods)
     }
     volume_binding = VolumeBinding(objects, uses, **kwargs)
-    return schedule_pods(
-        [(pod, PodRequirements()) for pod in uses], nodes, plugins=[volume_binding]
-    ), volume_binding
+    return schedule_pods([(pod, PodRequirements()) for pod in uses], nodes, volume_binding), volume_binding
 
 
 def reason_of(objects: StorageObjects, *claims: str, **kwargs) -> str:

@@ -71,3 +71,11 @@ def labelled_node(name: str) -> core_pb2.Node:
     node = make_node(name)
     node.metadata.labels["kubernetes.io/hostname"] = name
     return node
+
+
+def ranked(pod: core_pb2.Pod, priority: int) -> core_pb2.Pod:
+    """As admission leaves it; ready if it has a node."""
+    pod.spec.priority, pod.spec.preemption_policy = priority, "PreemptLowerPriority"
+    if pod.spec.node_name:
+        pod.status.conditions.add(type="Ready", status="True")
+    return pod

@@ -51,4 +51,4 @@ def test_what_is_known_of_owners_is_what_is_on_the_nodes(changes):
         if pod.spec.node_name:
             owner = expected.setdefault(pod.metadata.owner_references[0].uid, {})
             owner[pod.spec.node_name] = owner.get(pod.spec.node_name, 0) + 1
-    assert state._pods_per_owner == expected
+    assert state._cluster.pods_per_owner == expected

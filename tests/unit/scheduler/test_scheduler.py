@@ -16,7 +16,7 @@ from h9s.errors import InvalidError
 from h9s.scheduler.scheduler import Scheduler
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_batching_client, until, virtual
-from tests.unit.scheduler.builders import make_node, make_pod
+from tests.unit.scheduler.builders import make_node, make_pod, ranked
 
 
 class Cluster:
@@ -290,3 +290,21 @@ async def test_a_pod_that_changed_or_went_meanwhile_holds_up_none_that_is_bound_
     assert seen
     assert cluster.pod("changed").metadata.labels["changed"] == "yes"
     assert set(cluster.bindings().values()) == {1}
+
+
+@virtual
+async def test_a_refused_preemption_is_told_and_tried_again(monkeypatch):
+    cluster = Cluster()
+    cluster.put(make_node(cpu="1"), make_pod("low", node="n1"), ranked(make_pod("high"), 5))
+    execute = cluster.api.objects._execute
+
+    def refuse(request: api_pb2.CommitRequest) -> api_pb2.CommitResponse:
+        if request.operations[-1].verb == api_pb2.Operation.DELETE and not cluster.events("FailedPreemption"):
+            raise InvalidError("a webhook objects")
+        return execute(request)
+
+    monkeypatch.setattr(cluster.api.objects, "_execute", refuse)
+    async with leading(cluster):
+        await until(lambda: cluster.bound() == {"high": "n1"} and bool(cluster.events("Preempted")))
+    assert cluster.events("FailedPreemption")[0][0] == "a webhook objects"
+    assert cluster.events("Preempted") == [("Preempted by pod high on node n1: priority 5 goes before 0", 1)]

@@ -57,7 +57,7 @@ def test_a_scheduler_reads_no_secrets_and_binds_pods(name):
         assert not allowed(authorize_write, caller, Op.CHECK, kind, "x", None)
     for kind in (POD, NODE, LEASE, DEPLOYMENT):
         assert allowed(authorize_read, caller, kind)
-    assert verbs(caller, POD) == {"UPDATE", "UPDATE_STATUS"}
+    assert verbs(caller, POD) == {"UPDATE", "UPDATE_STATUS", "DELETE"}
     assert verbs(caller, EVENT) == {"CREATE", "UPDATE"}
     assert verbs(caller, LEASE) == {"CREATE", "UPDATE", "DELETE"}
     for kind in (NODE, DEPLOYMENT, SECRET):

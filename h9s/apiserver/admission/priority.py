@@ -1,0 +1,130 @@
+"""Gives a new pod the priority and the preemption policy of its PriorityClass. Pure.
+
+Kubernetes refuses a pod whose class is missing, or that gives other values than its class. Earlier versions
+of h9s accepted those, and stored workloads must go on making pods. So they get a warning, and no right to
+preempt that a class has not given them. Reads are not guarded: a class's values never change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from h9s._pb import batch_pb2, core_pb2, meta_pb2
+from h9s._pb.pod_classes_pb2 import PriorityClass
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.manifests.unsupported_fields import IgnoredField
+from h9s.api.priorities import NEVER, PREEMPT_LOWER, PRIORITY_LEVEL, SYSTEM_CLASSES
+from h9s.apiserver.commit.object_metadata import NAMESPACE
+from h9s.apiserver.commit.read_write_set import ReadWriteSet
+from h9s.conventions.confinement import is_confined
+from h9s.conventions.pod_templates import template_of
+
+_CLASS = kind_of(PriorityClass)
+_SPEC_PATHS: dict[type, str] = {
+    core_pb2.Pod: "spec",
+    core_pb2.PodTemplate: "template.spec",
+    batch_pb2.CronJob: "spec.jobTemplate.spec.template.spec",
+}
+
+
+class _Granted(NamedTuple):
+    """What a pod gets. `unmet`: what becomes of the fields of its spec that ask for something else."""
+
+    class_name: str
+    priority: int
+    policy: str
+    unmet: dict[str, str]
+
+
+def system_class(name: str) -> PriorityClass:
+    """One of `SYSTEM_CLASSES`."""
+    return PriorityClass(
+        metadata=meta_pb2.ObjectMeta(name=name),
+        value=SYSTEM_CLASSES[name],
+        description=f"For pods without which the {name.split('-')[1]} does not work.",
+    )
+
+
+def set_priority(pod: core_pb2.Pod, keys: ReadWriteSet) -> None:
+    """Of a new pod, in place. May be called again after a webhook has changed the class."""
+    spec = pod.spec
+    spec.priority_class_name, spec.priority, spec.preemption_policy, _ = _grant(
+        spec, pod.metadata.namespace, keys
+    )
+
+
+def keep_priority(new: core_pb2.Pod, old: core_pb2.Pod, keys: ReadWriteSet) -> None:
+    """Keep what admission has set, in place, so that the manifest that made a pod can also replace it."""
+    spec, stored = new.spec, _values(old.spec)
+    if not old.spec.HasField("priority"):
+        return
+    if _values(spec) != stored and _grant(spec, new.metadata.namespace, keys)[:3] == stored:
+        spec.priority_class_name, spec.priority, spec.preemption_policy = stored
+    elif not spec.HasField("priority"):
+        # The classes may have changed since.
+        spec.priority_class_name = spec.priority_class_name or old.spec.priority_class_name
+        spec.priority = old.spec.priority
+    spec.preemption_policy = spec.preemption_policy or old.spec.preemption_policy
+
+
+def unmet_fields(obj: ApiObject, keys: ReadWriteSet, cluster_level: int) -> Iterator[IgnoredField]:
+    """What will not act as it says: in a class, a workload, or a pod before `set_priority`."""
+    if isinstance(obj, PriorityClass) and obj.global_default:
+        other = _default_class(keys, but=obj.metadata.name).metadata.name
+        if obj.metadata.name in SYSTEM_CLASSES:
+            yield IgnoredField("globalDefault", "a system class is never the default")
+        elif other:
+            yield IgnoredField("globalDefault", f'"{other}" is a default too, and only the lowest one acts')
+    pod = obj if isinstance(obj, core_pb2.Pod) else template_of(obj)
+    if pod is None or not any(_values(pod.spec)):
+        return
+    unmet = _grant(pod.spec, obj.metadata.namespace, keys).unmet
+    if cluster_level < PRIORITY_LEVEL and pod.spec.priority_class_name:
+        unmet = {"priorityClassName": "it acts on pods that are created after every replica was upgraded"}
+    for field, text in unmet.items():
+        yield IgnoredField(f"{_SPEC_PATHS.get(type(obj), 'spec.template.spec')}.{field}", text)
+
+
+def _values(spec: core_pb2.PodSpec) -> tuple[str, int, str]:
+    return spec.priority_class_name, spec.priority, spec.preemption_policy
+
+
+def _grant(spec: core_pb2.PodSpec, namespace: str, keys: ReadWriteSet) -> _Granted:
+    name, unmet, named = spec.priority_class_name, {}, None
+    if name in SYSTEM_CLASSES and _is_confined(namespace, keys):
+        unmet["priorityClassName"] = "a confined namespace cannot use the system's classes"
+    elif name in SYSTEM_CLASSES:
+        named = system_class(name)
+    elif name and (stored := keys.peek(_CLASS, "", name)):
+        named = PriorityClass.FromString(stored)
+    elif name:
+        unmet["priorityClassName"] = f'there is no PriorityClass "{name}": create it before the pods'
+    found = named or _default_class(keys)
+    if spec.priority not in (0, found.value):
+        if named is not None:
+            unmet["priority"] = f'the PriorityClass "{name}" gives {found.value}'
+        elif spec.priority > found.value and _is_confined(namespace, keys):
+            unmet["priority"] = "in a confined namespace, only a PriorityClass raises the priority"
+        else:
+            unmet["priority"] = "without a PriorityClass the number ranks the pod, but preempts no other"
+            return _Granted(name, spec.priority, NEVER, unmet)
+    policies = found.preemption_policy, spec.preemption_policy
+    if policies == (NEVER, PREEMPT_LOWER):
+        unmet["preemptionPolicy"] = f'the PriorityClass "{found.metadata.name}" says {NEVER}'
+    return _Granted(
+        name or found.metadata.name, found.value, NEVER if NEVER in policies else PREEMPT_LOWER, unmet
+    )
+
+
+def _default_class(keys: ReadWriteSet, *, but: str = "") -> PriorityClass:
+    """An empty one if there is none."""
+    classes = (PriorityClass.FromString(value) for _, value in keys.scan_unguarded(_CLASS, ""))
+    defaults = (
+        one for one in classes if one.global_default and one.metadata.name not in (but, *SYSTEM_CLASSES)
+    )
+    return min(defaults, key=lambda one: (one.value, one.metadata.name), default=PriorityClass())
+
+
+def _is_confined(namespace: str, keys: ReadWriteSet) -> bool:
+    return is_confined(core_pb2.Namespace.FromString(keys.peek(NAMESPACE, "", namespace) or b"").metadata)

@@ -1,0 +1,127 @@
+"""The nodes, with the pods that are assigned to them."""
+
+from __future__ import annotations
+
+from collections import Counter, OrderedDict
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple, TypeVar
+
+from h9s._pb import core_pb2
+from h9s.api.objects import Key
+from h9s.placement.node import ObservedNode
+from h9s.placement.pod_counts import PodCounts
+from h9s.placement.pod_info import PodInfo, read_pod_info
+from h9s.placement.pod_requirements import PodRequirements, held_by
+from h9s.placement.replica_spread import spread_owner_of
+from h9s.placement.volume_binding import PodClaims, claims_of_pod
+
+T = TypeVar("T")
+
+
+class ObservedPod(NamedTuple):
+    """What a pod takes of a node, and means to other pods."""
+
+    requirements: PodRequirements
+    info: PodInfo
+    owner: str = ""
+    priority: int = 0
+    claims: PodClaims | None = None
+
+
+def observed_pod(pod: core_pb2.Pod) -> ObservedPod:
+    """Never fails."""
+    return ObservedPod(
+        held_by(pod), read_pod_info(pod), spread_owner_of(pod), pod.spec.priority, claims_of_pod(pod)
+    )
+
+
+class Cluster:
+    """Change it only through its methods. A pod may be on a node that does not exist."""
+
+    def __init__(self) -> None:
+        #: The nodes as if they had no pods, and how often that has changed.
+        self.empty_nodes: dict[str, ObservedNode] = {}
+        self.generation = 0
+        self.node_of: dict[Key, str] = {}
+        self.counts = PodCounts(self.empty_nodes)
+        #: By owner: the number of its pods on each node.
+        self.pods_per_owner: dict[str, Counter[str]] = {}
+        #: The number of pods that have each priority.
+        self.priorities = Counter[int]()
+        #: How many pods have come or gone, and that number at each node's last one, in order.
+        self.revision = 0
+        self.revisions = OrderedDict[str, int]()
+        self._nodes: dict[str, ObservedNode] = {}
+        self._pods: dict[str, dict[Key, ObservedPod]] = {}
+
+    def node(self, name: str) -> ObservedNode:
+        """The node with its pods."""
+        if (node := self._nodes.get(name)) is None:
+            held = (pod.requirements for pod in self.pods_on(name).values())
+            node = self._nodes[name] = self.empty_nodes[name].with_pods(held)
+        return node
+
+    def pods_on(self, name: str) -> Mapping[Key, ObservedPod]:
+        """The pods of a node."""
+        return self._pods.get(name, {})
+
+    def changed_since(self, revision: int) -> Iterator[str]:
+        """The nodes whose pods have changed."""
+        for name in reversed(self.revisions):
+            if self.revisions[name] <= revision:
+                return
+            yield name
+
+    def set_node(self, name: str, empty: ObservedNode | None) -> None:
+        """A node is new, has changed, or is gone (None)."""
+        if empty is None:
+            del self.empty_nodes[name], self.revisions[name]
+        else:
+            self.empty_nodes[name] = empty
+            self._touch(name)
+        self._nodes.pop(name, None)
+        self.generation += 1
+        self.counts.forget()
+
+    def add(self, key: Key, pod: ObservedPod, name: str) -> None:
+        """Put a pod that is on no node on this one."""
+        self.node_of[key] = name
+        self._pods.setdefault(name, {})[key] = pod
+        self.counts.add(key, pod.info, name)
+        self.priorities[pod.priority] += 1
+        if pod.owner:
+            if pod.owner not in self.pods_per_owner:
+                self.pods_per_owner[pod.owner] = Counter()
+            self.pods_per_owner[pod.owner][name] += 1
+        if name in self._nodes:
+            self._nodes[name] = self._nodes[name].with_pod(pod.requirements)
+        self._touch(name)
+
+    def remove(self, key: Key) -> ObservedPod | None:
+        """Take the pod from its node, and return it; None if it had none."""
+        if (name := self.node_of.pop(key, None)) is None:
+            return None
+        pod = self._pods[name].pop(key)
+        if not self._pods[name]:
+            del self._pods[name]
+        self.counts.remove(key, pod.info)
+        _decrease(self.priorities, pod.priority)
+        if pod.owner:
+            _decrease(self.pods_per_owner[pod.owner], name)
+            if not self.pods_per_owner[pod.owner]:
+                del self.pods_per_owner[pod.owner]
+        self._nodes.pop(name, None)
+        self._touch(name)
+        return pod
+
+    def _touch(self, name: str) -> None:
+        self.revision += 1
+        if name in self.empty_nodes:
+            self.revisions[name] = self.revision
+            self.revisions.move_to_end(name)
+
+
+def _decrease(counter: Counter[T], key: T) -> None:
+    counter[key] -= 1
+    if not counter[key]:
+        del counter[key]

@@ -1,0 +1,71 @@
+"""The commits that carry out a round. Pure."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Iterator
+from typing import TypeAlias
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb import api_pb2, core_pb2, meta_pb2
+from h9s.api import conditions
+from h9s.api.conditions import GATED, GATED_MESSAGE
+from h9s.api.objects import key_of
+from h9s.api.pods import unscheduled_message
+from h9s.client import operations
+from h9s.placement.preemption import Nomination, Victim
+from h9s.placement.schedule import Unschedulable
+from h9s.placement.state import SchedulingCycle
+from h9s.scheduler.binding import bind_pod
+from h9s.scheduler.pod_status import set_unscheduled
+
+Commit: TypeAlias = tuple[api_pb2.Operation, ...]
+
+
+def commits_of(cycle: SchedulingCycle, now: Timestamp) -> list[Commit]:
+    """One for each pod with something to write. They are independent of each other."""
+    commits = [bind_pod(*binding) for binding in cycle.bindings]
+    commits += (
+        leave_pending(pod, why, cycle.nominations.get(key_of(pod)), now) for pod, why in cycle.unschedulable
+    )
+    commits += (mark_gated(pod, now) for pod in cycle.gated)
+    return [commit for commit in commits if commit]
+
+
+def mark_gated(pod: core_pb2.Pod, now: Timestamp) -> Commit:
+    """Says that the pod waits for its scheduling gates."""
+    return (set_unscheduled(pod, GATED_MESSAGE, now, reason=GATED),)
+
+
+def leave_pending(
+    pod: core_pb2.Pod, why: Unschedulable, nomination: Nomination | None, now: Timestamp
+) -> Commit:
+    """Says why the pod waits and for which node, and deletes its victims; empty if all is said. It fails if
+    any of these pods has changed, so no victim goes for a pod that no longer needs the room."""
+    node, victims = nomination or Nomination("")
+    if not victims and (why.summary(), node) == (unscheduled_message(pod), pod.status.nominated_node_name):
+        return ()
+    deletions = (operation for victim in victims for operation in _preempt(victim, pod, node, now))
+    return (set_unscheduled(pod, why.summary(), now, nominated_node=node), *deletions)
+
+
+def preemption_message(victim: Victim, pod: core_pb2.Pod, node: str) -> str:
+    """For the victim's owners, who may not be allowed to know the names in another namespace."""
+    metadata = pod.metadata
+    name = metadata.name if metadata.namespace == victim.pod.metadata.namespace else metadata.uid
+    text = f"Preempted by pod {name} on node {node}: "
+    text += f"priority {pod.spec.priority} goes before {victim.pod.spec.priority}"
+    if victim.broken_budget:
+        text += f". No room was found without breaking PodDisruptionBudget {victim.broken_budget}"
+    return text
+
+
+def _preempt(victim: Victim, pod: core_pb2.Pod, node: str, now: Timestamp) -> Iterator[api_pb2.Operation]:
+    marked, message = copy.deepcopy(victim.pod), preemption_message(victim, pod, node)
+    condition = meta_pb2.Condition(
+        type="DisruptionTarget", status="True", reason="PreemptionByScheduler", message=message
+    )
+    conditions.set_condition(marked.status.conditions, condition, now)
+    yield operations.update_status(marked)
+    yield operations.delete(marked)

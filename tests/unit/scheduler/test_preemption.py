@@ -1,0 +1,243 @@
+"""Who goes first, who has to go, and that it ends."""
+
+from __future__ import annotations
+
+import copy
+import random
+from typing import Any
+
+import pytest
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb import api_pb2, core_pb2, policy_pb2
+from h9s.api import conditions, pods
+from h9s.api.objects import from_any
+from h9s.placement.state import MAX_PODS_PER_ROUND, SchedulingState
+from h9s.scheduler.commits import commits_of
+from tests.unit.scheduler.builders import bound, labelled_node, make_node, make_pod, ranked, related
+
+
+def pod(name: str, priority: int = 0, node: str = "", cpu: int = 4) -> core_pb2.Pod:
+    made = ranked(make_pod(name, cpu=str(cpu), node=node), priority)
+    made.metadata.labels["app"] = name.partition("-")[0]
+    return made
+
+
+def ending(running: core_pb2.Pod, grace: int = 30) -> core_pb2.Pod:
+    new = copy.deepcopy(running)
+    new.metadata.deletion_timestamp.seconds, new.metadata.deletion_grace_period_seconds = 1, grace
+    return new
+
+
+def budget(app: str, *, allowed: int, desired: int) -> policy_pb2.PodDisruptionBudget:
+    made = policy_pb2.PodDisruptionBudget(metadata=pod("budget").metadata)
+    made.spec.selector.match_labels["app"] = app
+    made.status.disruptions_allowed, made.status.desired_healthy = allowed, desired
+    return made
+
+
+class World:
+    """Nodes of 4 cores, on which the scheduler's commits are carried out."""
+
+    def __init__(self, nodes: int, *objects) -> None:
+        self.state, self.objects, self.victims = SchedulingState(), dict[str, Any](), list[str]()
+        self.add(*(labelled_node(f"n{number + 1}") for number in range(nodes)), *objects)
+
+    def put(self, obj) -> None:
+        self.state.observe(self.objects.get(obj.metadata.name), obj)
+        self.objects[obj.metadata.name] = obj
+
+    def add(self, *objects) -> None:
+        for obj in objects:
+            self.put(obj)
+        for _ in range(20):
+            for commit in commits_of(self.state.schedule(), Timestamp(seconds=1)):
+                for operation in commit:
+                    if operation.verb == api_pb2.Operation.DELETE:
+                        self.victims.append(operation.key.name)
+                        self.put(ending(self.objects[operation.key.name]))
+                    elif operation.HasField("object"):
+                        self.put(from_any(operation.object))
+            if not self.state.waiting_count:
+                return
+        raise AssertionError("the scheduler does not come to rest")
+
+    def remove(self, name: str) -> None:
+        self.state.observe(self.objects.pop(name), None)
+        self.add()
+
+    def place(self, name: str) -> str:
+        found = self.objects[name]
+        return found.spec.node_name or f"({found.status.nominated_node_name})"
+
+
+def test_the_higher_priority_goes_first():
+    world = World(1, pod("low"), pod("high", 1))
+    assert (world.place("high"), world.place("low"), world.victims) == ("n1", "()", [])
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_room_is_made_and_kept_for_the_pod(restarts):
+    world = World(1, pod("a", 0, "n1", 2), pod("b", 0, "n1", 2), pod("high", 5))
+    assert (world.place("high"), world.victims) == ("(n1)", ["a", "b"])
+    target = conditions.get(world.objects["a"].status.conditions, "DisruptionTarget")
+    assert target is not None
+    assert (target.status, target.reason) == ("True", "PreemptionByScheduler")
+    world.remove("a")
+    if restarts:
+        world = World(0, pod("equal", 5, cpu=1), *world.objects.values())
+    world.add(pod("equal", 5, cpu=1), pod("low", cpu=1))
+    world.remove("b")
+    assert [*map(world.place, ("high", "equal", "low"))] == ["n1", "()", "()"]
+
+
+def test_kept_room_goes_to_a_higher_priority_and_is_free_when_its_pod_is_deleted():
+    world = World(1, pod("a", 0, "n1", 2), pod("high", 5), pod("low", cpu=1))
+    world.add(pod("higher", 6))
+    assert [*map(world.place, ("higher", "high", "low")), *world.victims] == ["(n1)", "()", "()", "a"]
+    world.remove("high")
+    world.remove("higher")
+    assert world.place("low") == "n1"
+
+
+@pytest.mark.parametrize(
+    ("running", "victims"),
+    [
+        ([pod("a", 5, "n1"), pod("b", 6, "n2")], []),
+        ([pod("a", 2, "n1"), pod("b", 1, "n2")], ["b"]),
+        ([pod("a", 0, "n1", 1), pod("b", 5, "n1", 3), pod("c", 5, "n2")], []),
+        ([*(pod(name, rank, "n1", 1) for rank, name in enumerate("abcd")), pod("e", 2, "n2")], ["b", "a"]),
+        ([*(pod(name, 0, "n1", 1) for name in "abcd"), pod("e", 0, "n2")], ["e"]),
+        ([pod("a", 0, "n1"), ending(pod("b", 9, "n2"))], []),
+        ([pod("a", 0, "n1"), ending(pod("b", 9, "n2"), 3600)], ["a"]),
+        ([pod("a", 0, "n1"), ending(pod("b", 0, "n2"), 0)], ["a"]),
+        ([pod("a", 0, "n1"), pod("b", 4, "n2"), budget("a", allowed=0, desired=1)], ["b"]),
+        (
+            [
+                pod("a", 0, "n1", 2),
+                pod("b", 4, "n1", 2),
+                pod("c", 5, "n2"),
+                budget("a", allowed=0, desired=1),
+            ],
+            ["b"],
+        ),
+    ],
+)
+def test_victims_are_as_few_and_as_unimportant_as_can_be(running, victims):
+    assert World(2, *running, pod("high", 5, cpu=2)).victims == victims
+
+
+def test_a_budget_is_spent_once_and_broken_last():
+    running = pod("db-1", 0, "n1"), pod("db-2", 0, "n2"), pod("web", 1, "n3")
+    world = World(3, *running, budget("db", allowed=1, desired=1), pod("x", 5), pod("y", 5))
+    assert world.victims == ["db-1", "web"]
+    world.add(pod("z", 5))
+    assert "breaking PodDisruptionBudget budget" in world.objects["db-2"].status.conditions[-1].message
+
+
+@pytest.mark.parametrize("policy", ["Never", ""])
+def test_only_the_policy_lets_a_pod_preempt(policy):
+    high = pod("high", 5)
+    high.spec.preemption_policy = policy
+    assert World(1, pod("a", 0, "n1"), high).victims == []
+
+
+def test_pods_of_unknown_priority_and_those_that_would_be_back_at_once_are_spared():
+    earlier, pinned = make_pod("earlier", cpu="4", node="n1"), pod("pinned", 0, "n2")
+    earlier.spec.priority_class_name = "important"
+    pinned.metadata.generation = 1
+    pinned.metadata.owner_references.add(uid="owner", controller=True)
+    assert World(2, earlier, pinned, pod("high", 5)).victims == []
+
+
+def test_nobody_waits_for_victims_on_a_lost_node():
+    high = pod("high", 5)
+    high.spec.tolerations.add(operator="Exists")
+    world = World(3, pod("a", 0, "n1"), pod("b", 1, "n2"), pod("c", 2, "n3"), high)
+    world.add(make_node("n1", ready=False))
+    assert world.place("high") == "(n2)"
+    world.remove("n2")
+    assert (world.place("high"), world.victims) == ("(n3)", ["a", "b", "c"])
+
+
+@pytest.mark.parametrize("what", ["port", "device", "own term", "its term"])
+def test_the_pod_that_is_in_the_way_goes(what):
+    node = labelled_node("n1")
+    node.status.allocatable["example.com/gpu"] = "1"
+    held = ranked(related("held", apart="high" * (what == "its term"), node="n1"), 1)
+    high = ranked(related("high", apart="held" * (what == "own term")), 5)
+    for container in (held.spec.containers[0], high.spec.containers[0]):
+        container.ports.add(container_port=80, host_port=80 * (what == "port"))
+        container.resources.requests["example.com/gpu"] = str(int(what == "device"))
+    world = World(0, node, pod("other", 0, "n1", 1), held, high)
+    world.remove("held")
+    assert (world.victims, world.place("high")) == (["held"], "n1")
+
+
+def test_a_nominated_pod_is_no_company_yet():
+    friend = related("friend", near="high")
+    friend.spec.containers[0].ClearField("resources")
+    world = World(1, pod("a", 0, "n1"), pod("high", 5), friend)
+    assert world.place("friend") == "()"
+    world.remove("a")
+    assert world.place("friend") == "n1"
+
+
+def test_many_important_pods_that_fit_nowhere_starve_nobody():
+    state = World(1, *(pod(f"huge-{number}", 5, cpu=9) for number in range(MAX_PODS_PER_ROUND))).state
+    state.observe(None, pod("small", cpu=1))
+    found: dict[str, str] = {}
+    for cpu in "56":
+        state.observe(None, make_node(cpu=cpu))
+        found |= bound(state.schedule())
+    assert found == {"small": "n1"}
+
+
+def test_costs_name_the_nodes_that_fit_with_the_best_first():
+    state = World(3, pod("a", 0, "n1"), pod("b", 0, "n2", 2)).state
+    costs = state.costs(pod("new", cpu=1))
+    assert list(costs) == ["n3", "n2"]
+    assert costs["n2"] - costs["n3"] == pytest.approx((2 / 4 + 200 / 8192) / 2)
+
+
+def random_pod(rng: random.Random, name: str) -> core_pb2.Pod:
+    made = ranked(related(name, apart=rng.choice(["", "", "", "a", "b"])), rng.randrange(4))
+    made.metadata.labels["app"] = rng.choice("abc")
+    made.spec.containers[0].resources.requests["cpu"] = rng.choice("1123")
+    if rng.random() < 0.3:
+        spread = made.spec.topology_spread_constraints.add(topology_key="kubernetes.io/hostname", max_skew=1)
+        spread.label_selector.match_labels.update(made.metadata.labels)
+    return made
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_it_comes_to_rest_although_victims_are_replaced(seed):
+    rng, world, leaving = random.Random(seed), World(3), []
+    for step in range(200):
+        if step < 16:
+            world.add(random_pod(rng, f"p{step}"))
+        if world.victims:
+            leaving.append(world.victims.pop())
+            old = world.objects[leaving[-1]]
+            new = core_pb2.Pod(metadata=pod(f"again{step}").metadata, spec=old.spec)
+            new.metadata.labels.update(old.metadata.labels)
+            new.spec.node_name = ""
+            world.add(new)
+        if leaving and rng.random() < 0.3:
+            world.remove(leaving.pop(rng.randrange(len(leaving))))
+    assert not world.victims + leaving
+    found = [each for each in world.objects.values() if isinstance(each, core_pb2.Pod)]
+    for node in ("n1", "n2", "n3"):
+        there = (each for each in found if each.spec.node_name == node)
+        assert sum(pods.cpu_and_memory_requests(each).cpu_millis for each in there) <= 4000
+    # A scheduler that has kept nothing finds nothing to do, and answers the same.
+    fresh = World(0, *world.objects.values())
+    assert not fresh.victims
+    for each in found:
+        assert (
+            fresh.place(each.metadata.name)
+            == world.place(each.metadata.name)
+            == (each.spec.node_name or "()")
+        )
+        probe = random_pod(rng, "probe")
+        assert fresh.state.try_pod(probe) == world.state.try_pod(probe)
