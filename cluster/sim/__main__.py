@@ -12,6 +12,7 @@ import click
 
 from cluster.sim.simulation import SimResult, run_seed, run_seeds, silence_logs
 from cluster.sim.volumes import simulation as volume_simulation
+from cluster.sim.whole import scenarios
 
 
 def parse_seeds(text: str) -> range:
@@ -28,15 +29,20 @@ def parse_seeds(text: str) -> range:
 @click.option("--processes", default=os.cpu_count() or 1, show_default=True)
 @click.option("--trace", is_flag=True, help="Print the trace of every seed, not only of failing ones.")
 @click.option("--volumes", is_flag=True, help="Simulate replicated volumes instead.")
-def main(seeds: str, processes: int, trace: bool, volumes: bool) -> None:
+@click.option("--cluster", is_flag=True, help="Simulate the whole cluster instead, with pods and nodes.")
+def main(seeds: str, processes: int, trace: bool, volumes: bool, cluster: bool) -> None:
     """Run the consensus core and the store through faults, on virtual time."""
+    if volumes and cluster:
+        raise click.UsageError("give --volumes or --cluster, not both")
     silence_logs()
     failed = []
     count = 0
     total: dict[str, int] = {}
-    run: Callable[[int], SimResult | volume_simulation.Result] = run_seed
+    run: Callable[[int], SimResult | volume_simulation.Result | scenarios.Result] = run_seed
     if volumes:
         run = volume_simulation.run_seed
+    elif cluster:
+        run = scenarios.run_seed
     for result in run_seeds(run, parse_seeds(seeds), processes=processes):
         count += 1
         for name, number in result.counts().items():
@@ -50,7 +56,8 @@ def main(seeds: str, processes: int, trace: bool, volumes: bool) -> None:
     summary = ", ".join(f"{number} {name}" for name, number in total.items())
     click.echo(f"{count} seeds, {len(failed)} failed; {summary}")
     if failed:
-        click.echo(f"replay with: ./scripts/sim{' --volumes' * volumes} --seeds {failed[0]}..{failed[0]}")
+        which = " --volumes" * volumes + " --cluster" * cluster
+        click.echo(f"replay with: ./scripts/sim{which} --seeds {failed[0]}..{failed[0]}")
         sys.exit(1)
 
 

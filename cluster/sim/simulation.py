@@ -181,4 +181,6 @@ def run_seeds(run: Callable[[int], R], seeds: Iterable[int], *, processes: int) 
 
 def silence_logs() -> None:
     """Hide the components' warnings, which are normal here."""
-    logging.getLogger("h9s").setLevel(logging.CRITICAL)
+    logger = logging.getLogger("h9s")
+    logger.setLevel(logging.ERROR)
+    logger.addHandler(logging.NullHandler())

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import logging
 import os
 import random
 import tempfile
+from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -15,6 +17,7 @@ from typing import Any, TypeVar, cast
 
 from cluster.sim.observed_store import EPOCH
 from cluster.sim.replicas import SimReplicas
+from cluster.sim.trace import Trace
 from cluster.sim.whole.calls import ApiNetwork, Process
 from cluster.sim.whole.invariants import Invariants
 from cluster.sim.whole.loop import SimLoop
@@ -73,7 +76,7 @@ class SimCluster:
             servers,
             rng=self._new_rng(),
             loop=self.loop,
-            latency=0.002,
+            latency=0.002, trace=Trace(self.loop, lines=deque(maxlen=2000)),
             raft_settings=RaftSettings(),
             store_settings=StoreSettings(),
         )
@@ -245,6 +248,18 @@ class _Prober:
         )
 
 
+class _Crashes(logging.Handler):
+    """An unexpected exception is a failure, also if its component only logs it and goes on."""
+
+    def __init__(self, fail: Callable[[str], None]) -> None:
+        super().__init__(logging.ERROR)
+        self._fail = fail
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if record.exc_info:
+            self._fail(self.format(record))
+
+
 @functools.cache
 def _authority() -> pki.Credential:
     # Its certificate is stored, and sizes steer the simulated disks. One in four has the greatest length.
@@ -272,6 +287,8 @@ def simulate(
         cluster = SimCluster(
             nodes, servers, seed=seed, folder=Path(folder), settings=settings or manager.Settings()
         )
+        crashes = _Crashes(cluster.fail)
+        logging.getLogger().addHandler(crashes)
         try:
             for machine in cluster.machines:
                 await cluster.power_on(machine)
@@ -280,6 +297,7 @@ def simulate(
             assert not cluster.replicas.failures, cluster.replicas.failures[0]
             return result
         finally:
+            logging.getLogger().removeHandler(crashes)
             for machine in cluster.machines:
                 await cluster.power_off(machine)
             await asyncio.sleep(10.0)

@@ -1,0 +1,144 @@
+"""What happens to a generated cluster. The seed chooses the cluster, the scenario and all its moments."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections import Counter
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
+
+from cluster.sim.whole.cluster import APISERVER, CONTROLLERS, HOWBELET, SCHEDULER, SimCluster, simulate
+from cluster.sim.whole.generator import ZONE, generate_nodes, generate_objects
+from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
+from h9s._pb.coordination_pb2 import Lease
+from h9s._pb.core_pb2 import Node, Pod
+from h9s.client import operations
+from h9s.client.election import NAMESPACE
+from h9s.errors import ConflictError, NotFoundError, TimeoutExpiredError, TooManyDisruptionsError
+
+#: Longer than any controller waits before it tries again.
+_QUIET_SECONDS = 35.0
+
+
+async def zone_outage(cluster: SimCluster, rng: random.Random) -> None:
+    """A zone, with one of the servers, loses its power or its network. The rest has to settle without it."""
+    zone = rng.choice("abc")
+    await _lose(cluster, rng, *(name for name, node in cluster.nodes.items() if node.labels[ZONE] == zone))
+    await cluster.rest()
+
+
+async def flapping_node(cluster: SimCluster, rng: random.Random) -> None:
+    """A machine or its howbelet goes and comes, for about as long as it takes to notice and to evict."""
+    name = rng.choice(cluster.machines)
+    for _ in range(rng.randint(3, 6)):
+        await (cluster.kill(name, HOWBELET) if rng.random() < 0.2 else _lose(cluster, rng, name))
+        await asyncio.sleep(rng.uniform(1.0, 18.0))
+        await cluster.power_on(name)
+        await asyncio.sleep(rng.uniform(0.1, 8.0))
+
+
+async def leaders_killed_in_rollout(cluster: SimCluster, rng: random.Random) -> None:
+    """All workloads roll out at once, while the leader of each of the three elections is killed."""
+    await _roll_out(cluster)
+    for program in rng.sample((APISERVER, SCHEDULER, CONTROLLERS), 3):
+        await asyncio.sleep(rng.uniform(0.0, 2.0))
+        if program == APISERVER:
+            leader = (await cluster.admin.cluster_status()).leader_id
+        else:
+            leader = (await cluster.admin.get(Lease, f"howbe-{program}", NAMESPACE)).spec.holder_identity
+        await cluster.kill(leader, program)
+        await asyncio.sleep(rng.uniform(0.5, 10.0))
+        await cluster.power_on(leader)
+
+
+async def back_after_a_week(cluster: SimCluster, rng: random.Random) -> None:
+    """A machine misses a rollout, and the history that its watches need. Most of each day is skipped."""
+    await _lose(cluster, rng, rng.choice(cluster.machines))
+    await cluster.rest()
+    missed = cluster.store.revision
+    await _roll_out(cluster)
+    for _ in range(7):
+        cluster.loop.skip(24 * 3600.0)
+        await asyncio.sleep(8.0)
+    await cluster.rest()
+    first = await cluster.store.read_history(lambda history: history.first_revision)
+    assert first > missed, "the history of last week is still there"
+
+
+SCENARIOS = (zone_outage, flapping_node, leaders_killed_in_rollout, back_after_a_week)
+
+
+async def _lose(cluster: SimCluster, rng: random.Random, *machines: str) -> None:
+    keep_running = rng.random() < 0.5
+    for machine in machines:
+        if keep_running:
+            cluster.cut(machine)
+        else:
+            await cluster.power_off(machine)
+
+
+async def _roll_out(cluster: SimCluster) -> None:
+    def new_image(workload: Any) -> None:
+        workload.spec.template.spec.containers[0].image = "app:2"
+
+    workloads: list[Any] = [*cluster.objects(Deployment), *cluster.objects(StatefulSet), *cluster.objects(DaemonSet)]
+    await asyncio.gather(*(cluster.edit(each, new_image) for each in workloads))
+
+
+async def _drain(cluster: SimCluster, rng: random.Random) -> None:
+    """Somebody tries for a while to empty a node, whatever else goes on."""
+
+    async def evict(pod: Pod) -> None:
+        with suppress(TooManyDisruptionsError, NotFoundError, ConflictError, TimeoutExpiredError):
+            await cluster.admin.commit([operations.evict(pod)])
+
+    await asyncio.sleep(rng.uniform(0.0, 10.0))
+    node = rng.choice(cluster.objects(Node))
+    await cluster.edit(node, lambda stored: setattr(stored.spec, "unschedulable", True))
+    for _ in range(8):
+        await asyncio.gather(*(evict(pod) for pod in cluster.objects(Pod) if pod.spec.node_name == node.metadata.name))
+        await asyncio.sleep(1.0)
+    await cluster.edit(node, lambda stored: setattr(stored.spec, "unschedulable", False))
+
+
+@dataclass
+class Result:
+    """What became of a seed."""
+
+    seed: int
+    failures: tuple[str, ...] = ()
+    trace: tuple[str, ...] = ()
+    numbers: Counter[str] = field(default_factory=Counter)
+
+    def counts(self) -> dict[str, int]:
+        """The numbers that are summed up over all seeds."""
+        return self.numbers
+
+
+def run_seed(seed: int) -> Result:
+    """Run one simulation. A seed gives the same result in every process."""
+    rng, result = random.Random(seed), Result(seed)
+    nodes, scenario = generate_nodes(rng), SCENARIOS[seed % len(SCENARIOS)]
+
+    async def story(cluster: SimCluster) -> None:
+        try:
+            await cluster.create(generate_objects(rng, nodes))
+            await cluster.rest(4.0)
+            cluster.trace(f"the scenario {scenario.__name__} begins")
+            acts = (scenario, _drain) if rng.random() < 0.6 else (scenario,)
+            await asyncio.gather(*(act(cluster, random.Random(rng.getrandbits(64))) for act in acts))
+            for machine in cluster.machines:
+                await cluster.power_on(machine)
+            await cluster.rest(_QUIET_SECONDS)
+            for violation in cluster.invariants.at_rest():
+                cluster.fail(violation)
+        finally:
+            result.trace, result.numbers = tuple(cluster.trace.lines), cluster.invariants.counts.copy()
+
+    try:
+        simulate(story, nodes, servers=("n1", "n2", "n3"), seed=seed)
+    except Exception as error:  # noqa: BLE001 - whatever ended it is a finding
+        result.failures = (f"{scenario.__name__}: {error!r}",)
+    return result
