@@ -43,7 +43,8 @@ Managed fields differ in the entries for parents of fields and for some defaults
 - {case: (autoscaling|events.k8s.io)/v1 .*, path: '.*managedFields\..*'}
 - {case: "v1 Namespace: plain", path: '.*fieldsV1.f:spec', kubernetes: absent}
 - {case: "apply: shares", path: '.*managedFields.*\.time', kubernetes: absent}
-Exactly the kinds with a spec have a generation:
+Exactly the kinds with a spec have a generation, and Secrets whose data has changed:
+- {case: ".*Secret.*", path: body.metadata.generation, kubernetes: absent}
 - {path: body.metadata.generation, kubernetes: absent, h9s: 1}
 - {case: '.* (EndpointSlice|ControllerRevision|PodTemplate|\w+Class|\w+Configuration): .*', path: body.metadata.generation, h9s: absent}
 Fields that only Kubernetes itself uses are missing:

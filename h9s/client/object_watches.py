@@ -32,9 +32,14 @@ _TIMEOUT_SECONDS = 10.0
 class ObjectReader(Protocol):
     """Reads objects by name."""
 
-    async def get(self, cls: type[M], namespace: str, name: str, *, user: str) -> M | None:
+    async def get(
+        self, cls: type[M], namespace: str, name: str, *, user: str, fresh: bool = False
+    ) -> M | None:
         """The current object, None if there is none; it is shared and must not be changed. Until `release`,
-        the `user` is notified of its changes. Raises H9sError if it cannot be read."""
+        the `user` is notified of its changes. Raises H9sError if it cannot be read.
+
+        `fresh`: a new user does not rely on the watch of earlier ones, which may be behind.
+        """
         ...
 
     def release(self, user: str) -> None:
@@ -82,9 +87,17 @@ class ObjectWatches:
             await asyncio.get_running_loop().create_future()
         raise AssertionError("that future has no result")
 
-    async def get(self, cls: type[M], namespace: str, name: str, *, user: str) -> M | None:
+    async def get(
+        self, cls: type[M], namespace: str, name: str, *, user: str, fresh: bool = False
+    ) -> M | None:
         await self._started.wait()
         key = _Key(cls, namespace, name)
+        shared = self._watched.get(key)
+        if fresh and shared is not None and shared.known.is_set() and user not in shared.users:
+            found, revision = await self._client.look_up(cls, name, namespace)
+            if revision > shared.revision:
+                shared.revision = revision
+                self._update(shared, found)
         watched = self._watched.get(key)
         if watched is None:
             watched = self._watched[key] = _WatchedObject()
@@ -144,9 +157,9 @@ class ObjectWatches:
         changes = self._client.watch(key.cls, key.namespace, name=key.name, after_revision=watched.revision)
         async with aclosing(changes):
             async for batch in changes:
-                for event in batch.events:
+                for event in batch.events if batch.revision > watched.revision else ():
                     self._update(watched, None if event.type is EventType.DELETED else event.object)
-                watched.revision = batch.revision
+                watched.revision = max(watched.revision, batch.revision)
                 backoff.reset()
         raise AssertionError("a watch ends only with an error")
 
@@ -158,7 +171,7 @@ class ObjectWatches:
         must_notify = (was_known and changed) or watched.had_timeout
         watched.had_timeout = False
         if must_notify:
-            for user in list(watched.users):
+            for user in sorted(watched.users):
                 self._on_change(user)
 
 

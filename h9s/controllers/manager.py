@@ -11,6 +11,7 @@ from typing import Any
 from h9s.client import Client, EventRecorder
 from h9s.controllers.autoscaler.controller import AutoscalerController
 from h9s.controllers.cluster import Cluster
+from h9s.controllers.config_changes import ConfigChangeController
 from h9s.controllers.controller import Controller, ControlLoop
 from h9s.controllers.cron_job import CronJobController
 from h9s.controllers.custom_resource_definition import DefinitionController
@@ -108,6 +109,7 @@ def _controllers(cluster: Cluster, settings: Settings) -> Sequence[Controller[An
         EndpointSliceMirroringController(cluster),
         EndpointsController(cluster),
         LoadBalancerController(cluster),
+        ConfigChangeController(cluster, cluster.secrets.informer),
         DependsOnController(cluster),
         ImageVolumeController(cluster),
         RollbackController(cluster),

@@ -1,4 +1,4 @@
-"""The metadata of all Secrets, for the garbage collector.
+"""The metadata of all Secrets, for the garbage collector and for rollouts on a change.
 
 They have a watch of their own, so that a Secret that cannot be decrypted stops no other controller. It may be
 ahead of the shared cache, or behind it.
@@ -38,7 +38,10 @@ class SecretMetadata:
                     await self.informer.run()
                 await asyncio.sleep(_UPGRADE_CHECK_SECONDS)
             except H9sError as error:
-                logger.warning("owned Secrets are not collected: %s; will retry", error.message)
+                logger.warning(
+                    "owned Secrets are not collected, and changed ones cause no rollout: %s; will retry",
+                    error.message,
+                )
                 await asyncio.sleep(_RETRY_SECONDS)
 
     async def read_dependents(self, owner: ApiObject) -> list[Secret]:

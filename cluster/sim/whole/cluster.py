@@ -76,7 +76,8 @@ class SimCluster:
             servers,
             rng=self._new_rng(),
             loop=self.loop,
-            latency=0.002, trace=Trace(self.loop, lines=deque(maxlen=2000)),
+            latency=0.002,
+            trace=Trace(self.loop, lines=deque(maxlen=2000)),
             raft_settings=RaftSettings(),
             store_settings=StoreSettings(),
         )

@@ -83,7 +83,11 @@ async def _roll_out(cluster: SimCluster) -> None:
     def new_image(workload: Any) -> None:
         workload.spec.template.spec.containers[0].image = "app:2"
 
-    workloads: list[Any] = [*cluster.objects(Deployment), *cluster.objects(StatefulSet), *cluster.objects(DaemonSet)]
+    workloads: list[Any] = [
+        *cluster.objects(Deployment),
+        *cluster.objects(StatefulSet),
+        *cluster.objects(DaemonSet),
+    ]
     await asyncio.gather(*(cluster.edit(each, new_image) for each in workloads))
 
 
@@ -98,7 +102,9 @@ async def _drain(cluster: SimCluster, rng: random.Random) -> None:
     node = rng.choice(cluster.objects(Node))
     await cluster.edit(node, lambda stored: setattr(stored.spec, "unschedulable", True))
     for _ in range(8):
-        await asyncio.gather(*(evict(pod) for pod in cluster.objects(Pod) if pod.spec.node_name == node.metadata.name))
+        await asyncio.gather(
+            *(evict(pod) for pod in cluster.objects(Pod) if pod.spec.node_name == node.metadata.name)
+        )
         await asyncio.sleep(1.0)
     await cluster.edit(node, lambda stored: setattr(stored.spec, "unschedulable", False))
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from h9s.api.config_changes import CONFIG_CHANGE, CONFIG_VERSIONS
 from h9s.api.kinds import ApiObject, Kind
 from h9s.api.managed_fields.last_applied import (
     LAST_APPLIED_PATH,
@@ -60,6 +61,8 @@ _NEVER_ADOPTED = (
     LAST_APPLIED_PATH,
     ("f:spec", "f:replicas"),
     ("f:spec", "f:template", "f:metadata", "f:annotations", "f:kubectl.kubernetes.io/restartedAt"),
+    ("f:spec", "f:template", "f:metadata", "f:annotations", f"f:{CONFIG_CHANGE}"),
+    ("f:metadata", "f:annotations", f"f:{CONFIG_VERSIONS}"),
 )
 #: The cluster adds fields to their specs that cannot be removed, and `replace --force` writes them again.
 _KINDS_WITH_FIXED_SPECS = ("Job", "PersistentVolume", "PersistentVolumeClaim", "Pod")

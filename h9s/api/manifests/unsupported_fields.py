@@ -24,7 +24,7 @@ from h9s._pb.volumes_pb2 import (
     StorageClass,
     Volume,
 )
-from h9s.api import replication
+from h9s.api import config_changes, replication
 from h9s.api.facts.table import json_fields, type_of
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests.json_writer import map_value
@@ -144,7 +144,7 @@ def ignored_fields(message: ApiObject) -> list[IgnoredField]:
 
     For an object with its defaults set: those are never listed.
     """
-    found: list[IgnoredField] = []
+    found = [IgnoredField(*each) for each in config_changes.without_effect(message)]
     if (reason := IGNORED.get(message.DESCRIPTOR.name)) is not None:
         return [IgnoredField(WHOLE_KIND, reason)]
     if isinstance(message, StorageClass) and message.provisioner == replication.PROVISIONER:

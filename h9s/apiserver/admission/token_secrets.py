@@ -19,6 +19,7 @@ from h9s.apiserver import errors
 from h9s.apiserver.admission.service_accounts import SERVICE_ACCOUNT
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.commit.draft import Draft
+from h9s.apiserver.commit.object_metadata import count_secret_change
 from h9s.apiserver.commit.read_write_set import TrackedKey
 from h9s.errors import FieldError, InvalidError
 
@@ -84,6 +85,7 @@ def _fill(draft: Draft, index: int, key: TrackedKey, secret: Secret) -> str:
         {_TOKEN_KEY: token, ROOT_CA_KEY: context.tokens.authorities, "namespace": metadata.namespace.encode()}
     )
     _belong_to(secret, account)
+    count_secret_change(secret, old)
     key.value = encode(secret)
     return ""
 

@@ -20,6 +20,7 @@ from h9s._pb.pod_classes_pb2 import PriorityClass
 from h9s.api import conditions, label_keys, pods
 from h9s.api.cluster_network import CLUSTER_NETWORK
 from h9s.api.components import LIVENESS
+from h9s.api.config_changes import CONFIG_VERSIONS, Workload
 from h9s.api.custom_kinds import CLEANUP_FINALIZER
 from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, Kind, kind_of
 from h9s.api.objects import object_reference
@@ -84,6 +85,7 @@ def prepare_create(kind: Kind, new: ApiObject, *, uid: str, now: Timestamp, keep
     if _clears_managed_fields(metadata):
         del metadata.managed_fields[:]
     metadata.generation = 1 if kind.has_spec else 0
+    keep_config_versions(new, None)
     if kind.has_status and kind is not NODE:
         cast(Any, new).ClearField("status")
     if isinstance(new, core_pb2.Pod):
@@ -152,6 +154,21 @@ def count_generation(kind: Kind, new: ApiObject, old: ApiObject) -> None:
     """Increase the generation if the spec changes, in place; `new` has its defaults."""
     if kind.has_spec and cast(Any, new).spec != cast(Any, old).spec:
         new.metadata.generation = old.metadata.generation + 1
+
+
+def count_secret_change(new: ApiObject, old: ApiObject | None) -> None:
+    """The same for a Secret's data, unlike in Kubernetes: controllers may not read the data itself."""
+    if isinstance(new, config_pb2.Secret) and isinstance(old, config_pb2.Secret):
+        new.metadata.generation = old.metadata.generation + (new.data != old.data)
+
+
+def keep_config_versions(new: ApiObject, old: ApiObject | None) -> None:
+    """Undo a change of this annotation, in place: an exported manifest has stale versions, which would cause
+    a rollout, and `replace` has none, which would hide a change."""
+    if isinstance(new, Workload):
+        new.metadata.annotations.pop(CONFIG_VERSIONS, None)
+        if old is not None and (versions := old.metadata.annotations.get(CONFIG_VERSIONS)):
+            new.metadata.annotations[CONFIG_VERSIONS] = versions
 
 
 def note_schedule_change(new: ApiObject, old: ApiObject, now: Timestamp) -> None:

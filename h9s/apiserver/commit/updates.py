@@ -21,7 +21,7 @@ from h9s.apiserver.commit.extensions import Change
 from h9s.apiserver.commit.preconditions import parse_revision, require_preconditions, require_revision
 from h9s.apiserver.commit.read_write_set import TrackedKey
 from h9s.errors import H9sError, InvalidError
-from h9s.pki import ROLE_NODE, ROLE_USER
+from h9s.pki import ROLE_COMPONENT, ROLE_NODE, ROLE_USER
 
 _UPDATE = api_pb2.Operation.UPDATE
 _UPDATE_STATUS = api_pb2.Operation.UPDATE_STATUS
@@ -77,6 +77,7 @@ def add_update(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
     if not status_only:
         draft.admission.fit_to_node(new, old)
         object_metadata.count_generation(kind, new, old)
+        object_metadata.count_secret_change(new, old)
         draft.report_ignored_fields(kind, new, old, index)
         draft.admission.validate(new, old, index)
     if not status_only or operation.with_metadata:
@@ -152,6 +153,8 @@ def _updated(
             definitions.set_status(new, draft.context.now)
         return new
     object_metadata.prepare_update(kind, sent, old)
+    if draft.context.caller.role != ROLE_COMPONENT:
+        object_metadata.keep_config_versions(sent, old)
     draft.steps(kind).prepare(kind, sent, old)
     if not has_revision:
         object_metadata.keep_namespace_finalizers(sent, old)

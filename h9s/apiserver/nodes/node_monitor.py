@@ -155,7 +155,9 @@ class NodeMonitor:
             self._node_health.keep_only(names.values())
             self._ready = {key: known for key, known in self._ready.items() if key in names}
         changes = [
-            self._commit(found, ready) for found in nodes if (ready := self._next_condition(found, now))
+            self._commit(found, ready)
+            for found in sorted(nodes)
+            if (ready := self._next_condition(found, now))
         ]
         metrics.NODES_ALIVE.set(self._node_health.count_alive())
         self._probe_silent_nodes(now)

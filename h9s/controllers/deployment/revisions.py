@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from h9s._pb import apps_pb2, meta_pb2
+from h9s.api.config_changes import CONFIG_VERSIONS
 from h9s.api.objects import new_controller_ref
 from h9s.conventions.pod_templates import TEMPLATE_HASH_LABEL, same_template, template_hash
 from h9s.syntax import names
@@ -23,6 +24,7 @@ _LONGEST_NUMBER = 19
 #: A Deployment's annotations that are not copied to its ReplicaSets.
 _NOT_INHERITED = frozenset(
     {
+        CONFIG_VERSIONS,
         LAST_APPLIED_ANNOTATION,
         REVISION_ANNOTATION,
         REVISION_HISTORY_ANNOTATION,

@@ -17,6 +17,7 @@ from typing import NoReturn, TypeVar
 
 from h9s._pb import config_pb2, core_pb2, volumes_pb2
 from h9s.api import pods, token_volume
+from h9s.api.config_changes import CONFIG_CHANGE
 from h9s.api.kinds import M
 from h9s.client.object_watches import ObjectReader
 from h9s.errors import H9sError, InvalidError, NotFoundError, UnsupportedError
@@ -170,7 +171,7 @@ class RunOptionsGenerator:
         while True:
             await self._wakeup.wait()
             self._wakeup.clear()
-            changed, self._changed = self._changed, set()
+            changed, self._changed = sorted(self._changed), set()
             # Concurrently: a pod that waits for an object must not delay the others.
             results = await asyncio.gather(*map(self.refresh, changed), return_exceptions=True)
             for uid, result in zip(changed, results, strict=True):
@@ -216,7 +217,7 @@ class RunOptionsGenerator:
     async def sweep(self, wanted: Iterable[str]) -> None:
         """Remove the volumes of all pods but these, and take back their devices."""
         uids = self._volumes.uids() | (self._devices.uids() if self._devices else set())
-        for uid in uids.difference(wanted):
+        for uid in sorted(uids.difference(wanted)):
             # This may take long, and the pod may have been created meanwhile.
             if self._find(uid) is None:
                 await self.release(uid)
@@ -298,7 +299,14 @@ class RunOptionsGenerator:
     ) -> dict[str, M]:
         ordered = sorted(names)
         reads = (
-            self._objects.get(cls, pod.metadata.namespace, name, user=pod.metadata.uid) for name in ordered
+            self._objects.get(
+                cls,
+                pod.metadata.namespace,
+                name,
+                user=pod.metadata.uid,
+                fresh=CONFIG_CHANGE in pod.metadata.annotations,
+            )
+            for name in ordered
         )
         try:
             found = await asyncio.gather(*reads)

@@ -40,7 +40,7 @@ class World:
         self.problem: str | HaproxyError = ""
         self.reader = CertificateReader(self, self.problem_of)
 
-    async def get(self, cls: Any, namespace: str, name: str, *, user: str) -> Any:
+    async def get(self, cls: Any, namespace: str, name: str, *, user: str, fresh: bool = False) -> Any:
         if self.is_away:
             raise UnavailableError("away")
         return self.secrets.get(name)

@@ -113,7 +113,7 @@ class FakeObjects:
     def put(self, obj: Any) -> None:
         self.objects[type(obj), obj.metadata.namespace, obj.metadata.name] = obj
 
-    async def get(self, cls: Any, namespace: str, name: str, *, user: str) -> Any:
+    async def get(self, cls: Any, namespace: str, name: str, *, user: str, fresh: bool = False) -> Any:
         self.users.add(user)
         return self.objects.get((cls, namespace, name))
 

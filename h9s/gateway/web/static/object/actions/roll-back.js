@@ -18,6 +18,7 @@ const POLL_MS = 1000;
 const FIELD_NAMES = new Map([
   ["env", "variables"],
   [RESTARTED_AT, "the last restart"],
+  ["h9s.io/config-change", "the last change of a ConfigMap or Secret"],
 ]);
 // The next apply takes over what this manager has written, so a manifest stays the whole truth.
 const UNDO_MANAGER = "howbectl-rollout-undo";

@@ -1,0 +1,161 @@
+"""Rolls a workload out when the data of one of its ConfigMaps or Secrets changes, if it asks for that.
+
+One update changes the template and records the new versions, so each change causes one rollout, whichever
+process sees it and however late. The record is not in the template: a rollback stays. A deletion causes no
+rollout, since the new pods might not start.
+
+A Secret's version says nothing about its data: it is the uid, and the generation that apiservers count.
+"""
+
+from __future__ import annotations
+
+import copy
+import hashlib
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, ClassVar, NamedTuple, TypeAlias
+
+from h9s._pb.config_pb2 import ConfigMap, Secret
+from h9s.api.config_changes import CONFIG_CHANGE, CONFIG_VERSIONS, Workload, follows_changes
+from h9s.api.objects import key_of
+from h9s.client import operations
+from h9s.client.informer import Index, Informer
+from h9s.controllers.cluster import Cluster
+from h9s.controllers.controller import Controller, Watch
+from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote, format_names
+
+_Key: TypeAlias = tuple[type[Any], str, str]
+_ENTRY = re.compile(r"([^=]+)=([^@]+)@([0-9]{1,19})")
+_SYNC_SECONDS = 2.0
+
+
+class Version(NamedTuple):
+    """`data` differs when the object's data does. `revision`: the object's when that was first seen."""
+
+    data: str
+    revision: int
+
+
+ABSENT = Version("absent", 0)
+
+
+def version_of(obj: ConfigMap | Secret | None) -> Version:
+    """Of a Secret it needs only the metadata."""
+    if obj is None:
+        return ABSENT
+    if isinstance(obj, Secret):
+        data = f"{obj.metadata.uid[:8]}.{obj.metadata.generation}"
+    else:
+        digest = hashlib.sha256()
+        for key, value in sorted({**obj.binary_data, **{k: v.encode() for k, v in obj.data.items()}}.items()):
+            digest.update(b"%b %d %b" % (key.encode(), len(value), value))
+        data = digest.hexdigest()[:16]
+    return Version(data, int(obj.metadata.resource_version or 0))
+
+
+def followed(workload: Workload) -> dict[str, bool]:
+    """`configmap/NAME` and `secret/NAME` of all that it follows, and whether its pods start without each."""
+    if not follows_changes(workload):
+        return {}
+    spec = workload.spec.template.spec
+    pairs: list[tuple[Any, Any]] = []
+    for container in (*spec.init_containers, *spec.containers):
+        pairs += (
+            (each.value_from.config_map_key_ref, each.value_from.secret_key_ref) for each in container.env
+        )
+        pairs += ((each.config_map_ref, each.secret_ref) for each in container.env_from)
+    for volume in spec.volumes:
+        pairs += ((each.config_map, each.secret) for each in volume.projected.sources)
+        pairs.append((volume.config_map, volume.secret))
+    found: dict[str, bool] = {}
+    for pair in pairs:
+        for kind, source in zip(("configmap", "secret"), pair, strict=True):
+            if name := getattr(source, "secret_name", "") or getattr(source, "name", ""):
+                found[f"{kind}/{name}"] = found.get(f"{kind}/{name}", True) and source.optional
+    return found
+
+
+def decide(workload: Workload, versions: Mapping[str, Version]) -> Decision:
+    """`versions`: by the names of `followed`; what is not known is left out."""
+    stored = workload.metadata.annotations.get(CONFIG_VERSIONS, "")
+    entries = filter(None, map(_ENTRY.fullmatch, stored.split()))
+    seen = {each[1]: Version(each[2], int(each[3])) for each in entries}
+    record, causes = [], []
+    for name, is_optional in sorted(followed(workload).items()):
+        old, new = seen.get(name), versions.get(name)
+        # The watch of Secrets can be behind what an earlier leader has recorded.
+        if old and new and new.data != old.data and new.revision > old.revision:
+            causes.append(name)
+        elif old or (new == ABSENT and not is_optional):
+            new = old
+        if new:
+            record.append(f"{name}={new.data}@{new.revision}")
+    if " ".join(record) == stored or workload.metadata.HasField("deletion_timestamp"):
+        return NOTHING_TO_DO
+    changed = copy.deepcopy(workload)
+    changed.metadata.annotations[CONFIG_VERSIONS] = " ".join(record)
+    if not record:
+        del changed.metadata.annotations[CONFIG_VERSIONS]
+    if not causes:
+        return Decision((operations.update(changed),))
+    names, revision = format_names(causes), max(versions[name].revision for name in causes)
+    changed.spec.template.metadata.annotations[CONFIG_CHANGE] = f"{names} at revision {revision}"
+    note = EventNote(workload, "Normal", "ConfigChanged", f"{names} changed, so the pods will be replaced")
+    return Decision((operations.update(changed),), (note,))
+
+
+class ConfigChangeController(Controller[_Key]):
+    """Keys are class, namespace and name of workloads."""
+
+    name: ClassVar[str] = "configchange"
+
+    def __init__(self, cluster: Cluster, secrets: Informer[Secret]) -> None:
+        """`secrets`: their metadata is enough."""
+        super().__init__(cluster)
+        self._secrets = secrets
+        self._workloads: Sequence[Any] = (cluster.deployments, cluster.stateful_sets, cluster.daemon_sets)
+        self._followers = [
+            Index(workloads, lambda each: [(each.metadata.namespace, name) for name in followed(each)])
+            for workloads in self._workloads
+        ]
+
+    def watches(self) -> Sequence[Watch[_Key]]:
+        return (
+            *(Watch(workloads, _own_key) for workloads in self._workloads),
+            Watch(self._cluster.config_maps, lambda _, new: self._keys_of("configmap", new)),
+            Watch(self._secrets, lambda _, new: self._keys_of("secret", new)),
+        )
+
+    def event_object(self, key: _Key) -> Workload | None:
+        return self._cluster.cache.of(key[0]).get(*key[1:])
+
+    async def decide(self, key: _Key) -> Decision:
+        if (workload := self.event_object(key)) is None:
+            return NOTHING_TO_DO
+        versions, wait = {}, None
+        for source in followed(workload):
+            kind, _, name = source.partition("/")
+            if kind == "configmap":
+                versions[source] = version_of(self._cluster.config_maps.get(key[1], name))
+            elif self._secrets.has_synced:
+                versions[source] = version_of(self._secrets.get(key[1], name))
+            else:
+                wait = _SYNC_SECONDS
+        return replace(decide(workload, versions), requeue_after=wait)
+
+    def _keys_of(self, kind: str, obj: ConfigMap | Secret | None) -> Iterable[_Key]:
+        if obj is None:
+            return ()
+        source = (obj.metadata.namespace, f"{kind}/{obj.metadata.name}")
+        return [(type(each), *key_of(each)) for index in self._followers for each in index.get(source)]
+
+
+def _own_key(old: Workload | None, new: Workload | None) -> Iterable[_Key]:
+    """Not for a new status: each decision reads whole ConfigMaps."""
+    if new is None or not (follows_changes(new) or CONFIG_VERSIONS in new.metadata.annotations):
+        return ()
+    is_same = (
+        old is not None and old.spec == new.spec and old.metadata.annotations == new.metadata.annotations
+    )
+    return () if is_same else ((type(new), *key_of(new)),)
