@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api import components, conditions, stacks
@@ -111,6 +111,12 @@ def is_critical(pod: core_pb2.Pod) -> bool:
     return (
         spec.priority >= CRITICAL if spec.HasField("priority") else spec.priority_class_name in SYSTEM_CLASSES
     )
+
+
+def is_pinned(pod: core_pb2.Pod) -> bool:
+    """Whether its controller has created it with its node. A binding would have counted as a generation."""
+    is_controlled = any(each.controller for each in pod.metadata.owner_references)
+    return pod.metadata.generation == 1 and bool(pod.spec.node_name) and is_controlled
 
 
 def is_terminal(pod: core_pb2.Pod) -> bool:
@@ -344,18 +350,31 @@ def references(pod: core_pb2.Pod) -> References:
 
 
 def references_in(
-    containers: Iterable[core_pb2.Container] = (), volumes: Iterable[volumes_pb2.Volume] = ()
+    containers: Iterable[core_pb2.Container] = (),
+    volumes: Iterable[volumes_pb2.Volume] = (),
+    *,
+    optional: bool = True,
 ) -> References:
-    """Those that the containers' variables and the volumes' files come from."""
-    names: list[tuple[str, str]] = []
+    """Those that the containers' variables and the volumes' files come from. `optional`: with those that may
+    be missing."""
+    pairs: list[tuple[Any, Any]] = []
+    secrets = set()
     for container in containers:
-        sources = (variable.value_from for variable in container.env)
-        names += ((each.config_map_key_ref.name, each.secret_key_ref.name) for each in sources)
-        names += ((each.config_map_ref.name, each.secret_ref.name) for each in container.env_from)
+        sources = (variable.value_from for variable in container.env if variable.HasField("value_from"))
+        pairs += ((each.config_map_key_ref, each.secret_key_ref) for each in sources)
+        pairs += ((each.config_map_ref, each.secret_ref) for each in container.env_from)
     for volume in volumes:
-        names.append((volume.config_map.name, volume.secret.secret_name))
-        names += ((each.config_map.name, each.secret.name) for each in volume.projected.sources)
-    return References({name for name, _ in names if name}, {name for _, name in names if name})
+        pairs += (
+            (volume.config_map, None),
+            *((each.config_map, each.secret) for each in volume.projected.sources),
+        )
+        if volume.secret.secret_name and (optional or not volume.secret.optional):
+            secrets.add(volume.secret.secret_name)
+
+    def names(sources: Iterable[Any]) -> set[str]:
+        return {each.name for each in sources if each and each.name and (optional or not each.optional)}
+
+    return References(names(each for each, _ in pairs), secrets | names(each for _, each in pairs))
 
 
 def as_container(ephemeral: core_pb2.EphemeralContainer) -> core_pb2.Container:

@@ -174,7 +174,8 @@ def _is_compute(resource: str) -> bool:
 
 
 def _usage_of_pod(pod: core_pb2.Pod) -> ResourceList:
-    if pods.is_terminal(pod):
+    # One that was evicted from a lost node stays until that is back, and its replacement needs its share.
+    if pods.is_terminal(pod) or pod.status.reason == pods.NODE_LOST:
         return {}
     used: ResourceList = {"pods": Fraction(1)}
     pod = resize.at_its_largest(pod)

@@ -18,7 +18,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from h9s._pb import api_pb2, core_pb2, meta_pb2, placement_pb2, volumes_pb2
 from h9s.api import conditions, pods, replication, storage
 from h9s.api.components import HOWBELET_STOPPED, NODE_SHUTDOWN, READY
-from h9s.api.objects import controller_of
+from h9s.api.objects import controller_of, key_of
 from h9s.client import operations
 from h9s.clock import now_timestamp
 from h9s.controllers import lost_pods
@@ -30,6 +30,8 @@ from h9s.placement import taints
 _NODE_NOT_READY = "NodeNotReady"
 _BY_TAINT = "DeletionByTaintManager"
 _NODE_GONE = "DeletionByPodGC"
+#: By default, how long pods stay on a node that is not ready.
+EVICTION_SECONDS = 5.0
 #: How long pods stay on a machine that responds although its howbelet has stopped, as in Kubernetes.
 _STOPPED_SECONDS = 300.0
 #: How long critical pods stay on a machine that shuts down: its howbelet ends them after the others.
@@ -109,6 +111,11 @@ def decide(observed: ObservedNode) -> Decision:
     return Decision(requeue_after=wait) if wait is not None else NOTHING_TO_DO
 
 
+def eviction_order(pod: core_pb2.Pod) -> tuple[int, str, str]:
+    """Pods are replaced in about this order, so that important ones need not preempt those before them."""
+    return -pod.spec.priority, *key_of(pod)
+
+
 def no_execute_taints(node: core_pb2.Node) -> list[placement_pb2.Taint]:
     """The node's taints with effect NoExecute."""
     return [taint for taint in node.spec.taints if taint.effect == taints.NO_EXECUTE]
@@ -117,6 +124,9 @@ def no_execute_taints(node: core_pb2.Node) -> list[placement_pb2.Taint]:
 def _eviction(observed: ObservedNode, node: core_pb2.Node, pod: core_pb2.Pod) -> _Eviction | None:
     """The earliest eviction of the pod; None if it stays."""
     is_deleted = pod.metadata.HasField("deletion_timestamp")
+    if observed.not_ready_since is not None and pod.status.phase == pods.PENDING and pods.is_pinned(pod):
+        # Its successor would be there at once, and so on without end.
+        return None
     found = [] if is_deleted else [_taint_eviction(observed, taint, pod) for taint in no_execute_taints(node)]
     # A pod that was deleted before only needs the explanation why no other one takes its place.
     is_done = is_deleted and (
@@ -304,7 +314,7 @@ class NodeLifecycleController(Controller[str]):
 
     async def decide(self, key: str) -> Decision:
         announcement = self._announcements.pop(key, None)
-        members = tuple(self._cluster.pods_by_node.get(key))
+        members = tuple(sorted(self._cluster.pods_by_node.get(key), key=eviction_order))
         led = self._led_from(key, members) if key in self._not_ready_since else {}
         decision = decide(
             ObservedNode(
