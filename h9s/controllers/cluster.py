@@ -137,14 +137,17 @@ class Cluster:
         return self.dependents(kind.key_prefix)
 
     def selected_pods(self, service: services_pb2.Service) -> list[core_pb2.Pod]:
-        """The pods that a Service selects. Checks only the pods with its rarest label."""
+        """The pods that a Service selects."""
         namespace = service.metadata.namespace
-        candidates = [(namespace, name, value) for name, value in service.spec.selector.items()]
-        if not candidates:
-            return []
-        rarest = min(candidates, key=self._pods_by_label.count)
-        found = self._pods_by_label.get(rarest)
+        found = self.candidates(namespace, service.spec.selector) if service.spec.selector else ()
         return [pod for pod in found if selects_pod(service, namespace, pod.metadata.labels)]
+
+    def candidates(self, namespace: str, labels: Mapping[str, str]) -> list[core_pb2.Pod]:
+        """The pods of a namespace that have the rarest of these labels; without labels, all of them."""
+        if not labels:
+            return self.pods_by_namespace.get(namespace)
+        keys = ((namespace, name, labels[name]) for name in sorted(labels))
+        return self._pods_by_label.get(min(keys, key=self._pods_by_label.count))
 
     def records_of(self, pod: core_pb2.Pod) -> list[replication_pb2.ReplicatedVolume]:
         """The records of the pod's replicated volumes."""

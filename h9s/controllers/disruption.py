@@ -19,6 +19,7 @@ from h9s.api.labels import Selector
 from h9s.api.objects import controller_of
 from h9s.client import operations
 from h9s.client.informer import Key, key_of
+from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new, watch_own
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
 from h9s.errors import InvalidError
@@ -100,11 +101,12 @@ def _expected_and_desired(observed: ObservedDisruption) -> tuple[int, int]:
 
 
 def _expected(observed: ObservedDisruption) -> int:
-    """The sum of the replicas of the pods' workloads. Pods without a controller do not count."""
+    """The sum of the replicas of the pods' workloads. Pods without a controller do not count, nor do
+    those that are about to replace the pod that controls them."""
     controllers = {}
     for pod in observed.pods:
         controller = controller_of(pod)
-        if controller is not None:
+        if controller is not None and controller.kind != "Pod":
             controllers[controller.uid] = controller
     for uid, controller in controllers.items():
         if uid not in observed.scales:
@@ -120,6 +122,12 @@ class DisruptionController(Controller[Key]):
 
     name: ClassVar[str] = "disruption"
 
+    def __init__(self, cluster: Cluster) -> None:
+        super().__init__(cluster)
+        #: By namespace. Every change of a pod is compared with them. A budget without one selects nothing.
+        self._selectors: dict[str, dict[Key, Selector]] = {}
+        cluster.disruption_budgets.add_handler(self._observe)
+
     def watches(self) -> Sequence[Watch[Key]]:
         cluster = self._cluster
         return (
@@ -133,8 +141,12 @@ class DisruptionController(Controller[Key]):
         if budget is None:
             return NOTHING_TO_DO
         namespace, _ = key
-        protected = tuple(
-            pod for pod in self._cluster.pods_by_namespace.get(namespace) if _protects(budget, pod)
+        candidates = self._cluster.candidates(namespace, budget.spec.selector.match_labels)
+        selector = self._selectors.get(namespace, {}).get(key)
+        protected = (
+            ()
+            if selector is None
+            else tuple(pod for pod in candidates if selector.matches(pod.metadata.labels))
         )
         scales = {
             controller.uid: scale
@@ -160,9 +172,20 @@ class DisruptionController(Controller[Key]):
         return scale or Scale(controller.uid, found.spec.replicas)
 
     def _keys_of_pod(self, pod: core_pb2.Pod) -> Iterable[Key]:
-        for budget in self._cluster.disruption_budgets_by_namespace.get(pod.metadata.namespace):
-            if _protects(budget, pod):
-                yield key_of(budget)
+        selectors = self._selectors.get(pod.metadata.namespace, {})
+        labels = dict(pod.metadata.labels) if selectors else {}
+        return [key for key, selector in selectors.items() if selector.matches(labels)]
+
+    def _observe(
+        self, old: policy_pb2.PodDisruptionBudget | None, new: policy_pb2.PodDisruptionBudget | None
+    ) -> None:
+        if old is not None and (known := self._selectors.get(old.metadata.namespace)):
+            known.pop(key_of(old), None)
+            if not known:
+                del self._selectors[old.metadata.namespace]
+        if new is not None and new.spec.HasField("selector"):
+            selector = Selector.from_label_selector(new.spec.selector)
+            self._selectors.setdefault(new.metadata.namespace, {})[key_of(new)] = selector
 
     def _keys_of_scale(self, old: Any, new: Any) -> Iterable[Key]:
         if old is not None and new is not None and old.spec.replicas == new.spec.replicas:
@@ -170,10 +193,3 @@ class DisruptionController(Controller[Key]):
         namespace = (old if new is None else new).metadata.namespace
         for budget in self._cluster.disruption_budgets_by_namespace.get(namespace):
             yield key_of(budget)
-
-
-def _protects(budget: policy_pb2.PodDisruptionBudget, pod: core_pb2.Pod) -> bool:
-    selector = budget.spec.selector
-    return budget.spec.HasField("selector") and Selector.from_label_selector(selector).matches(
-        pod.metadata.labels
-    )
