@@ -29,9 +29,11 @@ from h9s.controllers.garbage_collector.controller import GarbageCollector
 from h9s.controllers.job.controller import JobController
 from h9s.controllers.load_balancer import LoadBalancerController
 from h9s.controllers.namespace import NamespaceController
-from h9s.controllers.node_lifecycle import NodeLifecycleController
+from h9s.controllers.node_lifecycle import EVICTION_SECONDS, NodeLifecycleController
 from h9s.controllers.node_pressure import NodePressureController
 from h9s.controllers.pod_gc import PodGarbageCollector
+from h9s.controllers.rebalance.automatic import RebalanceController
+from h9s.controllers.rebalance.moves import MoveController
 from h9s.controllers.replica_set.controller import ReplicaSetController, ReplicationControllerController
 from h9s.controllers.replication.controller import ReplicatedVolumeController
 from h9s.controllers.resource_quota import ResourceQuotaController
@@ -113,6 +115,8 @@ def _controllers(cluster: Cluster, settings: Settings) -> Sequence[Controller[An
         DependsOnController(cluster),
         ImageVolumeController(cluster),
         RollbackController(cluster),
+        MoveController(cluster),
+        RebalanceController(cluster),
         GarbageCollector(cluster),
         NodeLifecycleController(cluster, eviction_timeout_seconds=settings.pod_eviction_timeout),
         NodePressureController(cluster),
@@ -135,7 +139,7 @@ class Settings:
     """Times in seconds."""
 
     #: How long a node may be not ready before its pods are evicted.
-    pod_eviction_timeout: float = 5.0
+    pod_eviction_timeout: float = EVICTION_SECONDS
     #: How long events are kept after they last happened.
     event_ttl: float = 24 * 3600.0
     #: How many terminated pods are kept.

@@ -1,0 +1,120 @@
+"""Rebalances once whenever a node has been ready and not cordoned for as long as the setting says.
+
+The setting's ConfigMap records which return is dealt with, and its number of moves. Each order writes that
+too, so two controllers never order two moves at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import math
+from collections.abc import Sequence
+from typing import ClassVar
+
+from h9s._pb import api_pb2, config_pb2, core_pb2
+from h9s.api.objects import Key, key_of
+from h9s.client import operations
+from h9s.controllers.cluster import Cluster
+from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
+from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote, earliest
+from h9s.conventions.rebalancing import NAME, NAMESPACE, Setting, is_moving, ordered_to_move
+from h9s.errors import InvalidError
+from h9s.placement.rebalance import CLASSES, Move, Rebalancer, ready_since
+
+_KEY = (NAMESPACE, NAME)
+#: On the ConfigMap: when the last node became ready, then a space and the number of moves since, or `_DONE`.
+_PROGRESS, _DONE = "h9s.io/rebalanced", "done"
+_MOVE_SECONDS = 2.0
+#: How many objects are read before other controllers can run.
+_SLICE = 200
+
+
+class RebalanceController(Controller[Key]):
+    """The only key is that of the setting."""
+
+    name: ClassVar[str] = "rebalance"
+    events_on = config_pb2.ConfigMap
+
+    def __init__(self, cluster: Cluster) -> None:
+        super().__init__(cluster)
+        #: When this process saw each node's cordon end. The node itself does not say.
+        self._uncordoned: dict[str, int] = {}
+        cluster.nodes.add_handler(self._observe)
+
+    def watches(self) -> Sequence[Watch[Key]]:
+        return (
+            Watch(self._cluster.config_maps, keys_of_old_and_new(lambda each: {key_of(each)} & {_KEY})),
+            Watch(self._cluster.nodes, _keys_of_node),
+        )
+
+    async def decide(self, key: Key) -> Decision:
+        cluster, now = self._cluster, self._clock.wall()
+        if (stored := cluster.config_maps.get(*key)) is None:
+            return NOTHING_TO_DO
+        try:
+            setting = Setting.of(stored)
+        except InvalidError as error:
+            return Decision(event_notes=(EventNote(stored, "Warning", "InvalidSetting", error.message),))
+        returns = {
+            max(_usable_since(node), self._uncordoned.get(node.metadata.name, 0))
+            for node in cluster.nodes.items()
+        } - {math.inf}
+        later = earliest(*(each + setting.after - now for each in returns if each + setting.after > now))
+        last = int(max((each for each in returns if each + setting.after <= now), default=-1))
+        known, moves = _progress(stored, now)
+        if last > known:
+            known, moves = last, 0
+        if moves is None:
+            return Decision(requeue_after=later)
+        if any(map(is_moving, cluster.pods.items())):
+            return Decision(requeue_after=_MOVE_SECONDS)
+        move = None if 0 < setting.max_moves <= moves else await self._next_move(setting, now)
+        if move is None:
+            return Decision((_record(stored, f"{known} {_DONE}"),), requeue_after=later)
+        return Decision(
+            (_record(stored, f"{known} {moves + 1}"), operations.update(ordered_to_move(move.pod))),
+            (EventNote(move.pod, "Normal", "Rebalancing", f"it moves to {move.node}: {move.why}"),),
+        )
+
+    def _observe(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> None:
+        if old is not None and new is None:
+            self._uncordoned.pop(old.metadata.name, None)
+        elif old is not None and new is not None and old.spec.unschedulable and not new.spec.unschedulable:
+            self._uncordoned[new.metadata.name] = int(self._clock.wall())
+
+    async def _next_move(self, setting: Setting, now: float) -> Move | None:
+        rebalancer = Rebalancer(setting, now=now)
+        objects = [obj for cls in CLASSES for obj in self._cluster.cache.of(cls).items()]
+        for index, obj in enumerate(objects, 1):
+            rebalancer.add(obj)
+            if not index % _SLICE:
+                await asyncio.sleep(0)
+        for move in rebalancer.search():
+            if move is not None:
+                return move
+            await asyncio.sleep(0)
+        return None
+
+
+def _progress(stored: config_pb2.ConfigMap, now: float) -> tuple[int, int | None]:
+    """The return that was dealt with last, and its moves so far; None if it is done."""
+    known, _, moves = stored.metadata.annotations.get(_PROGRESS, "").partition(" ")
+    try:
+        return (int(known), None if moves == _DONE else int(moves)) if int(known) <= now else (-1, None)
+    except ValueError:
+        return -1, None
+
+
+def _record(stored: config_pb2.ConfigMap, progress: str) -> api_pb2.Operation:
+    changed = copy.deepcopy(stored)
+    changed.metadata.annotations[_PROGRESS] = progress
+    return operations.update(changed)
+
+
+def _usable_since(node: core_pb2.Node) -> float:
+    return math.inf if node.spec.unschedulable else ready_since(node)
+
+
+def _keys_of_node(old: core_pb2.Node | None, new: core_pb2.Node | None) -> Sequence[Key]:
+    return (_KEY,) if new is not None and (old is None or _usable_since(old) != _usable_since(new)) else ()

@@ -1,0 +1,149 @@
+"""Carries out the move of a pod: starts its replacement first, and evicts it when that one is available.
+
+Until then the old pod controls the new one. One commit evicts the old pod and hands the new one to the
+ReplicaSet, which so never has a pod too many or too few. If the old pod is deleted before that, the garbage
+collector deletes the new one.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import ClassVar
+
+from h9s._pb import apps_pb2, core_pb2
+from h9s.api import conditions, pods
+from h9s.api.objects import Key, controller_of, is_controlled_by, key_of, new_controller_ref
+from h9s.client import operations
+from h9s.controllers.adoption import pod_for, with_controller, without_owners
+from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
+from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
+from h9s.conventions.rebalancing import MOVE, MOVE_FAILED, MOVED_FROM, has_order
+from h9s.errors import H9sError
+
+#: How long a new pod may take to be ready, and to get a node.
+READY_SECONDS = 600
+_SCHEDULING_SECONDS = 10
+_POLL_SECONDS = 1.0
+#: On the old pod, from the commit that creates the new one: so that is created once.
+_STARTED = "h9s.io/move-started"
+
+
+@dataclass(frozen=True)
+class ObservedMove:
+    """A pod, its controller if that keeps replicas, and the pods that are to replace it."""
+
+    pod: core_pb2.Pod
+    workload: apps_pb2.ReplicaSet | apps_pb2.ReplicationController | None
+    replacements: Sequence[core_pb2.Pod]
+    #: Seconds since 1970.
+    now: float
+
+
+def decide(observed: ObservedMove) -> Decision:
+    """The next step of the move. A move that is given up leaves the old pod as it is."""
+    pod, workload = observed.pod, observed.workload
+    if not has_order(pod) or not pods.is_active(pod):
+        return Decision(tuple(map(operations.delete_unchanged, observed.replacements)))
+    if workload is None:
+        return _give_up(observed, "it belongs to no ReplicaSet")
+    if not observed.replacements:
+        return _start(observed, workload)
+    new = observed.replacements[0]
+    age = observed.now - new.metadata.creation_timestamp.seconds
+    is_late = age >= READY_SECONDS + workload.spec.min_ready_seconds
+    if new.spec.node_name == pod.spec.node_name:
+        return _give_up(observed, "the scheduler chose the same node again")
+    why = pods.unscheduled_message(new)
+    if age >= _SCHEDULING_SECONDS and why not in ("", conditions.GATED_MESSAGE) and not new.spec.node_name:
+        return _give_up(observed, f"its replacement fits nowhere: {why}")
+    if not pods.is_available(new, workload.spec.min_ready_seconds, observed.now):
+        if (why := _trouble(new)) or is_late:
+            where = new.spec.node_name or "any node"
+            return _give_up(observed, f"its replacement did not get ready on {where}: {why or 'timed out'}")
+        return Decision(requeue_after=_POLL_SECONDS)
+
+    def if_refused(error: H9sError) -> Decision:
+        # A disruption budget takes a moment to count the new pod.
+        return _give_up(observed, error.message) if is_late else Decision(requeue_after=_POLL_SECONDS)
+
+    adopted = with_controller(workload, without_owners(new, {pod.metadata.uid}))
+    message = (
+        f"{pod.metadata.name} on {pod.spec.node_name} is now {new.metadata.name} on {new.spec.node_name}"
+    )
+    return Decision(
+        (operations.unchanged(pod), operations.evict(pod), operations.update(adopted)),
+        (EventNote(new, "Normal", "Moved", message),),
+        if_refused=if_refused,
+    )
+
+
+def _trouble(pod: core_pb2.Pod) -> str:
+    """Why it is no use to wait for the pod; "" if it may yet get ready."""
+    if pods.is_terminal(pod):
+        return pod.status.reason or "it has ended"
+    reasons = (each.state.waiting.reason for each in pods.container_statuses(pod.status))
+    return next((each for each in reasons if each.endswith(("BackOff", "NeverPull"))), "")
+
+
+def _start(
+    observed: ObservedMove, workload: apps_pb2.ReplicaSet | apps_pb2.ReplicationController
+) -> Decision:
+    pod = observed.pod
+    if _STARTED in pod.metadata.annotations:
+        return _give_up(observed, "its replacement was deleted")
+    new = pod_for(workload, workload.spec.template)
+    new.metadata.annotations[MOVED_FROM] = pod.spec.node_name
+    del new.metadata.owner_references[:]
+    new.metadata.owner_references.append(new_controller_ref(pod))
+    started = copy.deepcopy(pod)
+    started.metadata.annotations[_STARTED] = "true"
+    return Decision(
+        (operations.update(started), operations.create(new)),
+        if_refused=lambda error: _give_up(observed, f"its replacement was refused: {error.message}"),
+    )
+
+
+def _give_up(observed: ObservedMove, why: str) -> Decision:
+    pod = copy.deepcopy(observed.pod)
+    for name in (MOVE, _STARTED):
+        pod.metadata.annotations.pop(name, "")
+    pod.metadata.annotations[MOVE_FAILED] = f"{int(observed.now)} {why}"
+    return Decision(
+        (operations.update(pod), *map(operations.delete_unchanged, observed.replacements)),
+        (EventNote(pod, "Warning", "MoveFailed", f"it stays on {pod.spec.node_name}: {why}"),),
+    )
+
+
+class MoveController(Controller[Key]):
+    """Keys are those of the pods that move."""
+
+    name: ClassVar[str] = "move"
+    events_on = core_pb2.Pod
+
+    def watches(self) -> Sequence[Watch[Key]]:
+        return (Watch(self._cluster.pods, keys_of_old_and_new(_keys_of_pod)),)
+
+    async def decide(self, key: Key) -> Decision:
+        cluster, pod = self._cluster, self._cluster.pods.get(*key)
+        if pod is None:
+            return NOTHING_TO_DO
+        name = owner.name if (owner := controller_of(pod)) else ""
+        found = (cluster.replica_sets.get(key[0], name), cluster.replication_controllers.get(key[0], name))
+        workload = next((each for each in found if each is not None and is_controlled_by(pod, each)), None)
+        replacements = [
+            each
+            for each in cluster.pods_by_controller.get(pod.metadata.uid)
+            if each.metadata.namespace == key[0] and MOVED_FROM in each.metadata.annotations
+            if not each.metadata.HasField("deletion_timestamp")
+        ]
+        return decide(ObservedMove(pod, workload, replacements, self._clock.wall()))
+
+
+def _keys_of_pod(pod: core_pb2.Pod) -> Iterable[Key]:
+    annotations = pod.metadata.annotations
+    if MOVE in annotations:
+        yield key_of(pod)
+    if MOVED_FROM in annotations and (owner := controller_of(pod)) is not None and owner.kind == "Pod":
+        yield pod.metadata.namespace, owner.name
