@@ -32,6 +32,8 @@ from h9s._pb import (
     images_pb2_grpc,
     network_pb2,
     network_pb2_grpc,
+    plans_pb2,
+    plans_pb2_grpc,
 )
 from h9s.apiserver.admission.dynamic.dispatcher import DynamicAdmission
 from h9s.apiserver.audit.log import AuditLog
@@ -66,6 +68,7 @@ from h9s.apiserver.rpc.members import MemberAdministration, MembersService
 from h9s.apiserver.rpc.metrics import MetricsService
 from h9s.apiserver.rpc.nodes import NodesService
 from h9s.apiserver.rpc.objects import ObjectsService
+from h9s.apiserver.rpc.plans import PlansService
 from h9s.apiserver.rpc.pods import EvictionsService, PodsService
 from h9s.apiserver.rpc.providers import IdentityProvidersService
 from h9s.apiserver.rpc.proxies import ProxiesService
@@ -113,6 +116,8 @@ _OPTIONS = (
 )
 #: How long calls may continue when the server stops. Watches never end by themselves.
 _STOP_GRACE_SECONDS = 0.2
+#: Longer than the web page waits between two plans.
+_PLANNER_IDLE_SECONDS = 60.0
 _API = api_pb2.DESCRIPTOR.services_by_name
 _HISTORY = history_pb2.DESCRIPTOR.services_by_name
 _NETWORK = network_pb2.DESCRIPTOR.services_by_name
@@ -124,6 +129,7 @@ SERVICES = (
     *(_CLUSTER[name].full_name for name in ("Cluster", "Members")),
     extensions_pb2.DESCRIPTOR.services_by_name["CustomResources"].full_name,
     images_pb2.DESCRIPTOR.services_by_name["Images"].full_name,
+    plans_pb2.DESCRIPTOR.services_by_name["Plans"].full_name,
 )
 _REFLECTED = (
     *SERVICES,
@@ -146,6 +152,7 @@ class ApiServer:
         secret_keys: Sequence[SecretKey] = (),
         administration: MemberAdministration | None = None,
         health: Health | None = None,
+        planners: WorkerProcesses | None = None,
         transport: Transport | None = None,
         prober: Prober | None = None,
     ) -> None:
@@ -164,6 +171,7 @@ class ApiServer:
         own = identity.current
         self._channels = HowbeletChannels(ca=own.ca.certificate, credential=own.credential)
         self._workers = WorkerProcesses()
+        self._planners = planners or WorkerProcesses(idle_seconds=_PLANNER_IDLE_SECONDS)
         self._webhooks = WebhookClient(store, channels=self._channels, clock=clock, rng=rng)
         self._converter = Converter(client=self._webhooks, workers=self._workers, rng=rng)
         self._admission = DynamicAdmission(
@@ -243,6 +251,7 @@ class ApiServer:
             await asyncio.gather(*(server.stop(grace=_STOP_GRACE_SECONDS) for server in servers))
             self._provider.close()
             await self._workers.close()
+            await self._planners.close()
             await self._webhooks.close()
             await self._channels.close()
             await self._replicas.close()
@@ -399,6 +408,7 @@ class ApiServer:
             ),
             (network_pb2_grpc.add_ProxiesServicer_to_server, ProxiesService(monitor=self.proxies, **common)),
             (extensions_pb2_grpc.add_CustomResourcesServicer_to_server, custom_resources),
+            (plans_pb2_grpc.add_PlansServicer_to_server, PlansService(workers=self._planners, **common)),
             (history_pb2_grpc.add_HistoryServicer_to_server, history),
             (cluster_pb2_grpc.add_ClusterServicer_to_server, cluster),
             (health_pb2_grpc.add_HealthServicer_to_server, self._health.servicer),

@@ -8,6 +8,7 @@ writes the outcome back.
 from __future__ import annotations
 
 import asyncio
+import gc
 import logging
 import os
 import pickle
@@ -264,6 +265,8 @@ def _serve() -> None:
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL))
         if not 0 <= resource.getrlimit(resource.RLIMIT_DATA)[0] < MEMORY_BYTES:
             resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES, MEMORY_BYTES))
+    # Looking for garbage as often as by default takes a fifth of the time of imports and of large jobs.
+    gc.set_threshold(50_000)
     os.nice(_NICENESS)
     with socket.socket(fileno=0) as connection, connection.makefile("rb") as jobs:
         while length := jobs.read(_LENGTH_BYTES):

@@ -132,6 +132,9 @@ class HowbectlCommand(click.Command):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Rewrite `-o=yaml` and `--wait=false`, then parse."""
+        if (session := ctx.find_object(Session)) is not None:
+            is_named = "plan" in args if ctx.parent is None else self.name == "plan"
+            session.plans = is_named or ("--plan" in args and self.name in ("howbectl", "stack", "deploy"))
         return super().parse_args(ctx, _normalize(self, ctx, args))
 
     def invoke(self, ctx: click.Context) -> Any:
@@ -247,6 +250,18 @@ apply_options = combined(
         metavar="NAME",
         help="Who owns the applied fields; default: howbectl.",
     ),
+)
+prune_options = combined(
+    click.option(
+        "--prune", is_flag=True, help="Delete applied objects that match -l and are in no manifest any more."
+    ),
+    click.option("--all", "everything", is_flag=True, help="With --prune: regardless of labels."),
+)
+if_revision_option = click.option(
+    "--if-revision",
+    type=click.IntRange(min=1),
+    metavar="REVISION",
+    help="Refuse if one of the objects has changed since this revision, which a plan prints.",
 )
 selector_option = click.option(
     "-l", "--selector", default="", metavar="SELECTOR", help="Labels: a=b,c!=d,e in (f,g)."

@@ -27,6 +27,7 @@ _SECTIONS: dict[str, dict[str, str]] = {
         "run": "Run an image in a pod",
         "create": "Create objects from manifests",
         "apply": "Create or change objects as their manifests say",
+        "plan": "Show what would happen after a change, or without a machine",
         "patch": "Change some fields of an object",
         "edit": "Edit an object in an editor",
         "replace": "Replace objects with their manifests",
@@ -67,6 +68,7 @@ _SECTIONS: dict[str, dict[str, str]] = {
         "cordon": "Keep new pods off a node",
         "drain": "Evict the pods of a node, as their disruption budgets allow",
         "uncordon": "Allow new pods on a node again",
+        "rebalance": "Move pods to clearly better nodes, such as one that is back",
         "taint": "Set or remove taints of nodes",
     },
     "Manage access": {
@@ -155,7 +157,7 @@ class RootGroup(HowbectlGroup):
         **extra: Any,
     ) -> NoReturn:
         """Run one command line and exit with its code. Every error is one message on stderr."""
-        extra.setdefault("obj", Session())
+        session = extra.setdefault("obj", Session())
         try:
             code = super().main(args, prog_name or "howbectl", complete_var, standalone_mode=False, **extra)
         except click.Abort:
@@ -165,10 +167,10 @@ class RootGroup(HowbectlGroup):
             code = 0
         except click.ClickException as error:
             click.echo(_explain_usage(error), err=True)
-            code = error.exit_code
+            code = 1 if session.plans else error.exit_code
         except H9sError as error:
             click.echo(format_error(error), err=True)
-            code = error.exit_code
+            code = 1 if session.plans else error.exit_code
         except OSError as error:
             # Only errors of files that are opened by name have a file name.
             what = f"cannot use {error.filename}" if error.filename else "the output cannot be written"

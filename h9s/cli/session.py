@@ -90,6 +90,8 @@ class Session:
         self.as_uid = ""
         #: In seconds; 0 means no limit.
         self.request_timeout = DEFAULT_REQUEST_TIMEOUT
+        #: Whether the command prints a plan. Then the exit code 2 means changes, so all errors have 1.
+        self.plans = False
         #: Values of -R and --skip-unknown, which concern the manifests of -f.
         self.recursive = False
         self.skip_unknown = False

@@ -9,7 +9,7 @@ from contextlib import aclosing
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
-from h9s._pb import access_pb2, api_pb2, cluster_pb2, extensions_pb2, images_pb2
+from h9s._pb import access_pb2, api_pb2, cluster_pb2, extensions_pb2, images_pb2, plans_pb2
 from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, ClassOrKind, M, class_of, kind_of
 from h9s.client import operations as ops
 from h9s.client import transport as methods
@@ -29,7 +29,7 @@ from h9s.client.stored_objects import StoredObjects
 from h9s.client.transport import CallObserver, Duplex, Q, R, Transport
 from h9s.clock import Clock
 from h9s.config import ClientConfig
-from h9s.errors import InvalidError, NotFoundError, RequestExpiredError
+from h9s.errors import InvalidError, NotFoundError, RequestExpiredError, UnsupportedError
 
 if TYPE_CHECKING:
     # It imports cryptography, without which commands start faster.
@@ -39,6 +39,8 @@ if TYPE_CHECKING:
 PAGE_SIZE = 500
 #: A conversion webhook may take 30 s.
 _CONVERT_SECONDS = 40.0
+#: An apiserver gives up a plan before that.
+_PLAN_SECONDS = 90.0
 
 
 class Client:
@@ -433,6 +435,25 @@ class Client:
             return answer
         limit = self._calls.policy.next_timeout(1) if timeout is None else timeout
         return await self._transport.unary(server, methods.STATUS, request, timeout=limit)
+
+    async def plan(
+        self,
+        operations: Iterable[api_pb2.Operation] = (),
+        *,
+        without_nodes: Iterable[str] = (),
+        any_node: bool = False,
+    ) -> plans_pb2.PlanResponse:
+        """What would happen after the operations, and then without these machines or any one. Raises
+        UnsupportedError if an apiserver is too old for that."""
+        request = plans_pb2.PlanRequest(operations=operations, without_nodes=without_nodes, any_node=any_node)
+        try:
+            # The empty request finds the leader in the usual time, or fails.
+            found = await self._calls.call_leader(methods.PLAN, plans_pb2.PlanRequest())
+            if not request.ByteSize():
+                return found
+            return await self._calls.call_leader(methods.PLAN, request, timeout=_PLAN_SECONDS, patient=True)
+        except UnsupportedError as error:
+            raise UnsupportedError("the cluster is too old for plans: upgrade all its servers") from error
 
     async def announce_gateway(
         self, address: str, *, stopping: bool = False, proxied: Iterable[str] = (), timeout: float

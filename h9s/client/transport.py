@@ -12,7 +12,16 @@ from typing import Generic, Protocol, TypeVar
 
 from google.protobuf.message import Message
 
-from h9s._pb import access_pb2, api_pb2, cluster_pb2, extensions_pb2, history_pb2, images_pb2, network_pb2
+from h9s._pb import (
+    access_pb2,
+    api_pb2,
+    cluster_pb2,
+    extensions_pb2,
+    history_pb2,
+    images_pb2,
+    network_pb2,
+    plans_pb2,
+)
 from h9s.errors import UnavailableError
 
 Q = TypeVar("Q", bound=Message)
@@ -67,6 +76,7 @@ AWAIT_WITHDRAWAL = _rpc(network_pb2.AwaitWithdrawalRequest, network_pb2.AwaitWit
 RESOLVE = _rpc(history_pb2.ResolveRequest, history_pb2.ResolveResponse)
 REVISIONS = _rpc(history_pb2.RevisionsRequest, history_pb2.RevisionsResponse)
 DIFF = _rpc(history_pb2.DiffRequest, history_pb2.DiffResponse)
+PLAN = _rpc(plans_pb2.PlanRequest, plans_pb2.PlanResponse)
 STATUS = _rpc(cluster_pb2.ClusterStatusRequest, cluster_pb2.ClusterStatusResponse)
 CREATE_JOIN_TOKEN = _rpc(cluster_pb2.CreateJoinTokenRequest, cluster_pb2.CreateJoinTokenResponse)
 ADD_REPLICA = _rpc(cluster_pb2.AddReplicaRequest, cluster_pb2.MembersResponse)

@@ -19,7 +19,7 @@ from h9s.syntax.caches import bounded_cache
 #: No vowels, and no digits that look like them: no accidental words.
 _ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 _LENGTH = 10
-_REVISION = "deployment.kubernetes.io/revision"
+REVISION_ANNOTATION = "deployment.kubernetes.io/revision"
 _WITH_TEMPLATE = (
     apps_pb2.DaemonSet,
     apps_pb2.Deployment,
@@ -122,7 +122,7 @@ def _template(serialized: bytes) -> core_pb2.PodTemplateSpec:
 
 def _revision_number(replica_set: apps_pb2.ReplicaSet) -> int:
     """Return the revision of a ReplicaSet; 0 if it has none."""
-    text = replica_set.metadata.annotations.get(_REVISION) or ""
+    text = replica_set.metadata.annotations.get(REVISION_ANNOTATION) or ""
     return int(text) if text.isascii() and text.isdigit() else 0
 
 

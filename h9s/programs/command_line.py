@@ -14,6 +14,15 @@ from h9s.errors import H9sError
 F = TypeVar("F", bound=Callable[..., Any])
 
 
+def goes_on_despite(question: str, *, yes: bool) -> bool:
+    """Ask a person at a terminal. Scripts, which were written before there was a question, go on."""
+    return yes or not _is_at_terminal() or click.confirm(question, err=True)
+
+
+def _is_at_terminal() -> bool:
+    return all(each is not None and each.isatty() for each in (sys.stdin, sys.stdout, sys.stderr))
+
+
 class Duration(click.ParamType):  # type: ignore[type-arg]  # it takes none before click 8.4
     """A duration such as `90s` or `5m`, converted to seconds."""
 

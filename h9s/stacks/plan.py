@@ -40,6 +40,8 @@ class Plan:
 
     steps: Sequence[Step]
     orphans: Sequence[str]
+    #: The answer to its operations, once they are committed.
+    stored: Sequence[ApiObject] = ()
 
     def operations(self) -> list[api_pb2.Operation]:
         """Return the operations. Deletions come first, so that their ports and quota are free."""

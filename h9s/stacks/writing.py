@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from h9s._pb import api_pb2
@@ -15,6 +15,7 @@ from h9s._pb.services_pb2 import Service
 from h9s.api import conditions
 from h9s.api.components import INGRESS_CONTROLLER_READY
 from h9s.api.kinds import APPLICATIONS_LEVEL, ApiObject
+from h9s.api.managed_fields.steps import Step
 from h9s.api.objects import object_name
 from h9s.api.stacks import NODE_FEATURE, STACK_LABEL
 from h9s.client.updates import read_merge_write
@@ -77,22 +78,31 @@ class StackWriter:
                     " again after they have ended, and lack keys such as ulimits, devices and dns"
                 )
 
-    async def write(self, objects: Sequence[ApiObject], *, dry_run: bool) -> Plan:
+    async def write(
+        self,
+        objects: Sequence[ApiObject],
+        *,
+        dry_run: bool,
+        check: Callable[[Sequence[Step]], Awaitable[None]] | None = None,
+    ) -> Plan:
         """Plan and commit; again if an object has changed in between, as a status often does.
-        `objects` are those of the conversion; a missing namespace is created with them."""
+        `objects` are those of the conversion; a missing namespace is created with them. `check` may
+        refuse the steps before each attempt."""
         objects, doubts = await with_new_images(self.client, self.stack, objects)
         for doubt in () if dry_run else doubts:
             self.warn(doubt)
         manifests = [namespace_of(self.stack), *objects]
 
         async def commit(planned: Plan) -> tuple[Plan, list[ApiObject]]:
+            if check is not None:
+                await check(planned.steps)
             return planned, await self.commit(planned.operations(), dry_run)
 
         planned, stored = await read_merge_write(self.client, lambda: self._plan(manifests), commit)
         if dry_run:
             await self._check_ports(planned, stored)
             await self._check_ingresses(objects)
-        return planned
+        return replace(planned, stored=stored)
 
     async def _plan(self, manifests: Sequence[ApiObject]) -> Plan:
         try:

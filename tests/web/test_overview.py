@@ -69,3 +69,16 @@ def test_requests_are_followed_from_an_ingress_to_the_endpoints(page, api, names
     api.patch(service, {"spec": {"ports": [{"port": 80, "targetPort": "htp"}]}})
     page.goto(f"#/services?namespace={namespace}")
     expect(endpoints).to_contain_text(["Its pods have no port named “htp”"])
+
+
+def test_the_overview_says_what_would_stop_without_a_machine(page, api, namespace):
+    pinned = deployment("pinned")
+    pinned["spec"]["template"]["spec"]["nodeSelector"] = {"kubernetes.io/hostname": "n2"}
+    api.create(pinned, namespace)
+    page.goto(f"#/?namespace={namespace}")
+    card = page.locator(".overview-survival")
+    expect(card).to_contain_text(re.compile("Something would stop without.* n2"))
+    card.locator("summary").click()
+    expect(card.get_by_role("listitem").filter(has_text=f"pinned in {namespace} stops")).to_contain_text(
+        "out of the pod's nodeSelector"
+    )

@@ -53,6 +53,10 @@ echo '{"apiVersion": "h9s.io/v1", "kind": "Failover", "spec": {"kill": "r1"}}' |
 That needs `delete` on `replicas`. The answer is 405 on other clusters, and 409 if the replica does not lead,
 or another one is missing or behind.
 """,
+    "plans": """\
+The answer of `howbectl plan --any-node` or `--without-node NAME`: `kubectl get plans.h9s.io any-node`. Each
+request makes a new plan. The user needs `list` on `nodes`.
+""",
     "replicas": """\
 What each replica says of itself now. One that answers 0.5 s later than the first shows as `NoAnswer`. The
 parameter `sampleSeconds` (at most 120) adds the latencies of each second. Without a majority only an

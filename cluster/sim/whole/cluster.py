@@ -31,6 +31,7 @@ from h9s.apiserver.nodes.node_health import ProbeResult
 from h9s.apiserver.secret_encryption import SecretKey
 from h9s.apiserver.server import ApiServer
 from h9s.apiserver.settings import PkiSettings, ReplicaSettings, Settings
+from h9s.apiserver.worker_processes import WorkerProcesses
 from h9s.client import Client
 from h9s.client.batching import BatchingClient
 from h9s.client.control_loops import ControlLoops
@@ -195,6 +196,7 @@ class SimCluster:
             clock=self.clock,
             rng=self._new_rng(),
             secret_keys=self.secret_keys,
+            planners=_InlineWorkers(),
             transport=process,
             prober=_Prober(process, self._processes),
         )
@@ -233,6 +235,11 @@ class SimCluster:
 
     def _new_rng(self) -> random.Random:
         return random.Random(self._rng.getrandbits(64))
+
+
+class _InlineWorkers(WorkerProcesses):
+    async def run(self, function: Callable[..., T], *arguments: Any, **_limits: Any) -> T:  # type: ignore[override]
+        return function(*arguments)
 
 
 @dataclass

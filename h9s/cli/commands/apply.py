@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Coroutine
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -17,8 +18,10 @@ from h9s.cli.options import (
     command,
     dry_run_option,
     filename_option,
+    if_revision_option,
     object_output_option,
     pass_session,
+    prune_options,
     selector_option,
     strict_option,
 )
@@ -35,12 +38,8 @@ if TYPE_CHECKING:
 @command("apply")
 @filename_option(required=True)
 @selector_option
-@click.option(
-    "--prune",
-    is_flag=True,
-    help="Delete applied objects that match -l and are in no manifest any more.",
-)
-@click.option("--all", "everything", is_flag=True, help="With --prune: regardless of labels.")
+@prune_options
+@if_revision_option
 @dry_run_option
 @strict_option
 @apply_options
@@ -48,16 +47,12 @@ if TYPE_CHECKING:
 @pass_session
 def apply_command(
     session: Session,
+    /,
     filenames: tuple[str, ...],
-    selector: str,
-    prune: bool,
-    everything: bool,
     dry_run: str,
-    strict: bool,
-    server_side: bool,
-    force_conflicts: bool,
-    field_manager: str,
+    if_revision: int | None,
     output: str | None,
+    **options: Any,
 ) -> None:
     """Create or change objects as their manifests say, all of them or none.
 
@@ -74,23 +69,53 @@ def apply_command(
     howbectl apply -f web.yaml --server-side --field-manager=ci
     howbectl create deployment web --image=nginx --dry-run=client -o yaml | howbectl apply -f -
     """
+    try:
+        application = read_application(session, filenames, if_revision=if_revision, **options)
+    except ComposeFileError as error:
+        is_plain = not (
+            any(map(options.get, ("selector", "prune", "strict"))) or output or dry_run == "client"
+        )
+        deploy_compose_files(
+            error, filenames, is_plain=is_plain, dry_run=dry_run == "server", if_revision=if_revision
+        )
+        return
+    steps = session.run(partial(application, dry_run=dry_run))
+    print_reports([(step.message, step.action.value) for step in steps], output=output, dry_run=dry_run)
+
+
+def deploy_compose_files(
+    error: ComposeFileError, filenames: tuple[str, ...], *, is_plain: bool, **options: Any
+) -> None:
+    """Run `stack deploy --detach` with these options. Raises the error if not all files are Compose files, or
+    the command has options for manifests."""
+    if not is_plain or error.sources != tuple(str(Path(each)) for each in filenames):
+        raise error
+    from h9s.cli.commands.stack import stack_command
+
+    deploy = stack_command.commands["deploy"]
+    click.get_current_context().invoke(deploy, name=None, files=filenames, detach=True, **options)
+
+
+def read_application(
+    session: Session,
+    filenames: tuple[str, ...],
+    *,
+    selector: str,
+    prune: bool,
+    everything: bool,
+    server_side: bool,
+    force_conflicts: bool,
+    field_manager: str,
+    strict: bool = False,
+    if_revision: int | None = None,
+) -> Callable[..., Coroutine[Any, Any, list[Step]]]:
+    """Read the manifests, and return what applies them: it takes a client and the option `dry_run`.
+    Raises ComposeFileError."""
     if prune and not (selector or everything):
         raise UsageError("--prune needs -l or --all, to know which objects it may delete")
     options = ApplyOptions(session.now, field_manager, server_side, force_conflicts)
     chosen = Selector.parse(selector)
-    try:
-        given = read_manifests(filenames, session, strict=strict)
-    except ComposeFileError as error:
-        is_plain = not (selector or prune or strict or output or dry_run == "client")
-        if not is_plain or error.sources != tuple(str(Path(each)) for each in filenames):
-            raise
-        from h9s.cli.commands.stack import stack_command
-
-        deploy = stack_command.commands["deploy"]
-        click.get_current_context().invoke(
-            deploy, name=None, files=filenames, dry_run=dry_run == "server", detach=True
-        )
-        return
+    given = read_manifests(filenames, session, strict=strict)
     manifests = [manifest for manifest in given if chosen.matches(manifest.message.metadata.labels)]
     if not manifests and not prune:
         raise CommandError(f"no object in these manifests has labels that match {selector}")
@@ -110,12 +135,17 @@ def apply_command(
     )
     pruning = prunable if prune else None
 
-    async def work(client: Client) -> list[Step]:
+    async def work(client: Client, *, dry_run: str) -> list[Step]:
         if dry_run == "client":
-            return await plan_apply(client, manifests, options, prune=pruning)
+            return await plan_apply(client, manifests, options, prune=pruning, if_revision=if_revision)
         return await apply_manifests(
-            client, manifests, options, dry_run=dry_run == "server", strict=strict, prune=pruning
+            client,
+            manifests,
+            options,
+            dry_run=dry_run == "server",
+            strict=strict,
+            prune=pruning,
+            if_revision=if_revision,
         )
 
-    steps = session.run(work)
-    print_reports([(step.message, step.action.value) for step in steps], output=output, dry_run=dry_run)
+    return work

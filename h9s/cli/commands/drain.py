@@ -34,18 +34,22 @@ from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
 from h9s.client import operations
 from h9s.client.served_objects import get_object
+from h9s.client.updates import write_operation
 from h9s.concurrency.bounded import gather_bounded
 from h9s.concurrency.waiting import wait_until
 from h9s.conventions.last_copies import can_do_without, claims_of, kept_on, ready_names
 from h9s.errors import (
     ConflictError,
     ForbiddenError,
+    H9sError,
     InvalidError,
     NotFoundError,
     RefusedError,
     TooManyDisruptionsError,
     UsageError,
 )
+from h9s.presentation import plans
+from h9s.programs.command_line import goes_on_despite
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -79,6 +83,7 @@ _SWITCH_SECONDS = 0.25
     is_flag=True,
     help="Even if the node has the last usable copy of a replicated volume.",
 )
+@click.option("-y", "--yes", is_flag=True, help="Do not ask if something would not fit or would stop.")
 @grace_period_option
 @timeout_option(0.0, "How long to try; 0 means no limit.")
 @dry_run_option
@@ -91,10 +96,12 @@ def drain_command(
     pod_selector: str,
     grace_period: int,
     dry_run: str,
+    yes: bool,
     **options: Any,
 ) -> None:
     """Cordon nodes and evict their pods.
 
+    First it makes a plan. If something would not fit or would stop, it says so, and at a terminal asks.
     If a PodDisruptionBudget does not allow an eviction yet, drain tries again until it does. Then it waits
     until replicated volumes have switched over to their other copies.
 
@@ -108,8 +115,16 @@ def drain_command(
     )
     wanted = Selector.parse(pod_selector)
 
+    async def plan(client: Client) -> tuple[list[str], bool]:
+        names = await _node_names(client, nodes, selector)
+        return names, await _warn_of_problems(client, names, wanted, draining)
+
+    names, has_problems = session.run(plan)
+    if has_problems and not goes_on_despite("Drain all the same?", yes=yes or draining.dry_run):
+        raise CommandError("nothing was changed")
+
     async def work(client: Client) -> None:
-        for name in await _node_names(client, nodes, selector):
+        for name in names:
             await _drain(client, session, name, wanted, draining)
 
     session.run(work)
@@ -124,6 +139,40 @@ async def _node_names(client: Client, nodes: tuple[str, ...], selector: str) -> 
     names = [node.removeprefix("node/") for node in nodes]
     await gather_bounded(get_object(client, core_pb2.Node, name, "") for name in names)
     return names
+
+
+async def _warn_of_problems(
+    client: Client, names: list[str], wanted: Selector, draining: DrainOptions
+) -> bool:
+    """Return whether the drain, or turning the machines off after it, would do harm."""
+    changes = []
+    try:
+        for name in names:
+            _cordon(node := await get_object(client, core_pb2.Node, name, ""))
+            listing = await client.list(core_pb2.Pod, field_selector=f"spec.nodeName={name}")
+            verdict = plan_eviction(
+                (pod for pod in listing.items if wanted.matches(pod.metadata.labels)), draining
+            )
+            if verdict.errors:
+                # The drain ends there.
+                break
+            remove = operations.delete if draining.disable_eviction else operations.evict
+            changes += [write_operation(node, patch=True), *map(remove, verdict.pods_to_evict)]
+        if not changes:
+            return False
+        plan = await client.plan(changes, without_nodes=names)
+    except H9sError as error:
+        print_warning(f"there is no plan of what the drain would do: {error.message}")
+        return False
+    off = [each for each in plans.problems(*plan.losses) if each.reason in ("NoMajority", "AddressLost")]
+    cases = (
+        ("after the drain", plans.problems(plan.change)),
+        (f"with {' and '.join(names)} turned off", off),
+    )
+    for when, findings in cases:
+        for each in findings:
+            print_warning(f"{when}, {plans.sentence(each)}. {each.advice}".rstrip())
+    return any(findings for _, findings in cases)
 
 
 async def _drain(

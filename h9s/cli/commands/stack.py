@@ -16,7 +16,8 @@ from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.stacks import STACK_LABEL
 from h9s.cli.completion import complete_files
 from h9s.cli.errors import print_warning
-from h9s.cli.options import group, pass_session, timeout_option
+from h9s.cli.options import group, if_revision_option, pass_session, timeout_option
+from h9s.cli.plans import Question
 from h9s.cli.printers.objects import print_document, print_reports
 from h9s.cli.printers.tables import align
 from h9s.cli.session import Session
@@ -113,6 +114,8 @@ async def _existing(session: Session, client: Client, name: str) -> Stack:
 @click.option(
     "--dry-run", is_flag=True, help="Check with the cluster and say what would change; builds nothing."
 )
+@click.option("--plan", is_flag=True, help="Show what would happen, as `howbectl plan` does; builds nothing.")
+@if_revision_option
 @_detach_option
 @_timeout_option
 @click.option("-q", "--quiet", is_flag=True, help="Print only warnings and errors.")
@@ -128,9 +131,12 @@ def _deploy(
     build: bool,
     only_print: bool,
     dry_run: bool,
+    plan: bool,
+    if_revision: int | None,
     detach: bool,
     timeout: float,
     quiet: bool,
+    question: Question | None = None,
 ) -> None:
     """Create or update a stack, all of it or nothing, and wait until its services are up.
 
@@ -152,6 +158,9 @@ def _deploy(
     from h9s.stacks.plan import verb_of
     from h9s.stacks.writing import namespace_of
 
+    if only_print and (plan or if_revision):
+        raise UsageError("--print asks no cluster: leave out --plan and --if-revision")
+    question = Question() if plan else question
     project = _read_project(name, files, profiles, env_files)
     stack = _stack(session, project.name if name is None else name)
     builds = compose.builds(project, stack=stack.name) if build else []
@@ -170,13 +179,17 @@ def _deploy(
         click.echo("---\n".join(to_yaml(each) for each in (*own, *conversion.objects)), nl=False)
         return
 
-    async def work(client: Client) -> None:
+    async def work(client: Client) -> int:
         volumes = await StackVolumes.read(client, stack, timeout=timeout, quiet=quiet)
-        deployment = StackDeployment(client, stack, project, builds, prune, quiet, volumes, unmount_volumes)
+        deployment = StackDeployment(
+            client, stack, project, builds, prune, quiet, volumes, unmount_volumes, if_revision
+        )
         conversion = deployment.conversion({})
         for warning in conversion.warnings:
             print_warning(warning)
         volumes.warn_of_changes(conversion)
+        if question is not None:
+            return await question.answer(client, deployment.preview)
         found = set(volumes.claims)
         done = await (deployment.check() if dry_run else deployment.run())
         if not quiet:
@@ -196,8 +209,9 @@ def _deploy(
                 client, stack, conversion.order, timeout=timeout, has_changed=done.has_changes, quiet=quiet
             )
             await volumes.tell_of_unnamed()
+        return 0
 
-    session.run(work)
+    click.get_current_context().exit(session.run(work))
 
 
 def _read_project(

@@ -3,7 +3,7 @@ are in no manifest any more."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -24,6 +24,7 @@ from h9s.api.managed_fields import ApplyConflictError
 from h9s.api.managed_fields.ownership import ApplyOptions, apply_document, was_applied
 from h9s.api.managed_fields.steps import Action, Step, step_towards
 from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.plans import require_unchanged
 from h9s.cli.printers.objects import object_name
 from h9s.cli.resources.commits import commit_in_batches
 from h9s.cli.resources.manifests import Manifest
@@ -99,6 +100,7 @@ async def apply_manifests(
     dry_run: bool = False,
     strict: bool = False,
     prune: FindPrunable | None = None,
+    if_revision: int | None = None,
 ) -> list[Step]:
     """Create or change all objects as their manifests say, and delete those that `prune` finds, in one
     transaction if it is large enough.
@@ -114,7 +116,7 @@ async def apply_manifests(
         await _commit_steps(client, steps, kinds, done, dry_run=dry_run, strict=strict)
         return list(({identity_of(step.message): step for step in steps} | done).values())
 
-    read = partial(plan_apply, client, manifests, options, prune=prune)
+    read = partial(plan_apply, client, manifests, options, prune=prune, if_revision=if_revision, written=done)
     return await read_merge_write(client, read, write, is_race=_may_merge_again)
 
 
@@ -124,9 +126,16 @@ def _may_merge_again(_error: H9sError, before: list[Step], after: list[Step]) ->
 
 
 async def plan_apply(
-    client: Client, manifests: Sequence[Manifest], options: ApplyOptions, *, prune: FindPrunable | None = None
+    client: Client,
+    manifests: Sequence[Manifest],
+    options: ApplyOptions,
+    *,
+    prune: FindPrunable | None = None,
+    if_revision: int | None = None,
+    written: Container[_Identity] = (),
 ) -> list[Step]:
-    """Return what each manifest changes in the cluster as it is now, and what is to be pruned."""
+    """Return what each manifest changes in the cluster as it is now, and what is to be pruned. Raises
+    CommandError if an object has changed since `if_revision`, unless it is among those just `written`."""
     currents = await gather_bounded(
         find_object(client, each.kind, each.message.metadata.name, each.message.metadata.namespace)
         for each in manifests
@@ -134,6 +143,10 @@ async def plan_apply(
     steps = [plan(manifest, current, options) for manifest, current in zip(manifests, currents, strict=True)]
     if prune is not None:
         steps += [Step(Action.PRUNE, message, before=message) for message in await prune(client)]
+    if if_revision is not None:
+        await require_unchanged(
+            client, [each for each in steps if identity_of(each.message) not in written], if_revision
+        )
     return steps
 
 

@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from h9s._pb import api_pb2
+from h9s._pb.core_pb2 import Namespace
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import ApiObject
-from h9s.api.objects import from_object
+from h9s.api.managed_fields.steps import Step
+from h9s.api.objects import from_object, object_name
 from h9s.cli.errors import print_warning
+from h9s.cli.plans import require_unchanged
 from h9s.cli.resources.commits import commit_in_batches
 from h9s.cli.stacks import images
-from h9s.cli.stacks.building import BuiltImage, build_image
+from h9s.cli.stacks.building import BuiltImage, build_image, image_prefix
 from h9s.cli.stacks.volumes import StackVolumes
 from h9s.compose import Build, Conversion, Project, convert
 from h9s.errors import H9sError
-from h9s.stacks.members import WORKLOAD_KINDS, Stack, read_members
+from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
 from h9s.stacks.plan import Plan
 from h9s.stacks.writing import StackWriter
 from h9s.syntax.image_names import short_name
@@ -38,16 +43,45 @@ class StackDeployment:
     volumes: StackVolumes
     #: Services may lose volumes.
     unmounts: bool
+    #: Refuse if an object has changed since.
+    if_revision: int | None = None
 
-    async def check(self) -> Plan:
+    async def check(self, built: Mapping[str, str] | None = None) -> Plan:
         """Return what a deploy would do, with the cluster's consent. Changes and builds nothing."""
         await self._writer.require_upgraded_cluster()
         if self.builds:
             await images.require_permission_to_load(self.client, self.builds[0].service)
-        objects = self.conversion({}).objects
-        planned = await self._writer.write(objects, dry_run=True)
+        objects = self.conversion(built or {}).objects
+        planned = await self._writer.write(objects, dry_run=True, check=self._require_unchanged)
         await self._writer.warn_of_risks(objects)
         return planned
+
+    async def preview(self) -> list[Step]:
+        """Return the steps of `check` as the cluster would store them, if builds gave the images in use."""
+        members = await read_members(self.client, self.stack, WORKLOAD_KINDS) if self.builds else ()
+        in_use = {
+            service_of(each): image
+            for each in members
+            if isinstance(each, Workload)
+            if (image := each.spec.template.spec.containers[0].image).startswith(image_prefix(self.stack))
+        }
+        built = [BuiltImage(each.service, "", in_use.get(each.service, each.image)) for each in self.builds]
+        if built:
+            names = ", ".join(each.service for each in built)
+            print_warning(
+                f"a plan builds nothing: if their sources have changed, these get new pods: {names}"
+            )
+        planned = await self.check(self._images_of_services(built))
+        stored = {object_name(each): each for each in planned.stored}
+        return [
+            replace(step, message=stored.get(object_name(step.message), step.message))
+            for step in planned.steps
+        ]
+
+    async def _require_unchanged(self, steps: Sequence[Step], but: tuple[type[ApiObject], ...] = ()) -> None:
+        if self.if_revision is not None:
+            others = [step for step in steps if not isinstance(step.message, but)]
+            await require_unchanged(self.client, others, self.if_revision)
 
     async def run(self) -> Plan:
         """Deploy the stack, and return what was done. If this raises, the stack is as it was, but
@@ -59,13 +93,17 @@ class StackDeployment:
         manifests = conversion.objects
         carried = await self.volumes.to_carry(manifests, may_lose=self.unmounts)
         if built:  # somebody may have taken a port meanwhile
-            await self._writer.write(manifests, dry_run=True)
+            await self._writer.write(manifests, dry_run=True, check=self._require_unchanged)
         try:
             await images.load_images(self.client, missing, quiet=self.quiet)
             for each in carried:
                 await self.volumes.carry(each)
             await self.volumes.push(conversion)
-            done = await self._writer.write(manifests, dry_run=False)
+            # This run has written claims by now, and the workloads whose volumes it carries.
+            own = (PersistentVolumeClaim, Namespace, *(WORKLOAD_KINDS if carried else ()))
+            done = await self._writer.write(
+                manifests, dry_run=False, check=partial(self._require_unchanged, but=own)
+            )
         except H9sError:
             if missing:
                 await self._remove_unused_images()

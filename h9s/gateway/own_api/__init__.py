@@ -15,7 +15,7 @@ from h9s.client import Client
 from h9s.clock import Clock
 from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.objects.cache import SerializationCache
-from h9s.gateway.own_api import changes, submissions, usage
+from h9s.gateway.own_api import changes, plans, submissions, usage
 from h9s.gateway.own_api.history.reads import serve_diffs, serve_history, serve_revisions
 from h9s.gateway.own_api.history.undo import serve_undo
 from h9s.gateway.own_api.raft import Raft
@@ -40,6 +40,7 @@ def handlers(
     return {
         "Change": partial(changes.serve, cache=cache, own_client=own_client, clock=clock),
         "Failover": raft.failovers,
+        "Plan": plans.serve,
         "Replica": raft.replicas,
         "NodeUsage": usage.serve,
         "PodUsage": usage.serve,

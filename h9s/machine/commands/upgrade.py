@@ -7,9 +7,11 @@ import asyncio
 import click
 
 from h9s.clock import system_random
-from h9s.errors import H9sError
+from h9s.errors import H9sError, RefusedError
 from h9s.machine.upgrade.all_machines import ClusterUpgrade
 from h9s.machine.upgrade.machine import MachineUpgrade, load_upgrade
+from h9s.presentation import plans
+from h9s.programs.command_line import goes_on_despite
 from h9s.programs.progress import Progress
 
 
@@ -23,17 +25,23 @@ from h9s.programs.progress import Progress
     help="Upgrade all machines of the cluster, one after the other. Only on a server.",
 )
 @click.option("--find-links", multiple=True, metavar="DIR", help="A folder of wheels for pip, here.")
-def command(source: str | None, back: bool, everywhere: bool, find_links: tuple[str, ...]) -> None:
+@click.option("-y", "--yes", is_flag=True, help="Do not ask if the cluster could not do without a machine.")
+def command(source: str | None, back: bool, everywhere: bool, find_links: tuple[str, ...], yes: bool) -> None:
     """Install another version beside the running one, and restart this machine's parts with it.
 
     Pods keep running. Without an argument, the version that scripts/install has installed last. The source
     may also be a directory or the URL of a git repository, as for scripts/install.
+
+    First it says what would stop if a machine did not come back, and at a terminal asks.
     """
     if back and source is not None:
         raise click.UsageError("--back returns to the version before: leave the other one out")
     upgrade = load_upgrade()
     if everywhere:
         upgrade.require_server()
+    has_risks = not back and asyncio.run(_warn_of_risks(upgrade, everywhere=everywhere))
+    if has_risks and not goes_on_despite("Pods keep running during the upgrade. Go on?", yes=yes):
+        raise RefusedError("nothing was changed")
     if back:
         name = upgrade.previous()
     elif source is None:
@@ -51,6 +59,25 @@ def command(source: str | None, back: bool, everywhere: bool, find_links: tuple[
         upgrade.switch(name)
         if not back:
             upgrade.remove_old()
+
+
+async def _warn_of_risks(upgrade: MachineUpgrade, *, everywhere: bool) -> bool:
+    """Return whether something would stop without a machine. An upgrade may be what mends a cluster, so it
+    does not depend on a plan."""
+    try:
+        async with upgrade.client() as client:
+            plan = await client.plan(
+                any_node=everywhere, without_nodes=() if everywhere else [upgrade.machine]
+            )
+    except H9sError as error:
+        click.echo(f"Warning: there is no plan for the loss of a machine: {error.message}", err=True)
+        return False
+    for loss in plan.losses:
+        if found := plans.problems(loss):
+            click.echo(
+                "\n".join((f"If {loss.nodes[0]} does not come back:", *plans.finding_lines(found))), err=True
+            )
+    return plans.severity_of(*plan.losses) == plans.OUTAGE
 
 
 async def _upgrade_all(upgrade: MachineUpgrade, file: str, content: bytes) -> None:

@@ -78,6 +78,11 @@ class MachineUpgrade:
         self._progress = progress
         self._clock = clock
 
+    @property
+    def machine(self) -> str:
+        """This machine's name in the cluster."""
+        return self._identity.node_name
+
     def install(self, source: str, *, find_links: Sequence[str] = ()) -> str:
         """Install a version beside the running one; return its name. `source`: as for `Installation.install`,
         or an installed version.

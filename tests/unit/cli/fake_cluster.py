@@ -10,7 +10,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from h9s._pb import access_pb2, api_pb2, cluster_pb2, core_pb2
+from h9s._pb import access_pb2, api_pb2, cluster_pb2, core_pb2, plans_pb2
 from h9s.api import defaults, validation
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.manifests.unsupported_fields import ignored_fields
@@ -19,7 +19,7 @@ from h9s.client.client import Client
 from h9s.client.retry import RetryPolicy
 from h9s.clock import Clock
 from h9s.config import ClientConfig
-from h9s.errors import H9sError, InvalidError, NotFoundError
+from h9s.errors import H9sError, InvalidError, NotFoundError, UnsupportedError
 from h9s.testing.fake_api import FakeApi
 
 START = 1_700_000_000
@@ -67,6 +67,8 @@ class FakeCluster(FakeApi):
         #: Else deletes only set the deletionTimestamp, as they do to pods that a howbelet has to stop.
         self.deletes_at_once = True
         self.intercept = self._run_script
+        #: The answer to every request for one; None: as an apiserver from before plans.
+        self.plan: plans_pb2.PlanResponse | None = plans_pb2.PlanResponse()
 
     def put(self, obj: ApiObject) -> None:
         """Store an object as the apiserver would."""
@@ -182,6 +184,10 @@ class FakeCluster(FakeApi):
         if isinstance(request, access_pb2.DiscoverRequest):
             self.discoveries += 1
             return access_pb2.DiscoverResponse()
+        if isinstance(request, plans_pb2.PlanRequest):
+            if self.plan is None:
+                raise UnsupportedError("no such method")
+            return self.plan
         if isinstance(request, api_pb2.UsageRequest):
             return self._usage(request)
         if isinstance(request, cluster_pb2.CreateJoinTokenRequest):

@@ -172,3 +172,25 @@ def test_the_last_usable_copy_needs_an_option(cluster: FakeCluster, howbectl: Ho
     assert cluster.stored(core_pb2.Pod, "a") is not None
     assert "cannot be used: default/db" in howbectl("drain n1 --allow-last-copy").stderr
     assert cluster.stored(core_pb2.Pod, "a") is None
+
+
+@pytest.mark.parametrize(
+    ("is_person", "more", "answer", "drains"),
+    [(False, "", "n", True), (True, "", "n", False), (True, "", "y", True), (True, "--yes", "n", True)],
+)
+def test_trouble_in_the_plan_is_a_warning_and_for_a_person_a_question(
+    cluster, howbectl, monkeypatch, is_person, more, answer, drains
+):
+    monkeypatch.setattr("h9s.programs.command_line._is_at_terminal", lambda: is_person)
+    cluster.put(node("n1"))
+    cluster.plan.change.findings.add(severity="Outage", message="web stops")
+    result = howbectl(f"drain n1 {more}", stdin=f"{answer}\n")
+    assert "after the drain, web stops" in result.stderr
+    assert (is_cordoned(cluster), result.exit_code) == (drains, int(not drains))
+
+
+def test_a_cluster_without_plans_is_drained_with_a_warning(cluster, howbectl):
+    cluster.put(node("n1"))
+    cluster.plan = None
+    assert "too old for plans" in howbectl("drain n1").stderr
+    assert is_cordoned(cluster)

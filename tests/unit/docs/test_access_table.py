@@ -109,7 +109,8 @@ def test_a_node_writes_only_events_of_others_and_reads_no_credentials():
     }
     assert not {call.target for call in calls} & {"Secret", "ConfigMap", "JoinToken", "User"}
     methods = {call.action for call in beyond_every_user("node") if call.table == page.API_PORT}
-    assert methods == {"Heartbeat", "HeartbeatStream", "Report", "AwaitWithdrawal"}
+    # A worker asks for a plan before its upgrade. That names only what it may list.
+    assert methods == {"Heartbeat", "HeartbeatStream", "Report", "AwaitWithdrawal", "Plan"}
 
 
 def test_an_administrator_is_refused_only_what_belongs_to_daemons():

@@ -80,6 +80,7 @@ _PERMISSIONS = {
     **dict.fromkeys(
         ("Usage", "UsageHistory"), Attributes("list", METRICS_GROUP, "pods", namespace=NAMESPACE)
     ),
+    "Plan": Attributes("list", "", "nodes"),
     "Convert": Attributes.of_kind("get", kind_of_definition(cluster.definition()), NAMESPACE, NAME),
     "IssueCertificate": certificate_attributes(access_pb2.IssueCertificateRequest(user=NAME)),
     "CreateToken": token_attributes(access_pb2.CreateTokenRequest(namespace=NAMESPACE, name=NAME)),
@@ -110,6 +111,7 @@ _FOR_FIXED_ROLES: dict[str, tuple[str, _Decision]] = {
 _OWN_PERMISSIONS: dict[str, tuple[Attributes, ...]] = {
     "changes": (),
     **dict.fromkeys(("failovers", "replicas"), (Attributes("get", OWN_GROUP, "clusterstatus"),)),
+    "plans": (Attributes("list", "", "nodes"),),
     "create failovers": (Attributes("delete", OWN_GROUP, "replicas"),),
     "nodeusages": (Attributes("list", METRICS_GROUP, "nodes"),),
     "podusages": (Attributes("list", METRICS_GROUP, "pods"),),

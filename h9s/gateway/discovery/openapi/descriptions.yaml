@@ -10,6 +10,7 @@ kinds:
   HistoryPoint: A revision and its time. The list has the oldest and the latest that can be read.
   Failover: A change of Raft's leader. Creating one kills the leader, on a cluster of `h9s up`.
   JSONSchemaProps: The schema of one value, in a subset of OpenAPI v3.
+  Plan: What would happen without a machine.
   LocalSubjectAccessReview: Asks whether a user may do one thing in this namespace.
   NodeMetrics: The CPU and memory that a machine uses now.
   NodeUsage: The CPU and memory that a node's machine has used in the last hour.

@@ -163,6 +163,26 @@ LatencySample:
   meanMs: [double, "Their mean duration in milliseconds."]
   maxMs: [double, "Their longest duration in milliseconds."]
 
+Plan:
+  metadata: [meta.ObjectMeta, "Its name is any-node, or without- and the name of a machine."]
+  status: [PlanStatus, "What would happen."]
+PlanStatus:
+  revision: [int64, "That of the copy on which the plan was made."]
+  verdict: [string, "One sentence: whether the cluster survives."]
+  severity: [string, "The worst of all findings'; Notice if there is none."]
+  notes: ["[]string", "What the plan cannot know about this cluster."]
+  losses: ["[]PlanLoss", "One for each machine."]
+PlanLoss:
+  nodes: ["[]string", "The machine."]
+  voters: [int32, "How many servers have a vote."]
+  votersLeft: [int32, "How many of them would still work."]
+  findings: ["[]PlanFinding", "The worst first."]
+PlanFinding:
+  severity: [string, "Notice (all is well afterwards), Degraded (not all pods run) or Outage."]
+  reason: [string, "NoMajority, Pauses, DoesNotFit, Refused, CannotStart, NotReplaced, Blocked, OnlyCopy or AddressLost."]
+  object: ["{}string", "Its group, kind, namespace and name, if the user may list it."]
+  message: [string, "What happens to it."]
+  advice: [string, "What to change."]
 Failover:
   metadata: [meta.ObjectMeta, "It is named after the new term."]
   spec: [FailoverSpec, "Only for creating one."]

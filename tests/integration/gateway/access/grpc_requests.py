@@ -64,6 +64,7 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "JoinServer": {"token": JOIN_TOKENS.server, "name": "new"},
     "JoinServer, with a wrong token": {"token": JOIN_TOKENS.worker, "name": "new"},
     "Logs": _POD,
+    "Plan": {"without_nodes": [NAME]},
     "PortForward": {"start": {**_POD, "port": 80}},
     "PromoteReplica": {"id": "r2"},
     "RemoveReplica": {"id": "r2"},

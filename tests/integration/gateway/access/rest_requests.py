@@ -186,6 +186,7 @@ def _requests(base: str, collection: str, resource: Any, example: Any) -> Iterat
         example["metadata"]["name"],
     )
     name = "latest" if plural in ("history", "revisions") else name
+    name = "any-node" if plural == "plans" else name
     target = f"{plural}.{group}".removesuffix(".") + (subresource and f"/{subresource}")
     table = page.NAMESPACED if resource["namespaced"] else page.CLUSTER_WIDE
     one = f"{collection}/{name}" + (subresource and f"/{subresource}{_SUFFIXES.get(subresource, '')}")

@@ -26,6 +26,7 @@ import { h, useStyles } from "../core/dom.js";
 import { count, integer } from "../core/format.js";
 import { href, route } from "../core/router.js";
 import { capacityCard } from "../overview/capacity.js";
+import { survivalCard } from "../overview/survival.js";
 import { leaderOf, raftHealth } from "../raft/health.js";
 
 await useStyles(new URL("../styles/overview.css", import.meta.url));
@@ -198,6 +199,7 @@ function welcome() {
 
 export default function Overview(_, signal) {
   const usage = queryNodeUsage(signal);
+  const survival = survivalCard(signal);
   let [replicas, limit] = [null, PROBLEMS];
   return () => {
     if (may("get", CLUSTER_STATUS))
@@ -219,6 +221,7 @@ export default function Overview(_, signal) {
       ),
       isEmpty && welcome(),
       problems.length > 0 && problemsCard(problems, limit, () => (limit += 25)),
+      survival(),
       h("div", { class: "columns overview-columns" }, capacityCard(usage), eventsCard()),
     );
   };

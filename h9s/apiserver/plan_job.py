@@ -1,0 +1,101 @@
+"""What a worker process needs of the store for a plan, and its job: the plan, with this version's admission.
+Pure."""
+
+from __future__ import annotations
+
+import gc
+import random
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple, cast
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb import api_pb2, cluster_pb2, config_pb2, log_pb2
+from h9s._pb.plans_pb2 import PlanRequest
+from h9s.api.kinds import KINDS, kind_of
+from h9s.apiserver.auth.authorizer import Authorizer
+from h9s.apiserver.commit.context import Context, Rejection
+from h9s.apiserver.commit.transactions import build_transaction
+from h9s.errors import TooLargeError
+from h9s.pki import ROLE_COMPONENT, Identity
+from h9s.store.model import KeyValue
+from h9s.store.protocol import View
+
+MAX_OBJECTS, MAX_BYTES = 30_000, 64 << 20
+#: The others are many or large, and decide nothing about pods.
+COPIED_KINDS = tuple(
+    kind
+    for kind in KINDS
+    if kind.kind
+    not in ("Event", "Lease", "EndpointSlice", "Endpoints", "CustomResourceDefinition", "JoinToken")
+)
+_SECRET = kind_of(config_pb2.Secret)
+_CALLER = Identity("plan", ROLE_COMPONENT)
+
+
+class Snapshot(NamedTuple):
+    """A cluster at one revision. `status`: its leader's, serialized. `now`: seconds since 1970."""
+
+    #: As `KeyValue`. Plain tuples are pickled ten times as fast.
+    stored: Sequence[tuple[str, bytes, int, int]]
+    revision: int
+    status: bytes
+    now: float
+
+
+def copied(view: View) -> Iterator[list[tuple[str, bytes, int, int]]]:
+    """The objects for a `Snapshot`, in parts. Of Secrets, only the names. Raises TooLargeError."""
+    count = size = 0
+    for kind in COPIED_KINDS:
+        after = ""
+        while found := view.scan(kind.key_prefix, after=after, limit=2000):
+            part = [
+                (key, b"" if kind is _SECRET else value, first, last) for key, value, first, last in found
+            ]
+            after, count, size = found[-1].key, count + len(part), size + sum(len(each[1]) for each in part)
+            if count > MAX_OBJECTS or size > MAX_BYTES:
+                limits = f"{MAX_OBJECTS:,} objects or {MAX_BYTES >> 20} MiB"
+                raise TooLargeError(f"the cluster is too large for a plan: it has more than {limits}")
+            yield part
+
+
+class _Unchecked:
+    """In place of an `Authorizer`: the caller's operations were authorized before."""
+
+    def authorize_operation(self, *_: object, **__: object) -> None:
+        pass
+
+    authorize_change = authorize_operation
+
+
+def make_plan(snapshot: Snapshot, request: bytes, share: slice) -> bytes:
+    """The serialized answer to a serialized request. Raises H9sError."""
+    # The copy of the last plan.
+    gc.collect()
+    # Not at the top: the apiserver's own process has no use for the controllers.
+    from h9s.planning.cluster_copy import ClusterCopy
+    from h9s.planning.plan import Planner
+
+    status, rng = cluster_pb2.ClusterStatusResponse.FromString(snapshot.status), random.Random(0)
+    authorizer = cast("Authorizer", _Unchecked())
+
+    def admit(
+        operations: Sequence[api_pb2.Operation], view: View, now: Timestamp
+    ) -> Iterable[log_pb2.Mutation]:
+        context = Context(
+            _CALLER, now, rng, rng.randbytes(8), authorizer, cluster_level=lambda: status.feature_level
+        )
+        prepared = build_transaction(operations, view, context)
+        if isinstance(prepared, Rejection):
+            raise prepared.error
+        return prepared.transaction.mutations
+
+    for replica in status.replicas:
+        replica.connected |= replica.id == status.replica_id
+    stored = list(map(KeyValue._make, snapshot.stored))
+    cluster_copy = ClusterCopy(stored, revision=snapshot.revision, now=snapshot.now, admit=admit)
+    return (
+        Planner(cluster_copy, status.replicas)
+        .plan(PlanRequest.FromString(request), share)
+        .SerializeToString()
+    )

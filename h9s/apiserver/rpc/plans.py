@@ -1,0 +1,143 @@
+"""The Plans service."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+from functools import cache
+
+from h9s._pb import api_pb2, plans_pb2_grpc
+from h9s._pb.plans_pb2 import PlanFinding, PlanRequest, PlanResponse
+from h9s.api.kinds import KINDS
+from h9s.apiserver.auth.attributes import Attributes
+from h9s.apiserver.auth.authentication import author_of
+from h9s.apiserver.auth.authorization import forbidden
+from h9s.apiserver.auth.user_info import USER_ROLES
+from h9s.apiserver.commit.object_metadata import NODE, POD
+from h9s.apiserver.commit.targets import target_of
+from h9s.apiserver.errors import not_leader
+from h9s.apiserver.plan_job import COPIED_KINDS, Snapshot, copied, make_plan
+from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method
+from h9s.apiserver.worker_processes import WorkerLimitError, Workers
+from h9s.errors import InvalidError, OverloadedError, TooLargeError
+from h9s.pki import Identity
+from h9s.presentation.plans import NOTICE
+from h9s.store.protocol import View
+
+MAX_OPERATIONS, MAX_NODES = 10_000, 200
+#: Of processor time.
+_SECONDS = 40.0
+#: With more nodes, two processes share the losses.
+_NODES_OF_ONE_PROCESS = 12
+#: Each holds a copy of the cluster while it waits.
+_MAX_AT_ONCE = 8
+_HIDDEN = "objects that you may not list are affected"
+_Op = api_pb2.Operation
+_VERBS = (_Op.CREATE, _Op.UPDATE, _Op.DELETE, _Op.EVICT)
+_KINDS = {(kind.group, kind.kind): kind for kind in KINDS}
+
+
+@dataclass(kw_only=True, eq=False)
+class PlansService(Service, plans_pb2_grpc.PlansServicer):
+    """A plan sees the whole cluster. Its caller learns only of objects that it may list."""
+
+    #: Not those of admission, which must not wait for a plan.
+    workers: Workers
+    _under_way: int = 0
+
+    @grpc_method
+    async def Plan(self, request: PlanRequest, caller: Identity, context: ServicerContext) -> PlanResponse:
+        """The loss of machines needs the permission to list nodes. Leader only: it knows who follows."""
+        has_losses = request.any_node or bool(request.without_nodes)
+        if has_losses:
+            await self.authorize(caller, Attributes.of_kind("list", NODE, ""), context)
+        if not (leadership := self.store.leadership()).ready:
+            raise not_leader(leadership)
+        view = await self.current_view(context)
+        asked = await self._relevant(request, caller)
+        response = PlanResponse(revision=view.revision)
+        if not (asked.operations or has_losses):
+            return response
+        nodes = len(view.group(f"{NODE.key_prefix}/")) if request.any_node else 0
+        if nodes > MAX_NODES:
+            raise TooLargeError(f"{nodes} nodes are too many to try each; the limit is {MAX_NODES}")
+        if self._under_way >= _MAX_AT_ONCE:
+            raise OverloadedError(f"{_MAX_AT_ONCE} plans are being made already")
+        self._under_way += 1
+        try:
+            first, *others = await self._make(asked, view, caller, nodes)
+        except WorkerLimitError as error:
+            raise TooLargeError(f"the plan was {error.message}") from error
+        finally:
+            self._under_way -= 1
+        response.MergeFrom(first)
+        for other in others:
+            response.losses.extend(other.losses)
+            response.notes.extend([each for each in other.notes if each not in response.notes])
+        await self._hide_from(caller, response)
+        return response
+
+    async def _make(
+        self, request: PlanRequest, view: View, caller: Identity, nodes: int
+    ) -> list[PlanResponse]:
+        """The answer of each process that shares the losses of so many nodes."""
+        stored = []
+        for part in copied(view):
+            stored += part
+            await asyncio.sleep(0)
+        snapshot = Snapshot(stored, view.revision, self.store.status().SerializeToString(), self.clock.wall())
+        shares = (
+            [slice(nodes // 2), slice(nodes // 2, None)] if nodes > _NODES_OF_ONE_PROCESS else [slice(None)]
+        )
+        asked, author = request.SerializeToString(), author_of(caller)
+        jobs = (
+            self.workers.run(make_plan, snapshot, asked, share, seconds=_SECONDS, queue=f"{index} {author}")
+            for index, share in enumerate(shares)
+        )
+        return list(map(PlanResponse.FromString, await asyncio.gather(*jobs)))
+
+    async def _relevant(self, request: PlanRequest, caller: Identity) -> PlanRequest:
+        """The request without operations on what no copy has. Raises ForbiddenError, InvalidError."""
+        if len(request.operations) > MAX_OPERATIONS or len(request.without_nodes) > MAX_NODES:
+            raise TooLargeError(f"a plan takes at most {MAX_OPERATIONS:,} operations and {MAX_NODES} nodes")
+        if request.any_node and request.without_nodes:
+            raise InvalidError("name machines, or ask for any one, but not both")
+        if request.operations and caller.role not in USER_ROLES:
+            raise forbidden(caller, "plan changes")
+        asked = PlanRequest(any_node=request.any_node, without_nodes=request.without_nodes)
+        for operation in request.operations:
+            if operation.verb not in _VERBS or operation.subresource:
+                raise InvalidError("a plan can only create, update, delete and evict whole objects")
+            kind, namespace, name = target_of(operation)
+            if kind in COPIED_KINDS:
+                self.authorizer.authorize_operation(caller, operation, kind, namespace, name)
+                asked.operations.append(operation)
+            await asyncio.sleep(0)
+        return asked
+
+    async def _hide_from(self, caller: Identity, response: PlanResponse) -> None:
+        @cache
+        def may_list(group: str, name: str, namespace: str) -> bool:
+            # Findings speak of pods, too.
+            kinds = {_KINDS.get((group, name), POD), *([POD] if namespace else [])}
+            return all(
+                self.authorizer.allows(caller, Attributes.of_kind("list", kind, namespace)) for kind in kinds
+            )
+
+        for outcome in filter(lambda each: each.ByteSize(), (response.change, *response.losses)):
+            pods = [each for each in outcome.pods if may_list("", "Pod", each.workload.namespace)]
+            hidden = {each.fate for each in outcome.pods if not may_list("", "Pod", each.workload.namespace)}
+            findings = []
+            for each in outcome.findings:
+                if not each.object.name or may_list(
+                    each.object.group, each.object.kind, each.object.namespace
+                ):
+                    findings.append(each)
+                elif (unnamed := PlanFinding(severity=each.severity, message=_HIDDEN)) not in findings:
+                    findings.append(unnamed)
+            if hidden and not any(each.message == _HIDDEN for each in findings):
+                findings.append(PlanFinding(severity=NOTICE, message=_HIDDEN))
+            del outcome.pods[:], outcome.findings[:]
+            outcome.pods.extend(pods)
+            outcome.findings.extend(findings)
+            await asyncio.sleep(0)

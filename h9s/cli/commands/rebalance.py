@@ -1,0 +1,187 @@
+"""`howbectl rebalance`."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+import click
+
+from h9s._pb.config_pb2 import ConfigMap
+from h9s._pb.core_pb2 import Namespace, Pod
+from h9s.api import pods
+from h9s.api.priorities import PRIORITY_LEVEL
+from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.options import command, pass_session, timeout_option
+from h9s.cli.resources.commits import commit
+from h9s.cli.resources.read import watch_object
+from h9s.cli.resources.waiting import first, waiting_for
+from h9s.cli.session import Session
+from h9s.client import operations
+from h9s.client.served_objects import find_object, get_object
+from h9s.client.updates import read_merge_write, write_operation
+from h9s.concurrency.bounded import gather_bounded
+from h9s.conventions import rebalancing
+from h9s.conventions.rebalancing import Setting
+from h9s.errors import ConflictError, NotFoundError, UsageError
+from h9s.placement.rebalance import CLASSES, Rebalancer
+from h9s.syntax.durations import human_duration, parse_duration
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+
+@command("rebalance")
+@click.option("--dry-run", is_flag=True, help="Only say which pods would move.")
+@click.option("--max-moves", type=click.IntRange(min=1), metavar="N", help="Default: as many as help.")
+@click.option("--single-replicas", is_flag=True, help="Also move workloads with one replica.")
+@click.option(
+    "--with-volumes",
+    is_flag=True,
+    help="Also move pods with shared claims, hostPaths and emptyDirs. The files of the last two stay behind"
+    " or are deleted.",
+)
+@click.option(
+    "--auto",
+    metavar="DURATION|off",
+    help="Let the cluster rebalance with these options whenever a machine has been back for so long.",
+)
+@timeout_option(900.0, "How long to wait for each move; default 15m, 0 means no limit.")
+@pass_session
+def rebalance_command(
+    session: Session,
+    dry_run: bool,
+    max_moves: int | None,
+    single_replicas: bool,
+    with_volumes: bool,
+    auto: str | None,
+    timeout: float,
+) -> None:
+    """Move pods of Deployments to clearly better nodes, in all namespaces or that of -n.
+
+    A node is clearly better if the scheduler prefers it, and it has two of the replicas fewer, a tenth less
+    load, or more of what the pod prefers. One pod moves at a time: its replacement starts, and when that is
+    available, the pod is evicted as its disruption budget allows. If the replacement fails, or is not ready
+    in 10 minutes, the pod stays. A move that has begun goes on if you interrupt the command. For an hour, no
+    replica moves to a node that another has left.
+
+    \b
+    howbectl rebalance --dry-run
+    howbectl rebalance --max-moves 3
+    howbectl rebalance --auto 10m
+    """
+    setting = Setting(0.0, max_moves or 0, single_replicas, with_volumes)
+    namespace = session.explicit_namespace or ""
+    if auto is not None and (dry_run or namespace):
+        raise UsageError("--auto is a setting of the whole cluster: leave out --dry-run and -n")
+    saved = None if auto in (None, "off") else replace(setting, after=_seconds(auto or ""))
+
+    async def work(client: Client) -> None:
+        if not dry_run and (await client.cluster_status()).feature_level < PRIORITY_LEVEL:
+            raise CommandError("the cluster is too old to rebalance: finish the upgrade of all its servers")
+        if auto is not None:
+            await _save(client, saved)
+        else:
+            await rebalance(client, setting, namespace=namespace, dry_run=dry_run, timeout=timeout)
+
+    session.run(work)
+
+
+def _seconds(text: str) -> float:
+    try:
+        seconds = parse_duration(text)
+    except ValueError:
+        seconds = 0.0
+    if not 1 <= seconds <= 366 * 86400:
+        raise UsageError(f"--auto takes off, or a duration from 1s to a year such as 10m; not {text!r}")
+    return seconds
+
+
+async def _save(client: Client, setting: Setting | None) -> None:
+    async def write(current: ConfigMap | None) -> None:
+        if setting is not None:
+            await commit(client, [write_operation(setting.as_config_map(), exists=current is not None)])
+        elif current is not None:
+            await commit(client, [operations.delete(current)])
+
+    await read_merge_write(
+        client, partial(find_object, client, ConfigMap, rebalancing.NAME, rebalancing.NAMESPACE), write
+    )
+    if setting is None:
+        click.echo("the cluster does not rebalance by itself")
+    else:
+        after = human_duration(setting.after)
+        click.echo(f"the cluster rebalances now, and whenever a machine has been back for {after}")
+
+
+async def rebalance(
+    client: Client, setting: Setting, *, namespace: str = "", dry_run: bool = False, timeout: float = 0.0
+) -> None:
+    """Move pods and print that. Raises CommandError at the end if a move has failed."""
+    if namespace:
+        await get_object(client, Namespace, namespace, "")
+    read = partial(_read, client, setting, namespace, None if dry_run else timeout)
+    rebalancer, moved, failed = await read(), 0, 0
+    while (move := next(filter(None, rebalancer.search()), None)) and moved + failed < (
+        setting.max_moves or math.inf
+    ):
+        line = f"{_title(move.pod)}: {move.pod.spec.node_name} -> {move.node} ({move.why})"
+        if dry_run:
+            click.echo(line)
+            rebalancer.assume(move)
+            moved += 1
+            continue
+        if await _order(client, move.pod):
+            click.echo(line)
+            if why := await _await_move(client, move.pod, timeout):
+                print_warning(f"{_title(move.pod)} stays: {why}")
+            moved, failed = moved + (not why), failed + bool(why)
+        rebalancer = await read()
+    rest = "; more could, without --max-moves" if move else ""
+    done = f"{moved} pod{'s' * (moved != 1)} {'would move' if dry_run else 'moved'}{rest}"
+    click.echo(done if moved or failed else "no pod that may move has a clearly better node")
+    for why, count in sorted(rebalancer.left_alone().items()):
+        click.echo(f"left alone: {count} pod{'s' * (count != 1)} {why}")
+    if failed:
+        raise CommandError(f"{failed} of {moved + failed} moves failed")
+
+
+async def _read(client: Client, setting: Setting, namespace: str, timeout: float | None) -> Rebalancer:
+    """The cluster at one revision. With a `timeout`, at one without a move under way."""
+    listing = await client.list(Pod)
+    while timeout is not None and (other := next(filter(rebalancing.is_moving, listing.items), None)):
+        click.echo(f"waiting for the move of {_title(other)}", err=True)
+        await _await_move(client, other, timeout)
+        listing = await client.list(Pod)
+    others = await gather_bounded(
+        client.list(cls, revision=listing.revision) for cls in CLASSES if cls is not Pod
+    )
+    rebalancer = Rebalancer(setting, now=client.clock.wall(), namespace=namespace)
+    for obj in (obj for each in (*others, listing) for obj in each.items):
+        rebalancer.add(obj)
+    return rebalancer
+
+
+async def _order(client: Client, pod: Pod) -> bool:
+    """False if the pod has changed since it was chosen."""
+    try:
+        await commit(client, [write_operation(rebalancing.ordered_to_move(pod), patch=True)], warn=False)
+    except (ConflictError, NotFoundError):
+        return False
+    return True
+
+
+async def _await_move(client: Client, pod: Pod, timeout: float) -> str:
+    """Wait until the pod has stopped, and return ""; or why it stays."""
+    async with waiting_for(lambda: f"the move of {_title(pod)}, which goes on", timeout):
+        states = watch_object(client, Pod, pod.metadata.name, pod.metadata.namespace)
+        last = await first(states, lambda each: each is None or not rebalancing.is_moving(each))
+    if last is None or not pods.is_active(last):
+        return ""
+    return rebalancing.last_failure(last)[1] or "its node is lost, or the order was withdrawn"
+
+
+def _title(pod: Pod) -> str:
+    return f"pod/{pod.metadata.name} in {pod.metadata.namespace}"

@@ -1,0 +1,174 @@
+"""Asks the cluster for the plan of a change, prints it, and checks later that it still holds."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import click
+
+from h9s._pb.plans_pb2 import PlanResponse
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.managed_fields.steps import Action, Step
+from h9s.api.objects import object_name
+from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.printers.tables import printable
+from h9s.client import operations
+from h9s.client.served_objects import is_undefined
+from h9s.client.updates import write_operation
+from h9s.concurrency.bounded import gather_bounded
+from h9s.conventions.pod_templates import REVISION_ANNOTATION
+from h9s.errors import CompactedError, ForbiddenError, InvalidError, NotFoundError
+from h9s.presentation import plans
+
+if TYPE_CHECKING:
+    from h9s._pb import api_pb2
+    from h9s.client.client import Client
+
+#: Exit codes.
+_CHANGES, _PROBLEMS = 2, 3
+
+
+class Question(NamedTuple):
+    """Which machines a plan is to lose, and the value of -o."""
+
+    without_nodes: Sequence[str] = ()
+    any_node: bool = False
+    output: str | None = None
+
+    async def answer(
+        self, client: Client, dry_run: Callable[[], Awaitable[Sequence[Step]]] | None = None
+    ) -> int:
+        """Print the plan, and return the exit code. `dry_run` gives the change to make first."""
+        # Read first, so that whatever the diff has missed comes after this revision.
+        revision = (await client.plan()).revision if dry_run else 0
+        steps = await dry_run() if dry_run else None
+        plan = await client.plan(
+            _operations(steps or ()), without_nodes=self.without_nodes, any_node=self.any_node
+        )
+        plan.revision = revision or plan.revision
+        return _print(plan, steps, any_node=self.any_node, output=self.output)
+
+
+def _operations(steps: Iterable[Step]) -> list[api_pb2.Operation]:
+    """The operations for steps that a dry run has answered. Custom objects decide nothing without their
+    operators, which no plan asks."""
+    changing = [step for step in steps if step.action is not Action.UNCHANGED]
+    if custom := sorted({kind_of(step.message).kind for step in changing if kind_of(step.message).is_custom}):
+        print_warning(f"the plan lacks what operators would do about: {', '.join(custom)}")
+    found = []
+    for step in sorted(
+        changing, key=lambda each: (each.action is not Action.PRUNE, operations.creation_order(each.message))
+    ):
+        if kind_of(step.message).is_custom or kind_of(step.message).kind == "CustomResourceDefinition":
+            continue
+        if step.action is not Action.UPDATE and step.before is not None:
+            found.append(operations.delete(step.before))
+        if step.action is not Action.PRUNE:
+            found.append(write_operation(step.message, exists=step.action is Action.UPDATE, patch=True))
+    return found
+
+
+def _print(plan: PlanResponse, steps: Sequence[Step] | None, *, any_node: bool, output: str | None) -> int:
+    """Print it, and return the exit code. `steps`: None if no change was asked for."""
+    changing = [step for step in steps or () if step.action is not Action.UNCHANGED]
+    if output:
+        from h9s.cli.printers.objects import print_document
+
+        objects = [
+            {
+                "namespace": step.message.metadata.namespace,
+                "name": object_name(step.message),
+                "action": step.action.value,
+                "diff": _diff(step),
+            }
+            for step in changing
+        ]
+        print_document(plans.document(plan, any_node=any_node) | {"objects": objects}, output)
+    else:
+        parts = [] if steps is None else _change(plan, changing)
+        parts += _losses(plan, any_node=any_node)
+        click.echo(printable("\n\n".join("\n".join(part) for part in parts if part)))
+        for note in plan.notes:
+            print_warning(note)
+    return _PROBLEMS if plans.problems(plan.change, *plan.losses) else _CHANGES if changing else 0
+
+
+def _change(plan: PlanResponse, changing: Sequence[Step]) -> list[list[str]]:
+    if not changing:
+        return [[f"Nothing would change (revision {plan.revision})."]]
+    objects = f"{len(changing)} object{'s' * (len(changing) > 1)} would change"
+    ending = "something would not fit or would stop" if plans.problems(plan.change) else "all would be well"
+    return [
+        [_diff(step).rstrip("\n") for step in changing],
+        ["Pods:", *plans.pod_lines(plan.change)] if plan.change.pods else ["No pod would start or end."],
+        list(plans.finding_lines(plan.change.findings)),
+        [
+            f"{objects}, and {ending}.",
+            f"To apply only if they stay as they are now, add --if-revision {plan.revision}",
+        ],
+    ]
+
+
+def _losses(plan: PlanResponse, *, any_node: bool) -> list[list[str]]:
+    if not plan.losses:
+        return []
+    lines = []
+    for loss in plan.losses:
+        lines += [
+            plans.headline(loss),
+            *(() if any_node else plans.pod_lines(loss)),
+            *plans.finding_lines(loss.findings),
+        ]
+    return [lines, [plans.verdict(plan.losses, any_node=any_node)]]
+
+
+def _diff(step: Step) -> str:
+    from h9s.cli.commands.diff import unified_diff
+
+    name = object_name(step.message)
+    if step.action is Action.PRUNE:
+        return f"--- live/{name} is deleted\n"
+    return unified_diff(step.before, step.message) or f"{name} gets another field manager\n"
+
+
+async def require_unchanged(client: Client, steps: Sequence[Step], revision: int) -> None:
+    """Raise CommandError if an object of the steps was created, changed or deleted after the revision. A
+    status does not count. If the past cannot be read, every write counts."""
+    latest = (await client.plan()).revision
+    if revision > latest:
+        raise CommandError(f"revision {revision} does not exist yet: the latest is {latest}")
+
+    async def change_of(step: Step) -> str:
+        now, kind, metadata = step.before, kind_of(step.message), step.message.metadata
+        if now is not None and int(now.metadata.resource_version) <= revision:
+            return ""
+        try:
+            then = await client.get(kind, metadata.name, metadata.namespace, revision=revision)
+        except (NotFoundError, InvalidError) as error:
+            if isinstance(error, InvalidError) and not is_undefined(kind, error):
+                raise
+            return "" if now is None else "was created"
+        except (CompactedError, ForbiddenError):
+            # To create an object takes nothing from anybody.
+            return "" if now is None else "was written"
+        if now is None:
+            return "was deleted"
+        return "" if _declared(then) == _declared(now) else "was changed"
+
+    changes = await gather_bounded(map(change_of, steps))
+    if found := [
+        f"{object_name(step.message)} {what}" for step, what in zip(steps, changes, strict=True) if what
+    ]:
+        raise CommandError(f"since revision {revision}, {'; '.join(found)}. Nothing was applied: plan again")
+
+
+def _declared(obj: ApiObject) -> tuple[object, ...]:
+    """What tells two versions of an object apart, but for their status."""
+    metadata = obj.metadata
+    annotations = {key: value for key, value in metadata.annotations.items() if key != REVISION_ANNOTATION}
+    content: Any = copy.deepcopy(obj)
+    content.ClearField("metadata")
+    is_deleted = metadata.HasField("deletion_timestamp")
+    return metadata.uid, is_deleted, dict(metadata.labels), annotations, metadata.generation or content

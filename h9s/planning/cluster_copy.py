@@ -1,0 +1,338 @@
+"""A copy of a cluster's objects, on which its controllers and its scheduler take turns until they rest."""
+
+from __future__ import annotations
+
+import heapq
+import itertools
+import random
+from collections import Counter
+from collections.abc import Callable, Coroutine, Hashable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from typing import Any, TypeAlias, cast
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb import api_pb2, batch_pb2, cluster_pb2, log_pb2
+from h9s._pb.config_pb2 import Secret
+from h9s._pb.core_pb2 import Pod
+from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, ClassOrKind, M, kind_of
+from h9s.api.objects import collection_prefix, decode, encode, object_key, parse_key
+from h9s.client import Client
+from h9s.client.informer import Index, Informer
+from h9s.client.operations import create
+from h9s.client.results import Listing
+from h9s.clock import now_timestamp
+from h9s.controllers.cluster import Cluster
+from h9s.controllers.config_changes import ConfigChangeController
+from h9s.controllers.controller import Controller, Watch
+from h9s.controllers.daemon_set.controller import DaemonSetController
+from h9s.controllers.decision import Decision
+from h9s.controllers.depends_on import DependsOnController
+from h9s.controllers.deployment.controller import DeploymentController
+from h9s.controllers.disruption import DisruptionController
+from h9s.controllers.garbage_collector.controller import GarbageCollector
+from h9s.controllers.job.controller import JobController
+from h9s.controllers.node_lifecycle import EVICTION_SECONDS, NodeLifecycleController
+from h9s.controllers.replica_set.controller import ReplicaSetController, ReplicationControllerController
+from h9s.controllers.replication.controller import ReplicatedVolumeController
+from h9s.controllers.stateful_set.controller import StatefulSetController
+from h9s.controllers.storage.claims import ClaimController
+from h9s.controllers.storage.ephemeral import EphemeralVolumeController
+from h9s.controllers.storage.volumes import VolumeController
+from h9s.errors import ConflictError, H9sError
+from h9s.placement import state
+from h9s.scheduler.binding import bind_pod
+from h9s.scheduler.commits import commits_of
+from h9s.store.keyspace import EMPTY, KeyspaceEditor, KeyspaceView
+from h9s.store.model import KeyValue
+from h9s.store.protocol import View
+
+#: What an apiserver would write for a commit, after defaults, validation and admission. Raises H9sError.
+Admit: TypeAlias = Callable[[Sequence[api_pb2.Operation], View, Timestamp], Iterable[log_pb2.Mutation]]
+
+#: What takes longer than this, in seconds, does not happen.
+HORIZON_SECONDS = 24 * 3600.0
+#: Their waits end in pods that start or stop. Those of the others are polls, or deadlines of rollouts.
+_WAITING = (
+    NodeLifecycleController,
+    ReplicaSetController,
+    ReplicationControllerController,
+    StatefulSetController,
+    DaemonSetController,
+)
+
+
+class NoShortcutError(Exception):
+    """Pods would be preempted while some are `hidden`."""
+
+
+class _PodsByNode(Index[Pod, str]):
+    def __init__(self, cluster: Cluster, hidden: set[str]) -> None:
+        self._all, self._hidden = cluster.pods_by_node, hidden
+
+    def get(self, value: str) -> list[Pod]:
+        return [pod for pod in self._all.get(value) if pod.metadata.uid not in self._hidden]
+
+
+class _Clock:
+    """Stands still until it is set."""
+
+    def __init__(self, now: float) -> None:
+        self.now = now
+
+    def monotonic(self) -> float:
+        return self.now
+
+    def wall(self) -> float:
+        return self.now
+
+
+class _Reader:
+    """The part of a `Client` that controllers use while they decide."""
+
+    name = "plan"
+
+    def __init__(self, copy: ClusterCopy) -> None:
+        self.clock, self.rng, self._copy = copy.clock, random.Random(0), copy
+
+    async def list(self, cls: ClassOrKind[M], namespace: str = "", **_: Any) -> Listing[Any]:
+        kind, view = kind_of(cls), self._copy.view
+        found = view.scan(collection_prefix(kind, namespace))
+        return Listing([decode(kind, each.value, each.mod_revision) for each in found], view.revision)
+
+    async def cluster_status(self) -> cluster_pb2.ClusterStatusResponse:
+        return cluster_pb2.ClusterStatusResponse(feature_level=ALL_KINDS_LEVEL)
+
+
+class ClusterCopy:
+    """`now`: seconds since 1970."""
+
+    def __init__(self, stored: Sequence[KeyValue], *, revision: int, now: float, admit: Admit) -> None:
+        self.clock = _Clock(now)
+        self.cluster = Cluster(cast("Client", _Reader(self)))
+        #: The uids of pods that no controller evicts from a lost node.
+        self.hidden: set[str] = set()
+        self.cluster.pods_by_node = _PodsByNode(self.cluster, self.hidden)
+        self.scheduling = state.SchedulingState()
+        #: By uid: the objects whose controllers' last commit was refused, with the reason.
+        self.refusals: dict[str, tuple[ApiObject, str]] = {}
+        #: The keys that a trial has written, in that order.
+        self._changed: dict[str, None] = {}
+        #: Under True: the pods without a node.
+        self.pending = Index(self.cluster.pods, lambda pod: () if pod.spec.node_name else (True,))
+        self._admit = admit
+        self._collections = {each.cls: each for each in self.cluster.cache.collections}
+        self._groups = EMPTY
+        self._revision = revision
+        self._timers: list[tuple[float, int, Controller[Any], Hashable]] = []
+        #: By uid: how many commits of a workload have created something.
+        self._creations = Counter[str]()
+        self._order = itertools.count()
+        # Pending pods are scheduled in the order in which they came.
+        self._store([(each.key, each) for each in sorted(stored, key=_creation)])
+        for cls in state.CLASSES:
+            self._collections[cls].add_handler(self.scheduling.observe)
+        # It gets only the Secrets that are written from now on. The copy has nothing but the names of others.
+        secrets = self._collections[Secret] = Informer(self.cluster.client, Secret)
+        secrets.synced.set()
+        self._queues: dict[Controller[Any], dict[Hashable, None]] = {}
+        for controller in _controllers(self.cluster, secrets):
+            queue = self._queues[controller] = dict.fromkeys(controller.initial_keys())
+            for watch in controller.watches():
+                watch.collection.add_handler(partial(_enqueue, queue, watch))
+            if isinstance(controller, GarbageCollector):
+                # Some owners are not in the copy.
+                queue.clear()
+
+    @property
+    def view(self) -> View:
+        """All keys, as they are now."""
+        return KeyspaceView(self._groups, revision=self._revision)
+
+    def commit(self, operations: Sequence[api_pb2.Operation]) -> None:
+        """As an apiserver does. Raises H9sError."""
+        written = self._admit(operations, self.view, now_timestamp(self.clock))
+        self._write((each.key, each.value if each.HasField("value") else None) for each in written)
+
+    def admitted(self, pod: Pod) -> Pod:
+        """The pod as it would be created. Raises H9sError."""
+        written = self._admit([create(pod)], self.view, now_timestamp(self.clock))
+        return Pod.FromString(
+            next(each.value for each in written if each.key.startswith(kind_of(Pod).key_prefix))
+        )
+
+    def put(self, *objects: ApiObject) -> None:
+        """Store objects as they are, without any check."""
+        self._write((_key(each), encode(each)) for each in objects)
+
+    @contextmanager
+    def trial(self) -> Iterator[None]:
+        """Undo all changes of the block. The copy must be at rest before it."""
+        view, refusals, pending = self.view, dict(self.refusals), self.pending.get(True)
+        self._changed.clear()
+        try:
+            yield
+        finally:
+            self._store([(key, view.get(key)) for key in reversed(self._changed)])
+            for pod in sorted(pending, key=lambda each: _creation(view.get(_key(each)))):
+                # The scheduler knows of no pod that loses its node, and its queue has an order.
+                self.scheduling.observe(pod, None)
+                self.scheduling.observe(None, pod)
+            self.refusals = refusals
+            self._timers.clear()
+            self._creations.clear()
+            for each in self._queues.values():
+                each.clear()
+
+    def work(self) -> None:
+        """Let the controllers and the scheduler decide until none of them has anything to do."""
+        while True:
+            if controller := next((each for each, queue in self._queues.items() if queue), None):
+                queue = self._queues[controller]
+                for key in list(queue):
+                    del queue[key]
+                    self._carry_out(controller, key, _result(controller.decide(key)))
+            elif self.scheduling.waiting_count:
+                self._schedule()
+            else:
+                return
+
+    def wait(self, *, until: float) -> bool:
+        """Let the time pass until a controller wants to look again; return whether one does."""
+        if not self._timers or self._timers[0][0] > until:
+            return False
+        # Timestamps have whole seconds.
+        self.clock.now = max(self._timers[0][0], self.clock.now + 1)
+        while self._timers and self._timers[0][0] <= self.clock.now:
+            _, _, controller, key = heapq.heappop(self._timers)
+            self._queues[controller][key] = None
+        return True
+
+    def retry_refused(self) -> None:
+        """As the controllers do after a pause."""
+        for controller, queue in self._queues.items():
+            found = (obj.metadata for obj, _ in self.refusals.values() if type(obj) is controller.events_on)
+            queue.update(dict.fromkeys((each.namespace, each.name) for each in found))
+
+    def _schedule(self) -> None:
+        cycle = self.scheduling.schedule()
+        for binding in cycle.bindings:
+            try:
+                self.commit(bind_pod(*binding))
+            except ConflictError:
+                # Another pod of this round has bound the same claim.
+                self.scheduling.forget_assumed(binding.pod)
+        if self.hidden and cycle.nominations:
+            self.scheduling.forget_all_assumed()
+            raise NoShortcutError
+        for operations in commits_of(cycle._replace(bindings=[]), now_timestamp(self.clock)):
+            self.commit(operations)
+
+    def _carry_out(self, controller: Controller[Any], key: Hashable, decision: Decision) -> None:
+        failure, subject = decision.failure, controller.event_object(key)
+        creates = any(each.verb == each.CREATE for each in decision.operations)
+        if creates and subject is not None and self._is_endless(subject):
+            self.refusals[subject.metadata.uid] = (subject, "its pods are evicted as soon as they are there")
+            return
+        try:
+            if decision.operations:
+                self.commit(decision.operations)
+        except H9sError as error:
+            if decision.if_refused is not None:
+                self._carry_out(controller, key, decision.if_refused(error))
+                return
+            failure = error
+        if subject is not None and failure is not None:
+            self.refusals[subject.metadata.uid] = (subject, failure.message)
+        elif subject is not None:
+            self._creations[subject.metadata.uid] += creates
+            self.refusals.pop(subject.metadata.uid, None)
+        waits = isinstance(controller, _WAITING) or _pauses_after_failure(subject)
+        if decision.requeue_after is not None and failure is None and waits:
+            due = self.clock.now + decision.requeue_after
+            heapq.heappush(self._timers, (due, next(self._order), controller, key))
+
+    def _is_endless(self, subject: Any) -> bool:
+        """Whether a workload creates pods far more often than it needs any, so that no rest would come."""
+        sizes = (getattr(subject.spec, name, 0) for name in ("replicas", "completions"))
+        return self._creations[subject.metadata.uid] > 20 + 3 * max(len(self.cluster.nodes), *sizes)
+
+    def _write(self, values: Iterable[tuple[str, bytes | None]]) -> None:
+        revision = self._revision = self._revision + 1
+        view = self.view
+        self._store(
+            [
+                (
+                    key,
+                    None
+                    if new is None
+                    else KeyValue(key, new, _creation(view.get(key)) or revision, revision),
+                )
+                for key, new in values
+            ]
+        )
+
+    def _store(self, changes: Sequence[tuple[str, KeyValue | None]]) -> None:
+        editor = KeyspaceEditor(self._groups)
+        for key, found in changes:
+            if found is not None:
+                editor.set(key, found)
+            elif editor.get(key) is not None:
+                editor.delete(key)
+        self._groups, self.cluster.cache.revision = editor.finish(), self._revision
+        for key, found in changes:
+            kind, namespace, name = parse_key(key)
+            collection = self._collections.get(kind.message)
+            self._changed[key] = None
+            if collection is not None:
+                collection.apply((namespace, name), found and decode(kind, found.value, found.mod_revision))
+
+
+def _controllers(cluster: Cluster, secrets: Informer[Secret]) -> Sequence[Controller[Any]]:
+    """Those that decide which pods there are, and where they can run. Each waits for those before it."""
+    return (
+        NodeLifecycleController(cluster, eviction_timeout_seconds=EVICTION_SECONDS),
+        ReplicatedVolumeController(cluster),
+        ConfigChangeController(cluster, secrets),
+        ReplicaSetController(cluster),
+        ReplicationControllerController(cluster),
+        DeploymentController(cluster),
+        StatefulSetController(cluster),
+        DaemonSetController(cluster),
+        JobController(cluster),
+        GarbageCollector(cluster),
+        EphemeralVolumeController(cluster),
+        ClaimController(cluster),
+        VolumeController(cluster),
+        DependsOnController(cluster),
+        DisruptionController(cluster),
+    )
+
+
+def _pauses_after_failure(obj: ApiObject | None) -> bool:
+    """Whether it is a Job that will replace a pod. Its other waits are for its deadline and its deletion."""
+    if not isinstance(obj, batch_pb2.Job) or obj.status.conditions:
+        return False
+    return obj.status.failed > 0 and obj.status.active < obj.spec.parallelism
+
+
+def _enqueue(queue: dict[Hashable, None], watch: Watch[Any], old: Any, new: Any) -> None:
+    for key in watch.keys(old, new):
+        queue[key] = None
+
+
+def _creation(found: KeyValue | None) -> int:
+    return 0 if found is None else found.create_revision
+
+
+def _key(obj: ApiObject) -> str:
+    return object_key(kind_of(obj), obj.metadata.namespace, obj.metadata.name)
+
+
+def _result(deciding: Coroutine[Any, Any, Decision]) -> Decision:
+    try:
+        while True:
+            deciding.send(None)
+    except StopIteration as end:
+        return cast("Decision", end.value)

@@ -1,0 +1,179 @@
+"""What goes with a machine besides its pods: the majority, only copies, and addresses. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Any
+
+from h9s._pb import cluster_pb2, core_pb2, images_pb2, networking_pb2, services_pb2, snapshots_pb2
+from h9s._pb.plans_pb2 import PlanFinding
+from h9s.api import cluster_network, conditions, loaded_images, pods, snapshots, storage
+from h9s.api.components import INGRESS_CONTROLLER_READY, SERVICE_PROXY_READY
+from h9s.api.kinds import ApiObject
+from h9s.api.objects import controller_of
+from h9s.api.services import load_balancer_address
+from h9s.client import operations
+from h9s.controllers.cluster import Cluster
+from h9s.conventions.last_copies import can_do_without, has_data, ready_names
+from h9s.conventions.virtual_ips import EXCLUDED_LABEL
+from h9s.placement.node_affinity import matches_any
+from h9s.placement.volume_matching import node_affinity_terms
+from h9s.presentation.plans import NOTICE, OUTAGE
+
+
+class Machines:
+    """The nodes and servers of a cluster that has lost none of them yet."""
+
+    def __init__(self, cluster: Cluster, replicas: Sequence[cluster_pb2.Replica]) -> None:
+        self._cluster = cluster
+        self._nodes = {node.metadata.name: node for node in cluster.nodes.items()}
+        self._ready = ready_names(self._nodes.values())
+        #: The machine of each server with a vote, and whether that server works.
+        self.voters = [(self._machine_of(each), each.connected) for each in replicas if each.voter]
+        self.names = sorted({*self._nodes, *map(self._machine_of, replicas)})
+        #: The volumes that not all nodes can use, each with those that can.
+        self._volumes = [
+            (
+                volume,
+                {
+                    name
+                    for name, node in self._nodes.items()
+                    if matches_any(terms, name, node.metadata.labels)
+                },
+            )
+            for volume in cluster.volumes.items()
+            if (terms := node_affinity_terms(volume)) is not None and volume.spec.claim_ref.name
+            if cluster.replicated_volumes.get("", volume.metadata.name) is None
+        ]
+
+    def voters_left(self, lost: Collection[str]) -> int:
+        """How many servers with a vote work without these machines."""
+        return sum(works and name not in lost for name, works in self.voters)
+
+    def has_majority(self, lost: Collection[str]) -> bool:
+        """Whether those can decide."""
+        return 2 * self.voters_left(lost) > len(self.voters)
+
+    def findings(self, lost: Collection[str]) -> Iterator[PlanFinding]:
+        """What would be missing without these machines."""
+        if not self.has_majority(lost):
+            away = " and ".join(name for name, works in self.voters if not works and name not in lost)
+            more = f"Run {2 * len(lost) + 1} servers, each on its own machine: see `h9s join-command`."
+            message = "no majority of the servers is left: nothing can be changed, and no pod is replaced"
+            yield _finding(OUTAGE, "NoMajority", None, message, f"Bring {away} back." if away else more)
+        yield from self._data(set(lost))
+        yield from self._addresses(set(lost))
+
+    def _machine_of(self, replica: cluster_pb2.Replica) -> str:
+        """A server and its node have one name, unless they were set up by hand."""
+        host = replica.peer_address.rpartition(":")[0].strip("[]")
+        found = [name for name, node in self._nodes.items() if host in _addresses_of([node], "InternalIP")]
+        return (
+            found[0]
+            if replica.id not in self._nodes and len(found) == 1 and not is_local(replica)
+            else replica.id
+        )
+
+    def _data(self, lost: set[str]) -> Iterator[PlanFinding]:
+        cluster, left = self._cluster, self._ready - lost
+
+        def only_there(nodes: Iterable[str]) -> bool:
+            return not lost.isdisjoint(nodes) and left.isdisjoint(nodes)
+
+        for volume in (volume for volume, nodes in self._volumes if only_there(nodes)):
+            namespace, name = volume.spec.claim_ref.namespace, volume.spec.claim_ref.name
+            claim = cluster.claims.get(namespace, name)
+            if claim is None or not storage.refers_to(volume, claim):
+                yield _finding(NOTICE, "OnlyCopy", volume, "has no claim, and its only copy there")
+            elif (owner := controller_of(claim)) is None or owner.kind != "Pod":
+                move = f"Run `howbectl volume move -n {namespace} {name} --class replicated`."
+                advice = move if storage.is_local_path(volume) else "Use a claim of the class replicated."
+                yield _finding(OUTAGE, "OnlyCopy", claim, "has its only copy there", advice)
+        for record in filter(has_data, cluster.replicated_volumes.items()):
+            namespace, name = record.spec.claim_namespace, record.spec.claim_name
+            if record.status.primary in lost and not can_do_without(record, record.status.primary, left):
+                advice = f"`howbectl volume describe -n {namespace} {name}` shows its other copy."
+                subject = cluster.claims.get(namespace, name) or record
+                yield _finding(OUTAGE, "OnlyCopy", subject, "has its only usable copy there", advice)
+        for image in cluster.cache.of(images_pb2.LoadedImage).items():
+            if only_there(loaded_images.holders(image)):
+                advice = "`howbectl image ls` says why other nodes lack it."
+                yield _finding(
+                    NOTICE, "OnlyCopy", image, f"({image.spec.image}) has its only copy there", advice
+                )
+        for snapshot in cluster.cache.of(snapshots_pb2.ClaimSnapshot).items():
+            if only_there(snapshots.nodes_of(snapshot)):
+                yield _finding(NOTICE, "OnlyCopy", snapshot, "has its only copy there")
+        for pod in (pod for name in sorted(lost) for pod in cluster.pods_by_node.get(name)):
+            if paths := _written_host_paths(pod):
+                message = f"may write to {', '.join(paths)} of that machine, which no other pod gets"
+                yield _finding(NOTICE, "OnlyCopy", pod, message, "Keep data in a claim.")
+
+    def _addresses(self, lost: set[str]) -> Iterator[PlanFinding]:
+        cluster = self._cluster
+        gone = [self._nodes[name] for name in sorted(lost & self._ready)]
+        left = [self._nodes[name] for name in self._ready - lost]
+        # A virtual address is the ExternalIP of every server that can take it.
+        missing = _addresses_of(gone, "InternalIP", "ExternalIP") - _addresses_of(
+            left, "InternalIP", "ExternalIP"
+        )
+        network, used = cluster.networks.get("", cluster_network.NAME), set()
+        has_holder = _serve(
+            SERVICE_PROXY_READY, (each for each in left if EXCLUDED_LABEL not in each.metadata.labels)
+        )
+        loses_ingress = _serve(INGRESS_CONTROLLER_READY, gone) and not _serve(INGRESS_CONTROLLER_READY, left)
+        ingresses: list[Any] = cluster.cache.of(networking_pb2.Ingress).items()
+        for obj in (*cluster.services.items(), *ingresses):
+            own = {each.ip for each in obj.status.load_balancer.ingress if each.ip}
+            advice = "Give the servers a virtual address with `h9s server --vip`, and use that."
+            if isinstance(obj, services_pb2.Service):
+                own.update(obj.spec.external_ips)
+                used |= missing if obj.spec.type == "NodePort" else set()
+                is_pooled = bool(own and network and load_balancer_address(obj, network))
+                is_lost = is_pooled and _serve(SERVICE_PROXY_READY, gone) and not has_holder
+            elif is_lost := loses_ingress and not own.isdisjoint(
+                _addresses_of(gone, "InternalIP", "ExternalIP")
+            ):
+                advice = "Run a second machine with --ingress."
+            if own and (is_lost or own <= missing):
+                yield _finding(
+                    OUTAGE, "AddressLost", obj, f"answers only at {', '.join(sorted(own))}", advice
+                )
+            used |= own & missing
+        if used:
+            shared = sorted(_addresses_of(gone, "ExternalIP") - missing)
+            advice = (
+                f"Let clients use {shared[0]}, which moves."
+                if shared
+                else "Let clients use a virtual address."
+            )
+            message = f"Services or Ingresses no longer answer at {', '.join(sorted(used))}"
+            yield _finding(NOTICE, "AddressLost", None, message, advice)
+
+
+def is_local(replica: cluster_pb2.Replica) -> bool:
+    """Whether only servers on its own machine can reach it."""
+    return replica.peer_address.startswith(("127.", "localhost:", "[::1]"))
+
+
+def _written_host_paths(pod: core_pb2.Pod) -> list[str]:
+    paths = {each.name: each.host_path.path for each in pod.spec.volumes if each.HasField("host_path")}
+    if not paths or not pods.is_active(pod) or ((owner := controller_of(pod)) and owner.kind == "DaemonSet"):
+        return []
+    mounts = (each for container in pod.spec.containers for each in container.volume_mounts)
+    return sorted({paths[each.name] for each in mounts if each.name in paths and not each.read_only})
+
+
+def _serve(condition: str, nodes: Iterable[core_pb2.Node]) -> bool:
+    return any(conditions.is_true(node.status.conditions, condition) for node in nodes)
+
+
+def _addresses_of(nodes: Iterable[core_pb2.Node], *types: str) -> set[str]:
+    return {each.address for node in nodes for each in node.status.addresses if each.type in types}
+
+
+def _finding(
+    severity: str, reason: str, obj: ApiObject | None, message: str, advice: str = ""
+) -> PlanFinding:
+    key = None if obj is None else operations.key_of(obj)
+    return PlanFinding(severity=severity, reason=reason, object=key, message=message, advice=advice)

@@ -1,0 +1,176 @@
+"""Stands in for the howbelets of a copied cluster: pods stop when told, and start unless they cannot."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Collection, Iterator
+from typing import Any
+
+from h9s._pb import config_pb2, core_pb2, images_pb2, meta_pb2
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api import conditions, loaded_images, pods, replication
+from h9s.api.components import READY
+from h9s.api.kinds import kind_of
+from h9s.api.objects import Key, controller_of, key_of, object_key
+from h9s.api.stacks import STACK_LABEL
+from h9s.api.token_volume import ROOT_CA_CONFIG_MAP
+from h9s.client import operations
+from h9s.clock import now_timestamp
+from h9s.conventions import volume_records
+from h9s.conventions.last_copies import can_do_without, ready_names
+from h9s.planning.cluster_copy import HORIZON_SECONDS, ClusterCopy
+
+#: A pod of the real cluster that is not ready is expected to get ready if it is younger, and has not failed.
+_STARTING_SECONDS = 60
+_STARTING_REASONS = ("", "ContainerCreating", "PodInitializing")
+
+
+class Nodes:
+    """They are slower than the control plane: each step of theirs comes when that has nothing to do."""
+
+    def __init__(self, cluster_copy: ClusterCopy) -> None:
+        self._copy, self._cluster = cluster_copy, cluster_copy.cluster
+        #: The names of the ready nodes.
+        self.ready: set[str] = set()
+        self._cluster.nodes.add_handler(self._observe_node)
+        self._images = self._cluster.cache.of(images_pb2.LoadedImage)
+        self._unwell = {
+            pod.metadata.uid
+            for pod in self._cluster.pods.items()
+            if pod.spec.node_name and not pods.is_ready(pod) and not self.obstacle(pod)[0]
+            if not _is_starting(pod, cluster_copy.clock.now)
+        }
+        #: The pods that have a node, and have yet to start or to stop.
+        self._waiting: dict[Key, core_pb2.Pod] = {}
+        self._cluster.pods.add_handler(self._observe_pod)
+
+    def lose(self, names: Collection[str]) -> None:
+        """These machines fall silent. Their peers notice that, and so does the leader."""
+        now = now_timestamp(self._copy.clock)
+        for record in self._cluster.replicated_volumes.items():
+            if any(each.node_name in names for each in record.status.copies):
+                has_primary = record.status.primary not in names
+                changed = volume_records.fenced(record, now) if has_primary else copy.deepcopy(record)
+                for each in changed.status.copies:
+                    each.report.connection = "WFConnection"
+                self._copy.put(changed)
+        for node in filter(None, (copy.deepcopy(self._cluster.nodes.get("", name)) for name in names)):
+            conditions.set_condition(
+                node.status.conditions, meta_pb2.Condition(type=READY, status="Unknown"), now
+            )
+            self._copy.put(node)
+
+    def settle(self) -> None:
+        """Let the whole cluster work until it rests."""
+        until = self._copy.clock.now + HORIZON_SECONDS
+        self._copy.work()
+        while self._stop() or self._serve_volumes() or self._start() or self._copy.wait(until=until):
+            self._copy.work()
+
+    def obstacle(self, pod: core_pb2.Pod) -> tuple[str, str]:
+        """Why the pod cannot start on its node, and what to change; both "" if it can."""
+        view, namespace = self._copy.view, pod.metadata.namespace
+        for cls, name in _required(pod):
+            if view.get(object_key(kind_of(cls), namespace, name)) is None:
+                return f"there is no {cls.__name__} {name}", "Create it, or correct the name."
+        for container in pods.all_containers(pod) if self._images else ():
+            image = self._images.get("", loaded_images.object_name(container.image))
+            if image is not None and {pod.spec.node_name, *self.ready}.isdisjoint(
+                loaded_images.holders(image)
+            ):
+                return (
+                    f"no ready node has the image {container.image}",
+                    "Load it again with `howbectl image load`.",
+                )
+        for record in self._cluster.records_of(pod):
+            if record.status.primary != pod.spec.node_name:
+                why = f"the volume of claim {record.spec.claim_name} cannot be used on {pod.spec.node_name}"
+                return why, f"See `howbectl volume describe -n {namespace} {record.spec.claim_name}`."
+        return "", ""
+
+    def _stop(self) -> bool:
+        found = [pod for pod in self._waiting.values() if not pods.is_active(pod) and self._is_served(pod)]
+        for pod in found:
+            ended = copy.deepcopy(pod)
+            ended.status.phase = pods.FAILED
+            conditions.remove(ended.status.conditions, "Ready")
+            self._copy.commit(
+                (operations.update_status(ended), operations.delete(pod, grace_period_seconds=0))
+            )
+        return bool(found)
+
+    def _start(self) -> bool:
+        now = now_timestamp(self._copy.clock)
+        found = [
+            copy.deepcopy(pod)
+            for pod in self._waiting.values()
+            if self._is_served(pod) and pod.metadata.uid not in self._unwell and not self.obstacle(pod)[0]
+        ]
+        for pod in found:
+            pod.status.CopyFrom(
+                core_pb2.PodStatus(phase=pods.RUNNING, start_time=now, qos_class=pod.status.qos_class)
+            )
+            owner = controller_of(pod)
+            if owner is not None and owner.kind == "Job" and STACK_LABEL in pod.metadata.labels:
+                # Other services wait for its end. Nobody knows how long other Jobs take.
+                pod.status.phase = pods.SUCCEEDED
+                self._copy.commit((operations.update_status(pod),))
+                continue
+            pod.status.conditions.add(type="Ready", status="True", last_transition_time=now)
+            for each in pod.spec.containers:
+                pod.status.container_statuses.add(name=each.name, ready=True).state.running.SetInParent()
+            self._copy.put(pod)
+        return bool(found)
+
+    def _serve_volumes(self) -> bool:
+        changed = list(filter(None, map(self._next_record, self._cluster.replicated_volumes.items())))
+        self._copy.put(*changed)
+        return bool(changed)
+
+    def _next_record(self, record: ReplicatedVolume) -> ReplicatedVolume | None:
+        status = record.status
+        if status.primary in self.ready and not status.formatted and not status.restored:
+            made = volume_records.with_link(record, replication.OPEN)
+            made.status.formatted = True
+            for each in made.status.copies:
+                each.state, each.report.connection = replication.CURRENT, "Connected"
+                each.attachment = each.report.attachment = each.id
+            return made
+        if not status.successor or not can_do_without(record, status.primary, self.ready):
+            return None
+        if status.primary not in self.ready:
+            return volume_records.taken_over(record, now_timestamp(self._copy.clock))
+        return volume_records.handed_over(record)
+
+    def _is_served(self, pod: core_pb2.Pod) -> bool:
+        return pod.spec.node_name in self.ready
+
+    def _observe_node(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> None:
+        self.ready -= ready_names([old] if old else [])
+        self.ready |= ready_names([new] if new else [])
+
+    def _observe_pod(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> None:
+        if old is not None:
+            self._waiting.pop(key_of(old), None)
+        if new is None or not new.spec.node_name or pods.is_terminal(new):
+            return
+        if not (pods.is_active(new) and pods.is_ready(new)):
+            self._waiting[key_of(new)] = new
+
+
+def _is_starting(pod: core_pb2.Pod, now: float) -> bool:
+    return now - pod.metadata.creation_timestamp.seconds < _STARTING_SECONDS and all(
+        not each.restart_count and each.state.waiting.reason in _STARTING_REASONS
+        for each in pods.container_statuses(pod.status)
+    )
+
+
+def _required(pod: core_pb2.Pod) -> Iterator[tuple[type[Any], str]]:
+    """The ConfigMaps and Secrets without which the pod does not start. Each namespace gets that of the CA."""
+    containers = pods.all_containers(pod)
+    mounted = {each.name for container in containers for each in container.volume_mounts}
+    found = pods.references_in(
+        containers, (each for each in pod.spec.volumes if each.name in mounted), optional=False
+    )
+    yield from ((config_pb2.ConfigMap, name) for name in sorted(found.config_maps - {ROOT_CA_CONFIG_MAP}))
+    yield from ((config_pb2.Secret, name) for name in sorted(found.secrets))

@@ -1,0 +1,163 @@
+"""Answers a request for a plan."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
+from typing import Any
+
+from h9s._pb import admission_policies_pb2, api_pb2, cluster_pb2, config_pb2, webhooks_pb2
+from h9s._pb.plans_pb2 import PlanFinding, PlanOutcome, PlanRequest, PlanResponse
+from h9s.api import pods
+from h9s.api.kinds import ApiObject, kind_by
+from h9s.api.objects import decode, from_any, object_key, to_any
+from h9s.errors import NotFoundError, RefusedError, TooManyDisruptionsError
+from h9s.planning.cluster_copy import ClusterCopy, NoShortcutError
+from h9s.planning.losses import Machines, is_local
+from h9s.planning.nodes import Nodes
+from h9s.planning.shortcut import Shortcut
+from h9s.planning.workloads import Workloads
+from h9s.presentation.plans import DEGRADED, PREEMPTED, SEVERITIES, STARTS, title
+from h9s.syntax.suggestions import suggestion
+
+_Op = api_pb2.Operation
+#: With more, the losses of all machines take the shortcut.
+FEW_PODS = 150
+CONTESTED = "Several workloads compete for room. Which of their pods get it can depend on timing."
+
+
+class Planner:
+    """For one request. What the cluster is doing anyway is finished first, and is no part of the plan."""
+
+    def __init__(self, cluster_copy: ClusterCopy, replicas: Sequence[cluster_pb2.Replica]) -> None:
+        self._copy, self._replicas = cluster_copy, replicas
+        self._nodes = Nodes(cluster_copy)
+        self._nodes.settle()
+        self._workloads = Workloads(cluster_copy, self._nodes)
+        self._is_contested = False
+
+    def plan(self, request: PlanRequest, share: slice = slice(None)) -> PlanResponse:
+        """`share`: of the machines, for `any_node`. Raises H9sError if an operation is refused, or a machine
+        unknown."""
+        response = PlanResponse()
+        if request.operations:
+            response.change.CopyFrom(self._change(request.operations))
+        if request.any_node or request.without_nodes:
+            machines = Machines(self._copy.cluster, self._replicas)
+            for name in set(request.without_nodes).difference(machines.names):
+                raise NotFoundError(f'no node or server is named "{name}"{suggestion(name, machines.names)}')
+            cases = [[name] for name in machines.names[share]] if request.any_node else []
+            cases += [sorted(set(request.without_nodes))] if request.without_nodes else []
+            is_long = request.any_node and len(self._copy.cluster.pods) > FEW_PODS
+            shortcut = Shortcut(self._copy, self._nodes, self._workloads) if is_long else None
+            response.losses.extend(self._loss(machines, lost, shortcut) for lost in cases)
+            if all(map(is_local, self._replicas)):
+                response.notes.append(
+                    "The servers share one computer, but count as machines of their own here."
+                )
+        response.notes.extend((*self._unasked(), *[CONTESTED] * self._is_contested))
+        for outcome in (response.change, *response.losses):
+            if outcome.findings:
+                outcome.findings.sort(key=lambda each: SEVERITIES.index(each.severity))
+        return response
+
+    def _change(self, operations: Sequence[api_pb2.Operation]) -> PlanOutcome:
+        self._workloads.begin()
+        written = [self._make(each) for each in operations if each.verb != _Op.EVICT]
+        self._copy.retry_refused()
+        blocked = self._evict([each for each in operations if each.verb == _Op.EVICT])
+        outcome = self._workloads.outcome(written=list(filter(None, written)))
+        outcome.findings.extend(blocked)
+        self._note_contest(outcome)
+        return outcome
+
+    def _make(self, operation: api_pb2.Operation) -> ApiObject | None:
+        """Carry out one operation, whatever has changed since it was made; return its object."""
+        if not operation.HasField("object"):
+            key = operation.key
+            kind = kind_by(key.group, key.kind)
+            if (found := self._copy.view.get(object_key(kind, key.namespace, key.name))) is None:
+                return None
+            self._copy.commit([_Op(verb=operation.verb, key=key)])
+            return decode(kind, found.value, 0)
+        obj = from_any(operation.object)
+        obj.metadata.resource_version = ""
+        if isinstance(obj, config_pb2.Secret):
+            self._copy.put(config_pb2.Secret(metadata=obj.metadata))
+        else:
+            self._copy.commit([_Op(verb=operation.verb, object=to_any(obj))])
+        return obj
+
+    def _evict(self, waiting: Sequence[api_pb2.Operation]) -> list[PlanFinding]:
+        """Evict as a drain does, and let the cluster settle. Returns why pods stay."""
+        while True:
+            refused = []
+            for operation in waiting:
+                try:
+                    self._make(operation)
+                except (TooManyDisruptionsError, RefusedError) as error:
+                    refused.append((operation, error.message))
+            self._nodes.settle()
+            if len(refused) == len(waiting):
+                return [
+                    PlanFinding(severity=DEGRADED, reason="Blocked", object=each.key, message=f"stays: {why}")
+                    for each, why in refused
+                ]
+            waiting = [each for each, _ in refused]
+
+    def _loss(self, machines: Machines, lost: list[str], shortcut: Shortcut | None) -> PlanOutcome:
+        outcome = PlanOutcome(
+            findings=machines.findings(lost),
+            voters=len(machines.voters),
+            voters_left=machines.voters_left(lost),
+        )
+        has_majority = machines.has_majority(lost)
+        try:
+            with self._copy.trial(), ExitStack() as stack:
+                self._workloads.begin()
+                self._nodes.lose(lost)
+                if has_majority and shortcut is not None and self._nodes.ready:
+                    stack.enter_context(shortcut.settled(lost))
+                elif has_majority:
+                    self._nodes.settle()
+                outcome.MergeFrom(self._workloads.outcome(lost=lost, has_majority=has_majority))
+                self._note_contest(outcome)
+        except NoShortcutError:
+            return self._loss(machines, lost, None)
+        return outcome
+
+    def _note_contest(self, outcome: PlanOutcome) -> None:
+        """Whether some pods get room while those of another workload lack it."""
+        short = [
+            pod for pod in self._copy.pending.get(True) if "Insufficient" in pods.unscheduled_message(pod)
+        ]
+        losers = {title(self._workloads.of(pod).key()) for pod in short}
+        losers |= {
+            title(each.object) for each in outcome.findings if each.reason in ("DoesNotFit", "Refused")
+        }
+        losers |= {title(each.workload) for each in outcome.pods if each.fate == PREEMPTED}
+        winners = {title(each.workload) for each in outcome.pods if each.fate == STARTS} if losers else set()
+        self._is_contested |= bool(winners) and len(winners | losers) > 1
+
+    def _unasked(self) -> Iterator[str]:
+        """A note if the cluster has admission that could change or refuse new pods."""
+        of = self._copy.cluster.cache.of
+        hooks: tuple[type[Any], ...] = (
+            webhooks_pb2.MutatingWebhookConfiguration,
+            webhooks_pb2.ValidatingWebhookConfiguration,
+        )
+        policies: tuple[type[Any], ...] = (
+            admission_policies_pb2.MutatingAdmissionPolicy,
+            admission_policies_pb2.ValidatingAdmissionPolicy,
+        )
+        rules = [
+            rule for cls in hooks for each in of(cls).items() for hook in each.webhooks for rule in hook.rules
+        ]
+        rules += (
+            rule
+            for cls in policies
+            for each in of(cls).items()
+            for rule in each.spec.match_constraints.resource_rules
+        )
+        if any(name.partition("/")[0] in ("pods", "*") for rule in rules for name in rule.resources):
+            yield "Webhooks or admission policies may change or refuse new pods. This plan does not ask them."

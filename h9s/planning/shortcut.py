@@ -1,0 +1,128 @@
+"""Replaces the plain replicas of a lost node without their controllers, which take ten times as long.
+
+A ReplicaSet makes the same new pod whichever of its pods is lost. So that is made and admitted once, and for
+each loss only the scheduler is asked. The other pods of the node are left to the controllers.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+
+from h9s._pb import apps_pb2
+from h9s._pb.core_pb2 import Pod
+from h9s.api import pods, storage
+from h9s.api.objects import controller_of, is_controlled_by
+from h9s.controllers.adoption import pod_for
+from h9s.controllers.node_lifecycle import eviction_order
+from h9s.errors import H9sError
+from h9s.placement import taints
+from h9s.placement.state import SCHEDULER_NAMES
+from h9s.planning.cluster_copy import ClusterCopy, NoShortcutError
+from h9s.planning.nodes import Nodes
+from h9s.planning.workloads import Workloads
+
+_UNREACHABLE = (taints.Taint(taints.UNREACHABLE, "", taints.NO_EXECUTE),)
+
+
+class Shortcut:
+    """For a copy that is the same before each loss."""
+
+    def __init__(self, cluster_copy: ClusterCopy, nodes: Nodes, workloads: Workloads) -> None:
+        self._copy, self._cluster, self._nodes, self._workloads = (
+            cluster_copy,
+            cluster_copy.cluster,
+            nodes,
+            workloads,
+        )
+        #: By the uid of the ReplicaSet; None if its pods are not plain.
+        self._successors: dict[str, Pod | None] = {}
+        self._lowest = min((pod.spec.priority for pod in self._cluster.pods.items()), default=0)
+        self._told: list[tuple[Pod | None, Pod]] = []
+
+    @contextmanager
+    def settled(self, lost: Collection[str]) -> Iterator[None]:
+        """As `Nodes.settle`, for the time of the block. The replicas are replaced only for the scheduler and
+        the workloads, not in the store. Raises NoShortcutError if pods might be preempted."""
+        there = sorted(
+            (pod for name in lost for pod in self._cluster.pods_by_node.get(name)), key=eviction_order
+        )
+        try:
+            waiting = []
+            for pod in filter(pods.is_active, there):
+                successor, owner = self._successor(pod), controller_of(pod)
+                if successor is not None or (owner is not None and owner.kind == "DaemonSet"):
+                    self._copy.hidden.add(pod.metadata.uid)
+                if successor is not None:
+                    evicted, new = copy.deepcopy(pod), copy.deepcopy(successor)
+                    evicted.metadata.deletion_timestamp.SetInParent()
+                    self._tell(pod, evicted)
+                    new.metadata.uid = new.metadata.name = f"{pod.metadata.uid}/next"
+                    waiting.append(new)
+            waiting = [pod for pod in waiting if not self._place(pod)]
+            self._nodes.settle()
+            if any(pod.spec.priority > self._lowest or self._place(pod) for pod in waiting):
+                raise NoShortcutError
+            for pod in waiting:
+                self._tell(None, pod)
+            self._copy.hidden.clear()
+            yield
+        finally:
+            self._copy.hidden.clear()
+            while self._told:
+                old, new = self._told.pop()
+                self._copy.scheduling.observe(new, old)
+                self._workloads.observe(new, old)
+
+    def _place(self, pod: Pod) -> bool:
+        node = self._copy.scheduling.try_pod(pod)
+        if not isinstance(node, str):
+            return False
+        pod.spec.node_name = node
+        pod.status.conditions.add(type="Ready", status=str(not self._nodes.obstacle(pod)[0]))
+        self._tell(None, pod)
+        return True
+
+    def _tell(self, old: Pod | None, new: Pod) -> None:
+        self._copy.scheduling.observe(old, new)
+        self._workloads.observe(old, new)
+        self._told.append((old, new))
+
+    def _successor(self, pod: Pod) -> Pod | None:
+        owner = controller_of(pod)
+        if owner is None or taints.untolerated(pod.spec.tolerations, _UNREACHABLE) is None:
+            return None
+        if owner.uid not in self._successors:
+            found = self._cluster.replica_sets.get(pod.metadata.namespace, owner.name)
+            self._successors[owner.uid] = (
+                self._new_pod(found) if found and is_controlled_by(pod, found) else None
+            )
+        successor = self._successors[owner.uid]
+        # Otherwise a quota might admit one, but not several.
+        return successor if successor and _resources(successor) == _resources(pod) else None
+
+    def _new_pod(self, replica_set: apps_pb2.ReplicaSet) -> Pod | None:
+        owner = controller_of(replica_set)
+        top = (
+            replica_set
+            if owner is None
+            else self._cluster.deployments.get(replica_set.metadata.namespace, owner.name)
+        )
+        if (
+            top is None
+            or not top.spec.replicas == top.status.replicas == replica_set.status.available_replicas
+        ):
+            return None
+        try:
+            pod = self._copy.admitted(pod_for(replica_set, replica_set.spec.template))
+        except H9sError:
+            # Its controller will meet the same refusal, which is then reported.
+            return None
+        spec = pod.spec
+        is_special = spec.node_name or spec.scheduling_gates or spec.scheduler_name not in SCHEDULER_NAMES
+        return None if is_special or any(storage.claim_names(pod)) else pod
+
+
+def _resources(pod: Pod) -> list[object]:
+    return [each.resources for each in pod.spec.containers]

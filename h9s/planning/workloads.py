@@ -1,0 +1,325 @@
+"""What has become of the workloads of a copied cluster since a moment: their pods, and what is wrong."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from typing import Any, NamedTuple
+
+from h9s._pb import api_pb2, apps_pb2, batch_pb2, core_pb2
+from h9s._pb.plans_pb2 import PlanFinding, PlannedPod, PlanOutcome
+from h9s.api import conditions, pods, stacks
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.objects import controller_of
+from h9s.controllers.lost_pods import is_only_on
+from h9s.diagnosis.scheduling import change_after, failed_constraints
+from h9s.placement.schedule import Unschedulable
+from h9s.placement.state import SCHEDULER_NAMES
+from h9s.planning.cluster_copy import ClusterCopy
+from h9s.planning.nodes import Nodes
+from h9s.presentation import plans
+from h9s.presentation.plans import DEGRADED, NOTICE, OUTAGE
+from h9s.syntax.durations import human_duration
+
+_CLASSES: dict[str, type[Any]] = {
+    cls.__name__: cls
+    for cls in (
+        core_pb2.Pod,
+        apps_pb2.DaemonSet,
+        apps_pb2.Deployment,
+        apps_pb2.ReplicaSet,
+        apps_pb2.ReplicationController,
+        apps_pb2.StatefulSet,
+        batch_pb2.Job,
+    )
+}
+#: A longer pause is named with its length.
+_USUAL_PAUSE_SECONDS = 30
+#: With more, their reasons are counted.
+_MOST_NODES = 4
+
+
+class Workload(NamedTuple):
+    """The topmost owner of some pods, or a pod without one."""
+
+    namespace: str
+    kind: str
+    name: str
+    group: str
+
+    def key(self) -> api_pb2.ObjectKey:
+        return api_pb2.ObjectKey(group=self.group, kind=self.kind, namespace=self.namespace, name=self.name)
+
+
+class _Cause(NamedTuple):
+    reason: str
+    message: str
+    advice: str
+
+
+class Workloads:
+    """Follows the pods of a copy."""
+
+    def __init__(self, cluster_copy: ClusterCopy, nodes: Nodes) -> None:
+        self._copy, self._cluster, self._nodes = cluster_copy, cluster_copy.cluster, nodes
+        #: The nodes that the plan loses or cordons. To use them is no advice.
+        self._given_up: set[str] = set()
+        self._by_owner: dict[str, Workload] = {}
+        #: By uid.
+        self._pods: defaultdict[Workload, dict[str, core_pb2.Pod]] = defaultdict(dict)
+        self._serving = Counter[Workload]()
+        #: Since `begin`: the pods that workloads had before their first change; since when, and for how long,
+        #: they had none that served; and the uids of preempted pods.
+        self._before: dict[Workload, dict[str, core_pb2.Pod]] = {}
+        self._serving_before: dict[Workload, int] = {}
+        self._down_since: dict[Workload, float] = {}
+        self._pauses: dict[Workload, float] = {}
+        self._preempted: set[str] = set()
+        self._cluster.pods.add_handler(self.observe)
+
+    def begin(self) -> None:
+        """Compare with the present state from now on."""
+        for each in (self._before, self._serving_before, self._down_since, self._pauses, self._preempted):
+            each.clear()
+
+    def outcome(
+        self, *, written: Sequence[ApiObject] = (), lost: Collection[str] = (), has_majority: bool = True
+    ) -> PlanOutcome:
+        """A workload that was unwell before counts only if it was `written`, or is worse off now."""
+        nodes = (each for each in written if isinstance(each, core_pb2.Node))
+        self._given_up = {*lost, *(each.metadata.name for each in nodes if each.spec.unschedulable)}
+        asked = {
+            self.of(each) for each in written if type(each) in _CLASSES.values() and not controller_of(each)
+        }
+        hit = {self.of(pod) for name in lost for pod in self._cluster.pods_by_node.get(name)}
+        outcome = PlanOutcome(nodes=lost)
+        for workload in sorted({*self._before, *asked, *hit}):
+            after = self._pods[workload]
+            before = self._before.get(workload, after)
+            changes = sorted(
+                self._changes(workload, before, after, lost),
+                key=lambda each: (plans.FATES.index(each.fate), each.node, each.name),
+            )
+            outcome.pods.extend(changes)
+            if changes or workload in asked:
+                found = self._finding(workload, before, lost, workload in asked, has_majority)
+                outcome.findings.extend([] if found is None else [found])
+        return outcome
+
+    def of(self, obj: ApiObject) -> Workload:
+        """The workload that an object is, or is a part of."""
+        owner, namespace = controller_of(obj), obj.metadata.namespace
+        if owner is None or not isinstance(obj, core_pb2.Pod | apps_pb2.ReplicaSet):
+            return Workload(namespace, kind_of(obj).kind, obj.metadata.name, kind_of(obj).group)
+        if owner.uid not in self._by_owner:
+            named = Workload(namespace, owner.kind, owner.name, owner.api_version.rpartition("/")[0])
+            self._by_owner[owner.uid] = named
+            if (above := self._object(named)) is not None:
+                self._by_owner[owner.uid] = self.of(above)
+        return self._by_owner[owner.uid]
+
+    def _object(self, workload: Workload) -> Any:
+        cls = _CLASSES.get(workload.kind) if _is_built_in(workload) else None
+        return cls and self._cluster.cache.of(cls).get(workload.namespace, workload.name)
+
+    def observe(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> None:
+        """A pod has been created, changed or deleted."""
+        for pod, sign in ((new, 1), (old, -1)):
+            if pod is None:
+                continue
+            workload, uid = self.of(pod), pod.metadata.uid
+            members = self._pods[workload]
+            if workload not in self._before:
+                self._before[workload] = dict(members)
+                self._serving_before[workload] = self._serving[workload]
+            if pod is new:
+                members[uid] = pod
+                if pod.metadata.HasField("deletion_timestamp") and _is_preempted(pod):
+                    self._preempted.add(uid)
+            elif members[uid] is old:
+                del members[uid]
+            if _serves(pod):
+                self._serving[workload] += sign
+                if not self._serving[workload]:
+                    self._down_since[workload] = self._copy.clock.now
+                elif workload in self._down_since:
+                    self._pauses[workload] = self._copy.clock.now - self._down_since.pop(workload)
+
+    def _changes(
+        self,
+        workload: Workload,
+        before: dict[str, core_pb2.Pod],
+        after: dict[str, core_pb2.Pod],
+        lost: Collection[str],
+    ) -> Iterator[PlannedPod]:
+        for uid, pod in (before | after).items():
+            old, node = before.get(uid), pod.spec.node_name
+            if old is pod and uid in after and node not in lost:
+                continue
+            is_gone = uid not in after or pod.metadata.HasField("deletion_timestamp")
+            if is_gone if old is None else not pods.is_active(old):
+                continue
+            if node in lost:
+                fate = plans.LOST if old is not None else plans.PENDING
+            elif is_gone:
+                fate = plans.PREEMPTED if uid in self._preempted else plans.ENDS
+            elif old is None or (_serves(pod) and not _serves(old)):
+                fate = plans.STARTS if _serves(pod) or pods.is_terminal(pod) else plans.PENDING
+            else:
+                continue
+            is_generated = old is None and pod.metadata.generate_name and workload.kind != "StatefulSet"
+            name = "" if is_generated else pod.metadata.name
+            yield PlannedPod(workload=workload.key(), name=name, fate=fate, node=node)
+
+    def _finding(
+        self,
+        workload: Workload,
+        before: dict[str, core_pb2.Pod],
+        lost: Collection[str],
+        is_asked: bool,
+        has_majority: bool,
+    ) -> PlanFinding | None:
+        obj, members = self._object(workload), list(self._pods[workload].values())
+        there = [pod for pod in members if pod.spec.node_name in lost]
+        had = self._serving_before.get(workload, self._serving[workload])
+        has = self._serving[workload] - sum(map(_serves, there))
+        wanted = _wanted(obj, had if not is_asked else 0)
+        if workload.kind == "DaemonSet":
+            # Its pod on a node that is away is not missed, unless there is no other.
+            members = [pod for pod in members if pod.spec.node_name in ("", *self._nodes.ready)]
+            wanted = len(members) or min(had, len(there))
+
+        def finding(severity: str, reason: str, message: str, advice: str = "") -> PlanFinding:
+            return PlanFinding(
+                severity=severity, reason=reason, object=workload.key(), message=message, advice=advice
+            )
+
+        if had and not has and not wanted:
+            return finding(NOTICE, "Stops", "stops, as asked")
+        cause = self._cause(workload, [pod for pod in members if is_asked or pod.metadata.uid not in before])
+        if has < min(had, wanted):
+            if not has_majority:
+                cause = _Cause("NotReplaced", "without a majority, no pod is replaced", "")
+            else:
+                cause = (
+                    self._held_back(workload, there)
+                    or cause
+                    or _not_replaced(workload, before.keys() & self._preempted)
+                )
+        elif cause is None and is_asked and has < wanted and workload.kind != "Job":
+            advice = f"See `howbectl why -n {workload.namespace} {workload.kind.lower()}/{workload.name}`."
+            cause = _Cause("Blocked", "pods that are not ready now stay as they are", advice)
+        if cause is not None:
+            state = f"runs {has} of {wanted} pods" if has < wanted else "does not get all its new pods"
+            state = state if has else "stops" if had else "does not start"
+            severity = DEGRADED if has or not (had or is_asked) else OUTAGE
+            return finding(severity, cause.reason, f"{state}: {cause.message}", cause.advice)
+        if workload not in self._pauses or not (had and has):
+            return None
+        node = min(pod.spec.node_name for pod in members if _serves(pod))
+        message = f"pauses until its pod has started on {node}"
+        if lost and (seconds := self._pauses[workload]) > _USUAL_PAUSE_SECONDS:
+            message += f", which begins after {human_duration(seconds)}"
+            return finding(NOTICE, "Pauses", message, "Lower its tolerationSeconds.")
+        if lost and had > 1:
+            return finding(
+                NOTICE, "Pauses", message, "All its pods share a machine: run `howbectl rebalance`."
+            )
+        return finding(NOTICE, "Pauses", message)
+
+    def _cause(self, workload: Workload, members: Sequence[core_pb2.Pod]) -> _Cause | None:
+        """Why some of these pods do not start, or others are not created."""
+        for obj, message in self._copy.refusals.values():
+            if self.of(obj) == workload:
+                advice = "Raise the quota." if "resource quota" in message else ""
+                return _Cause("Refused", f"a new pod is refused: {message}", advice)
+        for pod in members:
+            if not pods.is_active(pod) or pods.is_ready(pod):
+                continue
+            if pod.spec.node_name and pod.spec.node_name not in self._nodes.ready:
+                why = f"its pod is bound to {pod.spec.node_name}, which is not ready"
+                return _Cause("CannotStart", why, "Remove its nodeName, or its toleration of all taints.")
+            if pod.spec.node_name:
+                if (found := self._nodes.obstacle(pod))[0]:
+                    return _Cause("CannotStart", *found)
+            elif pod.spec.scheduling_gates:
+                names = stacks.dependencies(pod) or [each.name for each in pod.spec.scheduling_gates]
+                return _Cause("Blocked", f"it waits for {', '.join(names)}", "")
+            elif pod.spec.scheduler_name not in SCHEDULER_NAMES:
+                return _Cause("Blocked", f"it waits for {pod.spec.scheduler_name}, which no plan can ask", "")
+            else:
+                return self._misfit(pod)
+        return None
+
+    def _misfit(self, pod: core_pb2.Pod) -> _Cause:
+        refusal = self._copy.scheduling.try_pod(pod)
+        assert isinstance(refusal, Unschedulable), "the scheduler has come to rest"
+        left = tuple(each for each in refusal.rejections if each.node not in self._given_up)
+        nodes = [f"{each.node}: {', '.join(failed_constraints(each))}" for each in left[:_MOST_NODES]]
+        why = "; ".join(nodes) or "There is no other node"
+        if len(left) > _MOST_NODES:
+            why = refusal.summary().rstrip(".")
+        advice = change_after(Unschedulable(left, refusal.cause), pod, self._copy.scheduling)
+        return _Cause(
+            "DoesNotFit", refusal.cause or f"a pod fits nowhere. {why}", f"{advice[0].upper()}{advice[1:]}."
+        )
+
+    def _held_back(self, workload: Workload, there: Sequence[core_pb2.Pod]) -> _Cause | None:
+        """Why pods on a lost node cannot run elsewhere."""
+        cluster = self._cluster
+        for pod in there if workload.kind not in ("Pod", "DaemonSet") else ():
+            node = pod.spec.node_name
+            if pods.is_terminal(pod) or pods.is_pinned(pod):
+                continue
+            names = (each.persistent_volume_claim.claim_name for each in pod.spec.volumes)
+            for claim in filter(None, (cluster.claims.get(workload.namespace, name) for name in names)):
+                volume = cluster.volumes.get("", claim.spec.volume_name)
+                record = cluster.replicated_volumes.get("", claim.spec.volume_name)
+                if (
+                    record.status.primary == node
+                    if record
+                    else volume and is_only_on(volume, node, cluster.nodes.items())
+                ):
+                    return _Cause("NotReplaced", f"its claim {claim.metadata.name} is on {node}", "")
+            if pods.is_active(pod) and self._nodes.ready:
+                why = f"its pod tolerates that {node} is unreachable, and stays there"
+                return _Cause("NotReplaced", why, "Give that toleration a short tolerationSeconds.")
+            if workload.kind == "StatefulSet":
+                why = f"{pod.metadata.name} may still run on {node}, and a StatefulSet never runs a pod twice"
+                return _Cause(
+                    "NotReplaced", why, "Give it a claim of the class replicated, or use a Deployment."
+                )
+        return None
+
+
+def _not_replaced(workload: Workload, preempted: Collection[str]) -> _Cause:
+    if workload.kind == "Pod":
+        why = f"it is {'preempted' if preempted else 'gone'}, and has no owner that would replace it"
+        return _Cause("NotReplaced", why, "Run it with a Deployment.")
+    if not _is_built_in(workload):
+        return _Cause("NotReplaced", "only its operator, which no plan can ask, may replace its pods", "")
+    if workload.kind == "Job":
+        return _Cause("NotReplaced", "the end of its pod counts as a failure", "Raise its backoffLimit.")
+    return _Cause("NotReplaced", "no other node takes its pods", "Add a machine on which they may run.")
+
+
+def _wanted(obj: Any, otherwise: int) -> int:
+    """How many pods that serve a workload should have."""
+    if obj is not None and kind_of(obj).scalable:
+        return int(obj.spec.replicas) - len(stacks.ended_pods(obj.status.conditions))
+    if isinstance(obj, batch_pb2.Job) and conditions.is_true(obj.status.conditions, "Complete"):
+        return 0
+    return otherwise
+
+
+def _is_built_in(workload: Workload) -> bool:
+    return workload.kind in _CLASSES and kind_of(_CLASSES[workload.kind]).group == workload.group
+
+
+def _serves(pod: core_pb2.Pod) -> bool:
+    return pods.is_ready(pod) and pods.is_active(pod)
+
+
+def _is_preempted(pod: core_pb2.Pod) -> bool:
+    target = conditions.get(pod.status.conditions, "DisruptionTarget")
+    return target is not None and target.reason == "PreemptionByScheduler"

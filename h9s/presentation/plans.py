@@ -1,0 +1,99 @@
+"""The words of a plan, and its text. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
+
+from google.protobuf.json_format import MessageToDict
+
+from h9s._pb.api_pb2 import ObjectKey
+from h9s._pb.plans_pb2 import PlanFinding, PlanOutcome, PlanResponse
+
+#: The severities of findings, the worst first.
+OUTAGE, DEGRADED, NOTICE = SEVERITIES = ("Outage", "Degraded", "Notice")
+#: The fates of pods.
+LOST, PREEMPTED, ENDS, STARTS, PENDING = FATES = ("Lost", "Preempted", "Ends", "Starts", "Pending")
+
+_FATE_WORDS = {LOST: "lost", PREEMPTED: "preempted", ENDS: "to end", STARTS: "to start", PENDING: "pending"}
+_MOST_NAMES = 8
+
+
+def problems(*outcomes: PlanOutcome) -> list[PlanFinding]:
+    """The findings that say that something would not fit or would stop."""
+    return [each for outcome in outcomes for each in outcome.findings if each.severity != NOTICE]
+
+
+def severity_of(*outcomes: PlanOutcome) -> str:
+    """The worst of their findings'."""
+    return min((each.severity for each in problems(*outcomes)), key=SEVERITIES.index, default=NOTICE)
+
+
+def verdict(losses: Sequence[PlanOutcome], *, any_node: bool) -> str:
+    """One sentence: whether the cluster survives."""
+    worst = severity_of(*losses)
+    named = _some([" and ".join(each.nodes) for each in losses if severity_of(each) == worst], last=" or ")
+    if worst == OUTAGE:
+        return f"Something would stop without {named}."
+    survives = f"The cluster survives the loss of {'any one machine' if any_node else named}"
+    if worst == DEGRADED:
+        return f"{survives}, but {f'without {named} ' if any_node else ''}not all pods would run."
+    return f"{survives}."
+
+
+def document(plan: PlanResponse, *, any_node: bool) -> dict[str, Any]:
+    """For JSON."""
+    found = MessageToDict(plan, always_print_fields_with_no_presence=True)
+    found |= {"revision": plan.revision, "severity": severity_of(plan.change, *plan.losses)}
+    return found | ({"verdict": verdict(plan.losses, any_node=any_node)} if plan.losses else {})
+
+
+def title(key: ObjectKey) -> str:
+    """`deployment/web in shop`."""
+    return f"{key.kind.lower()}/{key.name}" + (f" in {key.namespace}" if key.namespace else "")
+
+
+def sentence(finding: PlanFinding) -> str:
+    """Its message, after the name of its object."""
+    return f"{title(finding.object)} {finding.message}" if finding.object.name else finding.message
+
+
+def headline(loss: PlanOutcome) -> str:
+    """What becomes of the servers and of the pods as a whole."""
+    fates = Counter(each.fate for each in loss.pods)
+    pods = ", ".join(f"{fates[fate]} {_FATE_WORDS[fate]}" for fate in FATES if fates[fate]) or "none lost"
+    majority = "a majority" if 2 * loss.voters_left > loss.voters else "no majority"
+    servers = f"{loss.voters_left} of {loss.voters} servers, {majority}"
+    return f"Without {' and '.join(loss.nodes)}: {servers}; pods: {pods}"
+
+
+def pod_lines(outcome: PlanOutcome) -> Iterator[str]:
+    """Each workload, and below it its pods by their fate."""
+    found: defaultdict[str, defaultdict[str, Counter[tuple[str, str]]]] = defaultdict(
+        lambda: defaultdict(Counter)
+    )
+    for pod in outcome.pods:
+        found[title(pod.workload)][pod.fate][pod.node, pod.name] += 1
+    for workload, fates in found.items():
+        yield f"  {workload}"
+        for fate in filter(fates.__contains__, FATES):
+            places = [
+                f"{name or f'{count} new'}{f' on {node}' if node else ''}"
+                for (node, name), count in sorted(fates[fate].items())
+            ]
+            yield f"    {_FATE_WORDS[fate]:<10} {_some(places)}"
+
+
+def finding_lines(findings: Iterable[PlanFinding]) -> Iterator[str]:
+    """Each finding, with what to change."""
+    for each in findings:
+        yield f"  {each.severity + ':':<9} {sentence(each)}"
+        if each.advice:
+            yield f"  {'':<9} Next: {each.advice}"
+
+
+def _some(names: Sequence[str], *, last: str = ", ") -> str:
+    if len(names) > _MOST_NAMES:
+        names = [*names[: _MOST_NAMES - 1], f"{len(names) - _MOST_NAMES + 1} more"]
+    return last.join(filter(None, (", ".join(names[:-1]), *names[-1:])))

@@ -1,0 +1,234 @@
+"""What plans say about clusters with one weakness each, and that it then happens."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster.sim.whole.cluster import simulate
+from h9s._pb.core_pb2 import Node, Pod
+from h9s.api.objects import from_object
+from h9s.client import operations
+from h9s.errors import NotFoundError
+from h9s.presentation import plans
+from tests.sim.planning import (
+    NAMES,
+    THREE,
+    budget,
+    by_workload,
+    expected_after,
+    make,
+    said,
+    serving,
+    text,
+    workload,
+)
+
+PREFERS_N1 = (
+    "affinity: {nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution:"
+    " [{weight: 1, preference: {matchFields: [{key: metadata.name, operator: In, values: [n1]}]}}]}}"
+)
+REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+TOLERATES = "key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute"
+
+
+def on_cluster(*objects, servers=("server",)):
+    def run(story):
+        async def whole(cluster):
+            await cluster.create(objects)
+            await cluster.rest(4)
+            await story(cluster)
+
+        simulate(whole, THREE, servers=servers)
+
+    return run
+
+
+async def apply(cluster, *changes):
+    """Returns the plan's outcome, which must come true."""
+    before = serving(cluster)
+    outcome = (await cluster.admin.plan(changes)).change
+    assert serving(cluster) == before
+    await cluster.admin.commit(changes)
+    await cluster.rest(6)
+    assert serving(cluster) == expected_after(before, outcome)
+    return outcome
+
+
+def test_each_way_to_suffer_from_a_lost_machine():
+    apart = "{labelSelector: {matchLabels: {app: apart}}, topologyKey: kubernetes.io/hostname}"
+
+    @on_cluster(
+        make(
+            "v1 PersistentVolumeClaim",
+            "data",
+            "spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}",
+        ),
+        make("v1 Namespace", "full", namespace=""),
+        make("v1 ResourceQuota", "all", "spec: {hard: {pods: '3'}}", "full"),
+        workload("web", 3, namespace="full"),
+        workload("daemon", kind="DaemonSet"),
+        workload("single", pod=PREFERS_N1),
+        workload("job", kind="Job", pod=f"{PREFERS_N1}, restartPolicy: Never"),
+        workload("bare", kind="Pod", pod=PREFERS_N1),
+        workload("ordered", kind="StatefulSet", pod=PREFERS_N1),
+        workload(
+            "db", pod=f"{PREFERS_N1}, volumes: [{{name: v, persistentVolumeClaim: {{claimName: data}}}}]"
+        ),
+        workload("slow", pod=f"{PREFERS_N1}, tolerations: [{{{TOLERATES}, tolerationSeconds: 35}}]"),
+        workload("stays", pod=f"{PREFERS_N1}, tolerations: [{{{TOLERATES}}}]"),
+        workload("selects", pod="nodeSelector: {kubernetes.io/hostname: n1}"),
+        workload("pinned", pod="nodeName: n1"),
+        workload(
+            "apart",
+            3,
+            pod=f"affinity: {{podAntiAffinity: {{{REQUIRED}: [{apart}]}}}}",
+        ),
+        workload("never-fitted", cpu="9"),
+    )
+    async def _(cluster):
+        before, plan = serving(cluster), await cluster.admin.plan(any_node=True)
+        first, second, _, server = plan.losses
+        assert said(first) == {
+            "data": "Outage OnlyCopy",
+            **dict.fromkeys(("bare", "ordered", "db", "stays"), "Outage NotReplaced"),
+            "selects": "Outage DoesNotFit",
+            "pinned": "Outage CannotStart",
+            "apart": "Degraded DoesNotFit",
+            **dict.fromkeys(("single", "slow", "job"), "Notice Pauses"),
+        }
+        for words in (
+            "volume move -n default data --class replicated",
+            "after 35s",
+            "runs 2 of 3",
+            "anti-affinity preferred",
+        ):
+            assert words in text(first)
+        assert "n1 back" not in text(first)
+        assert said(second) == {"apart": "Degraded DoesNotFit"}
+        assert said(server) == {"": "Outage NoMajority"}
+        assert plans.verdict(plan.losses, any_node=True) == "Something would stop without n1 or server."
+        await cluster.power_off("n1")
+        await cluster.rest(35)
+        assert by_workload(serving(cluster)) == by_workload(expected_after(before, first))
+        assert sum(pod.metadata.labels["app"] == "pinned" for pod in cluster.objects(Pod)) == 2
+
+
+def test_the_majority_counts_servers_that_are_away_already():
+    @on_cluster(workload("web", 3), servers=NAMES)
+    async def _(cluster):
+        losses = (await cluster.admin.plan(any_node=True)).losses
+        assert plans.verdict(losses, any_node=True) == "The cluster survives the loss of any one machine."
+        assert plans.headline(losses[0]) == "Without n1: 2 of 3 servers, a majority; pods: 1 lost, 1 to start"
+        (both,) = (await cluster.admin.plan(without_nodes=["n1", "n2"])).losses
+        assert said(both) == {"": "Outage NoMajority", "web": "Degraded NotReplaced"}
+        with pytest.raises(NotFoundError, match="n4"):
+            await cluster.admin.plan(without_nodes=["n4"])
+        await cluster.power_off("n3")
+        await cluster.rest(12)
+        losses = (await cluster.admin.plan(any_node=True)).losses
+        assert [each.voters_left for each in losses] == [1, 1, 2]
+        assert "Bring n3 back." in text(losses[0])
+        assert said(losses[2]) == {}
+
+
+def test_changes_meet_the_admission_of_pods_also_by_rules_that_come_with_them():
+    limits = "spec: {limits: [{type: Container, defaultRequest: {memory: 20Gi}}]}"
+    secret = "volumes: [{name: v, secret: {secretName: %s}}]"
+
+    @on_cluster(workload("never-fitted", cpu="9"), make("v1 Secret", "old"))
+    async def _(cluster):
+        new = (
+            *(make("v1 Namespace", name, namespace="") for name in ("counted", "limited")),
+            make("v1 ResourceQuota", "all", "spec: {hard: {pods: '2'}}", "counted"),
+            make("v1 LimitRange", "all", limits, "limited"),
+            make("v1 Secret", "new"),
+            workload("counted", 3, namespace="counted"),
+            workload("limited", namespace="limited"),
+            workload("no-account", pod="serviceAccountName: nobody"),
+            *(workload(name, pod=secret % name) for name in ("old", "new", "missing")),
+        )
+        outcome = (await cluster.admin.plan(map(operations.create, new))).change
+        assert said(outcome) == {
+            "counted": "Degraded Refused",
+            "limited": "Outage DoesNotFit",
+            "no-account": "Outage Refused",
+            "missing": "Outage CannotStart",
+        }
+        assert "there is no Secret missing" in text(outcome)
+        await cluster.admin.commit(list(map(operations.create, new)))
+        await cluster.rest(6)
+        assert sorted(name for name, _ in serving(cluster).elements()) == ["counted", "counted", "new", "old"]
+
+
+def test_rollouts_preemption_and_deletions():
+    recreate = "strategy: {type: Recreate}"
+
+    @on_cluster(
+        workload("web", 3, "1500m"), workload("db", spec=recreate), workload("ordered", 2, kind="StatefulSet")
+    )
+    async def _(cluster):
+        outcome = await apply(cluster, operations.update(workload("db", spec=recreate, image="app:2")))
+        assert (said(outcome), [each.fate for each in outcome.pods]) == (
+            {"db": "Notice Pauses"},
+            ["Ends", "Starts"],
+        )
+        outcome = await apply(
+            cluster, operations.update(workload("ordered", 2, kind="StatefulSet", image="app:2"))
+        )
+        assert (said(outcome), len(outcome.pods)) == ({}, 4)
+        stuck = (
+            await cluster.admin.plan([operations.update(workload("web", 3, "1500m", image="app:2"))])
+        ).change
+        assert said(stuck) == {"web": "Degraded DoesNotFit"}
+        assert "does not get all its new pods" in text(stuck)
+        high = make("scheduling.k8s.io/v1 PriorityClass", "high", "value: 10", "")
+        outcome = await apply(
+            cluster, *map(operations.create, (high, workload("vip", 1, "1", pod="priorityClassName: high")))
+        )
+        assert [each.fate for each in outcome.pods] == ["Starts", "Preempted", "Pending"]
+        outcome = await apply(cluster, operations.delete(workload("vip")))
+        assert said(outcome) == {"vip": "Notice Stops"}
+
+
+def test_a_drain_waits_for_budgets_and_names_those_that_never_give_way():
+    @on_cluster(
+        workload("web", 6),
+        budget("web", "maxUnavailable: 1"),
+        workload("db", pod=PREFERS_N1),
+        budget("db", "minAvailable: 1"),
+    )
+    async def _(cluster):
+        node = await cluster.admin.get(Node, "n1")
+        node.spec.unschedulable = True
+        there = [pod for pod in cluster.objects(Pod) if pod.spec.node_name == "n1"]
+        outcome = (await cluster.admin.plan([operations.update(node), *map(operations.evict, there)])).change
+        assert [(name[:3], what) for name, what in said(outcome).items()] == [("db-", "Degraded Blocked")]
+        assert expected_after(serving(cluster), outcome) == {
+            ("db", "n1"): 1,
+            ("web", "n2"): 3,
+            ("web", "n3"): 3,
+        }
+
+
+def test_a_change_after_which_no_rest_would_come_is_named():
+    @on_cluster(workload("pinned", pod="nodeName: n1"))
+    async def _(cluster):
+        node = await cluster.admin.get(Node, "n1")
+        node.spec.taints.add(key="out", effect="NoExecute")
+        assert "evicted as soon as" in text((await cluster.admin.plan([operations.update(node)])).change)
+
+
+def test_a_change_of_what_a_workload_follows_replaces_its_pods():
+    sources = "volumes: [{name: v, projected: {sources: [{configMap: {name: a}}, {secret: {name: a}}]}}]"
+    web = workload("web", pod=sources)
+    web.metadata.annotations["h9s.io/rollout-on-change"] = "true"
+
+    @on_cluster(make("v1 ConfigMap", "a"), make("v1 Secret", "a"), web)
+    async def _(cluster):
+        for kind in ("v1 ConfigMap", "v1 Secret"):
+            for data, fates in (("", []), ("data: {a: YQ==}", ["Ends", "Starts"])):
+                tried = await cluster.admin.commit([operations.update(make(kind, "a", data))], dry_run=True)
+                (checked := from_object(tried.objects[0])).metadata.resource_version = ""
+                assert [
+                    each.fate for each in (await apply(cluster, operations.update(checked))).pods
+                ] == fates

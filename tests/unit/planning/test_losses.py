@@ -1,0 +1,113 @@
+"""Replicated volumes, images and addresses in plans: what simulated machines do not have."""
+
+from __future__ import annotations
+
+import pytest
+
+from h9s._pb.cluster_pb2 import ClusterStatusResponse
+from h9s._pb.core_pb2 import Node
+from h9s._pb.images_pb2 import LoadedImage
+from h9s._pb.plans_pb2 import PlanRequest, PlanResponse
+from h9s.api import loaded_images, replication, storage
+from h9s.api.kinds import kind_of
+from h9s.api.objects import encode, key_of, object_key
+from h9s.apiserver.plan_job import Snapshot, make_plan
+from h9s.client import operations
+from h9s.controllers.storage.classes import replicated_class
+from h9s.raft.members.feature_levels import FEATURE_LEVEL
+from tests.sim.planning import make, said, text, workload
+
+
+def node(number, *conditions, vip="", copies=True):
+    made = Node()
+    made.metadata.name = made.metadata.labels[storage.HOSTNAME_LABEL] = f"n{number}"
+    made.metadata.annotations[storage.LOCAL_PATH_DIRECTORY] = "/volumes"
+    made.metadata.annotations[replication.NODE_OFFER] = replication.Offer("", copies << 40).annotation()
+    made.status.allocatable.update(cpu="2", memory="2Gi")
+    made.status.addresses.add(type="InternalIP", address=f"192.0.2.{number}")
+    if vip:
+        made.status.addresses.add(type="ExternalIP", address=vip)
+    for each in ("Ready", *conditions):
+        made.status.conditions.add(type=each, status="True")
+    return made
+
+
+def plan(stored, *new):
+    """The servers were set up by hand: only their addresses tell their nodes."""
+    status = ClusterStatusResponse(feature_level=FEATURE_LEVEL)
+    for number in (1, 2, 3):
+        status.replicas.add(id=f"r{number}", peer_address=f"192.0.2.{number}:1", voter=True, connected=True)
+    objects = (make("v1 Namespace", "default", namespace=""), *stored)
+    values = [(object_key(kind_of(each), *key_of(each)), encode(each), 1, 1) for each in objects]
+    request = PlanRequest(operations=map(operations.create, new), any_node=True).SerializeToString()
+    return PlanResponse.FromString(
+        make_plan(Snapshot(values, 1, status.SerializeToString(), 1e9), request, slice(None))
+    )
+
+
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet"])
+@pytest.mark.parametrize(
+    ("has_second", "expected"),
+    [(True, {"db": "Notice Pauses"}), (False, {"data": "Outage OnlyCopy", "db": "Outage NotReplaced"})],
+)
+def test_a_database_follows_the_second_copy_of_its_volume(kind, has_second, expected):
+    spec = "storageClassName: replicated, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}"
+    found = plan(
+        [node(1), node(2, copies=False), node(3, copies=has_second)],
+        replicated_class(),
+        make("v1 PersistentVolumeClaim", "data", f"spec: {{{spec}}}"),
+        workload("db", kind=kind, pod="volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]"),
+    )
+    assert [(each.fate, each.node) for each in found.change.pods] == [("Starts", "n1")]
+    assert [said(each) for each in found.losses] == [expected, {}, {}]
+    assert ("started on n3" in text(found.losses[0])) == has_second
+
+
+@pytest.mark.parametrize("holders", [["n1"], ["n1", "n3"]])
+def test_a_pod_needs_a_node_that_still_has_its_loaded_image(holders):
+    image = LoadedImage()
+    image.metadata.name, image.spec.image, image.spec.archive = (
+        loaded_images.object_name("app:1"),
+        "app:1",
+        "sum",
+    )
+    for name in holders:
+        image.status.nodes.add(name=name, archive="sum")
+    loss = plan([image, *map(node, (1, 2, 3))], workload("web")).losses[0]
+    only = {"web": "Outage CannotStart", image.metadata.name: "Notice OnlyCopy"}
+    assert said(loss) == (only if len(holders) == 1 else {"web": "Notice Pauses"})
+
+
+def test_a_virtual_address_moves_and_a_machines_own_does_not():
+    def answering(kind, name, *numbers):
+        addresses = [{"ip": f"192.0.2.{each}"} for each in numbers]
+        return make(kind, name, {"status": {"loadBalancer": {"ingress": addresses}}})
+
+    first, second, third = plan(
+        [
+            node(1, "IngressControllerReady", vip="192.0.2.9"),
+            node(2, vip="192.0.2.9"),
+            node(3),
+            answering("v1 Service", "shared", 9, 1, 2),
+            answering("networking.k8s.io/v1 Ingress", "site", 9, 1),
+            make("v1 Service", "own", "spec: {externalIPs: [192.0.2.3]}"),
+        ]
+    ).losses
+    assert said(first) == {"site": "Outage AddressLost", "": "Notice AddressLost"}
+    assert "second machine with --ingress" in text(first)
+    assert said(second) == {"": "Notice AddressLost"}
+    assert "use 192.0.2.9, which moves" in text(second)
+    assert said(third)["own"] == "Outage AddressLost"
+
+
+def test_what_a_plan_cannot_know_is_said():
+    rule = "webhooks: [{name: a.example.com, rules: [{resources: [pods]}]}]"
+    hook = make("admissionregistration.k8s.io/v1 MutatingWebhookConfiguration", "a", rule, "")
+    found = plan(
+        [hook, *map(node, (1, 2, 3))],
+        workload("other", pod="schedulerName: second"),
+        workload("files", pod="volumes: [{name: v, hostPath: {path: /srv}}]"),
+    )
+    assert "does not ask them" in found.notes[0]
+    assert "waits for second" in text(found.change)
+    assert "may write to /srv of that machine" in text(found.losses[0])
