@@ -6,11 +6,13 @@ import itertools
 import json
 import ssl
 import uuid
-from collections.abc import Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from http.client import HTTPResponse, HTTPSConnection
 from typing import Any
 
+from h9s.diagnosis.verdict import Verdict
 from h9s.gateway.own_api.changes import lines
 from h9s.programs.processes import ProcessError
 
@@ -142,7 +144,7 @@ class LargeCluster:
         self._changes = self._interleaved()
 
     def lists(self) -> bytes:
-        """The LIST lines of the beginning."""
+        """The LIST and DIAGNOSES lines of the beginning."""
         texts, first_of_apps = self._texts, range(0, self._pods, _REPLICAS)
         events = [
             text for kind, resource, text in self._recording.start if (kind, resource) == ("ADDED", "events")
@@ -154,7 +156,8 @@ class LargeCluster:
             "events": [self._copy(text, slot) for slot in range(0, self._pods, 10) for text in events],
             **{each: [self._copy(texts[each], slot) for slot in first_of_apps] for each in _OF_AN_APP},
         }
-        return b"".join(line for resource, items in objects.items() for line in lines.lists(resource, items))
+        listed = (line for resource, items in objects.items() for line in lines.lists(resource, items))
+        return b"".join(listed) + _diagnoses(itertools.chain(*objects.values()))
 
     def next_change(self) -> list[bytes]:
         """The lines up to the next change of a pod, a revision each."""
@@ -166,6 +169,8 @@ class LargeCluster:
             sent.extend(
                 lines.changes([lines.event(self.revision, event_type, resource, text)], self.revision)
             )
+            if event_type != "DELETED":
+                sent[-1] += _diagnoses([text])
         return sent
 
     def node_metrics(self) -> bytes:
@@ -219,6 +224,20 @@ class LargeCluster:
             event["metadata"]["uid"] = str(uuid.uuid5(uuid.NAMESPACE_OID, event["metadata"]["name"]))
             text = json.dumps(event)
         return text.encode()
+
+
+def _diagnoses(texts: Iterable[bytes]) -> bytes:
+    """What a gateway says of these objects, none of which is unwell."""
+    uids = defaultdict(list)
+    for each in map(json.loads, texts):
+        verdict = Verdict("ok", "Running" if each["kind"] == "Pod" else "Ready")
+        if "deletionTimestamp" in each["metadata"]:
+            verdict = Verdict("busy", "Terminating")
+        elif each.get("status", {}).get("phase") == "Pending":
+            verdict = Verdict("busy", "Starting")
+        if each["kind"] != "Event":
+            uids[each["kind"], verdict].append(each["metadata"]["uid"])
+    return b"".join(lines.diagnoses(uids))
 
 
 def _node_name(number: int) -> str:

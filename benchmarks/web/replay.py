@@ -56,7 +56,7 @@ class Replay:
             return
         after = parse_qs(urlsplit(url).query).get("after")
         revision = int(after[0]) if after else self._listed_at
-        yield (b"" if after else self._lists) + lines.synced(revision, 0, [])
+        yield (lines.NO_DIAGNOSES if after else self._lists) + lines.synced(revision, 0, [])
         while not self._has_ended:
             with self._changed:
                 if revision == self._cluster.revision:

@@ -33,6 +33,7 @@ _SECTIONS: dict[str, dict[str, str]] = {
         "replace": "Replace objects with their manifests",
         "get": "List or print objects",
         "describe": "Show everything about an object, with its events",
+        "why": "Say why something is unwell, and what to do next",
         "delete": "Delete objects",
         "label": "Set or remove labels",
         "annotate": "Set or remove annotations",

@@ -75,13 +75,13 @@ def _cost(reason: Reason) -> float:
 
 
 def _change_for(rejection: NodeRejection, pod: Pod, state: SchedulingState) -> str:
-    """Returns "" if the scheduler still refuses. One rule about other pods can hide the next."""
+    """Returns "" if the scheduler still refuses. One change can bring up another constraint."""
     pod, (node, reasons), changes = copy.deepcopy(pod), rejection, list[str]()
     while True:
         new = [text for each in _distinct(reasons) if (text := _mend(pod, each)) not in changes]
         if not new or not all(new):
             return ""
-        changes += new
+        changes += dict.fromkeys(new)
         result = state.try_pod(pod)
         if isinstance(result, str):
             node = result

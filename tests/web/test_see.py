@@ -19,11 +19,6 @@ from tests.web.support import (
 
 SLEEP = ["sleep", "600"]
 PHONE: Any = {"width": 360, "height": 740}
-LONG_AGO = "2020-01-01T00:00:00Z"
-HEALTH = """async (objects) => {
-  const { healthOf } = await import("./cluster/health.js");
-  return objects.map(healthOf).map(({ level, label, cause }) => `${level} | ${label} | ${cause}`);
-}"""
 REVISION = "import('./cluster/state.js').then(({ cluster }) => cluster.revision)"
 
 
@@ -93,6 +88,16 @@ def test_lists_name_the_cause_of_each_problem_and_filter_by_it(page, api, namesp
     expect(page.get_by_role("row").nth(1)).to_contain_text("FailedScheduling")
     page.goto(f"#/object/Service/{namespace}/huge")
     expect(page.get_by_text(f"Nothing answers, because both {no_node}")).to_be_visible()
+    expect(page.get_by_text("Next step: Lower the pod's cpu request from 9999 to")).to_be_visible()
+
+    before = page.evaluate(REVISION)
+    api.request("DELETE", f"/apis/apps/v1/namespaces/{namespace}/deployments/huge")
+    expect(page.get_by_text("because no pod has the label app=huge.")).to_be_visible()
+    page.goto(f"{page.url}?at={before}")
+    expect(page.get_by_text("Next step: Lower the pod's cpu request")).to_be_visible()
+    page.get_by_text("Evidence").click()
+    expect(page.get_by_text(re.compile(r"^n2: cpu \w+ short"))).to_be_visible()
+    check_accessibility(page)
 
 
 def test_a_workload_shows_its_rollout_its_tree_and_its_end(page, api, namespace):
@@ -234,64 +239,3 @@ def test_a_viewer_is_told_what_is_empty_and_what_is_forbidden(open_page, api, na
     expect(page.get_by_role("link", name="Run", exact=True)).to_have_count(0)
     page.goto("#/object/Nonsense/-/any")
     expect(page.get_by_text("The cluster has no such kind")).to_be_visible()
-
-
-def pod(
-    state: Document, *, ready: Document | None = None, last: Document | None = None, **spec: Any
-) -> Document:
-    status = {
-        "phase": "Running",
-        "conditions": [{"type": "Ready", "status": "False", **(ready or {})}],
-        "containerStatuses": [{"name": "web", "state": state, "lastState": last or {}}],
-    }
-    containers = [{"name": "web", "image": "shop:2", **spec}]
-    return manifest("v1", "Pod", "any", spec={"nodeName": "n9", "containers": containers}, status=status)
-
-
-def test_problems_that_take_long_or_need_docker_have_causes_too(page):
-    running = {"running": {"startedAt": LONG_AGO}}
-    back_off = {"waiting": {"reason": "CrashLoopBackOff", "message": "back-off 10s"}}
-    killed = {"terminated": {"reason": "OOMKilled", "exitCode": 137}}
-    pull = {"reason": "ImagePullBackOff", "message": "cannot pull image shop:2: manifest unknown"}
-    silent = {"type": "Ready", "status": "Unknown", "message": "no heartbeat from its howbelet for 8 s"}
-    held = {"deletionTimestamp": LONG_AGO, "finalizers": ["example.com/hold"]}
-    lost = {"reason": "NodeLost", "message": "its volume is there"}
-    taken = [
-        {"type": "Ready", "status": "True"},
-        {"type": "IngressControllerReady", "status": "False", "message": "port 80 is taken"},
-    ]
-    backend = {"service": {"name": "gone", "port": {"number": 80}}}
-    cases = [
-        (pod({"waiting": {"reason": "ContainerCreating"}}), r"busy \| Starting \| $"),
-        (pod(running, ready={"status": "True"}), r"ok \| Running \| $"),
-        (
-            pod(back_off, last=killed, resources={"limits": {"memory": "16Mi"}}),
-            r"error .* its limit of 16Mi\.$",
-        ),
-        (pod({"waiting": pull}), r"error .* The image shop:2 does not exist in its registry\.$"),
-        (pod(running, readinessProbe={}), r"warning .* The readiness probe of container web fails\.$"),
-        (pod(running, readinessProbe={"initialDelaySeconds": 2**31 - 1}), r"busy \| Starting"),
-        (
-            pod(running, ready={"reason": "NodeNotReady"}),
-            r"error \| Node lost \| The node n9 is not ready\.$",
-        ),
-        (manifest("v1", "Node", "n9", status={"conditions": [silent]}), r"error .* No heartbeat from its"),
-        (
-            manifest("v1", "Node", "n9", status={"conditions": [silent | {"lastTransitionTime": LONG_AGO}]}),
-            r"error .* No heartbeat from its howbelet for \d+d\.$",
-        ),
-        (
-            manifest("v1", "Pod", "db-0", metadata=held, status=lost),
-            r"error \| Node lost \| Its volume is there\.$",
-        ),
-        (manifest("v1", "Node", "n9", status={"conditions": taken}), r"warning .* Port 80 is taken\.$"),
-        (manifest("v1", "Secret", "any", metadata=held), r"warning .* the finalizer example.com/hold\.$"),
-        (
-            manifest("networking.k8s.io/v1", "Ingress", "any", spec={"defaultBackend": backend}),
-            r"error .* The Service “gone” does not exist\.$",
-        ),
-    ]
-    page.goto("#/storage")
-    expect(page.get_by_role("heading", name="Storage", exact=True)).to_be_visible()
-    for found, (_, wanted) in zip(page.evaluate(HEALTH, [each for each, _ in cases]), cases, strict=True):
-        assert re.match(wanted, found), found

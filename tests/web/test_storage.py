@@ -4,12 +4,20 @@ from __future__ import annotations
 
 import json
 import re
+import time
+from collections import defaultdict
 
 from playwright.sync_api import expect
 
+from h9s.api.kinds import find_kind
+from h9s.api.kubernetes.documents import from_document
+from h9s.diagnosis.rules import diagnose
+from h9s.gateway.own_api.changes import lines
+from tests.unit.diagnosis.objects import snapshot_of
 from tests.web.support import Document, check_accessibility
-from tests.web.test_see import LONG_AGO, PHONE, REVISION, manifest, row
+from tests.web.test_see import PHONE, REVISION, manifest, row
 
+LONG_AGO = "2020-01-01T00:00:00Z"
 RESYNC = {"connection": "SyncTarget", "percentDone": 40, "secondsLeft": 150}
 
 
@@ -28,7 +36,11 @@ def volume(namespace: str, name: str, phase: str, message: str, peer: Document) 
 
 
 def add_to_past(page, items: list[Document]) -> None:
-    line = json.dumps({"type": "LIST", "items": items})
+    objects = [from_document(each, find_kind(each["kind"])).message for each in items]
+    snapshot, uids = snapshot_of(objects, now=time.time()), defaultdict(list)
+    for each in objects:
+        uids[type(each).__name__, diagnose(each, snapshot)].append(each.metadata.uid)
+    line = b"".join(lines.diagnoses(uids)).decode() + json.dumps({"type": "LIST", "items": items})
     page.route(
         re.compile(r"/changes\?.*\bat="), lambda route: route.fulfill(body=f"{line}\n{route.fetch().text()}")
     )

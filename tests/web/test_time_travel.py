@@ -39,7 +39,9 @@ def restore(page, *shown):
 
 def test_the_slider_shows_a_page_as_it_was_by_keyboard_and_mouse(page, api, namespace, create):
     api.delete(create("gone"))
-    deleted = latest(api)
+    # The cluster's latest revision may already be that of a renewed Lease.
+    history = f"/apis/h9s.io/v1/namespaces/{namespace}/revisions?fieldSelector=kind=configmap,name=gone"
+    deleted = api.request("GET", history)["items"][0]["revision"]
     create("later")
     page.goto(f"#/configuration?namespace={namespace}")
     gone, later = (page.get_by_role("link", name=name, exact=True) for name in ("gone", "later"))

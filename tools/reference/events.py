@@ -126,7 +126,7 @@ at once |
 | one of these is well again | 30 s |
 
 The message is JSON: `text` for the chat, `cluster`, and `alerts` with `status`, `kind`, `namespace`, `name`
-and `cause`.
+and `cause`. Where `howbectl why` has them, an alert also has `nextStep` and `evidence`.
 """
 
 

@@ -31,6 +31,7 @@ stored. Each line is a JSON object, with at most 64 KiB of objects or one larger
 | `resources` | built-in resources, with commas: `pods,deployments.apps` |
 | `after=REVISION` | go on after this revision, without lists, on any gateway |
 | `at=REVISION` | only the lists as they were at this revision |
+| `diagnoses=true` | also `DIAGNOSES` lines: for all objects before `SYNCED`, then as they change |
 
 `LIST` lines come first, then `SYNCED`, then `CHANGE` lines and a `BOOKMARK` each second. The `revision` of
 any line is safe for `after`; the events of an incomplete transaction are then repeated. Objects have no
@@ -41,6 +42,20 @@ The stream has what the user may both `list` and `watch`, and ends with 410 when
 beyond the last 10 minutes also needs `get` on `history`. The stream outlasts the loss of an apiserver or of
 the majority, but without a leader only an administrator can begin one. It ends with its gateway or its
 credential, and when the client has read nothing for 60 s.
+""",
+    "diagnoses": """\
+What `howbectl why` says. The list has all that is unwell, without the workloads that another one controls;
+with `-A` also nodes and backup targets. `kubectl get diagnosis deployment.web -o yaml` shows one, well or
+not.
+
+| field selector | meaning |
+|---|---|
+| `kind`, `name` | all objects of one kind, as kubectl spells it, or one of them; also those that are well |
+| `at` | as it was at a revision, `10m` (ago) or a time |
+
+An answer is made only from what the user may read. The numbers of each node need `list` on all that the
+scheduler reads: nodes, namespaces, storage, and all pods and disruption budgets. In `changes`, only the
+stream's resources count as readable.
 """,
     "failovers": """\
 The last 20 changes of the leader, until all replicas that saw them have restarted. On a cluster of `h9s up`,

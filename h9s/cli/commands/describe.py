@@ -12,6 +12,7 @@ from h9s.cli.describe.describer import describe
 from h9s.cli.describe.related import read_related
 from h9s.cli.history.revisions import parse_past_options, past_options, revision_at
 from h9s.cli.options import all_namespaces_option, command, pass_session, selector_option, targets_argument
+from h9s.cli.printers.verdicts import verdict_text
 from h9s.cli.resources.read import (
     Query,
     ReadResult,
@@ -23,7 +24,8 @@ from h9s.cli.resources.read import (
 from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session
 from h9s.concurrency.bounded import gather_bounded
-from h9s.errors import ForbiddenError
+from h9s.diagnosis.reading import Reader
+from h9s.errors import CompactedError, ForbiddenError, UnsupportedError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -43,7 +45,7 @@ def describe_command(
     at_revision: int | None,
     at: str | None,
 ) -> None:
-    """Show everything about objects, with their events.
+    """Show everything about objects, with their events, and why one is unwell.
 
     \b
     howbectl describe pod web
@@ -64,9 +66,20 @@ def describe_command(
             click.echo(nothing_found(found, query.namespace), err=True)
         related = await gather_bounded(read_related(client, message, revision) for message in objects)
         texts = [describe(message, each, session.now) for message, each in zip(objects, related, strict=True)]
+        then = point.time or (await _time_of(client, revision) if revision else session.now)
+        for index, verdict in enumerate(await Reader(client, revision=revision, now=then).diagnose(objects)):
+            texts[index] += verdict_text("Diagnosis", verdict, brief=True) if verdict.cause else ""
         click.echo("\n\n".join(texts), nl=False)
 
     session.run(work)
+
+
+async def _time_of(client: Client, revision: int) -> float:
+    """Return when a revision was written; now if the cluster cannot tell."""
+    try:
+        return (await client.history.point(revision=revision)).time
+    except (CompactedError, ForbiddenError, UnsupportedError):
+        return client.clock.wall()
 
 
 async def _read(client: Client, targets: Sequence[Target], query: Query) -> list[ReadResult]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from contextlib import aclosing
 from datetime import UTC, datetime
@@ -14,23 +15,29 @@ from h9s.api.kinds import ApiObject
 from h9s.api.labels import Selector
 from h9s.cli.describe.containers import add_pod_template
 from h9s.cli.describe.description import Section
-from h9s.cli.errors import CommandError
+from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.history import rollouts
 from h9s.cli.options import group, pass_session, selector_option, targets_argument, timeout_option
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.printers.tables import align
+from h9s.cli.printers.verdicts import verdict_text
 from h9s.cli.resources.read import Query, check_query, read_targets, watch_object
 from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.resources.waiting import waiting_for
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
 from h9s.client.served_objects import get_object
-from h9s.errors import NotFoundError, UsageError
+from h9s.concurrency.tasks import abandon, cancel_and_wait
+from h9s.diagnosis.reading import Reader
+from h9s.diagnosis.rollouts import RolledOut, progress
+from h9s.errors import H9sError, NotFoundError, RefusedError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
 _KINDS = (apps_pb2.Deployment, apps_pb2.StatefulSet, apps_pb2.DaemonSet)
+#: A rollout that stands still is diagnosed after the first number of seconds, then ever more rarely.
+_FIRST_LOOK, _RAREST_LOOK = 0.5, 8.0
 
 _targets_argument = targets_argument("KIND [NAME]... | KIND/NAME...", required=True)
 
@@ -77,7 +84,7 @@ def _title(target: Target) -> str:
 
 async def _read_revisions(client: Client, target: Target, namespace: str) -> dict[int, rollouts.Revision]:
     cls: Any = target.kind.message
-    rolled_out: rollouts.RolledOut = await get_object(client, cls, target.name, namespace)
+    rolled_out: RolledOut = await get_object(client, cls, target.name, namespace)
     kept_in: Any = apps_pb2.ReplicaSet if cls is apps_pb2.Deployment else apps_pb2.ControllerRevision
     selector = str(Selector.from_label_selector(rolled_out.spec.selector))
     listing = await client.list(kept_in, rolled_out.metadata.namespace, label_selector=selector)
@@ -96,7 +103,10 @@ async def _read_revisions(client: Client, target: Target, namespace: str) -> dic
 @timeout_option(0.0, "How long to wait; 0 means no limit.")
 @pass_session
 def _status(session: Session, targets: tuple[str, ...], selector: str, watch: bool, timeout: float) -> None:
-    """Follow rollouts until they are complete; fails if one fails."""
+    """Follow rollouts until they are complete; fails if one fails.
+
+    What holds a rollout up, and the next step, go to standard error.
+    """
     wanted = _parse_workloads(targets, session, selector)
 
     async def work(client: Client) -> None:
@@ -110,18 +120,50 @@ def _status(session: Session, targets: tuple[str, ...], selector: str, watch: bo
 
 
 async def _follow(client: Client, target: Target, namespace: str, *, watch: bool) -> None:
-    last_message = ""
+    last_message = last_cause = ""
     kind: Any = target.kind.message
-    async with aclosing(watch_object(client, kind, target.name, namespace)) as current_states:
-        async for current in current_states:
-            if current is None:
-                raise NotFoundError(f'{target.kind.resource} "{target.name}" not found')
-            progress = rollouts.progress(current)
-            if progress.message != last_message:
-                click.echo(progress.message)
-                last_message = progress.message
-            if progress.done or not watch:
+
+    async def explain(workload: RolledOut) -> None:
+        nonlocal last_cause
+        try:
+            [verdict] = await Reader(client).diagnose([workload])
+        except H9sError as error:
+            print_warning(f"cannot tell what holds {_title(target)} up: {error.message}")
+            return
+        # While it watches, pods that only start are no news.
+        is_news = verdict.is_unwell or verdict.label == "Paused" or (verdict.next_step and not watch)
+        if is_news and verdict.cause != last_cause:
+            last_cause = verdict.cause
+            click.echo(verdict_text(_title(target), verdict, brief=True), err=True, nl=False)
+
+    async def keep_explaining(workload: RolledOut) -> None:
+        pause = _FIRST_LOOK
+        while True:
+            await asyncio.sleep(pause)
+            await explain(workload)
+            pause = min(2 * pause, _RAREST_LOOK)
+
+    async with aclosing(watch_object(client, kind, target.name, namespace)) as states:
+        current = await anext(states)
+        while current is not None:
+            try:
+                state = progress(current)
+            except RefusedError:
+                await explain(current)
+                raise
+            if state.message != last_message:
+                click.echo(last_message := state.message)
+            if state.done:
                 return
+            if not watch:
+                await explain(current)
+                return
+            abandon(explaining := asyncio.create_task(keep_explaining(current)))
+            try:
+                current = await anext(states)
+            finally:
+                await cancel_and_wait(explaining)
+    raise NotFoundError(f'{target.kind.resource} "{target.name}" not found')
 
 
 @rollout_command.command("history")
@@ -209,7 +251,7 @@ def _update_all(
     print_reports(session.run(work))
 
 
-def _require_not_paused(current: rollouts.RolledOut) -> None:
+def _require_not_paused(current: RolledOut) -> None:
     if isinstance(current, apps_pb2.Deployment) and current.spec.paused:
         name = current.metadata.name
         raise CommandError(f'deployment "{name}" is paused: `howbectl rollout resume deploy/{name}` first')

@@ -19,10 +19,12 @@ from h9s.cli.errors import print_warning
 from h9s.cli.options import group, if_revision_option, pass_session, timeout_option
 from h9s.cli.plans import Question
 from h9s.cli.printers.objects import print_document, print_reports
-from h9s.cli.printers.tables import align
+from h9s.cli.printers.tables import align, printable
 from h9s.cli.session import Session
 from h9s.cli.stacks import tables
-from h9s.cli.stacks.waiting import read_pods, wait_for_services
+from h9s.cli.stacks.waiting import wait_for_services
+from h9s.diagnosis.reading import Reader
+from h9s.diagnosis.verdict import one_line
 from h9s.errors import ForbiddenError, UsageError
 from h9s.programs.command_line import combined
 from h9s.stacks.members import (
@@ -32,6 +34,7 @@ from h9s.stacks.members import (
     no_such_stack,
     plain_name,
     read_members,
+    service_of,
     was_deployed,
 )
 
@@ -69,7 +72,7 @@ def _stack(session: Session, name: str) -> Stack:
     return Stack(name, session.explicit_namespace or plain_name(name))
 
 
-async def _existing(session: Session, client: Client, name: str) -> Stack:
+async def existing_stack(session: Session, client: Client, name: str) -> Stack:
     """Whoever may not look into the namespace of its name has it in their own, where `stack ls` looks."""
     stack = _stack(session, name)
     if not session.explicit_namespace:
@@ -265,7 +268,7 @@ def _services(session: Session, name: str, quiet: bool, output: str) -> None:
     """List the services of a stack, with their published ports."""
 
     async def work(client: Client) -> list[list[str]]:
-        stack = await _existing(session, client, name)
+        stack = await existing_stack(session, client, name)
         members = await read_members(client, stack, (*WORKLOAD_KINDS, Service))
         if not members:
             raise await no_such_stack(client, stack)
@@ -281,14 +284,22 @@ def _services(session: Session, name: str, quiet: bool, output: str) -> None:
 def _ps(session: Session, name: str, quiet: bool, output: str) -> None:
     """List the pods of a stack, and what keeps them from being ready."""
 
-    async def work(client: Client) -> list[list[str]]:
-        stack = await _existing(session, client, name)
-        pods, events = await read_pods(client, stack)
+    async def work(client: Client) -> None:
+        stack = await existing_stack(session, client, name)
+        pods = (await client.list(Pod, stack.namespace, label_selector=stack.selector)).items
         if not pods and not await read_members(client, stack, WORKLOAD_KINDS):
             raise await no_such_stack(client, stack)
-        return tables.pod_rows(pods, events, session.now)
+        verdicts = await Reader(client).diagnose(pods)
+        _print_rows(tables.pod_rows(pods, verdicts, session.now), quiet=quiet, output=output)
+        steps = {
+            service_of(pod): each.next_step
+            for pod, each in zip(pods, verdicts, strict=True)
+            if each.is_unwell
+        }
+        for service, step in () if quiet else steps.items():
+            click.echo(printable(f"Next step for {service}: {one_line(step)}"), err=True)
 
-    _print_rows(session.run(work), quiet=quiet, output=output)
+    session.run(work)
 
 
 def _print_rows(table: Sequence[Sequence[str]], *, quiet: bool, output: str) -> None:
@@ -314,7 +325,7 @@ def _remove(session: Session, names: tuple[str, ...], volumes: bool, detach: boo
     custom_kinds = session.kinds.custom_kinds()
 
     async def work(client: Client) -> None:
-        stacks = [await _existing(session, client, name) for name in dict.fromkeys(names)]
+        stacks = [await existing_stack(session, client, name) for name in dict.fromkeys(names)]
         for stack in stacks:
             if not await read_members(client, stack):
                 raise await no_such_stack(client, stack)

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from h9s._pb import core_pb2, probes_pb2, volumes_pb2
 from h9s.api.storage import nfs_export
 from h9s.cli.describe.description import Section
-from h9s.presentation.columns.column import NONE, UNKNOWN
-from h9s.syntax import int_or_string
+from h9s.diagnosis.readiness import action_text
+from h9s.presentation.columns.column import NONE
 
 
 def add_pod_template(section: Section, template: core_pb2.PodTemplateSpec) -> None:
@@ -70,23 +70,6 @@ def probe_text(probe: probes_pb2.Probe) -> str:
         f"period={probe.period_seconds or 10}s #success={probe.success_threshold or 1} "
         f"#failure={probe.failure_threshold or 3}"
     )
-
-
-def action_text(action: probes_pb2.Probe | probes_pb2.LifecycleHandler) -> str:
-    """Return the action of a probe or hook; `<unknown>` if it has none."""
-    if action.HasField("exec"):
-        return f"exec [{' '.join(action.exec.command)}]"
-    if action.HasField("http_get"):
-        get = action.http_get
-        scheme = (get.scheme or "HTTP").lower()
-        return f"http-get {scheme}://{get.host}:{int_or_string.text(get.port)}/{get.path.removeprefix('/')}"
-    if action.HasField("tcp_socket"):
-        return f"tcp-socket {action.tcp_socket.host}:{int_or_string.text(action.tcp_socket.port)}"
-    if isinstance(action, probes_pb2.LifecycleHandler):
-        return f"sleep {action.sleep.seconds}s" if action.HasField("sleep") else UNKNOWN
-    if action.HasField("grpc"):
-        return f"grpc <pod>:{action.grpc.port} {action.grpc.service}".rstrip()
-    return UNKNOWN
 
 
 def add_environment(section: Section, container: core_pb2.Container) -> None:

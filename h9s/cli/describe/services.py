@@ -5,7 +5,8 @@ from __future__ import annotations
 from h9s._pb import services_pb2
 from h9s.api.services import selects_pods
 from h9s.cli.describe.description import Description
-from h9s.cli.describe.endpoints import endpoint_rows, missing_pods, no_match_hint, ready_text, target_text
+from h9s.cli.describe.endpoints import endpoint_rows, missing_pods, ready_text, target_text
+from h9s.diagnosis.readiness import no_match_hint
 from h9s.presentation.columns.column import NONE, joined
 from h9s.presentation.columns.networking import external_address, service_address
 from h9s.syntax import int_or_string

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 
-from h9s._pb.core_pb2 import Event, Pod, PodTemplateSpec
+from h9s._pb.core_pb2 import Pod, PodTemplateSpec
 from h9s._pb.services_pb2 import Service
 from h9s.api.kinds import ApiObject
 from h9s.api.stacks import SERVICE_LABEL, for_container
-from h9s.cli.stacks.progress import mode_of, pod_problem, replicas_of, service_state
+from h9s.diagnosis.stacks import is_up, mode_of, replicas_of
+from h9s.diagnosis.verdict import Verdict, one_line
 from h9s.presentation.columns.column import cell_text
 from h9s.presentation.columns.pods import pod_ready, pod_restarts, pod_status
 from h9s.stacks.members import Workload, service_of, stack_of
@@ -26,7 +27,7 @@ def stack_rows(objects: Sequence[ApiObject], pods: Sequence[Pod], now: float) ->
     rows = [["NAME", "SERVICES", "UP", "NAMESPACE", "AGE"]]
     for (name, namespace), workloads in sorted(stacks.items()):
         own = [pod for pod in pods if (stack_of(pod), pod.metadata.namespace) == (name, namespace)]
-        up = sum(service_state(each, own, ()).is_up for each in workloads)
+        up = sum(is_up(each, own) for each in workloads)
         created = min(each.metadata.creation_timestamp.seconds for each in workloads)
         rows.append([name, str(len(workloads)), str(up), namespace, human_duration(now - created)])
     return rows
@@ -63,11 +64,12 @@ def _images(pod: Pod | PodTemplateSpec, service: str) -> dict[str, str]:
     return named or {service: pod.spec.containers[0].image}
 
 
-def pod_rows(pods: Sequence[Pod], warnings: Sequence[Event], now: float) -> list[list[str]]:
+def pod_rows(pods: Sequence[Pod], verdicts: Sequence[Verdict], now: float) -> list[list[str]]:
     """One row for each pod, with what keeps it from being ready."""
     rows = [["NAME", "SERVICE", "IMAGE", "NODE", "READY", "STATUS", "RESTARTS", "AGE", "ERROR"]]
-    for pod in sorted(pods, key=lambda pod: (service_of(pod), pod.metadata.name)):
-        problem, images = pod_problem(pod, warnings), _images(pod, service_of(pod))
+    judged = zip(pods, verdicts, strict=True)
+    for pod, verdict in sorted(judged, key=lambda each: (service_of(each[0]), each[0].metadata.name)):
+        images = _images(pod, service_of(pod))
         rows.append(
             [
                 pod.metadata.name,
@@ -78,7 +80,7 @@ def pod_rows(pods: Sequence[Pod], warnings: Sequence[Event], now: float) -> list
                 pod_status(pod),
                 cell_text(pod_restarts(pod), now),
                 human_duration(now - pod.metadata.creation_timestamp.seconds),
-                problem.text if problem else "",
+                one_line(verdict.cause),
             ]
         )
     return rows

@@ -10,12 +10,14 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s._pb import api_pb2
-from h9s._pb.core_pb2 import Event, Pod
+from h9s._pb.core_pb2 import Event
 from h9s._pb.services_pb2 import Service
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
-from h9s.cli.stacks.progress import Problem, ServiceState, service_state
 from h9s.concurrency.time_limit import time_limit
+from h9s.diagnosis.reading import Reader
+from h9s.diagnosis.stacks import ServiceState, service_state
+from h9s.diagnosis.verdict import Verdict, one_line
 from h9s.errors import ForbiddenError, H9sError
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
 
@@ -28,15 +30,6 @@ INTERVAL = 0.5
 #: that one which exits at once does not count as up.
 SETTLE_SECONDS = 2.0
 _LOG_LINES, _LOG_BYTES, _LOG_SECONDS = 5, 2000, 3.0
-
-
-async def read_pods(client: Client, stack: Stack) -> tuple[list[Pod], list[Event]]:
-    """Return the pods of a stack, and the warnings of its namespace if the user may read them."""
-    pods = (await client.list(Pod, stack.namespace, label_selector=stack.selector)).items
-    try:
-        return pods, (await client.list(Event, stack.namespace, field_selector="type=Warning")).items
-    except ForbiddenError:
-        return pods, []
 
 
 async def wait_for_services(
@@ -57,6 +50,9 @@ async def wait_for_services(
             if said.get(state.name) != (line := _line(state)):
                 said[state.name] = line
                 click.echo(printable(line))
+                if state.problem and state.problem.is_unwell and not state.has_failed:
+                    for step in await _next_step(client, stack, state):
+                        click.echo(printable(step), err=True)
         is_late = bool(timeout) and now - began >= timeout
         if all(state.is_up for state in states):
             if now - steady_since >= settle or is_late:
@@ -69,28 +65,43 @@ async def wait_for_services(
 
 async def _warn_of_ports_in_use(client: Client, stack: Stack) -> None:
     """Only a node's proxy knows that a program of its machine has a published port."""
-    _, warnings = await read_pods(client, stack)
-    events = [event for event in warnings if event.reason == "PortInUse"]
+    try:
+        events = (await client.list(Event, stack.namespace, field_selector="reason=PortInUse")).items
+    except ForbiddenError:
+        return
     for service in await read_members(client, stack, [Service]) if events else ():
         for text in sorted({e.message for e in events if e.involved_object.uid == service.metadata.uid}):
             print_warning(printable(f"service {service_of(service)} may not be reached: {text}"))
 
 
-async def _read_states(client: Client, stack: Stack, services: Sequence[str]) -> list[ServiceState]:
+async def _read_states(
+    client: Client, stack: Stack, services: Sequence[str], *, asks_scheduler: bool = False
+) -> list[ServiceState]:
+    """`asks_scheduler` reads the whole cluster for a pod that finds no node: too much for every look."""
     members = await read_members(client, stack, WORKLOAD_KINDS)
     workloads = {service_of(each): each for each in members if isinstance(each, Workload)}
     if gone := [name for name in services if name not in workloads]:
         raise CommandError(f"service {gone[0]} of stack {stack.name} was deleted meanwhile")
-    pods, warnings = await read_pods(client, stack)
-    return [service_state(workloads[name], pods, warnings, deploying=True) for name in services]
+    reader = Reader(client, asks_scheduler=asks_scheduler)
+    return await reader.ask_each(service_state, [workloads[name] for name in services])
 
 
 def _line(state: ServiceState) -> str:
     if state.is_up:
         return f"{state.name}: {state.replicas}, up"
     word = "failed" if state.has_failed else "waiting"
-    cause = f": {' '.join(state.problem.text.split())}" if state.problem else ""
+    cause = f": {one_line(state.problem.cause)}" if state.problem else ""
     return f"{state.name}: {state.replicas}, {word}{cause}"
+
+
+async def _next_step(client: Client, stack: Stack, state: ServiceState) -> list[str]:
+    if state.problem and state.problem.label == "Unschedulable":
+        [state] = await _read_states(client, stack, [state.name], asks_scheduler=True)
+    return (
+        [f"    next step: {one_line(state.problem.next_step)}"]
+        if state.problem and state.problem.next_step
+        else []
+    )
 
 
 async def _explain(client: Client, stack: Stack, states: Sequence[ServiceState]) -> str:
@@ -99,17 +110,18 @@ async def _explain(client: Client, stack: Stack, states: Sequence[ServiceState])
         if not state.is_up:
             lines.append(f"  {_line(state)}")
             lines += [f"    | {line}" for line in await _end_of_log(client, stack, state.problem)]
+            lines += await _next_step(client, stack, state)
     return "\n".join([*lines, f"`howbectl stack ps {stack.arguments}` shows its pods."])
 
 
-async def _end_of_log(client: Client, stack: Stack, problem: Problem | None) -> list[str]:
-    if problem is None or not problem.container:
+async def _end_of_log(client: Client, stack: Stack, problem: Verdict | None) -> list[str]:
+    if problem is None or problem.log is None:
         return []
     request = api_pb2.LogsRequest(
         namespace=stack.namespace,
-        pod=problem.pod,
-        container=problem.container,
-        previous=problem.previous,
+        pod=problem.log.pod,
+        container=problem.log.container,
+        previous=problem.log.previous,
         tail_lines=_LOG_LINES,
     )
     data = b""

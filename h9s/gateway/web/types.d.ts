@@ -53,10 +53,13 @@ interface Health {
   label: string;
   /** A sentence, or "". */
   cause: string;
-  /** The cause as a part of another sentence. */
-  clause: string;
-  /** Of a pod: the part of `clause` that an owner's cause quotes. */
-  detail?: string;
+  /** False for a ConfigMap, say. */
+  hasState: boolean;
+  nextStep?: string;
+  evidence?: string[];
+  chain?: { kind: string; namespace: string; name: string }[];
+  nodes?: { name: string; fails: string[] }[];
+  unseen?: string[];
 }
 
 /** In cores and bytes. */

@@ -50,6 +50,15 @@ class Reader:
         self.response = response
         self.lists = {}
         self.synced = {}
+        self.diagnoses = {}
+
+    def note(self, line):
+        self.diagnoses |= {uid: each for each in line.get("diagnoses", ()) for uid in each["uids"]}
+
+    async def diagnosis(self, obj, state):
+        while self.diagnoses.get(obj["metadata"]["uid"], {}).get("state") != state:
+            self.note(await self.line())
+        return self.diagnoses[obj["metadata"]["uid"]]
 
     async def line(self, condition=lambda line: line["type"] != "BOOKMARK"):
         async with asyncio.timeout(30):
@@ -84,6 +93,9 @@ async def stream(https, resources, headers=None, **params):
         reader = Reader(response)
         while (line := await reader.line())["type"] == "LIST":
             reader.lists.setdefault(line["resource"], []).extend(line["items"])
+        while line["type"] == "DIAGNOSES":
+            reader.note(line)
+            line = await reader.line()
         reader.synced = line
         yield reader
 
@@ -391,3 +403,53 @@ async def test_without_a_leader_an_admin_gets_what_an_apiserver_knows(https, api
         apiserver.store.set_leadership(leadership)
         await create_pod(https, "default", "new")
         assert await reader.events(1) == [("ADDED", "pods", "new")]
+
+
+async def create_ingress(https, namespace):
+    """It lacks its Service and its Secret."""
+    spec = {
+        "defaultBackend": {"service": {"name": "web", "port": {"number": 80}}},
+        "tls": [{"secretName": "tls"}],
+    }
+    path = f"/apis/networking.k8s.io/v1/namespaces/{namespace}/ingresses"
+    return await created(https, path, {"metadata": {"name": "front"}, "spec": spec})
+
+
+async def create_service(https, namespace):
+    service = {"metadata": {"name": "web"}, "spec": {"type": "ExternalName", "externalName": "web.example"}}
+    await created(https, f"/api/v1/namespaces/{namespace}/services", service)
+
+
+DIAGNOSED = "ingresses,services,secrets,events"
+
+
+async def test_diagnoses_follow_other_objects_also_after_a_resume_and_in_the_past(https):
+    ingress = await create_ingress(https, "default")
+    async with stream(https, DIAGNOSED, diagnoses="true") as reader:
+        assert reader.diagnoses[ingress["metadata"]["uid"]]["state"] == "No Service"
+        await create_service(https, "default")
+        assert "create secret tls" in (await reader.diagnosis(ingress, "No certificate"))["nextStep"]
+    for when, state in (("after", "No certificate"), ("at", "No Service")):
+        async with stream(https, DIAGNOSED, diagnoses="true", **{when: reader.synced["revision"]}) as again:
+            assert again.diagnoses[ingress["metadata"]["uid"]]["state"] == state
+            assert bool(again.lists) == (when == "at")
+
+
+async def test_diagnoses_tell_a_hidden_object_from_a_missing_one(https, bob):
+    ingresses = {name: await create_ingress(https, name) for name in ("a", "b", "default")}
+    for namespace, role in (("a", "view"), ("b", "edit")):
+        await create_service(https, namespace)
+        await bind(https, namespace, role)
+    async with stream(bob, DIAGNOSED, diagnoses="true") as reader:
+        assert (await reader.diagnosis(ingresses["a"], "Ready"))["unseen"] == ["secrets"]
+        assert "unseen" not in await reader.diagnosis(ingresses["b"], "No certificate")
+        assert ingresses["default"]["metadata"]["uid"] not in reader.diagnoses
+
+    async def asked(path):
+        async with bob.session.get(f"/apis/h9s.io/v1/{path}") as response:
+            return await response.json()
+
+    assert (await asked("namespaces/a/diagnoses/ingress.front"))["unseen"] == ["secrets"]
+    assert "ingress.front" in names_in(await asked("namespaces/b/diagnoses"))
+    for path in ("diagnoses", "namespaces/default/diagnoses/ingress.front", "namespaces/a/diagnoses/node.n1"):
+        assert (await asked(path))["code"] == 403

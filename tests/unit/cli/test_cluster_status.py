@@ -6,7 +6,8 @@ import yaml
 
 from h9s._pb import cluster_pb2, coordination_pb2, core_pb2
 from h9s.cli.cluster_status import ClusterView, component_rows, components_of
-from h9s.cli.commands.notify.problems import node_problems
+from h9s.diagnosis.alerts import problem_of
+from h9s.diagnosis.snapshot import Snapshot
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import START, FakeCluster
 from tests.unit.cli.objects import node
@@ -122,5 +123,7 @@ def test_a_component_that_fails_and_a_node_under_pressure_say_why() -> None:
     found = {one.name: (one.state, one.message) for one in components_of([machine], [], now=START)}
     assert found["howbe-ingress"] == ("failing", "port 80 is taken")
     assert found["howbelet"] == ("ready", "DiskPressure: 1Gi is free")
-    assert [one.cause for one in node_problems([machine]).values()] == ["port 80 is taken; 1Gi is free"]
-    assert not node_problems([_machine("n2", ingress="True")])
+    problem = problem_of(machine, Snapshot(START))
+    assert problem is not None
+    assert problem.cause == "port 80 is taken; 1Gi is free"
+    assert not problem_of(_machine("n2", ingress="True"), Snapshot(START))

@@ -3,7 +3,8 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb import probes_pb2
-from h9s.cli.describe.containers import action_text, probe_text
+from h9s.cli.describe.containers import probe_text
+from h9s.diagnosis.readiness import action_text
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.objects import pod

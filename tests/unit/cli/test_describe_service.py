@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from h9s._pb import core_pb2, network_pb2, services_pb2
-from h9s.cli.describe.endpoints import no_match_hint, why_not_ready
+from h9s.diagnosis.readiness import no_match_hint, why_not_ready
 from h9s.syntax import int_or_string
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import START, FakeCluster

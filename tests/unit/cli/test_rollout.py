@@ -3,8 +3,8 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb import apps_pb2
-from h9s.cli.errors import CommandError
-from h9s.cli.history import rollouts
+from h9s.diagnosis.rollouts import Progress, progress
+from h9s.errors import RefusedError
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import START, FakeCluster
 from tests.unit.cli.objects import deployment, replica_set
@@ -36,21 +36,21 @@ def _rolling(*, updated: int, total: int, available: int) -> apps_pb2.Deployment
     ],
 )
 def test_deployment_progress(updated: int, total: int, available: int, message: str) -> None:
-    progress = rollouts.progress(_rolling(updated=updated, total=total, available=available))
-    assert progress == rollouts.Progress(message, done=False)
+    found = progress(_rolling(updated=updated, total=total, available=available))
+    assert found == Progress(message, done=False)
 
 
 def test_a_status_of_an_older_generation_does_not_count() -> None:
     stale = deployment()
     stale.metadata.generation = 2
-    assert not rollouts.progress(stale).done
+    assert not progress(stale).done
 
 
 def test_a_rollout_that_has_exceeded_its_deadline_has_failed() -> None:
     stuck = _rolling(updated=1, total=4, available=3)
     stuck.status.conditions.add(type="Progressing", status="False", reason="ProgressDeadlineExceeded")
-    with pytest.raises(CommandError, match="exceeded its progress deadline"):
-        rollouts.progress(stuck)
+    with pytest.raises(RefusedError, match="exceeded its progress deadline"):
+        progress(stuck)
 
 
 def test_status_waits_until_the_rollout_is_complete(cluster: FakeCluster, howbectl: Howbectl) -> None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb import apps_pb2
-from h9s.cli.errors import CommandError
-from h9s.cli.history import rollouts
+from h9s.diagnosis.rollouts import Progress, progress
+from h9s.errors import RefusedError
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.workload_objects import controller_revision, daemon_set, stateful_set
@@ -14,49 +14,47 @@ from tests.unit.cli.workload_objects import controller_revision, daemon_set, sta
 
 def test_stateful_set_progress() -> None:
     db = stateful_set()
-    assert rollouts.progress(db).message == "statefulset rolling update complete 3 pods at revision db-r1..."
-    assert rollouts.progress(db).done
+    assert progress(db).message == "statefulset rolling update complete 3 pods at revision db-r1..."
+    assert progress(db).done
     db.status.update_revision, db.status.updated_replicas = "db-r2", 1
-    assert rollouts.progress(db) == rollouts.Progress(
+    assert progress(db) == Progress(
         "waiting for statefulset rolling update to complete 1 pods at revision db-r2...", done=False
     )
     db.status.ready_replicas = 2
-    assert rollouts.progress(db).message == "Waiting for 1 pods to be ready..."
+    assert progress(db).message == "Waiting for 1 pods to be ready..."
     db.metadata.generation = 2
-    assert rollouts.progress(db).message == "Waiting for statefulset spec update to be observed..."
+    assert progress(db).message == "Waiting for statefulset spec update to be observed..."
 
 
 def test_partitioned_rollout_progress() -> None:
     db = stateful_set()
     db.spec.update_strategy.rolling_update.partition = 1
     db.status.update_revision, db.status.updated_replicas = "db-r2", 1
-    assert rollouts.progress(db) == rollouts.Progress(
+    assert progress(db) == Progress(
         "Waiting for partitioned roll out to finish: 1 out of 2 new pods have been updated...", done=False
     )
     db.status.updated_replicas = 2
-    assert rollouts.progress(db) == rollouts.Progress(
+    assert progress(db) == Progress(
         "partitioned roll out complete: 2 new pods have been updated...", done=True
     )
 
 
 def test_daemon_set_progress() -> None:
     agent = daemon_set()
-    assert rollouts.progress(agent) == rollouts.Progress(
-        'daemon set "agent" successfully rolled out', done=True
-    )
+    assert progress(agent) == Progress('daemon set "agent" successfully rolled out', done=True)
     agent.status.number_available = 2
-    assert rollouts.progress(agent).message.endswith("2 of 3 updated pods are available...")
+    assert progress(agent).message.endswith("2 of 3 updated pods are available...")
     agent.status.updated_number_scheduled = 1
-    assert rollouts.progress(agent).message.endswith("1 out of 3 new pods have been updated...")
+    assert progress(agent).message.endswith("1 out of 3 new pods have been updated...")
     agent.metadata.generation = 2
-    assert not rollouts.progress(agent).done
+    assert not progress(agent).done
 
 
 def test_status_needs_rolling_updates() -> None:
     agent = daemon_set()
     agent.spec.update_strategy.type = "OnDelete"
-    with pytest.raises(CommandError, match="only available for the strategy RollingUpdate"):
-        rollouts.progress(agent)
+    with pytest.raises(RefusedError, match="only available for the strategy RollingUpdate"):
+        progress(agent)
 
 
 @pytest.fixture

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Any
 
 import pytest
 
@@ -13,7 +14,7 @@ from h9s._pb.services_pb2 import Service
 from h9s.api.kinds import APPLICATIONS_LEVEL
 from h9s.cli.stacks import waiting
 from h9s.client.client import Client
-from h9s.stacks.members import Stack
+from h9s.stacks.members import Stack, read_members
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.objects import pod
@@ -60,6 +61,7 @@ def lacks_image(_: FakeCluster, found: core_pb2.Pod) -> None:
 
 
 def fits_nowhere(_: FakeCluster, found: core_pb2.Pod) -> None:
+    found.spec.node_name, found.status.phase = "", "Pending"
     found.status.conditions.add(type="PodScheduled", status="False", message="no node has the memory")
 
 
@@ -73,9 +75,9 @@ def is_unhealthy(cluster: FakeCluster, found: core_pb2.Pod) -> None:
 @pytest.mark.parametrize(
     ("harm", "cause"),
     [
-        (crashes, "it exited with code 3"),
+        (crashes, "container web exits with code 3"),
         (lacks_image, "no such image"),
-        (fits_nowhere, "no node has the memory"),
+        (fits_nowhere, "no node can take it: no node has the memory"),
         (is_unhealthy, "Readiness probe failed"),
     ],
 )
@@ -89,6 +91,7 @@ def test_the_cause_is_named(
     result = howbectl(f"{DEPLOY} --timeout=1ms", stdin=WEB)
     assert result.exit_code == 1
     assert f"web: 0/1, waiting: {cause}" in result.stderr
+    assert "\n    next step: " in result.stderr
     assert ("| no \\x1b[2Jdatabase" in result.stderr) == (harm is crashes)
     assert howbectl("stack ps shop").lines[1].endswith(cause)
 
@@ -116,13 +119,12 @@ def test_a_service_that_is_ready_only_for_a_moment_is_not_up(
     howbectl(f"{DEPLOY} -d", stdin=WEB)
     monkeypatch.setattr(waiting, "SETTLE_SECONDS", 3600)
     happenings = iter([lambda: set_ready(cluster, 1), lambda: None, lambda: set_ready(cluster, 0)])
-    read_pods = waiting.read_pods
 
-    async def look(client: Client, stack: Stack) -> object:
+    async def look(client: Client, stack: Stack, kinds: Any) -> object:
         next(happenings, lambda: cluster.remove(cluster.stored(Deployment, "web", "shop")))()
-        return await read_pods(client, stack)
+        return await read_members(client, stack, kinds)
 
-    monkeypatch.setattr(waiting, "read_pods", look)
+    monkeypatch.setattr(waiting, "read_members", look)
     result = howbectl(DEPLOY, stdin=WEB.replace("web:1", "web:2"))
     assert result.lines[-2:] == ["web: 1/1, up", "web: 0/1, waiting"]
     assert "service web of stack shop was deleted meanwhile" in result.stderr
@@ -133,15 +135,15 @@ def test_a_failed_job_ends_the_waiting(
 ) -> None:
     created = howbectl(f"{DEPLOY} -d", stdin=JOB).lines
     [name] = [line.split()[0].removeprefix("job.batch/") for line in created if line.startswith("job")]
-    read_pods = waiting.read_pods
 
-    async def look(client: Client, stack: Stack) -> object:
+    async def look(client: Client, stack: Stack, kinds: Any) -> object:
+        members = await read_members(client, stack, kinds)
         job = cluster.stored(Job, name, "shop")
         job.status.conditions.add(type="Failed", status="True", message="too many failures")
         cluster.put(job)
-        return await read_pods(client, stack)
+        return members
 
-    monkeypatch.setattr(waiting, "read_pods", look)
+    monkeypatch.setattr(waiting, "read_members", look)
     assert "web: 0/1 completed, failed: too many failures" in howbectl(DEPLOY, stdin=JOB).stderr
 
 
@@ -152,7 +154,7 @@ def put_lost_pod(cluster: FakeCluster) -> None:
     cluster.put(found)
 
 
-@pytest.mark.parametrize(("updated", "said"), [(3, "up"), (1, "waiting: node n1 is not ready")])
+@pytest.mark.parametrize(("updated", "said"), [(3, "up"), (1, "waiting: the node n1 is not ready")])
 def test_a_global_service_is_up_without_a_lost_node(
     howbectl: Howbectl, cluster: FakeCluster, updated: int, said: str
 ) -> None:

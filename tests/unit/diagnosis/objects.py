@@ -2,10 +2,13 @@
 
 from google.protobuf.json_format import ParseDict
 
-from h9s._pb import core_pb2
-from h9s.api.kinds import kind_of
+from h9s._pb import apps_pb2, batch_pb2, core_pb2
+from h9s.api.kinds import KINDS, kind_of
+from h9s.diagnosis.snapshot import Query, Snapshot
+from tests.unit.cli.fake_cluster import START
 
 READY = {"type": "Ready", "status": "True"}
+LOST = {"type": "Ready", "status": "False", "reason": "NodeNotReady"}
 
 
 def made(cls, name, owner="", *, created=0, metadata=None, **parts):
@@ -28,3 +31,63 @@ def asking(name="new", owner="", *, requests=None, ports=(), **spec):
     container = {"name": "app", "resources": {"requests": requests or {}}, "ports": list(ports)}
     labelled = {"labels": {"app": "web"}}
     return made(core_pb2.Pod, name, owner, metadata=labelled, spec={"containers": [container], **spec})
+
+
+def pod(name, owner="", *, container=None, phase="Running", conditions=(READY,), node="n1", **spec):
+    statuses = [{"name": "app", **container}] if container else []
+    status = {"phase": phase, "conditions": list(conditions), "containerStatuses": statuses}
+    return made(
+        core_pb2.Pod,
+        name,
+        owner,
+        metadata={"labels": {"app": "web"}},
+        spec={"nodeName": node, "containers": [{"name": "app", "image": "shop:2", **spec}]},
+        status=status,
+    )
+
+
+def deployment(*its_pods, wanted=1, ready=0):
+    return [
+        made(apps_pb2.Deployment, "web", spec={"replicas": wanted}, status={"readyReplicas": ready}),
+        made(apps_pb2.ReplicaSet, "web-1", "web", spec={"replicas": wanted}),
+        *its_pods,
+    ]
+
+
+def job(name, end, owner="", *, created=0):
+    condition = {"type": end, "status": "True", "message": "too many pods failed"}
+    return made(batch_pb2.Job, name, owner, created=created, status={"conditions": [condition]})
+
+
+def backing_off(**ending):
+    waiting = {"waiting": {"reason": "CrashLoopBackOff", "message": "back-off 10s"}}
+    return {"state": waiting, "lastState": {"terminated": ending}, "restartCount": 4}
+
+
+def event(about, message, reason="", kind="Warning"):
+    return made(
+        core_pb2.Event,
+        f"{about}.{reason}",
+        involvedObject={"uid": about},
+        message=message,
+        reason=reason,
+        type=kind,
+    )
+
+
+def snapshot_of(objects, *, now=START, hidden=()):
+    snapshot = Snapshot(now)
+    for kind in KINDS:
+        for namespace in ("", "shop"):
+            snapshot.lists[Query(kind.message, namespace)] = kind.message not in hidden
+    for each in objects:
+        snapshot.put(each)
+    return snapshot
+
+
+def pending(reasons, **details):
+    found = asking(**details)
+    found.status.conditions.add(
+        type="PodScheduled", status="False", message=f"0/1 nodes are available: {reasons}."
+    )
+    return found

@@ -110,6 +110,8 @@ _FOR_FIXED_ROLES: dict[str, tuple[str, _Decision]] = {
 #: For each of `OWN_RESOURCES`, or a verb of it: the permissions that the calls of its handler need.
 _OWN_PERMISSIONS: dict[str, tuple[Attributes, ...]] = {
     "changes": (),
+    # Kinds that the user may not list are left out.
+    "diagnoses": (Attributes("list", "", "pods"),),
     **dict.fromkeys(("failovers", "replicas"), (Attributes("get", OWN_GROUP, "clusterstatus"),)),
     "plans": (Attributes("list", "", "nodes"),),
     "create failovers": (Attributes("delete", OWN_GROUP, "replicas"),),

@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from dataclasses import dataclass
 
-from h9s.cli.commands.notify.problems import CLUSTER, Problem, Subject
+from h9s.diagnosis.alerts import Problem
+from h9s.diagnosis.verdict import Subject
 
+#: The kinds of subjects that are no objects.
+CLUSTER, CERTIFICATE = "Cluster", "Certificate"
 #: The longest wait, in seconds, before a lost node, a silent cluster or a recovery counts.
 _SHORT_WAIT = 30.0
 
@@ -31,6 +34,8 @@ class Alert:
     subject: Subject
     is_firing: bool
     cause: str = ""
+    next_step: str = ""
+    evidence: tuple[str, ...] = ()
 
 
 class AlertTracker:
@@ -53,7 +58,7 @@ class AlertTracker:
         well = [subject for subject in firing if subject.kind in seen.kinds and subject not in seen.problems]
         self._well_since = {subject: self._well_since.get(subject, now) for subject in well}
         alerts = [
-            Alert(subject, is_firing=True, cause=problem.cause)
+            Alert(subject, True, problem.cause, problem.next_step, problem.evidence)
             for subject, problem in seen.problems.items()
             if subject not in firing and now - self._unwell_since[subject][0] >= self._wait(subject, problem)
         ]

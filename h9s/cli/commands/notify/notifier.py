@@ -14,15 +14,16 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import NoReturn
 
 from h9s._pb import config_pb2, meta_pb2
-from h9s.cli.commands.notify.alerts import Alert, AlertTracker, Observation
+from h9s.cli.commands.notify.alerts import CLUSTER, Alert, AlertTracker, Observation
 from h9s.cli.commands.notify.observer import Observer
-from h9s.cli.commands.notify.problems import CLUSTER, Problem, Subject
 from h9s.cli.commands.notify.webhook import TIMEOUT_SECONDS, DeliveryError, Webhook, message, sentence
 from h9s.cli.printers.tables import printable
 from h9s.client.client import Client
 from h9s.client.election import NAMESPACE
 from h9s.client.retry import is_retriable
 from h9s.conventions.notifications import Setting
+from h9s.diagnosis.alerts import Problem
+from h9s.diagnosis.verdict import Subject
 from h9s.errors import AlreadyExistsError, ConflictError, DiskFullError, H9sError, NotFoundError
 
 _FIRING, _SENDER = "firing", "sender"

@@ -1,31 +1,24 @@
-"""Reads what `problems` judges."""
+"""Looks for problems."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Callable
+from functools import partial
 
-from h9s._pb import apps_pb2, batch_pb2, config_pb2, core_pb2
 from h9s._pb.cluster_backups_pb2 import BackupTarget
-from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api.kinds import is_too_new, kind_of
-from h9s.cli.commands.cluster.certificates import read_certificates
-from h9s.cli.commands.notify import problems
-from h9s.cli.commands.notify.alerts import Observation
-from h9s.cli.commands.notify.problems import CERTIFICATE, Problem, Subject, subject_of
+from h9s.api import backups
+from h9s.api.kinds import kind_of
+from h9s.cli.backup_status import ages
+from h9s.cli.commands.cluster.certificates import Certificates, read_certificates
+from h9s.cli.commands.notify.alerts import CERTIFICATE, Observation
 from h9s.client.client import Client
-from h9s.errors import DamagedError, ForbiddenError, InvalidError
+from h9s.diagnosis.alerts import Problem, problem_of
+from h9s.diagnosis.reading import Reader
+from h9s.diagnosis.rules import WORKLOAD_KINDS, listed_objects, top_level
+from h9s.diagnosis.storage import BACK_UP
+from h9s.diagnosis.verdict import Subject, subject_of
 
-_WORKLOADS: tuple[type[Any], ...] = (
-    apps_pb2.Deployment,
-    apps_pb2.ReplicaSet,
-    apps_pb2.ReplicationController,
-    apps_pb2.StatefulSet,
-    apps_pb2.DaemonSet,
-    batch_pb2.CronJob,
-    batch_pb2.Job,
-    core_pb2.Pod,
-)
+_KINDS = (*WORKLOAD_KINDS, "Secret", "Node", "PersistentVolumeClaim", "BackupTarget")
 #: How long one replica may take to list the certificates that it knows, in seconds.
 _REPLICA_SECONDS = 1.0
 
@@ -42,46 +35,47 @@ class Observer:
     async def observe(self) -> Observation:
         """The present problems. Raises what a list of workloads raises; other kinds may be forbidden."""
         client, now = self._client, self._client.clock.wall()
-        workloads = [each for cls in _WORKLOADS for each in (await client.list(cls, self._namespace)).items]
-        events = await self._list(core_pb2.Event, "type=Warning")
-        secrets = await self._list(config_pb2.Secret, "type=kubernetes.io/tls")
-        nodes = await self._list(core_pb2.Node)
-        claims = await self._list(PersistentVolumeClaim)
-        targets = await self._list(BackupTarget)
-        found: dict[Subject, Problem] = {
-            **problems.workload_problems(workloads, events=events, now=now),
-            **problems.secret_problems(secrets, now=now),
-            **problems.node_problems(nodes),
-            **problems.claim_problems(claims),
-            **problems.backup_problems(targets, now=now),
-        }
-        existing = {subject_of(each) for each in (*workloads, *secrets, *nodes, *claims, *targets)}
-        kinds = {
-            kind_of(cls).kind
-            for cls in (*_WORKLOADS, config_pb2.Secret, core_pb2.Node, PersistentVolumeClaim, BackupTarget)
-        }
+        reader = Reader(client, asks_scheduler=not self._namespace)
+        objects = await reader.ask(partial(listed_objects, kinds=_KINDS), self._namespace)
+        judged = top_level(objects)
+        problems = zip(judged, await reader.ask_each(problem_of, judged), strict=True)
+        self._note_refusals(reader)
+        found = {subject_of(obj): problem for obj, problem in problems if problem}
+        for target in objects:
+            if isinstance(target, BackupTarget):
+                found |= _backup_problems(target, now)
+        existing, kinds = set(map(subject_of, objects)), set(_KINDS)
         if not self._namespace:
             certificates = await read_certificates(client, client.servers, timeout=_REPLICA_SECONDS)
             if certificates is not None:
-                found |= problems.certificate_problems(certificates, now=now)
+                found |= certificate_problems(certificates, now=now)
                 existing |= {Subject(CERTIFICATE, "", each.holder) for each in certificates.everything}
                 kinds.add(CERTIFICATE)
         return Observation(found, existing, kinds - self._unreadable)
 
-    async def _list(self, cls: type[Any], selector: str = "") -> Sequence[Any]:
-        kind = kind_of(cls)
-        if self._namespace and not kind.namespaced:
-            return ()
-        try:
-            listing = await self._client.list(cls, self._namespace, field_selector=selector)
-        except InvalidError as error:
-            if not is_too_new(kind, error):
-                raise
-            return ()
-        except (ForbiddenError, DamagedError) as error:
-            if kind.kind not in self._unreadable:
+    def _note_refusals(self, reader: Reader) -> None:
+        refused = {kind_of(query.cls): error for query, error in reader.refusals.items()}
+        for kind, error in refused.items():
+            if kind.kind in WORKLOAD_KINDS:
+                raise error
+            if kind.kind not in self._unreadable and (kind.namespaced or not self._namespace):
                 self._warn(f"{kind.plural} are left out: {error.message}")
-            self._unreadable.add(kind.kind)
-            return ()
-        self._unreadable.discard(kind.kind)
-        return listing.items
+        self._unreadable = {kind.kind for kind in refused}
+
+
+def _backup_problems(target: BackupTarget, now: float) -> dict[Subject, Problem]:
+    """The subjects are called TARGET/TOPIC, so that one problem of a target does not hide the next."""
+    return {
+        subject_of(target)._replace(name=f"{target.metadata.name}/{topic}"): Problem(
+            f"{ages(target, now)}; {cause}", is_final=topic in ("complete", "proven"), next_step=BACK_UP
+        )
+        for topic, cause in backups.problems(target, now).items()
+    }
+
+
+def certificate_problems(certificates: Certificates, *, now: float) -> dict[Subject, Problem]:
+    """The cluster's own certificates that somebody must renew."""
+    return {
+        Subject(CERTIFICATE, "", each.holder): Problem(each.warning(now), is_final=True)
+        for each in certificates.ending(now)
+    }

@@ -10,8 +10,7 @@ from urllib.parse import urlsplit
 
 import aiohttp
 
-from h9s.cli.commands.notify.alerts import Alert
-from h9s.cli.commands.notify.problems import CERTIFICATE, CLUSTER
+from h9s.cli.commands.notify.alerts import CERTIFICATE, CLUSTER, Alert
 from h9s.cli.errors import CommandError
 from h9s.errors import UsageError
 
@@ -33,11 +32,15 @@ class DeliveryError(CommandError):
 
 
 def sentence(alert: Alert, *, quote: str = "") -> str:
-    """The alert in one line. `quote` surrounds the cause."""
-    cause = " ".join(alert.cause.replace("`", "'").split())[:_LONGEST_CAUSE]
+    """The alert in one line. `quote` surrounds the cause and the next step."""
+    cause, step = (
+        " ".join(text.replace("`", "'").split())[:_LONGEST_CAUSE] for text in (alert.cause, alert.next_step)
+    )
     firing, resolved = _WORDS.get(alert.subject.kind, ("is unwell", "is well again"))
     if alert.is_firing:
-        return f"{alert.subject} {firing}: {quote}{cause}{quote}"
+        return f"{alert.subject} {firing}: {quote}{cause}{quote}" + (
+            step and f". Next step: {quote}{step}{quote}"
+        )
     return f"{alert.subject} {'no longer exists' if cause else resolved}"
 
 
@@ -50,6 +53,8 @@ def message(alerts: Sequence[Alert], *, cluster: str) -> dict[str, Any]:
             "status": "firing" if alert.is_firing else "resolved",
             **alert.subject._asdict(),
             "cause": alert.cause[:_LONGEST_CAUSE],
+            **({"nextStep": alert.next_step[:_LONGEST_CAUSE]} if alert.next_step else {}),
+            **({"evidence": [each[:_LONGEST_CAUSE] for each in alert.evidence]} if alert.evidence else {}),
         }
         for alert in alerts
     ]

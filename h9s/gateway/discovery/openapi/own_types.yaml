@@ -4,13 +4,14 @@
 # The description of a kind is in descriptions.yaml.
 
 Change:
-  type: [string, "LIST, SYNCED, CHANGE, BOOKMARK or ERROR."]
+  type: [string, "LIST, SYNCED, CHANGE, DIAGNOSES, BOOKMARK or ERROR."]
   resource: [string, "Of a LIST: the resource, as the request names it."]
   items: ["[]meta.RawExtension", "Of a LIST: some of the objects."]
   revision: [int64, "The client has every change up to this revision, and can go on after it."]
   time: [meta.Time, "Of SYNCED: the time of the lists."]
   forbidden: ["[]string", "Of SYNCED: the resources of which the user may see nothing."]
   events: ["[]ChangeEvent", "Of a CHANGE: what has happened, in order."]
+  diagnoses: ["[]meta.RawExtension", "Of DIAGNOSES: the fields of a Diagnosis from level on, with the kind and the uids of the objects that now have it."]
   problem: [string, "Of a BOOKMARK: NoLeader or NoApiserver, while no changes can come."]
   status: [meta.Status, "Of an ERROR: why the stream ends. After the code 410, start again with lists."]
 
@@ -18,6 +19,27 @@ ChangeEvent:
   type: [string, "ADDED, MODIFIED or DELETED."]
   resource: [string, "The resource, as the request names it."]
   object: [meta.RawExtension, "The object; if it was deleted, its last state."]
+
+Diagnosis:
+  metadata: [meta.ObjectMeta, "The name is KIND.NAME, such as deployment.web, node.n1 or stack.shop."]
+  subject: [DiagnosisSubject, "What it is about."]
+  level: [string, "error or warning if it is unwell; else busy, ok or idle."]
+  state: [string, "A word or two, such as Crashing. Missing if the object has no state."]
+  cause: [string, "The first cause, in one sentence for people."]
+  nextStep: [string, "What to do. For a pod that finds no node: the smallest change that would place it."]
+  evidence: ["[]string", "The numbers, states and events that show the cause."]
+  chain: ["[]DiagnosisSubject", "The objects that lead from the subject to the cause."]
+  nodes: ["[]DiagnosisNode", "If a pod finds no node: each node; in a list, the first 10."]
+  unseen: ["[]string", "Resources that might have told more, but that the user may not list."]
+
+DiagnosisSubject:
+  kind: [string, "Its kind."]
+  namespace: [string, "Its namespace; empty if it has none."]
+  name: [string, "Its name."]
+
+DiagnosisNode:
+  name: [string, "The name of the node."]
+  fails: ["[]string", "Each constraint of the pod that the node fails, with numbers."]
 
 NodeUsage:
   metadata: [meta.ObjectMeta, "The name and the labels of the node."]

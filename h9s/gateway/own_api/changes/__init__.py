@@ -32,6 +32,7 @@ from h9s.gateway.objects.cache import SerializationCache
 from h9s.gateway.objects.rendering import rendered, time_sliced
 from h9s.gateway.own_api.changes import lines
 from h9s.gateway.own_api.changes.options import Options
+from h9s.gateway.own_api.changes.verdicts import Verdicts
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.resources import Resource
 from h9s.gateway.responses import LiveResponse
@@ -45,14 +46,15 @@ _NO_LEADER, _NO_APISERVER = "NoLeader", "NoApiserver"
 
 
 async def serve(
-    request: ApiRequest, *, cache: SerializationCache, own_client: Client, clock: Clock
+    request: ApiRequest, *, cache: SerializationCache, own_client: Client, clock: Clock, turns: asyncio.Lock
 ) -> web.StreamResponse:
     """Answer with the stream. `own_client` has the gateway's identity. An error before the first line is
-    the status of the response, unless it means that the client has to list again."""
+    the status of the response, unless it means that the client has to list again. `turns`: see `Verdicts`."""
     options = Options.of(request)
     async with LiveResponse(request) as response:
+        verdicts = Verdicts(request.client, response.send, turns) if request.flag("diagnoses") else None
         try:
-            await _Stream(request.client, options, response, cache, own_client, clock).run()
+            await _Stream(request.client, options, response, cache, own_client, clock, verdicts).run()
         except (H9sError, StatusError) as error:
             status = _status(error, options)
             if not response.has_begun and status.code != web.HTTPGone.status_code:
@@ -86,6 +88,7 @@ class _Stream:
         cache: SerializationCache,
         own_client: Client,
         clock: Clock,
+        verdicts: Verdicts | None,
     ) -> None:
         self._client, self._own_client = client, own_client
         self._options, self._response = options, response
@@ -94,6 +97,10 @@ class _Stream:
         self._revision = options.after or options.at
         self._forbidden: list[str] = []
         self._problem = ""
+        self._verdicts = verdicts
+        self._needs_lists = verdicts is not None or not options.after
+        #: With `after`, the lists are ahead of the first changes.
+        self._listed_at = 0
 
     async def run(self) -> None:
         """Returns only with `at`. Raises H9sError, StatusError, ConnectionError."""
@@ -107,10 +114,12 @@ class _Stream:
             )
             raise StatusError(403, "Forbidden", message)
         time = (await self._client.history.point(revision=self._revision)).time
+        if self._verdicts:
+            await self._verdicts.send_all(time, asks_scheduler=True)
         await self._response.send([lines.synced(self._revision, time, self._forbidden)])
 
     async def _send_lists(self) -> None:
-        """With `after`, it only finds out which resources are forbidden."""
+        """With `after`, it sends no objects, but finds out which resources are forbidden."""
         options = self._options
         first, *others = options.resources.values()
         pages = [asyncio.create_task(self._page(first, options.at))]
@@ -121,28 +130,35 @@ class _Stream:
                 page = await pages[index]
                 if page.forbidden:
                     self._forbidden.append(name)
-                while not options.after:
+                while self._needs_lists:
                     if page.continue_token:
                         # The apiserver builds the next page while this one is sent.
                         pages[index] = asyncio.create_task(
                             self._page(resource, revision, page.continue_token)
                         )
-                    items = [
-                        await self._text(resource, each)
-                        async for each in time_sliced(page.objects, self._clock)
-                    ]
-                    await self._response.send(lines.lists(name, items))
+                    await self._send_page(name, resource, page)
                     if not page.continue_token:
                         break
                     page = await pages[index]
         finally:
             await cancel_and_wait(*pages)
-        self._revision = self._revision or revision
+        self._revision, self._listed_at = self._revision or revision, revision
+
+    async def _send_page(self, name: str, resource: Resource, page: api_pb2.ListResponse) -> None:
+        if self._verdicts:
+            assert resource.stored is not None
+            self._verdicts.add_page(resource.stored, page)
+        if self._options.after:
+            # The client must not take long lists for a silent gateway.
+            await self._response.send([lines.NO_DIAGNOSES] if page.continue_token else [])
+            return
+        items = [await self._text(resource, each) async for each in time_sliced(page.objects, self._clock)]
+        await self._response.send(lines.lists(name, items))
 
     async def _page(self, resource: Resource, revision: int, token: str = "") -> api_pb2.ListResponse:
         wanted = api_pb2.ListRequest(
             key=_key(resource),
-            limit=1 if self._options.after else _PAGE_SIZE,
+            limit=_PAGE_SIZE if self._needs_lists else 1,
             continue_token=token,
             revision=revision,
             # Without a leader, what one replica knows is the best that there is.
@@ -161,6 +177,9 @@ class _Stream:
         async with aclosing(self._watch()) as responses:
             # The lists count only if the watch can go on from them.
             first = await anext(responses)
+            if self._verdicts:
+                # Trying pending pods may take long, and can follow.
+                await self._verdicts.send_all(self._clock.wall(), asks_scheduler=False)
             await self._response.send([lines.synced(self._revision, self._clock.wall(), self._forbidden)])
 
             async def forward() -> None:
@@ -168,7 +187,8 @@ class _Stream:
                 async for response in responses:
                     await self._send_changes(response)
 
-            await _until_one_fails(forward, self._send_bookmarks, self._watch_for_problems)
+            judging = [self._verdicts.follow] if self._verdicts else []
+            await _until_one_fails(forward, self._send_bookmarks, self._watch_for_problems, *judging)
 
     async def _watch(self) -> AsyncGenerator[api_pb2.WatchResponse, None]:
         """Once it has begun, it waits for apiservers and a leader as long as it takes."""
@@ -203,6 +223,13 @@ class _Stream:
                 events.append(lines.event(stored.mod_revision, event_type, name, text))
         self._revision = max(self._revision, response.revision)
         await self._response.send(lines.changes(events, response.revision))
+        if self._verdicts:
+            self._verdicts.add_changes(
+                each
+                for each in response.events
+                if each.object.mod_revision > self._listed_at
+                and each.object.value.type_url in self._options.by_type_url
+            )
 
     async def _text(self, resource: Resource, stored: api_pb2.Object, *, deleted: bool = False) -> bytes:
         return await rendered(lambda entry: entry.brief, self._cache.get(resource, stored, deleted=deleted))

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import orjson
 
 from h9s.api.kubernetes.times import format_time
+from h9s.diagnosis.verdict import Verdict
 from h9s.gateway.status import StatusError
 
 #: Of the objects in a line, unless it has only one. A browser parses that much without missing a frame.
 MAX_LINE_BYTES = 64 * 1024
+_MAX_UIDS = 1000
+_DIAGNOSES = b'{"type":"DIAGNOSES","diagnoses":[%b]}\n'
+NO_DIAGNOSES = _DIAGNOSES % b""
 
 
 class Event(NamedTuple):
@@ -45,6 +49,17 @@ def changes(events: Sequence[Event], revision: int) -> Iterator[bytes]:
     for start, end in _runs(texts):
         complete = events[end].revision - 1 if end < len(events) else revision
         yield b'{"type":"CHANGE","revision":%d,"events":[%b]}\n' % (complete, b",".join(texts[start:end]))
+
+
+def diagnoses(uids: Mapping[tuple[str, Verdict], Sequence[str]]) -> Iterator[bytes]:
+    """The DIAGNOSES lines for these objects, by their kind and verdict; none without objects."""
+    texts = [
+        orjson.dumps({"kind": kind, "uids": alike[start : start + _MAX_UIDS], **verdict.document()})
+        for (kind, verdict), alike in uids.items()
+        for start in range(0, len(alike), _MAX_UIDS)
+    ]
+    for start, end in _runs(texts):
+        yield _DIAGNOSES % b",".join(texts[start:end])
 
 
 def synced(revision: int, time: float, forbidden: Sequence[str]) -> bytes:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from dataclasses import dataclass
 
 from h9s._pb import api_pb2, history_pb2
@@ -45,7 +45,7 @@ class Query:
     @classmethod
     async def of(cls, request: ApiRequest) -> Query:
         """Raises StatusError, and InvalidError for an unknown kind."""
-        matches, fields = metadata_filter(request, _FIELDS), _selected_fields(request)
+        matches, fields = metadata_filter(request, _FIELDS), selected_fields(request, _FIELDS)
         key, name = api_pb2.ObjectKey(), fields.get("name", "")
         namespace = request.namespace
         skipped = _INTERNAL_KINDS if _flag(fields, "all", False) else _INTERNAL_KINDS | FREQUENT_KINDS
@@ -78,10 +78,11 @@ class Query:
         )
 
 
-def _selected_fields(request: ApiRequest) -> dict[str, str]:
+def selected_fields(request: ApiRequest, names: Container[str]) -> dict[str, str]:
+    """The values that the field selector gives to these fields. Raises StatusError."""
     fields: dict[str, str] = {}
     for each in FieldSelector.parse(request.query.get("fieldSelector", "")).requirements:
-        if each.path not in _FIELDS:
+        if each.path not in names:
             continue
         if not each.equal or each.path in fields:
             raise bad_request(f"the field selector takes {each.path} once, with =")

@@ -187,6 +187,7 @@ def _requests(base: str, collection: str, resource: Any, example: Any) -> Iterat
     )
     name = "latest" if plural in ("history", "revisions") else name
     name = "any-node" if plural == "plans" else name
+    name = f"pod.{name}" if plural == "diagnoses" else name
     target = f"{plural}.{group}".removesuffix(".") + (subresource and f"/{subresource}")
     table = page.NAMESPACED if resource["namespaced"] else page.CLUSTER_WIDE
     one = f"{collection}/{name}" + (subresource and f"/{subresource}{_SUFFIXES.get(subresource, '')}")

@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 import pytest
 
 from h9s.cli.commands.notify.alerts import Alert
-from h9s.cli.commands.notify.problems import Subject
 from h9s.cli.commands.notify.webhook import DeliveryError, Webhook, message
+from h9s.diagnosis.verdict import Subject
 
 
 def test_a_cause_stays_text_in_a_chat():
@@ -58,3 +58,10 @@ def test_what_is_no_url_is_refused_at_once(howbectl, url):
     result = howbectl("notify --webhook", url)
     assert result.exit_code != 0
     assert result.stderr.startswith("error: --webhook ")
+
+
+def test_the_next_step_follows_the_cause_and_stays_text():
+    alert = Alert(Subject("Pod", "shop", "a"), True, "it crashes", "run `x <y>`", ("4 restarts",))
+    body = message([alert], cluster="lab")
+    assert body["text"].endswith("is unwell: `it crashes`. Next step: `run 'x &lt;y&gt;'`")
+    assert (body["alerts"][0]["nextStep"], body["alerts"][0]["evidence"]) == ("run `x <y>`", ["4 restarts"])

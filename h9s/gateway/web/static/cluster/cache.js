@@ -17,6 +17,15 @@ function termsOf(object) {
   return terms;
 }
 
+/**
+ * A diagnosis of the API, as pages read it.
+ * @param {Fields} diagnosis
+ * @returns {Health}
+ */
+export function healthFrom({ level, state, cause = "", nextStep, evidence, chain, nodes, unseen }) {
+  return { level, label: state ?? "Active", hasState: Boolean(state), cause, nextStep, evidence, chain, nodes, unseen };
+}
+
 /** Objects are never changed: a change replaces them. */
 export class Cache {
   revision = 0;
@@ -24,6 +33,8 @@ export class Cache {
   time = 0;
   /** The kinds of which the user may see nothing. */
   forbidden = new Set();
+  /** @type {Map<string, Health>} By uid. */
+  health = new Map();
   /** @type {Map<string, {keys: string[], objects: ApiObject[], version: number}>} */
   #collections = new Map();
   /** @type {Map<string, Set<ApiObject>>} */
@@ -46,7 +57,7 @@ export class Cache {
     return keys[position] === key ? objects[position] : undefined;
   }
 
-  /** Grows with each change of an object of this kind. */
+  /** Grows with each change of an object of this kind, or of its health. */
   version(kind) {
     return this.#collection(kind).version;
   }
@@ -61,6 +72,13 @@ export class Cache {
 
   delete(object) {
     this.#replace(object, NONE);
+    this.health.delete(object.metadata.uid);
+  }
+
+  diagnose(diagnosis) {
+    const health = healthFrom(diagnosis);
+    for (const uid of diagnosis.uids) this.health.set(uid, health);
+    this.#collection(diagnosis.kind).version += 1;
   }
 
   #replace(object, replacements) {

@@ -3,8 +3,8 @@
 import { request } from "../core/api.js";
 import { query } from "../core/async.js";
 import { parseQuantity } from "../core/format.js";
-import { hasEnded } from "./health/pods.js";
 import { cluster } from "./state.js";
+import { hasEnded } from "./status.js";
 
 /** From this fraction on, a meter warns. */
 export const NEARLY_FULL = 0.9;

@@ -1,7 +1,6 @@
 // The containers of a pod, and its short name. Pure.
 
-import { containersOf } from "./health/pods.js";
-import { condition, conditionIs } from "./health/verdict.js";
+import { condition, conditionIs, containersOf } from "./status.js";
 
 /** `{name, spec, status}`: the ordinary containers, then init containers, then those of `kubectl debug`. */
 export function allContainersOf(pod) {

@@ -1,62 +1,44 @@
-// How well an object is: a level, a short label and, if it is not well, the cause in one sentence.
+// How well an object is. The gateway says that: in the stream, or on request for kinds that are not followed.
 
-import { backupHealth, restoreHealth, targetHealth } from "./health/backups.js";
-import { deletionHealth } from "./health/deletion.js";
-import { cronJobHealth, jobHealth } from "./health/jobs.js";
-import { ingressHealth, serviceHealth } from "./health/network.js";
-import * as other from "./health/other.js";
-import { podHealth } from "./health/pods.js";
-import { workloadHealth } from "./health/workloads.js";
-import { resourceOf } from "./resources.js";
+import { fieldSelector, request } from "../core/api.js";
+import { healthFrom } from "./cache.js";
+import { apiPath, describeResource, resourceOf } from "./resources.js";
 import { cluster } from "./state.js";
+import { conditionsOf } from "./status.js";
 
-const RULES = new Map([
-  ["Deployment", workloadHealth],
-  ["ReplicaSet", workloadHealth],
-  ["ReplicationController", workloadHealth],
-  ["StatefulSet", workloadHealth],
-  ["DaemonSet", workloadHealth],
-  ["Job", jobHealth],
-  ["CronJob", cronJobHealth],
-  ["Service", serviceHealth],
-  ["Ingress", ingressHealth],
-  ["Node", other.nodeHealth],
-  ["PersistentVolumeClaim", other.claimHealth],
-  ["PersistentVolume", other.volumeHealth],
-  ["ReplicatedVolume", other.replicationHealth],
-  ["ClaimSnapshot", other.snapshotHealth],
-  ["BackupTarget", targetHealth],
-  ["ClusterBackup", backupHealth],
-  ["BackupRestore", restoreHealth],
-  ["HorizontalPodAutoscaler", other.autoscalerHealth],
-  ["PodDisruptionBudget", other.budgetHealth],
-  ["ResourceQuota", other.quotaHealth],
-  ["Event", other.eventHealth],
-]);
-const known = new WeakMap();
+/** The worst level sorts first. */
+export const RANKS = { error: 0, warning: 1, busy: 2, ok: 3, idle: 4 };
+const DIAGNOSES = describeResource("h9s.io/v1", "Diagnosis", "diagnoses");
+const STATELESS = healthFrom({ level: "ok" });
+// A diagnosis comes a moment after its new object.
+const AWAITED = healthFrom({ level: "busy", state: "Checking" });
+const WARNING = healthFrom({ level: "warning", state: "Warning" });
+const NORMAL = healthFrom({ level: "idle", state: "Normal" });
+const fetched = new WeakMap();
+
+export const isUnwell = ({ level }) => level === "error" || level === "warning";
 
 /**
- * Of an object of any kind. It may depend on other objects and on the time.
+ * Of an object of any kind.
  * @param {ApiObject} object
  * @returns {Health}
  */
 export function healthOf(object) {
-  if (object.kind === "Pod" && resourceOf(object)) return podHealth(object);
-  const [revision, second] = [cluster.revision, Math.floor(cluster.now() / 1000)];
-  let entry = known.get(object);
-  if (entry?.holdsUntil > cluster.now()) return entry.health;
-  if (entry?.revision !== revision || entry.second !== second) {
-    const rule = RULES.get(resourceOf(object)?.kind) ?? other.conditionHealth;
-    entry = { revision, second, health: object.metadata.deletionTimestamp ? deletionHealth(object) : rule(object) };
-    entry.holdsUntil = holdsUntil(rule, entry.health);
-    known.set(object, entry);
-  }
-  return entry.health;
+  const known = cluster.healthOf(object);
+  if (known) return known;
+  if (!resourceOf(object)) return fetched.get(object) ?? STATELESS;
+  if (object.kind === "Event") return object.type === "Warning" ? WARNING : NORMAL;
+  return AWAITED;
 }
 
-// A node's health depends only on the node. A ready workload changes itself when one of its pods stops being
-// ready, so it is judged again only each second or two, and not all of them in the same frame.
-function holdsUntil(rule, { level }) {
-  if (rule === other.nodeHealth && level === "ok") return Infinity;
-  return rule === workloadHealth && level === "ok" ? cluster.now() + 1000 * (1 + Math.random()) : 0;
+/** Makes `healthOf` know listed objects of a resource that is not followed. Throws ApiError. */
+export async function fetchHealth(resource, namespace, objects, at, signal) {
+  const mayHaveState = (each) => each.metadata.deletionTimestamp || conditionsOf(each).length;
+  if (resourceOf(resource) || !objects.some(mayHaveState)) return;
+  const name = objects.length === 1 ? objects[0].metadata.name : undefined;
+  const query = { fieldSelector: fieldSelector({ kind: resource.name, name, at }) };
+  const { items } = await request(apiPath(DIAGNOSES, namespace), { query, signal });
+  const keyOf = (named) => `${named.namespace ?? ""} ${named.name}`;
+  const found = new Map(items.map((each) => [keyOf(each.subject), healthFrom(each)]));
+  for (const object of objects) fetched.set(object, found.get(keyOf(object.metadata)));
 }

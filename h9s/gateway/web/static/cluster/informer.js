@@ -18,6 +18,7 @@ const WORK_MS = 8;
 const PROBLEMS = {
   NoLeader: "The control plane has no leader, so nothing can change. Pods keep running.",
   NoApiserver: "The gateway reaches no apiserver. Pods keep running.",
+  OldGateway: "This gateway is older than the page, and does not say how well objects are. Reload the page.",
 };
 const RETRY_MS = [0, 100, 250, 500, 1000, 2000];
 
@@ -28,7 +29,7 @@ async function* messages(query, signal) {
   let pausedAt = performance.now();
   try {
     const response = await send(PATH, {
-      query: { resources, ...query },
+      query: { resources, diagnoses: true, ...query },
       signal: AbortSignal.any([signal, ended.signal]),
     });
     for await (const line of linesOf(response)) {
@@ -76,6 +77,7 @@ function apply(cache, message) {
     if (type === "DELETED") cache.delete(object);
     else cache.put(object);
   }
+  for (const diagnosis of message.diagnoses ?? []) cache.diagnose(diagnosis);
   if (message.type === "SYNCED") {
     cache.time = Date.parse(message.time);
     cache.forbidden = new Set(message.forbidden?.map((name) => KINDS.get(name)));
@@ -127,11 +129,18 @@ export class Informer {
 
   async #follow(signal) {
     const cache = this.#canResume ? this.cache : new Cache();
+    let [isSynced, isDiagnosed] = [false, false];
     for await (const message of this.#messages(this.#canResume ? { after: cache.revision } : {}, signal)) {
       apply(cache, message);
-      if (message.type === "LIST") continue;
+      isSynced ||= message.type === "SYNCED";
+      if (message.type === "DIAGNOSES") {
+        isDiagnosed = true;
+        if (isSynced) this.#redrawSoon();
+        continue;
+      }
+      if (!isSynced) continue;
       if (message.type !== "SYNCED") this.#failures = 0;
-      const { problem } = message;
+      const problem = message.problem ?? (!isDiagnosed && "OldGateway");
       this.cache = cache;
       this.error = problem ? problemError(problem) : null;
       this.#canResume = true;

@@ -47,7 +47,7 @@ export const controllerOf = ({ metadata }) => metadata.ownerReferences?.find((ow
 export const isManaged = ({ metadata }) =>
   metadata.ownerReferences?.some((each) => each.controller && resourceOf(each)) ?? false;
 
-export const hasLabels = (object, labels) =>
+const hasLabels = (object, labels) =>
   Object.entries(labels).every(([key, value]) => object?.metadata?.labels?.[key] === value);
 
 const podsByLabel = memoized(["Pod"], () => new Map());

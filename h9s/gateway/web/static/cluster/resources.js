@@ -20,6 +20,7 @@ const KINDS = [
   ["v1", "Service", "services"],
   ["discovery.k8s.io/v1", "EndpointSlice", "endpointslices"],
   ["networking.k8s.io/v1", "Ingress", "ingresses"],
+  ["networking.k8s.io/v1", "IngressClass", "ingressclasses", false],
   ["networking.k8s.io/v1", "NetworkPolicy", "networkpolicies"],
   ["v1", "ConfigMap", "configmaps"],
   ["v1", "Secret", "secrets"],

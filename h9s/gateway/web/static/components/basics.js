@@ -181,3 +181,9 @@ export function tabs(label, links) {
     h("a", { key: each.label, href: each.href, "aria-current": each.isCurrent ? "page" : null }, each.label);
   return h("nav", { class: "tabs", "aria-label": label }, links.map(link));
 }
+
+/** What a diagnosis advises, with its commands as code. */
+export function nextStep(health) {
+  const parts = health.nextStep?.split("`").map((part, index) => (index % 2 ? h("code", null, part) : part));
+  return parts && h("p", { class: "next-step" }, h("span", { class: "strong" }, "Next step: "), text(parts));
+}

@@ -52,3 +52,9 @@ export const truncated = (text, length) => (text.length > length ? `${text.slice
 
 /** A string as it is, any other value as JSON. */
 export const asText = (value) => (typeof value === "string" ? value : JSON.stringify(value));
+
+/** "a", "a and b", "a, b, c and 4 more". */
+export function listed(words, limit = 3) {
+  const shown = words.length > limit ? [...words.slice(0, limit), `${words.length - limit} more`] : words;
+  return shown.length > 1 ? `${shown.slice(0, -1).join(", ")} and ${shown.at(-1)}` : (shown[0] ?? "");
+}

@@ -1,10 +1,9 @@
 // The columns and cells that tables of objects share.
 
 import { restartsOf } from "../cluster/containers.js";
-import { healthOf } from "../cluster/health.js";
-import { containersOf } from "../cluster/health/pods.js";
-import { RANKS, eventTime, isUnwell } from "../cluster/health/verdict.js";
+import { RANKS, healthOf, isUnwell } from "../cluster/health.js";
 import { podSpecOf, referenceTo, usersOf } from "../cluster/relations.js";
+import { containersOf, eventTime } from "../cluster/status.js";
 import { age, objectLink, status, text } from "../components/basics.js";
 import { icon } from "../components/icons.js";
 import { h, useStyles } from "../core/dom.js";

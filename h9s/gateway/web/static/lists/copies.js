@@ -1,7 +1,7 @@
 // Where a claim's data is, and how each copy is.
 
-import { condition, conditionIs } from "../cluster/health/verdict.js";
 import { cluster } from "../cluster/state.js";
+import { condition, conditionIs } from "../cluster/status.js";
 import { age, meter, status, text } from "../components/basics.js";
 import { h } from "../core/dom.js";
 import { duration } from "../core/format.js";

@@ -1,8 +1,7 @@
 // A page of tables of objects, with one filter by text and by state for all of them.
 
 import { matching } from "../cluster/filter.js";
-import { healthOf } from "../cluster/health.js";
-import { isUnwell } from "../cluster/health/verdict.js";
+import { healthOf, isUnwell } from "../cluster/health.js";
 import { isHidden } from "../cluster/permissions.js";
 import { cluster, memoized } from "../cluster/state.js";
 import { button, card, emptyState, filterInput, forbiddenState, segmented, text } from "../components/basics.js";
@@ -84,7 +83,10 @@ function nothing({ what, empty }, sections, results) {
 export function listing(options) {
   const { sections } = options;
   // Health depends on objects of any kind, and on the time.
-  const compute = memoized([], (query, state) => sections.map((section) => rowsOf(section, options, query, state)));
+  const shownKinds = sections.flatMap((section) => section.kinds);
+  const compute = memoized(shownKinds, (query, state) =>
+    sections.map((section) => rowsOf(section, options, query, state)),
+  );
 
   function table({ title, columns }, { rows }) {
     const heading = sections.length > 1 && [title, " ", h("span", { class: "list-count" }, integer(rows.length))];
@@ -97,7 +99,7 @@ export function listing(options) {
 
   return () => {
     const { q, state = "", of } = route.params;
-    const results = compute(q, state, of, cluster.revision, Math.floor(cluster.now() / 1000));
+    const results = compute(q, state, of, cluster.revision);
     const tables = sections.flatMap((section, index) =>
       results[index].rows.length ? [table(section, results[index])] : [],
     );

@@ -1,9 +1,8 @@
 // Bars that show how far a rollout or a Job has come.
 
-import { healthOf } from "../cluster/health.js";
-import { isUnwell } from "../cluster/health/verdict.js";
-import { revisionOf, rolloutOf } from "../cluster/health/workloads.js";
+import { healthOf, isUnwell } from "../cluster/health.js";
 import { cluster } from "../cluster/state.js";
+import { revisionOf, rolloutOf } from "../cluster/status.js";
 import { h } from "../core/dom.js";
 import { integer } from "../core/format.js";
 

@@ -1,7 +1,7 @@
 // Fields of the API in plain words.
 
-import { conditionIs } from "../cluster/health/verdict.js";
 import { cluster } from "../cluster/state.js";
+import { conditionIs } from "../cluster/status.js";
 
 const DAYS = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 const clock = (hour, minute) => `${hour.padStart(2, "0")}:${minute.padStart(2, "0")}`;

@@ -13,14 +13,13 @@ const labelOf = (object) => healthOf(object).label;
 const rankOf = (pod) => LEVELS.indexOf(healthOf(pod).level);
 
 /**
- * `{groups, counts, podCount}` for a filter's text and a level, which may both be undefined. Health
- * depends on the time too, so the caller adds the second as an argument.
+ * `{groups, counts, podCount}` for a filter's text and a level, which may both be undefined.
  *
  * A group is `{name, node, pods, hidden}`. The pods that wait for a node come last, under the name "". `node`
  * is missing if the user may not see it, or if it is gone. `hidden` counts the pods that do not fit. `counts`
  * has the number of pods of each level that match the text.
  */
-export const groupPods = memoized(["Node", "Pod"], (text, level, _second) => {
+export const groupPods = memoized(["Node", "Pod"], (text, level) => {
   const nodes = new Set(matching(cluster.all("Node"), text, labelOf));
   const pods = new Set(text ? matching(cluster.list("Pod"), text, labelOf) : []);
   const byName = new Map();

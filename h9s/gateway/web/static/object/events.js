@@ -1,9 +1,9 @@
 // The events of an object and of what it owns.
 
 import { matching } from "../cluster/filter.js";
-import { latestFirst } from "../cluster/health/verdict.js";
 import { resourceOf } from "../cluster/resources.js";
 import { cluster, memoized, withDependents } from "../cluster/state.js";
+import { latestFirst } from "../cluster/status.js";
 import { card, emptyState, filterInput, forbiddenState } from "../components/basics.js";
 import { Table } from "../components/table.js";
 import { h } from "../core/dom.js";

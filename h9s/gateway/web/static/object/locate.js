@@ -1,6 +1,7 @@
 // Finds the object that a page's address names: in the stream's cache, or else by asking the API.
 
 import { discover } from "../cluster/discovery.js";
+import { fetchHealth } from "../cluster/health.js";
 import { isHidden, may } from "../cluster/permissions.js";
 import { RESOURCES, apiPath, resourceOf } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
@@ -42,6 +43,7 @@ export async function listObjects(resource, namespace, { at, signal, ...paramete
   const version = at && exactlyAt(at);
   const list = await request(apiPath(resource, namespace), { query: { ...parameters, ...version }, signal });
   const items = (list.items ?? []).map((item) => ({ ...item, apiVersion: resource.apiVersion, kind: resource.kind }));
+  await fetchHealth(resource, namespace, items, at, signal);
   return { items, isCut: Boolean(list.metadata?.continue) };
 }
 

@@ -1,8 +1,8 @@
 // The first tab of an object: what matters for its kind, its tree, its latest events and its details.
 
-import { conditionsOf } from "../cluster/health/verdict.js";
 import { WORKLOAD_KINDS, podSpecOf } from "../cluster/relations.js";
 import { objectHref, resourceOf } from "../cluster/resources.js";
+import { conditionsOf } from "../cluster/status.js";
 import { age, card, chips, facts, text } from "../components/basics.js";
 import { lazy } from "../components/lazy.js";
 import { h } from "../core/dom.js";

@@ -1,10 +1,10 @@
 // The tab Terminal: a shell in a running container of a pod, or of one of a workload's pods.
 
 import { allContainersOf, preferredPod } from "../cluster/containers.js";
-import { hasEnded } from "../cluster/health/pods.js";
 import { mayOn } from "../cluster/permissions.js";
 import { RESOURCES } from "../cluster/resources.js";
 import { cluster, podsOf } from "../cluster/state.js";
+import { hasEnded } from "../cluster/status.js";
 import { button, emptyState, loadingState, notice, select, status, text } from "../components/basics.js";
 import { h, redraw, useStyles } from "../core/dom.js";
 import { capitalized } from "../core/format.js";

@@ -1,9 +1,9 @@
 // Shows where the requests to a Service or an Ingress go: ways in, the Service's port, and its endpoints.
 
-import { containersOf } from "../cluster/health/pods.js";
 import { podsSelectedBy } from "../cluster/relations.js";
 import { objectHref } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
+import { containersOf } from "../cluster/status.js";
 import { endpointsOf, isClusterDns, isPlaceholder, leadsTo, routesOf, routesTo } from "../cluster/traffic.js";
 import { card, status, text } from "../components/basics.js";
 import { h, useStyles } from "../core/dom.js";

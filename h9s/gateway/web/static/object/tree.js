@@ -1,13 +1,11 @@
 // An object's tree: from its top owner down to the pods. Each level shows a few objects, the worst first.
 
 import { restartsOf } from "../cluster/containers.js";
-import { healthOf } from "../cluster/health.js";
-import { STATELESS } from "../cluster/health/other.js";
-import { isUnwell } from "../cluster/health/verdict.js";
-import { revisionOf, rolloutOf } from "../cluster/health/workloads.js";
+import { healthOf, isUnwell } from "../cluster/health.js";
 import { WORKLOAD_KINDS, ownersOf, resolve } from "../cluster/relations.js";
 import { resourceOf } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
+import { revisionOf, rolloutOf } from "../cluster/status.js";
 import { age, card, objectLink, status, text } from "../components/basics.js";
 import { h } from "../core/dom.js";
 import { count, integer } from "../core/format.js";
@@ -74,7 +72,7 @@ function row(object, current) {
       isCurrent ? text(object.metadata.name) : objectLink(object),
     ),
     h("span", { class: "tree-detail muted" }, text(details(object).filter(Boolean).join(" · "))),
-    h("span", { class: "tree-status", title: health?.cause || null }, health && health !== STATELESS && status(health)),
+    h("span", { class: "tree-status", title: health?.cause || null }, health?.hasState && status(health)),
     h("span", { class: "tree-age muted" }, object.metadata.creationTimestamp && age(object.metadata.creationTimestamp)),
   );
 }

@@ -2,10 +2,10 @@
 
 import { allocatableOf, requestsOf } from "../cluster/capacity.js";
 import { allContainersOf, shortName } from "../cluster/containers.js";
-import { hasEnded } from "../cluster/health/pods.js";
 import { may } from "../cluster/permissions.js";
 import { apiPath, describeResource } from "../cluster/resources.js";
 import { cluster, memoized, podsOf } from "../cluster/state.js";
+import { hasEnded } from "../cluster/status.js";
 import {
   card,
   emptyState,

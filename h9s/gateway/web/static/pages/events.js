@@ -1,7 +1,7 @@
 // The page of events, the latest first.
 
-import { latestFirst } from "../cluster/health/verdict.js";
 import { cluster, memoized } from "../cluster/state.js";
+import { latestFirst } from "../cluster/status.js";
 import { pageHeader } from "../components/basics.js";
 import { h } from "../core/dom.js";
 import { eventColumns, eventText } from "../lists/columns.js";

@@ -1,7 +1,7 @@
 // The page of Jobs and CronJobs.
 
-import { newestFirst } from "../cluster/health/jobs.js";
 import { cluster, memoized } from "../cluster/state.js";
+import { newestFirst } from "../cluster/status.js";
 import { age, pageHeader, text } from "../components/basics.js";
 import { h } from "../core/dom.js";
 import { duration } from "../core/format.js";

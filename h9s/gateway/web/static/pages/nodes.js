@@ -45,7 +45,7 @@ export default function Nodes(_, signal) {
       return h("div", { class: "stack" }, pageHeader("Nodes"), card({}, forbiddenState("nodes")));
     }
     load.follow(Boolean(measure));
-    const { groups, counts, podCount } = groupPods(q?.trim() || undefined, level, Math.floor(cluster.now() / 1000));
+    const { groups, counts, podCount } = groupPods(q?.trim() || undefined, level);
     const isNamed = groups.length <= MAX_NAMED.groups && podCount <= MAX_NAMED.pods;
     return h(
       "div",

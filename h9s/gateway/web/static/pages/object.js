@@ -1,11 +1,20 @@
 // The page of one object of any kind: its header, its tabs, and what to show when it is not there.
 
 import { healthOf } from "../cluster/health.js";
-import { STATELESS } from "../cluster/health/other.js";
-import { WORKLOAD_KINDS, ownersOf } from "../cluster/relations.js";
+import { WORKLOAD_KINDS, ownersOf, referenceTo } from "../cluster/relations.js";
 import { objectHref, resourceOf } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
-import { emptyState, errorState, loadingState, notice, objectLink, status, tabs, text } from "../components/basics.js";
+import {
+  emptyState,
+  errorState,
+  loadingState,
+  nextStep,
+  notice,
+  objectLink,
+  status,
+  tabs,
+  text,
+} from "../components/basics.js";
 import { icon } from "../components/icons.js";
 import { lazy } from "../components/lazy.js";
 import { h, useStyles } from "../core/dom.js";
@@ -65,6 +74,23 @@ function tabLinks(object, offered, current) {
   return tabs("Parts of this object", offered.map(link));
 }
 
+function evidenceOf({ chain = [], evidence = [], nodes = [], unseen = [] }) {
+  const step = (each, index) => [
+    index > 0 && " › ",
+    text(each.kind),
+    " ",
+    objectLink(referenceTo(each, each.namespace)),
+  ];
+  const lines = [
+    chain.length > 0 && chain.map(step),
+    ...evidence.map(text),
+    ...nodes.map(({ name, fails }) => text(`${name}: ${fails.join("; ")}`)),
+    unseen.length > 0 && text(`Not seen, since you may not list them: ${unseen.join(", ")}`),
+  ];
+  const items = lines.filter(Boolean).map((line) => h("li", null, line));
+  return items.length > 0 && h("details", null, h("summary", null, "Evidence"), h("ul", null, items));
+}
+
 function cause(object, health, tab) {
   const hasLogs = ENDINGS.includes(health.label) && WITH_PODS.includes(resourceOf(object)?.kind) && !cluster.isPast;
   const link = hasLogs && tab.path !== "logs" && [" ", h("a", { href: objectHref(object, "logs") }, "Read the logs")];
@@ -72,7 +98,7 @@ function cause(object, health, tab) {
     "div",
     { class: ["notice object-cause", health.level], role: "status" },
     icon(health.level),
-    h("p", null, text(health.cause), link),
+    h("div", null, h("p", null, text(health.cause), link), nextStep(health), evidenceOf(health)),
   );
 }
 
@@ -86,7 +112,7 @@ function present(object, resource) {
   const actions =
     isStored && !cluster.isPast && h("div", { class: "object-actions" }, h(Actions, { object, resource }));
   return [
-    header(object, resource, health !== STATELESS && health, actions),
+    header(object, resource, health.hasState && health, actions),
     health.cause && cause(object, health, tab),
     tabLinks(object, offered, tab),
     h(tab.component, { key: `${tab.path} ${object.metadata.uid}`, object, resource }),

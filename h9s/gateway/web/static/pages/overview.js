@@ -1,18 +1,18 @@
 // The first page: what is well, what is not, how full the machines are, and what happened last.
 
 import { queryNodeUsage } from "../cluster/capacity.js";
-import { healthOf } from "../cluster/health.js";
-import { podHealth } from "../cluster/health/pods.js";
-import { eventTime, isUnwell, latestFirst } from "../cluster/health/verdict.js";
+import { healthOf, isUnwell } from "../cluster/health.js";
 import { isHidden, may } from "../cluster/permissions.js";
 import { WORKLOAD_KINDS, isManaged } from "../cluster/relations.js";
 import { OWN_API, RESOURCES, objectHref } from "../cluster/resources.js";
 import { cluster, memoized } from "../cluster/state.js";
+import { eventTime, latestFirst } from "../cluster/status.js";
 import {
   age,
   card,
   emptyState,
   forbiddenState,
+  nextStep,
   objectLink,
   pageHeader,
   runLink,
@@ -45,14 +45,13 @@ function tally(judged) {
   return levels;
 }
 
-// Health depends on the time too, so the second is an argument.
 const survey = memoized([...RESOURCES.keys()], () => {
-  const judge = (objects, rule = healthOf) => objects.map((object) => ({ object, health: rule(object) }));
+  const judge = (objects) => objects.map((object) => ({ object, health: healthOf(object) }));
   // The cause of an owner tells of what it controls.
   const topLevel = (kind) => judge(cluster.list(kind).filter((each) => !isManaged(each)));
   const [nodes, workloads] = [judge(cluster.list("Node")), WORKLOAD_KINDS.flatMap(topLevel)];
   // There may be 10,000 pods, so only those that are unwell are looked at twice.
-  const pods = judge(cluster.list("Pod"), podHealth);
+  const pods = judge(cluster.list("Pod"));
   const unwellPods = pods.filter(({ object, health }) => isUnwell(health) && !isManaged(object));
   const others = OTHERS.flatMap((kind) => (kind === "Pod" ? unwellPods : topLevel(kind)));
   const judged = [...nodes, ...workloads, ...others, ...topLevel("BackupTarget")];
@@ -127,6 +126,7 @@ function problemsCard(problems, limit, showMore) {
           h("span", { class: "muted small" }, [object.kind, object.metadata.namespace].filter(Boolean).join(" in ")),
         ),
         h("div", { class: "muted" }, text(health.cause)),
+        nextStep(health),
       ),
     );
   const more = h(
@@ -204,7 +204,7 @@ export default function Overview(_, signal) {
   return () => {
     if (may("get", CLUSTER_STATUS))
       replicas ??= query(() => request(`${OWN_API}/replicas`, { signal }), signal, { every: POLL_MS });
-    const { nodes, workloads, pods, problems } = survey(Math.floor(cluster.now() / 1000));
+    const { nodes, workloads, pods, problems } = survey();
     const isEmpty =
       !cluster.isPast && !isUnseen("Pod") && !["Pod", ...WORKLOAD_KINDS].some((kind) => cluster.list(kind).length);
     return h(

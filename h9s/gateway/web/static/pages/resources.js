@@ -3,7 +3,6 @@
 import { discover } from "../cluster/discovery.js";
 import { hasWords, matching } from "../cluster/filter.js";
 import { healthOf } from "../cluster/health.js";
-import { STATELESS } from "../cluster/health/other.js";
 import { isHidden, may } from "../cluster/permissions.js";
 import { resourceOf } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
@@ -74,7 +73,7 @@ function Objects({ resource, namespace }, signal) {
     if (isForbidden)
       return forbiddenState(`${resource.plural}${resource.namespaced && !namespace ? " in all namespaces" : ""}`);
     if (!value) return error ? errorState(error) : loadingState();
-    const hasStates = value.items.slice(0, LIMIT).some((each) => healthOf(each) !== STATELESS);
+    const hasStates = value.items.slice(0, LIMIT).some((each) => healthOf(each).hasState);
     return h(
       "div",
       null,

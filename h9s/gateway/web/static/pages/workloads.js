@@ -1,10 +1,9 @@
 // The page of what keeps pods running, with the progress of its rollouts.
 
-import { healthOf } from "../cluster/health.js";
-import { isUnwell } from "../cluster/health/verdict.js";
-import { rolloutOf } from "../cluster/health/workloads.js";
+import { healthOf, isUnwell } from "../cluster/health.js";
 import { WORKLOAD_KINDS, isManaged } from "../cluster/relations.js";
 import { cluster, memoized } from "../cluster/state.js";
+import { rolloutOf } from "../cluster/status.js";
 import { card, objectLink, pageHeader, runLink, text } from "../components/basics.js";
 import { h } from "../core/dom.js";
 import { count } from "../core/format.js";

@@ -1,7 +1,6 @@
 // The form for the common case: one image as a Deployment, with a Service if it has a port.
 
 import { untilShown } from "../cluster/arrival.js";
-import { listed } from "../cluster/health/verdict.js";
 import { may } from "../cluster/permissions.js";
 import { RESOURCES, objectHref } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
@@ -10,7 +9,7 @@ import { icon } from "../components/icons.js";
 import { toast } from "../components/overlays.js";
 import { h } from "../core/dom.js";
 import { draft, drafts } from "../core/drafts.js";
-import { capitalized } from "../core/format.js";
+import { capitalized, listed } from "../core/format.js";
 import { navigate, route, setParams } from "../core/router.js";
 import { toDocuments } from "../core/yaml.js";
 import { replaceText } from "./apply.js";

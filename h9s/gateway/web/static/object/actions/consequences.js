@@ -1,7 +1,5 @@
 // What follows from deleting an object, as far as the user can see it.
 
-import { isFinished } from "../../cluster/health/jobs.js";
-import { hasEnded } from "../../cluster/health/pods.js";
 import {
   CONTENT_KINDS,
   autoscalersOf,
@@ -14,6 +12,7 @@ import {
 } from "../../cluster/relations.js";
 import { resourceOf } from "../../cluster/resources.js";
 import { cluster } from "../../cluster/state.js";
+import { hasEnded, isFinished } from "../../cluster/status.js";
 import { routesTo } from "../../cluster/traffic.js";
 
 const CLAIM = "PersistentVolumeClaim";

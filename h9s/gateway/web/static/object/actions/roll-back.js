@@ -1,9 +1,9 @@
 // Returns a workload to the pod template of an earlier revision, as `howbectl rollout undo` does.
 
-import { revisionOf } from "../../cluster/health/workloads.js";
 import { may } from "../../cluster/permissions.js";
 import { controllerOf } from "../../cluster/relations.js";
 import { RESOURCES, apiPath, describeResource } from "../../cluster/resources.js";
+import { revisionOf } from "../../cluster/status.js";
 import { age, errorState, loadingState, notice, text } from "../../components/basics.js";
 import { confirmAction } from "../../components/overlays.js";
 import { request } from "../../core/api.js";

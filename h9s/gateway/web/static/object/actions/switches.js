@@ -1,10 +1,10 @@
 // Pause and resume, suspend, cordon, and run a CronJob now.
 
 import { untilShown } from "../../cluster/arrival.js";
-import { isFinished } from "../../cluster/health/jobs.js";
 import { may } from "../../cluster/permissions.js";
 import { RESOURCES, apiPath, objectHref } from "../../cluster/resources.js";
 import { cluster } from "../../cluster/state.js";
+import { isFinished } from "../../cluster/status.js";
 import { notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/overlays.js";
 import { request } from "../../core/api.js";

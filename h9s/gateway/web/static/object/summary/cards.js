@@ -1,13 +1,11 @@
 // The cards of a summary that belong to one kind or a few.
 
 import { NEARLY_FULL, allocatableOf, requestsOf, total } from "../../cluster/capacity.js";
-import { healthOf } from "../../cluster/health.js";
-import { hasEnded } from "../../cluster/health/pods.js";
-import { isUnwell } from "../../cluster/health/verdict.js";
-import { rolloutOf } from "../../cluster/health/workloads.js";
+import { healthOf, isUnwell } from "../../cluster/health.js";
 import { contentOf, isManaged, usersOf } from "../../cluster/relations.js";
 import { RESOURCES } from "../../cluster/resources.js";
 import { cluster } from "../../cluster/state.js";
+import { hasEnded, rolloutOf } from "../../cluster/status.js";
 import { card, emptyState, forbiddenState, meter, text } from "../../components/basics.js";
 import { Table } from "../../components/table.js";
 import { h } from "../../core/dom.js";

@@ -1,7 +1,7 @@
 // The containers of a pod with their state, or those of a controller's template.
 
-import { containersOf } from "../../cluster/health/pods.js";
 import { podSpecOf } from "../../cluster/relations.js";
+import { containersOf } from "../../cluster/status.js";
 import { age, card, chips, facts, status, text } from "../../components/basics.js";
 import { h } from "../../core/dom.js";
 import { integer, truncated } from "../../core/format.js";

@@ -1,10 +1,10 @@
 // The facts that matter for each kind, as pairs of term and value.
 
-import { revisionOf } from "../../cluster/health/workloads.js";
 import { isHidden } from "../../cluster/permissions.js";
 import { autoscalersOf, needsOf, podSpecOf, servicesSelecting } from "../../cluster/relations.js";
 import { resourceOf } from "../../cluster/resources.js";
 import { cluster } from "../../cluster/state.js";
+import { revisionOf } from "../../cluster/status.js";
 import { age, chips, text } from "../../components/basics.js";
 import { h } from "../../core/dom.js";
 import { duration } from "../../core/format.js";

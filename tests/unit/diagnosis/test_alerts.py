@@ -1,58 +1,35 @@
 """What `howbectl notify` takes for a problem, and which cause it names."""
 
 import pytest
-from google.protobuf.json_format import ParseDict
 
 from h9s import pki
-from h9s._pb import apps_pb2, batch_pb2, config_pb2, core_pb2, meta_pb2
+from h9s._pb import apps_pb2, batch_pb2, config_pb2
 from h9s.cli.commands.cluster.certificates import Certificate, Certificates
-from h9s.cli.commands.notify import problems
+from h9s.cli.commands.notify.observer import certificate_problems
+from h9s.diagnosis.alerts import problem_of
+from h9s.diagnosis.rules import top_level
+from h9s.diagnosis.verdict import subject_of
 from tests.unit.cli.fake_cluster import START, FixedClock
+from tests.unit.diagnosis.objects import (
+    LOST,
+    READY,
+    backing_off,
+    deployment,
+    event,
+    job,
+    made,
+    node,
+    pod,
+    snapshot_of,
+)
 
 DAY = 86_400
-READY = {"type": "Ready", "status": "True"}
-LOST = {"type": "Ready", "status": "False", "reason": "NodeNotReady"}
-
-
-def made(cls, name, owner="", *, created=0, **parts):
-    found = ParseDict({"metadata": {"name": name, "namespace": "shop", "uid": name}, **parts}, cls())
-    found.metadata.creation_timestamp.seconds = created
-    if owner:
-        found.metadata.owner_references.add(uid=owner, controller=True)
-    return found
-
-
-def pod(name, owner="", *, container=None, phase="Running", conditions=(READY,), node="n1"):
-    statuses = [{"name": "app", **container}] if container else []
-    status = {"phase": phase, "conditions": list(conditions), "containerStatuses": statuses}
-    return made(core_pb2.Pod, name, owner, spec={"nodeName": node}, status=status)
-
-
-def deployment(*its_pods, wanted=1, ready=0):
-    return [
-        made(apps_pb2.Deployment, "web", spec={"replicas": wanted}, status={"readyReplicas": ready}),
-        made(apps_pb2.ReplicaSet, "web-1", "web", spec={"replicas": wanted}),
-        *its_pods,
-    ]
-
-
-def job(name, end, owner="", *, created=0):
-    condition = {"type": end, "status": "True", "message": "too many pods failed"}
-    return made(batch_pb2.Job, name, owner, created=created, status={"conditions": [condition]})
 
 
 def causes(workloads, *, now=START, warnings=None):
-    events = [
-        core_pb2.Event(involved_object=meta_pb2.ObjectReference(uid=uid), message=text)
-        for uid, text in (warnings or {}).items()
-    ]
-    found = problems.workload_problems(workloads, events=events, now=now)
-    return {str(subject): problem.cause for subject, problem in found.items()}
-
-
-def backing_off(**ending):
-    waiting = {"waiting": {"reason": "CrashLoopBackOff", "message": "back-off 10s"}}
-    return {"state": waiting, "lastState": {"terminated": ending}, "restartCount": 4}
+    snapshot = snapshot_of([*workloads, *(event(*each) for each in (warnings or {}).items())], now=now)
+    found = {str(subject_of(each)): problem_of(each, snapshot) for each in top_level(workloads)}
+    return {subject: problem.cause for subject, problem in found.items() if problem}
 
 
 def test_ready_workloads_and_those_without_replicas_are_well():
@@ -64,28 +41,31 @@ def test_ready_workloads_and_those_without_replicas_are_well():
 @pytest.mark.parametrize(
     ("details", "cause"),
     [
-        ({"container": backing_off(exitCode=3)}, "container app exited with code 3 (restarts: 4)"),
-        ({"container": backing_off(reason="OOMKilled")}, "container app ran out of memory (restarts: 4)"),
+        ({"container": backing_off(exitCode=3)}, "its pod crashes: container app exits with code 3"),
+        (
+            {"container": backing_off(reason="OOMKilled")},
+            "its pod crashes: container app needs more memory than the node has",
+        ),
         (
             {"container": {"state": {"waiting": {"reason": "ErrImagePull", "message": "no such image"}}}},
-            "container app cannot start: no such image",
+            "its pod cannot start: no such image",
         ),
         (
             {
-                "conditions": [
-                    {"type": "PodScheduled", "reason": "Unschedulable", "message": "too little cpu"}
-                ]
+                "node": "",
+                "phase": "Pending",
+                "conditions": [{"type": "PodScheduled", "status": "False", "message": "too little cpu"}],
             },
-            "no node can take it: too little cpu",
+            "its pod finds no node: too little cpu",
         ),
-        ({"conditions": [LOST]}, "its node n1 is not ready"),
-        ({}, "Readiness probe failed: 500"),
+        ({"conditions": [LOST]}, "its pod is out of reach: the node n1 is not ready"),
+        ({"container": {"state": {"running": {}}}}, "Readiness probe failed: 500"),
     ],
 )
 def test_only_the_top_owner_has_the_problem_with_the_cause_of_its_pod(details, cause):
     workloads = deployment(pod("a", "web-1", **{"conditions": (), **details}))
     found = causes(workloads, warnings={"a": "Readiness probe failed: 500"})
-    assert found == {"Deployment shop/web": f"0 of 1 pods are ready; pod a: {cause}"}
+    assert found == {"Deployment shop/web": f"0 of 1 pods are ready; {cause}"}
 
 
 def test_pods_that_cannot_be_created_are_explained_by_the_event():
@@ -95,7 +75,10 @@ def test_pods_that_cannot_be_created_are_explained_by_the_event():
 
 def test_a_stuck_rollout_is_a_problem_while_the_old_pods_serve():
     new = pod("b", "web-1", container=backing_off(exitCode=1), conditions=())
-    assert "pod b: container app exited" in causes(deployment(pod("a", "web-1"), new, ready=1)).popitem()[1]
+    assert (
+        "1 of 2 pods crashes: container app"
+        in causes(deployment(pod("a", "web-1"), new, ready=1)).popitem()[1]
+    )
 
 
 @pytest.mark.parametrize(
@@ -125,8 +108,8 @@ def test_a_cron_job_is_as_well_as_its_last_job():
     ended = {"state": {"terminated": {"exitCode": 2}}}
     failed = [job("one", "Failed", "backup", created=1), pod("p", "one", container=ended, phase="Failed")]
     assert causes([cron_job, *failed]) == {
-        "CronJob shop/backup": "Job one: it has failed: too many pods failed; "
-        "pod p: container app exited with code 2"
+        "CronJob shop/backup": "Job one: it has failed: too many pods failed: "
+        "container app exited with code 2"
     }
     assert causes([cron_job, job("two", "Complete", "backup", created=2), *failed]) == {}
     cron_job.status.last_successful_time.seconds = 3
@@ -138,16 +121,20 @@ def test_a_cron_job_is_as_well_as_its_last_job():
 )
 def test_a_certificate_is_reported_after_the_time_to_renew_it(days, age, is_reported):
     certificate = pki.create_ca("shop.example", days=days, clock=FixedClock()).certificate
-    secret = made(config_pb2.Secret, "tls")
+    secret = made(config_pb2.Secret, "tls", type="kubernetes.io/tls")
     secret.data["tls.crt"] = certificate
-    empty = made(config_pb2.Secret, "empty")
-    assert len(problems.secret_problems([empty, secret], now=START + age * DAY)) == is_reported
+    empty = made(config_pb2.Secret, "empty", type=secret.type)
+    assert len(causes([empty, secret], now=START + age * DAY)) == is_reported
 
 
 def test_the_clusters_own_certificates_are_reported():
     ends = {name: Certificate(name, START + days * DAY, "") for name, days in (("a", 400), ("node/n1", 9))}
-    found = problems.certificate_problems(
-        Certificates((ends["a"],), (ends["node/n1"],), ends["a"]), now=START
-    )
+    found = certificate_problems(Certificates((ends["a"],), (ends["node/n1"],), ends["a"]), now=START)
     assert [str(subject) for subject in found] == ["Certificate node/n1"]
     assert "in 9 days" in found.popitem()[1].cause
+
+
+def test_what_passes_by_itself_is_no_message():
+    restarting = node("n1", conditions=[{**READY, "reason": "HowbeletRestarting"}])
+    retrying = made(batch_pb2.Job, "migrate", status={"failed": 1})
+    assert causes([restarting, node("n2", unschedulable=True), retrying]) == {}

@@ -1,0 +1,117 @@
+"""`howbectl why`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, TypeAlias
+
+import click
+
+from h9s._pb.core_pb2 import Namespace
+from h9s.cli.errors import print_warning
+from h9s.cli.options import all_namespaces_option, command, output_option, pass_session, targets_argument
+from h9s.cli.printers.objects import print_document
+from h9s.cli.printers.verdicts import verdict_text
+from h9s.cli.resources.read import Query, check_query, read_targets
+from h9s.cli.resources.targets import Target, parse_targets
+from h9s.cli.session import Session
+from h9s.diagnosis.reading import Reader
+from h9s.diagnosis.stacks import STACK, of_stack
+from h9s.diagnosis.verdict import Subject, Verdict, diagnosis_document, subject_of
+from h9s.errors import ForbiddenError, NotFoundError, UsageError
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+_Found: TypeAlias = list[tuple[Subject, Verdict]]
+
+
+@command("why")
+@targets_argument("[KIND/NAME... | KIND [NAME]...]")
+@all_namespaces_option
+@output_option("json", "yaml")
+@pass_session
+def why_command(session: Session, targets: tuple[str, ...], all_namespaces: bool, output: str | None) -> None:
+    """Say why something is unwell: the first cause, the evidence and the next step.
+
+    For a pod that finds no node, it lists what each node lacks, and the smallest change that would place the
+    pod. It reads only what you may, and names what it could not see. The exit code is 0 whatever it finds.
+
+    \b
+    howbectl why                all that is unwell; with -n, in one namespace
+    howbectl why deploy/web     also pods, Services, Ingresses, claims, nodes and others
+    howbectl why stack/shop
+    howbectl why pods           the unwell ones of a kind
+    """
+    kind, *names = "/".join(targets).split("/")
+    named = 0
+    if not targets:
+        found = session.run(lambda client: _everything(client, session, all_namespaces))
+    elif kind.lower() in ("stack", "stacks"):
+        if (named := len(names)) != 1 or all_namespaces:
+            raise UsageError("name one stack, as in `stack/NAME`, without --all-namespaces")
+        found = session.run(lambda client: _stack(client, session, names[0]))
+    else:
+        wanted, query = (
+            parse_targets(targets, session.kinds),
+            Query("" if all_namespaces else session.namespace),
+        )
+        check_query(wanted, query)
+        named = sum(bool(each.name) for each in wanted)
+        found = [
+            each
+            for each in session.run(lambda client: _objects(client, wanted, query))
+            if named or each[1].is_unwell
+        ]
+    if output:
+        items = [
+            {
+                "apiVersion": "h9s.io/v1",
+                "kind": "Diagnosis",
+                **diagnosis_document(subject, each if named else each.abridged()),
+            }
+            for subject, each in found
+        ]
+        print_document(
+            items[0] if named == 1 else {"apiVersion": "v1", "kind": "List", "items": items}, output
+        )
+    else:
+        texts = [verdict_text(str(subject), verdict, brief=not named) for subject, verdict in found]
+        click.echo("\n".join(texts) or "Nothing is unwell.\n", nl=False)
+
+
+async def _everything(client: Client, session: Session, all_namespaces: bool) -> _Found:
+    reader, namespace = Reader(client), "" if all_namespaces else session.explicit_namespace or ""
+    try:
+        found = await reader.unwell(namespace)
+    except ForbiddenError:
+        if namespace or all_namespaces:
+            raise
+        found = await reader.unwell(namespace := session.namespace)
+        print_warning(f"this is only namespace {namespace}: you may not see the whole cluster")
+    if namespace and not found:
+        # A mistyped namespace must not look well.
+        with suppress(ForbiddenError):
+            await client.get(Namespace, namespace)
+    if left_out := reader.left_out(namespace):
+        print_warning(left_out)
+    return found
+
+
+async def _objects(client: Client, targets: Sequence[Target], query: Query) -> _Found:
+    objects = [obj for each in await read_targets(client, targets, query) for obj in each.objects]
+    return list(zip(map(subject_of, objects), await Reader(client).diagnose(objects), strict=True))
+
+
+async def _stack(client: Client, session: Session, name: str) -> _Found:
+    # Not at the top: the other questions are answered sooner without.
+    from h9s.cli.commands.stack import existing_stack
+    from h9s.stacks.members import no_such_stack
+
+    stack = await existing_stack(session, client, name)
+    subject = Subject(STACK, stack.namespace, name)
+    try:
+        return [(subject, await Reader(client).ask(of_stack, subject))]
+    except NotFoundError:
+        raise await no_such_stack(client, stack) from None

@@ -1,0 +1,25 @@
+"""A verdict as text."""
+
+from __future__ import annotations
+
+from h9s.cli.printers.tables import printable
+from h9s.diagnosis.verdict import Verdict, one_line, sentence
+
+
+def verdict_text(title: str, verdict: Verdict, *, brief: bool = False) -> str:
+    """Return lines that end in a newline. `brief`: without the chain, the evidence and the nodes."""
+    details = {
+        "Chain": [" > ".join(f"{each.kind.lower()}/{each.name}" for each in verdict.chain)],
+        "Evidence": list(map(one_line, verdict.evidence)),
+        "Nodes": [f"{name}: {'; '.join(fails)}" for name, fails in verdict.nodes],
+    }
+    parts = {
+        "Cause": [sentence(verdict.cause)],
+        **({} if brief else details),
+        "Next step": [sentence(verdict.next_step)],
+        "Not seen": [f"{', '.join(verdict.unseen)} (you may not list them)"] if verdict.unseen else [],
+    }
+    lines = [f"{title}: {one_line(verdict.label) or 'it has no state that could be unwell'}"]
+    for key, texts in parts.items():
+        lines += [f"  {'' if index else f'{key}:':<12}{text}" for index, text in enumerate(texts) if text]
+    return printable("".join(f"{line}\n" for line in lines))

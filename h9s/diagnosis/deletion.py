@@ -1,0 +1,68 @@
+"""Objects that have been deleted but are still there."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from h9s._pb.core_pb2 import Namespace, Node, Pod
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
+from h9s.api.kinds import ApiObject, find_kind, kind_of
+from h9s.api.storage import claim_names
+from h9s.diagnosis.snapshot import Query, Snapshot
+from h9s.diagnosis.verdict import Verdict, command, condition, listed
+from h9s.syntax.durations import human_duration
+
+_STUCK_SECONDS = 30
+#: The kinds in which to look for what a namespace or an owner still has.
+_CONTENT = (
+    *("pods", "deploy", "rs", "sts", "ds", "rc", "hpa", "pdb", "jobs", "cronjobs", "services", "ingresses"),
+    *("endpointslices", "netpol", "configmaps", "secrets", "sa", "quota", "pvc", "claimsnapshots"),
+)
+
+
+def of_deleted(obj: ApiObject, snapshot: Snapshot) -> Verdict:
+    """What it waits for."""
+    # A pod's timestamp is the end of its grace period.
+    seconds = snapshot.now - obj.metadata.deletion_timestamp.seconds
+    if seconds < _STUCK_SECONDS and isinstance(obj, Pod):
+        return Verdict("busy", "Terminating")
+    cause, step = _obstacle(obj, snapshot)
+    if seconds < _STUCK_SECONDS:
+        return Verdict("busy", "Terminating", cause, step)
+    cause = f"its deletion has been due for {human_duration(seconds)}{cause and ', but '}{cause}"
+    return Verdict("warning", "Terminating", cause, step)
+
+
+def _obstacle(obj: ApiObject, snapshot: Snapshot) -> tuple[str, str]:
+    name, namespace, finalizers = obj.metadata.name, obj.metadata.namespace, obj.metadata.finalizers
+    if isinstance(obj, PersistentVolumeClaim) and (
+        users := [pod for pod in snapshot.find(Pod, namespace) if name in claim_names(pod)]
+    ):
+        return f"it is still used by {_named(users)}", "stop these pods, if its data may go"
+    if isinstance(obj, PersistentVolume) and obj.status.phase == "Bound":
+        return f"the claim “{obj.spec.claim_ref.name}” still uses it", "delete the claim, if its data may go"
+    if isinstance(obj, Namespace) and (held := _content(snapshot, name)):
+        return f"it still holds {_named(held)}", f"ask {command('why', held[0])}"
+    if "foregroundDeletion" in finalizers and (
+        held := _content(snapshot, namespace, "owner", obj.metadata.uid)
+    ):
+        return f"it waits for {_named(held)} to go", f"ask {command('why', held[0])}"
+    if finalizers:
+        step = f"start the controller that is in charge; if there is none, remove it: {command('edit', obj)}"
+        return f"it waits for the finalizer{'s' * (len(finalizers) > 1)} {listed(finalizers)}", step
+    if not isinstance(obj, Pod):
+        return "", ""
+    node, step = snapshot.get(Node, "", obj.spec.node_name), f"ask `howbectl why node/{obj.spec.node_name}`"
+    if node and not condition(node, "Ready", "True"):
+        return f"its node {node.metadata.name} does not answer", step
+    return "its containers have not stopped yet", step
+
+
+def _content(snapshot: Snapshot, namespace: str, *by: str) -> list[ApiObject]:
+    classes = [find_kind(each).message for each in _CONTENT]
+    snapshot.sees(*(Query(cls, namespace) for cls in classes))
+    return [each for cls in classes for each in snapshot.find(cls, namespace, by)]
+
+
+def _named(objects: Sequence[ApiObject]) -> str:
+    return listed([f"{kind_of(each).kind} {each.metadata.name}" for each in objects])

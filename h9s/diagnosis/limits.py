@@ -1,0 +1,67 @@
+"""Autoscalers, disruption budgets and quotas."""
+
+from __future__ import annotations
+
+from h9s._pb.autoscaling_pb2 import HorizontalPodAutoscaler
+from h9s._pb.config_pb2 import ResourceQuota
+from h9s._pb.policy_pb2 import PodDisruptionBudget
+from h9s.diagnosis.snapshot import Snapshot
+from h9s.diagnosis.verdict import Verdict, command, condition, count, listed
+from h9s.syntax import quantity
+
+#: New pods have no measurements for a while.
+_METRICS_SECONDS = 90
+
+
+def of_autoscaler(autoscaler: HorizontalPodAutoscaler, snapshot: Snapshot) -> Verdict:
+    """By its conditions."""
+    spec, status, edit = autoscaler.spec, autoscaler.status, command("edit", autoscaler)
+    target = f"the {spec.scale_target_ref.kind} “{spec.scale_target_ref.name}”"
+    if unable := condition(autoscaler, "AbleToScale", "False"):
+        if unable.message.endswith("not found"):
+            return Verdict(
+                "error", "No target", f"{target} does not exist", f"correct scaleTargetRef: {edit}"
+            )
+        return Verdict("error", "Cannot scale", unable.message)
+    if not (active := condition(autoscaler, "ScalingActive")):
+        return Verdict("busy", "Starting")
+    if active.reason == "ScalingDisabled":
+        return Verdict("idle", "Off", f"{target} is scaled to zero")
+    if active.status == "False":
+        cause = f"it cannot measure the load: {active.message}"
+        if "missing request" in active.message:
+            return Verdict("warning", "No metrics", cause, f"give each container of {target} that request")
+        is_early = snapshot.is_recent(active.last_transition_time, _METRICS_SECONDS)
+        return Verdict("busy" if is_early else "warning", "No metrics", cause)
+    if (limited := condition(autoscaler, "ScalingLimited", "True")) and limited.reason == "TooManyReplicas":
+        cause = f"the load asks for more than its maximum of {count(spec.max_replicas, 'pod')}"
+        return Verdict("warning", "At maximum", cause, f"raise maxReplicas: {edit}")
+    return (
+        Verdict("ok", "Active")
+        if status.current_replicas == status.desired_replicas
+        else Verdict("busy", "Scaling")
+    )
+
+
+def of_budget(budget: PodDisruptionBudget, _: Snapshot) -> Verdict:
+    """Whether it has the pods that it wants."""
+    status = budget.status
+    if not status.expected_pods:
+        return Verdict("idle", "No pods")
+    if status.current_healthy >= status.desired_healthy:
+        return Verdict("ok", "Met")
+    cause = f"it wants {count(status.desired_healthy, 'healthy pod')}, but has {status.current_healthy}"
+    return Verdict("warning", "Not met", cause, "mend or scale up the workload whose pods it selects")
+
+
+def of_quota(quota: ResourceQuota, _: Snapshot) -> Verdict:
+    """A limit of zero is a ban, and never used up."""
+    full = [
+        f"{name} ({limit})"
+        for name, limit in sorted(quota.status.hard.items())
+        if 0 < quantity.parse(limit) <= quantity.parse(quota.status.used.get(name) or "0")
+    ]
+    if not full:
+        return Verdict("ok", "Within limits")
+    step = f"remove what is not needed, or raise it: {command('edit', quota)}"
+    return Verdict("warning", "Used up", f"its limit is reached for {listed(full)}", step)

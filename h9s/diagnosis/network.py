@@ -1,0 +1,242 @@
+"""Services with the network policies before their pods, Ingresses, and their certificates."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from h9s._pb.apps_pb2 import DaemonSet
+from h9s._pb.config_pb2 import Secret
+from h9s._pb.core_pb2 import Node, Pod
+from h9s._pb.networking_pb2 import Ingress, IngressBackend, IngressClass, NetworkPolicy, NetworkPolicyPort
+from h9s._pb.services_pb2 import EndpointSlice, EndpointSlicePort, Service
+from h9s.api import pods, services, stacks
+from h9s.api.components import INGRESS_CONTROLLER_READY
+from h9s.api.fields import FieldRequirement
+from h9s.api.labels import Selector
+from h9s.conventions import ingress_classes
+from h9s.diagnosis.pending import PATIENCE_SECONDS
+from h9s.diagnosis.pods import trouble_of
+from h9s.diagnosis.readiness import no_match_hint
+from h9s.diagnosis.snapshot import Query, Snapshot
+from h9s.diagnosis.verdict import STATELESS, Verdict, command, condition, listed, worst
+from h9s.diagnosis.workloads import REPLICATED, of_workload
+from h9s.errors import InvalidError
+
+TLS_TYPE = "kubernetes.io/tls"
+_READY = Verdict("ok", "Ready")
+#: A certificate is reported in this part of its life, which is after the usual time to renew it...
+_LAST_PART = 1 / 5
+#: ...and at most this many seconds before its end.
+_LAST_SECONDS = 14 * 86_400
+
+
+def of_service(service: Service, snapshot: Snapshot) -> Verdict:
+    """Traffic follows the EndpointSlices. The pods tell why they are not in them."""
+    namespace, name = service.metadata.namespace, service.metadata.name
+    if service.spec.type == "ExternalName":
+        return Verdict("ok", "External")
+    # Each node's proxy answers for it.
+    if (namespace, name) == ("kube-system", "kube-dns"):
+        return Verdict("ok", "Built in")
+    if not snapshot.sees(Query(EndpointSlice, namespace)):
+        return Verdict("idle", "Unknown", "you may not see its endpoints")
+    slices = snapshot.find(EndpointSlice, namespace, ("label", services.SERVICE_NAME_LABEL, name))
+    serving = [
+        piece
+        for piece in slices
+        if any(each.conditions.ready or not each.conditions.HasField("ready") for each in piece.endpoints)
+    ]
+    if not serving:
+        return _without_endpoints(service, snapshot)
+    ports = {port.name: port for piece in serving for port in piece.ports}
+    for port in service.spec.ports:
+        if (target := port.target_port.string_value) and port.name not in ports:
+            step = f"name a port of the containers so, or correct targetPort: {command('edit', service)}"
+            return Verdict("warning", "Port missing", f"its pods have no port named “{target}”", step)
+    return _behind_policies(service, list(ports.values()), snapshot)
+
+
+def _selected(service: Service, snapshot: Snapshot) -> list[Pod]:
+    namespace, labels = service.metadata.namespace, service.spec.selector
+    selector = Selector.from_spec(labels)
+    by_label = (
+        snapshot.find(Pod, namespace, ("label", *each), labels=str(selector)) for each in labels.items()
+    )
+    fewest: list[Pod] = min(by_label, key=len, default=[])
+    return [pod for pod in fewest if selector.matches(pod.metadata.labels) and pods.is_active(pod)]
+
+
+def _without_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
+    namespace, label, because = service.metadata.namespace, "No endpoints", "nothing answers, because"
+    if not service.spec.selector:
+        cause = "it has no selector, and no ready endpoint was added"
+        return Verdict("idle", label, cause, "give it a selector or an EndpointSlice")
+    if selected := _selected(service, snapshot):
+        if trouble := trouble_of(selected, snapshot):
+            return trouble._replace(label=label, cause=f"{because} {trouble.cause}")
+        return Verdict(
+            "busy", "Starting", "" if any(map(pods.is_ready, selected)) else "none of its pods is ready yet"
+        )
+    if not snapshot.sees(Query(Pod, namespace)):
+        return Verdict("warning", label, f"{because} it has no ready endpoint")
+    for workload in (each for cls in REPLICATED for each in snapshot.find(cls, namespace)):
+        if services.selects_pod(service, namespace, workload.spec.template.metadata.labels):
+            title = f"the {type(workload).__name__} “{workload.metadata.name}”"
+            if not isinstance(workload, DaemonSet) and not workload.spec.replicas:
+                step = f"run {command('scale --replicas=1', workload)}"
+                return Verdict("idle", label, f"{title} is scaled to zero", step).through(workload)
+            verdict = of_workload(workload, snapshot)
+            cause = f"{because} {title} has no pods" + f": {verdict.cause}" * verdict.is_unwell
+            return verdict.through(workload, level="warning", label=label, cause=cause)
+    labels = [f"{key}={value}" for key, value in sorted(service.spec.selector.items())]
+    cause = f"{because} no pod has the label{'s' * (len(labels) > 1)} {', '.join(labels)}"
+    hint = no_match_hint(service, list(filter(pods.is_active, snapshot.find(Pod, namespace))))
+    return Verdict(
+        "warning",
+        label,
+        cause,
+        f"start such pods, or correct the selector: {command('edit', service)}",
+        (hint,),
+    )
+
+
+def _behind_policies(service: Service, ports: Sequence[EndpointSlicePort], snapshot: Snapshot) -> Verdict:
+    """A port that no client may reach is a fault. Whether the right clients may, only the user knows."""
+    policies = [
+        (Selector.from_label_selector(each.spec.pod_selector), each)
+        for each in snapshot.find(NetworkPolicy, service.metadata.namespace)
+        if "Ingress" in (each.spec.policy_types or ["Ingress"])
+    ]
+    selected = _selected(service, snapshot) if policies else ()
+    guards: dict[str, NetworkPolicy] = {}
+    closed = [] if stacks.has_all_ports(service) else ports
+    for pod in {tuple(sorted(pod.metadata.labels.items())): pod for pod in selected}.values():
+        own = [each for selector, each in policies if selector.matches(pod.metadata.labels)]
+        if not own or pod.spec.host_network:
+            return _READY
+        guards |= {each.metadata.name: each for each in own}
+        allowed = [rule.ports for each in own for rule in each.spec.ingress]
+        closed = [
+            port
+            for port in closed
+            if all(ports and not any(_opens(each, port, pod) for each in ports) for ports in allowed)
+        ]
+    evidence = tuple(f"the NetworkPolicy “{name}” admits {_clients(each)}" for name, each in guards.items())
+    if not (guards and closed):
+        return _READY._replace(evidence=evidence)
+    first, port = next(iter(guards.values())), f"port {closed[0].port}/{closed[0].protocol or 'TCP'}"
+    cause = (
+        f"the NetworkPolicy “{first.metadata.name}” guards its pods, and no rule lets a client reach {port}"
+    )
+    step = f"add an ingress rule for {port}: {command('edit', first)}"
+    return Verdict("warning", "Blocked", cause, step, evidence).through(first)
+
+
+def _opens(allowed: NetworkPolicyPort, port: EndpointSlicePort, pod: Pod) -> bool:
+    if (allowed.protocol or "TCP") != (port.protocol or "TCP"):
+        return False
+    if name := allowed.port.string_value:
+        declared = (each for container in pods.all_containers(pod) for each in container.ports)
+        return any((each.name, each.container_port) == (name, port.port) for each in declared)
+    first = allowed.port.int_value
+    return not first or first <= port.port <= (allowed.end_port or first)
+
+
+def _clients(policy: NetworkPolicy) -> str:
+    found = []
+    for rule in policy.spec.ingress:
+        peers = [
+            peer.ip_block.cidr
+            or f"pods ({Selector.from_label_selector(peer.pod_selector) or 'all'})"
+            + f" of namespaces ({Selector.from_label_selector(peer.namespace_selector) or 'all'})"
+            * peer.HasField("namespace_selector")
+            for peer in getattr(rule, "from")
+        ]
+        ports = [
+            f"{each.port.string_value or each.port.int_value or 'any'}"
+            f"{-each.end_port or ''}/{each.protocol or 'TCP'}"
+            for each in rule.ports
+        ]
+        found.append(f"{listed(peers) or 'everybody'} to {listed(ports) or 'all ports'}")
+    return "; ".join(found) or "nobody"
+
+
+def of_ingress(ingress: Ingress, snapshot: Snapshot) -> Verdict:
+    """Its class, then its backends, then its certificates."""
+    namespace, spec = ingress.metadata.namespace, ingress.spec
+    # Only an unusual Ingress is worth reading classes and nodes.
+    if any(ingress_classes.why_unserved(ingress, (), [ingress_classes.DEFAULT_CLASS])) and snapshot.sees(
+        Query(IngressClass), Query(Node)
+    ):
+        names = ingress_classes.announced_classes(snapshot.find(Node))
+        for error in ingress_classes.why_unserved(ingress, snapshot.find(IngressClass), names):
+            return Verdict(
+                "error", "Not served", error.message, f"change {error.path}: {command('edit', ingress)}"
+            )
+    if not snapshot.sees(Query(Service, namespace)):
+        return Verdict("idle", "Unknown", "you may not see its Services")
+    backends = [spec.default_backend] * spec.HasField("default_backend")
+    backends += [path.backend for rule in spec.rules for path in rule.http.paths]
+    found = [
+        _of_backend(ingress, each, snapshot)
+        for each in {each.SerializeToString(): each for each in backends}.values()
+    ]
+    for name in filter(None, (each.secret_name for each in spec.tls)):
+        named = str(FieldRequirement("metadata.name", True, name))
+        if secret := snapshot.get(Secret, namespace, name, fields=named):
+            found += [ending.through(secret)] if (ending := of_secret(secret, snapshot)).is_unwell else []
+        elif snapshot.sees(Query(Secret, namespace, named)):
+            step = "run `howbectl create secret tls`; if ACME is to issue it, mend what the events say"
+            found.append(Verdict("warning", "No certificate", f"the Secret “{name}” does not exist", step))
+    if _lacks_controller(ingress, snapshot):
+        step = "start one: `h9s up`, `h9s server` and `h9s agent` have the option --ingress"
+        found.append(Verdict("warning", "Not served", "no ingress controller runs", step))
+    return worst([each for each in found if each.level != "ok"] or found or [_READY])
+
+
+def _lacks_controller(ingress: Ingress, snapshot: Snapshot) -> bool:
+    """Other people's controllers need not write an address, but they have a class."""
+    return (
+        not ingress.status.load_balancer.ingress
+        and not snapshot.is_recent(ingress.metadata.creation_timestamp, PATIENCE_SECONDS)
+        and snapshot.sees(Query(IngressClass), Query(Node))
+        and all(each.spec.controller == ingress_classes.CONTROLLER for each in snapshot.find(IngressClass))
+        and not any(condition(each, INGRESS_CONTROLLER_READY, "True") for each in snapshot.find(Node))
+    )
+
+
+def _of_backend(ingress: Ingress, backend: IngressBackend, snapshot: Snapshot) -> Verdict:
+    step, wanted = f"correct the backend: {command('edit', ingress)}", backend.service.port
+    if not backend.HasField("service"):
+        return Verdict("error", "Bad backend", "one of its backends is not a Service", step)
+    title = f"the Service “{backend.service.name}”"
+    if not (service := snapshot.get(Service, ingress.metadata.namespace, backend.service.name)):
+        return Verdict("error", "No Service", f"{title} does not exist", f"create it, or {step}")
+    ports = [str(each.name if wanted.name else each.port) for each in service.spec.ports]
+    if (port := str(wanted.name or wanted.number)) not in ports and service.spec.type != "ExternalName":
+        evidence = (f"its ports: {listed(ports, 10) or 'none'}",)
+        return Verdict("error", "Port missing", f"{title} has no port {port}", step, evidence).through(
+            service
+        )
+    if (verdict := of_service(service, snapshot)).level == "ok":
+        return _READY._replace(evidence=verdict.evidence)
+    return verdict.through(service, cause=verdict.cause and f"at {title}, {verdict.cause}")
+
+
+def of_secret(secret: Secret, snapshot: Snapshot) -> Verdict:
+    """Whether its certificate nears its end. One without a certificate has no end."""
+    if secret.type != TLS_TYPE:
+        return STATELESS
+    # Not at the top: commands start faster without cryptography.
+    from h9s.monitoring.certificates import CertificateInfo, date_of
+
+    try:
+        info = CertificateInfo.of(secret.data.get("tls.crt", b""))
+    except InvalidError:
+        return STATELESS
+    left = info.not_after - snapshot.now
+    if left >= min(_LAST_PART * (info.not_after - info.not_before), _LAST_SECONDS):
+        return STATELESS
+    cause = f"its certificate {'ends' if left > 0 else 'ended'} on {date_of(info.not_after)}"
+    step = "put a new one into the Secret; if ACME is to renew it, mend what the Ingress's events say"
+    return Verdict("warning" if left > 0 else "error", "Old certificate", cause, step)

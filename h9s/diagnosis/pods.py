@@ -1,0 +1,322 @@
+"""A pod with its containers and probes, and a group of pods."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from h9s._pb.core_pb2 import Container, ContainerStateTerminated, ContainerStatus, Event, Node, Pod
+from h9s.api import components, conditions, pods, stacks
+from h9s.diagnosis import messages
+from h9s.diagnosis.deletion import of_deleted
+from h9s.diagnosis.nodes import of_node
+from h9s.diagnosis.pending import NO_NODE, of_pending
+from h9s.diagnosis.readiness import why_not_ready
+from h9s.diagnosis.snapshot import Query, Snapshot, identity_of
+from h9s.diagnosis.storage import claim_in_the_way
+from h9s.diagnosis.verdict import (
+    LEVELS,
+    Log,
+    Verdict,
+    command,
+    condition,
+    count,
+    is_deleted,
+    one_line,
+    quoted,
+)
+from h9s.presentation.columns.events import event_time
+
+_RUNNING, _COMPLETED = Verdict("ok", "Running"), Verdict("idle", "Completed")
+_PULL_REASONS = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
+#: Of containers that wait although nothing is wrong.
+_STARTING_REASONS = ("", "ContainerCreating", "PodInitializing")
+_EXIT_HINTS = {
+    126: " (its command cannot be run)",
+    127: " (a command was not found)",
+    137: " (it was killed)",
+}
+#: A container that keeps crashing is ready in between. It counts as well once it has run twice as long as the
+#: last time, within these limits in seconds.
+_LEAST_STABLE, _MOST_STABLE = 60, 600
+#: How long a probe may fail at least while its container starts, and a node may take to report a pod.
+_START_SECONDS = 15
+#: By label: what one pod does, and what several do.
+_VERBS = {
+    **dict.fromkeys(("Crashing", "Out of memory"), ("crashes", "crash")),
+    "Restarting": ("keeps restarting", "keep restarting"),
+    "Unschedulable": ("finds no node", "find no node"),
+    "Not ready": ("is not ready", "are not ready"),
+    "Node lost": ("is out of reach", "are out of reach"),
+    "Terminating": ("does not stop", "do not stop"),
+    "Failed": ("has failed", "have failed"),
+}
+
+
+class _Container(NamedTuple):
+    spec: Container
+    status: ContainerStatus
+    #: False for a sidecar.
+    is_init: bool
+
+    def __str__(self) -> str:
+        return f"{'init ' * self.is_init}container {self.status.name}"
+
+
+def of_pod(pod: Pod, snapshot: Snapshot) -> Verdict:
+    """The verdict on a pod of the snapshot."""
+    if _runs_calmly(pod):
+        return _RUNNING
+    return snapshot.remembered(identity_of(pod), lambda: _with_evidence(pod, snapshot))
+
+
+def trouble_of(group: Sequence[Pod], snapshot: Snapshot) -> Verdict | None:
+    """`2 of 3 pods crash: container web exits with code 1`, about the worst trouble, if there is any."""
+    unwell = [(pod, verdict) for pod in group if (verdict := of_pod(pod, snapshot)).is_unwell]
+    if not unwell:
+        return None
+    numbers = Counter(verdict.label for _, verdict in unwell)
+    pod, worst = min(unwell, key=lambda each: (LEVELS.index(each[1].level), -numbers[each[1].label]))
+    number, whole = numbers.pop(worst.label), count(len(group), "pod")
+    subject = f"{number:,} of {whole}"
+    if number == len(group):
+        subject = {1: "its pod", 2: "both pods"}.get(number, f"all {whole}")
+    verb = _VERBS.get(worst.label, ("cannot start",) * 2)[number > 1]
+    detail = re.sub(rf"^({NO_NODE}|(init )?container \S+ cannot start: )", "", worst.cause)
+    others = (f"{count(number, 'other pod')}: {label}" for label, number in numbers.items())
+    return worst.through(pod, cause=f"{subject} {verb}: {detail}", evidence=(*worst.evidence, *others))
+
+
+def delay_of(group: Sequence[Pod], snapshot: Snapshot) -> Verdict | None:
+    """The verdict on the first pod that has a cause, even a harmless one."""
+    return next((found.through(pod) for pod in group if (found := of_pod(pod, snapshot)).cause), None)
+
+
+def _with_evidence(pod: Pod, snapshot: Snapshot) -> Verdict:
+    verdict = _judge(pod, snapshot)
+    if not verdict.cause:
+        return verdict
+    restarted = (each for each in pods.container_statuses(pod.status) if each.restart_count)
+    facts = [
+        why_not_ready(pod),
+        *(f"container {each.name}: {count(each.restart_count, 'restart')}" for each in restarted),
+    ]
+    events = () if verdict.nodes else quoted(_warnings(pod, snapshot))
+    own = (f"pod {pod.metadata.name}: {fact}" for fact in facts if fact)
+    return verdict._replace(evidence=(*own, *events, *verdict.evidence))
+
+
+def _warnings(pod: Pod, snapshot: Snapshot) -> list[Event]:
+    return [
+        each for each in snapshot.warnings(pod) if each.reason != "FailedScheduling" or not pod.spec.node_name
+    ]
+
+
+def _judge(pod: Pod, snapshot: Snapshot) -> Verdict:
+    status = pod.status
+    if status.reason == pods.NODE_LOST and (is_deleted(pod) or not pods.is_terminal(pod)):
+        # The node's controller has worked out what can be done.
+        cause, start, ways_out = status.message.partition(". Start ")
+        lost = _node_lost(pod, snapshot, cause)
+        return lost._replace(next_step=f"start {ways_out}") if start else lost
+    if is_deleted(pod):
+        leaving = of_deleted(pod, snapshot)
+        return leaving if leaving.is_unwell else _disrupted(pod, leaving)
+    if status.phase == "Succeeded":
+        return _COMPLETED
+    if status.phase == "Failed":
+        return _failed(pod)
+    ready = condition(pod, "Ready")
+    if not pod.spec.node_name and status.phase != "Running":
+        return of_pending(pod, snapshot)
+    if ready and ready.reason == components.NODE_SHUTDOWN:
+        return _node_lost(pod, snapshot, f"the node {pod.spec.node_name} shuts down")._replace(
+            level="warning"
+        )
+    if pods.is_on_lost_node(pod):
+        return _node_lost(pod, snapshot, f"the node {pod.spec.node_name} is not ready")
+    containers = list(_containers(pod))
+    for each in containers:
+        if obstacle := _obstacle(pod, each, snapshot):
+            return obstacle
+    for each in containers:
+        if _keeps_restarting(each.status, snapshot):
+            return _crash(pod, each, snapshot)._replace(level="warning", label="Restarting")
+    return _RUNNING if pods.is_ready(pod) else _unready(pod, containers, snapshot)
+
+
+def _runs_calmly(pod: Pod) -> bool:
+    """True of most pods, and quick to tell."""
+    status = pod.status
+    if status.phase != "Running" or status.reason or is_deleted(pod):
+        return False
+    for each in status.container_statuses[:] + status.init_container_statuses[:]:
+        if each.restart_count > 1 or not each.ready:
+            return False
+    return conditions.is_true(status.conditions, "Ready")
+
+
+def _containers(pod: Pod) -> Iterator[_Container]:
+    specs = {each.name: each for each in (*pod.spec.init_containers, *pod.spec.containers)}
+    inits = {each.name for each in pod.spec.init_containers} - pods.sidecar_names(pod)
+    for status in (*pod.status.init_container_statuses, *pod.status.container_statuses):
+        yield _Container(specs.get(status.name, Container()), status, status.name in inits)
+
+
+def _node_lost(pod: Pod, snapshot: Snapshot, cause: str) -> Verdict:
+    name = pod.spec.node_name
+    if (node := snapshot.get(Node, "", name)) and (verdict := of_node(node, snapshot)).is_unwell:
+        # Its cause counts the seconds, which would make each of its pods change as often.
+        return Verdict("error", "Node lost", cause, verdict.next_step, verdict.evidence).through(node)
+    return Verdict("error", "Node lost", cause, f"ask an administrator to bring {name} back")
+
+
+def _disrupted(pod: Pod, verdict: Verdict) -> Verdict:
+    """The verdict, with the cause if somebody else has ended the pod."""
+    if not (target := condition(pod, "DisruptionTarget", "True")):
+        return verdict
+    if target.reason != "PreemptionByScheduler":
+        return verdict._replace(cause=pod.status.message or target.message or verdict.cause)
+    step = "add room to the cluster, or give the pod a higher priorityClassName"
+    cause = f"it had to make room for a pod with a priority above its own of {pod.spec.priority}"
+    return Verdict(verdict.level, "Preempted", cause, step, (target.message,))
+
+
+def _failed(pod: Pod) -> Verdict:
+    status = pod.status
+    ended = next((each for each in _containers(pod) if each.status.state.terminated.exit_code), None)
+    if ended and not status.message:
+        ending = _ending(pod, ended, ended.status.state.terminated, is_past=True)
+        return _disrupted(pod, ending._replace(label="Failed"))
+    step = "request what the pod really uses" if status.reason == "Evicted" else "mend that"
+    cause = status.message or status.reason or "it ended before its work was done"
+    return _disrupted(
+        pod, Verdict("error", "Failed", cause, f"{step}, and replace it: {command('delete', pod)}")
+    )
+
+
+def _ending(pod: Pod, container: _Container, end: ContainerStateTerminated, *, is_past: bool) -> Verdict:
+    log = Log(pod.metadata.name, container.status.name, not container.status.state.HasField("terminated"))
+    label = "Crashing"
+    step = f"read its log: {command(f'logs -c {log.container}' + ' --previous' * log.previous, pod)}"
+    if end.reason == "OOMKilled":
+        limit = container.spec.resources.limits.get("memory") or pod.spec.resources.limits.get("memory")
+        most = f"its limit of {limit}" if limit else "the node has"
+        how = f"{'needed' if is_past else 'needs'} more memory than {most}"
+        label, step = (
+            "Out of memory",
+            f"raise its memory {'limit' if limit else 'request'}, or make it use less",
+        )
+    elif end.reason in ("ContainerCannotRun", "StartError"):
+        how, step = f"cannot be run ({messages.failed_command(end.message)})", "correct its command or image"
+    elif not end.exit_code:
+        how = "ends with code 0, but is expected to keep running"
+        step = "keep its program in the foreground, or run it as a Job"
+    else:
+        how = f"{'exited' if is_past else 'exits'} with code {end.exit_code}"
+        how += _EXIT_HINTS.get(end.exit_code, "") + (end.message and f": {end.message.strip()}")
+    return Verdict("error", label, f"{container} {how}", step, log=log)
+
+
+def _obstacle(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict | None:
+    state, waiting = container.status.state, container.status.state.waiting
+    may_end = (
+        container.is_init
+        or pod.spec.restart_policy in ("Never", "OnFailure")
+        or stacks.may_end(pod, container.status.name)
+    )
+    # Between a container's end and its back-off, the status shows only the end.
+    if (
+        waiting.reason == "CrashLoopBackOff"
+        or state.terminated.exit_code
+        or (state.HasField("terminated") and not may_end)
+    ):
+        return _crash(pod, container, snapshot)
+    if waiting.reason in _PULL_REASONS:
+        return Verdict("error", "No image", *messages.failed_pull(container.spec.image, waiting))
+    if not waiting.message and waiting.reason in _STARTING_REASONS:
+        return None
+    if claim := claim_in_the_way(pod, waiting.message, snapshot):
+        return claim._replace(label="Cannot start")
+    if missing := messages.missing(waiting.message):
+        return Verdict("warning" if "not bound" in missing[0] else "error", "Cannot start", *missing)
+    cause = f"{container} cannot start: {messages.failed_command(waiting.message) or waiting.reason}"
+    step = f"correct that in the pod's spec or on the node {pod.spec.node_name}, which keeps trying"
+    return Verdict("error", "Cannot start", cause, step)
+
+
+def _keeps_restarting(status: ContainerStatus, snapshot: Snapshot) -> bool:
+    if status.restart_count <= 1 or not (
+        status.state.HasField("running") and status.last_state.HasField("terminated")
+    ):
+        return False
+    last = status.last_state.terminated
+    last_run = last.finished_at.seconds - last.started_at.seconds
+    stable = min(max(2 * last_run, _LEAST_STABLE), _MOST_STABLE)
+    return last_run < _MOST_STABLE and snapshot.is_recent(status.state.running.started_at, stable)
+
+
+def _crash(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict:
+    spec, status, _ = container
+    end = (status.state if status.state.HasField("terminated") else status.last_state).terminated
+    verdict = _ending(pod, container, end, is_past=False)
+    has_checks = (
+        spec.HasField("liveness_probe") or spec.HasField("startup_probe") or spec.HasField("lifecycle")
+    )
+    for event in (
+        snapshot.events(pod, "reason=Killing") if has_checks or stacks.health_check(pod, spec.name) else ()
+    ):
+        stop = re.fullmatch(
+            r"Stopping container (\S+): its (.* )?(\w+) (\w+) failed", one_line(event.message)
+        )
+        if stop and stop[1] == spec.name and event_time(event).seconds >= end.started_at.seconds:
+            check = f"{stop[3]} {stop[4]}"
+            cause = f"{container} is restarted because its {check} fails{_met(pod, check, snapshot)}"
+            return verdict._replace(cause=cause, next_step=_mend_check(pod, container, check))
+    return verdict
+
+
+def _met(pod: Pod, check: str, snapshot: Snapshot) -> str:
+    """What a check, such as the `readiness probe`, has met last, in parentheses."""
+    said = next(
+        (each.message for each in snapshot.warnings(pod) if each.message.lower().startswith(check)), ""
+    )
+    return f" ({detail})" if (detail := messages.failed_probe(said)) else ""
+
+
+def _mend_check(pod: Pod, container: _Container, check: str) -> str:
+    logs = command(f"logs -c {container.status.name}", pod)
+    return f"correct the {check} or give it more time; {logs} shows what the program does"
+
+
+def _unready(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> Verdict:
+    if (ready := condition(pod, "Ready")) and ready.reason == "ReadinessGatesNotReady":
+        return Verdict("busy", "Starting", ready.message, "look at the controller that sets this condition")
+    if not containers and not snapshot.is_recent(pod.metadata.creation_timestamp, _START_SECONDS):
+        name = pod.spec.node_name
+        node = snapshot.get(Node, "", name)
+        if not node and snapshot.sees(Query(Node)):
+            return Verdict("error", "Cannot start", f"the node {name} does not exist", "correct its nodeName")
+        if node and not condition(node, "Ready", "True"):
+            return _node_lost(pod, snapshot, f"the node {name} is not ready")
+    for each in containers:
+        spec, status, is_init = each
+        if status.ready or not status.state.HasField("running"):
+            continue
+        if is_init:
+            step = f"see what it does: {command(f'logs -c {spec.name}', pod)}"
+            return Verdict("busy", "Initializing", f"{each} has to finish first", step)
+        probe, has_probe = spec.readiness_probe, spec.HasField("readiness_probe")
+        check = "readiness probe" if has_probe else "health check"
+        tries = (probe.period_seconds or 10) * (probe.failure_threshold or 3)
+        is_early = (spec.HasField("startup_probe") and not status.started) or snapshot.is_recent(
+            status.state.running.started_at, probe.initial_delay_seconds + max(tries, _START_SECONDS)
+        )
+        if not is_early and ((met := _met(pod, check, snapshot)) or has_probe):
+            return Verdict(
+                "warning", "Not ready", f"the {check} of {each} fails{met}", _mend_check(pod, each, check)
+            )
+    cause = pod.status.message or next((each.message for each in _warnings(pod, snapshot)), "")
+    return Verdict("busy", "Starting", cause, cause and f"wait, or read its log: {command('logs', pod)}")

@@ -1,0 +1,132 @@
+"""Reads the lists that the rules ask for, with the user's own permissions."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from h9s._pb.config_pb2 import ConfigMap, Secret
+from h9s._pb.core_pb2 import Pod
+from h9s.api.kinds import ApiObject, is_too_new, kind_of
+from h9s.concurrency.bounded import gather_bounded
+from h9s.diagnosis.rules import diagnose, surveyed
+from h9s.diagnosis.snapshot import Query, Snapshot, UnreadError, identity_of
+from h9s.diagnosis.verdict import LEVELS, Subject, Verdict, subject_of
+from h9s.errors import DamagedError, ForbiddenError, H9sError, InvalidError
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+T = TypeVar("T")
+S = TypeVar("S")
+
+#: More lists of one kind than this are read as one.
+_FEW = 3
+
+
+async def _directly(work: Callable[[], T]) -> T:
+    return work()
+
+
+class Reader:
+    """One look at the cluster, now or at a `revision` whose time is `now`. `run` does the pure work, in a
+    thread for example. Methods raise what a list raises, unless it is one of `refusals`."""
+
+    def __init__(
+        self,
+        client: Client,
+        *,
+        revision: int = 0,
+        now: float = 0.0,
+        asks_scheduler: bool = True,
+        run: Callable[[Callable[[], Any]], Awaitable[Any]] = _directly,
+    ) -> None:
+        self._client, self._revision, self._run = client, revision, run
+        self._snapshot = Snapshot(now or client.clock.wall(), asks_scheduler=asks_scheduler)
+        #: The lists that are forbidden or damaged. Verdicts do without them.
+        self.refusals: dict[Query, H9sError] = {}
+
+    async def diagnose(self, objects: Sequence[ApiObject]) -> list[Verdict]:
+        """The verdict on each."""
+        await self._run(partial(self._add, objects))
+        return await self.ask_each(diagnose, objects)
+
+    async def unwell(self, namespace: str) -> list[tuple[Subject, Verdict]]:
+        """All that is unwell in a namespace ("": the cluster), the worst first. Raises ForbiddenError if the
+        user sees nothing that is in namespaces."""
+        objects = await self.ask(surveyed, namespace)
+        if not any(
+            is_read and kind_of(each.cls).namespaced for each, is_read in self._snapshot.lists.items()
+        ):
+            raise self.refusals[Query(Pod, namespace)]
+        judged = zip(objects, await self.ask_each(diagnose, objects), strict=True)
+        found = [(subject_of(obj), verdict) for obj, verdict in judged if verdict.is_unwell]
+        return sorted(found, key=lambda each: (LEVELS.index(each[1].level), each[0].namespace))
+
+    def left_out(self, namespace: str) -> str:
+        """A warning that names the resources which could not be listed there; "" if all could."""
+        names = {kind_of(each.cls).plural for each in self.refusals if each.namespace == namespace}
+        return f"not seen, since you cannot list them: {', '.join(sorted(names))}" if names else ""
+
+    async def ask(self, rule: Callable[[S, Snapshot], T], subject: S) -> T:
+        """What the rule says."""
+        return (await self.ask_each(rule, [subject]))[0]
+
+    async def ask_each(self, rule: Callable[[S, Snapshot], T], subjects: Sequence[S]) -> list[T]:
+        """What the rule says of each. The lists that they need are read together."""
+        answers: dict[int, T] = {}
+
+        def attempt() -> set[Query]:
+            unread: set[Query] = set()
+            for index, subject in enumerate(subjects):
+                try:
+                    if index not in answers:
+                        answers[index] = rule(subject, self._snapshot)
+                except UnreadError as error:
+                    unread.update(error.queries)
+            return unread
+
+        while unread := await self._run(attempt):
+            for objects in await gather_bounded(map(self._list, self._merged(unread))):
+                await self._run(partial(self._add, objects))
+        return [answers[index] for index in range(len(subjects))]
+
+    def _merged(self, queries: Iterable[Query]) -> list[Query]:
+        groups: defaultdict[Query, list[Query]] = defaultdict(list)
+        for each in queries:
+            groups[Query(each.cls, "", each.fields)].append(each)
+        merged = []
+        for whole, parts in groups.items():
+            if len({each.namespace for each in parts}) == 1:
+                whole = whole._replace(namespace=parts[0].namespace)
+            merged += [whole] if len(parts) > _FEW and whole not in self.refusals else parts
+        return merged
+
+    async def _list(self, query: Query) -> Sequence[ApiObject]:
+        objects = []
+        try:
+            listing = await self._client.list(
+                query.cls,
+                query.namespace,
+                label_selector=query.labels,
+                field_selector=query.fields,
+                revision=self._revision,
+                # Their values matter only to a rule that selects them.
+                metadata_only=query.cls in (Secret, ConfigMap) and not query.fields,
+            )
+            objects = listing.items
+        except (ForbiddenError, DamagedError) as error:
+            self.refusals[query] = error
+        except InvalidError as error:
+            if not is_too_new(kind_of(query.cls), error):
+                raise
+        self._snapshot.lists[query] = query not in self.refusals
+        return objects
+
+    def _add(self, objects: Iterable[ApiObject]) -> None:
+        """An object stays as it was first read, so that all verdicts agree about it."""
+        for obj in objects:
+            if identity_of(obj) not in self._snapshot.objects:
+                self._snapshot.put(obj)

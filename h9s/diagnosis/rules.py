@@ -1,0 +1,113 @@
+"""The rule for each kind, and the objects that a look at everything judges."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from h9s._pb.core_pb2 import Pod
+from h9s._pb.extensions_pb2 import CustomObject
+from h9s.api.custom_kinds import content_of
+from h9s.api.kinds import ApiObject, find_kind
+from h9s.api.objects import controller_of
+from h9s.diagnosis import limits, network, storage, workloads
+from h9s.diagnosis.deletion import of_deleted
+from h9s.diagnosis.nodes import of_node
+from h9s.diagnosis.pods import of_pod
+from h9s.diagnosis.snapshot import Query, Snapshot, identity_of
+from h9s.diagnosis.verdict import STATELESS, Verdict, is_deleted, look_closer, quoted
+
+#: By the name of the class, which no custom kind has.
+_RULES: dict[str, Callable[[Any, Snapshot], Verdict]] = {
+    **{cls.__name__: workloads.of_workload for cls in workloads.REPLICATED},
+    "Job": workloads.of_job,
+    "CronJob": workloads.of_cron_job,
+    "Service": network.of_service,
+    "Ingress": network.of_ingress,
+    "Secret": network.of_secret,
+    "Node": of_node,
+    "PersistentVolumeClaim": storage.of_claim,
+    "PersistentVolume": storage.of_volume,
+    "ReplicatedVolume": storage.of_replicated,
+    "ClaimSnapshot": storage.by_phase,
+    "BackupTarget": storage.of_target,
+    "ClusterBackup": storage.of_backup,
+    "BackupRestore": storage.by_phase,
+    "HorizontalPodAutoscaler": limits.of_autoscaler,
+    "PodDisruptionBudget": limits.of_budget,
+    "ResourceQuota": limits.of_quota,
+}
+WORKLOAD_KINDS = (*(cls.__name__ for cls in workloads.REPLICATED), "CronJob", "Job", "Pod")
+#: Claims speak for their volumes, and targets for their backups.
+_SURVEYED = (
+    *("Node", "Namespace", "BackupTarget", *WORKLOAD_KINDS, "Service", "Ingress", "Secret"),
+    *("PersistentVolumeClaim", "HorizontalPodAutoscaler", "PodDisruptionBudget", "ResourceQuota"),
+)
+
+
+def diagnose(obj: ApiObject, snapshot: Snapshot) -> Verdict:
+    """The verdict on an object of any kind. An unwell one has a next step. Raises UnreadError."""
+    if isinstance(obj, Pod):
+        return of_pod(obj, snapshot)
+    key = obj.metadata.uid if isinstance(obj, CustomObject) else identity_of(obj)
+    return snapshot.remembered(key, lambda: _judge(obj, snapshot))
+
+
+def listed_objects(namespace: str, snapshot: Snapshot, kinds: Sequence[str]) -> list[ApiObject]:
+    """All objects of these kinds in a namespace ("": the cluster). Of Secrets, those with a certificate."""
+    queries = [
+        Query(kind.message, namespace, f"type={network.TLS_TYPE}" if kind.kind == "Secret" else "")
+        for kind in map(find_kind, kinds)
+        if kind.namespaced or not namespace
+    ]
+    snapshot.sees(*queries)
+    return [obj for each in queries for obj in snapshot.find(each.cls, namespace, fields=each.fields)]
+
+
+def top_level(objects: Sequence[ApiObject]) -> list[ApiObject]:
+    """Without the workloads that another of them controls, whose cause tells of them."""
+    uids = {each.metadata.uid for each in objects if type(each).__name__ in WORKLOAD_KINDS}
+    return [
+        each
+        for each in objects
+        if not ((owner := controller_of(each)) and owner.uid in uids and each.metadata.uid in uids)
+    ]
+
+
+def surveyed(namespace: str, snapshot: Snapshot) -> list[ApiObject]:
+    """What is judged when nothing is named."""
+    return top_level(listed_objects(namespace, snapshot, _SURVEYED))
+
+
+def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict:
+    kind = type(obj).__name__
+    verdict = (of_deleted if is_deleted(obj) else _RULES.get(kind, _by_conditions))(obj, snapshot)
+    # Only events tell of a port that a machine keeps or of a failed order, but not whether that is over.
+    if kind in ("Service", "Ingress"):
+        verdict = verdict._replace(evidence=verdict.evidence + quoted(snapshot.warnings(obj)))
+    return (
+        verdict._replace(next_step=look_closer(obj))
+        if verdict.is_unwell and not verdict.next_step
+        else verdict
+    )
+
+
+def _by_conditions(obj: ApiObject, _: Snapshot) -> Verdict:
+    """By the conventions that most custom resources follow. They may have anything in their status."""
+    if isinstance(obj, CustomObject):
+        status = content_of(obj).get("status")
+        found = status.get("conditions") if isinstance(status, dict) else None
+    else:
+        own = getattr(getattr(obj, "status", None), "conditions", ())
+        found = [{key: getattr(each, key) for key in ("type", "status", "reason", "message")} for each in own]
+    for name in ("Ready", "Available", "Established"):
+        for each in found if isinstance(found, list) else ():
+            if not isinstance(each, dict) or each.get("type") != name:
+                continue
+            cause = next(
+                (text for text in map(each.get, ("message", "reason")) if text and isinstance(text, str)), ""
+            )
+            if each.get("status") == "False":
+                return Verdict("warning", f"Not {name.lower()}", cause)
+            return Verdict("ok", name) if each.get("status") == "True" else Verdict("busy", "Unknown", cause)
+    return STATELESS

@@ -1,0 +1,255 @@
+"""The objects that one user sees at one time, as the rules read them.
+
+A snapshot need not be complete: a rule that asks for a list which was never read raises `UnreadError`, and
+runs again when the list is there. The snapshot also notes what each verdict has read. So it can follow a
+cluster, and a change costs only the verdicts that depend on it.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Hashable
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb.core_pb2 import Event, Node, Pod
+from h9s._pb.services_pb2 import EndpointSlice
+from h9s.api.kinds import ApiObject, M, kind_of
+from h9s.diagnosis.verdict import Verdict
+from h9s.presentation.columns.events import event_order
+
+if TYPE_CHECKING:
+    from h9s.placement.state import SchedulingState
+
+#: An object's class, namespace and name.
+Identity: TypeAlias = tuple[type[Any], str, str]
+_CLOCK, _SCHEDULER = "clock", "scheduler"
+
+
+class Query(NamedTuple):
+    """A list. The selectors only spare reading: the snapshot may have more, so rules select again."""
+
+    cls: type[Any]
+    namespace: str = ""
+    fields: str = ""
+    labels: str = ""
+
+
+class UnreadError(Exception):
+    """A rule needs these lists."""
+
+    def __init__(self, *queries: Query) -> None:
+        super().__init__(*queries)
+        self.queries = queries
+
+
+class Snapshot:
+    """`now`: seconds since 1970. Without `asks_scheduler`, a pending pod is explained by its status alone,
+    which spares reading the whole cluster."""
+
+    def __init__(self, now: float, *, asks_scheduler: bool = True) -> None:
+        #: The lists that were asked for: True if their objects are here, False if they are forbidden.
+        self.lists: dict[Query, bool] = {}
+        self.objects: dict[Identity, Any] = {}
+        #: The objects whose verdict may have changed, the latest last. Whoever judges them takes them out.
+        self.outdated: dict[Any, None] = {}
+        self.asks_scheduler = asks_scheduler
+        self._now = now
+        self._index: defaultdict[Hashable, dict[Identity, Any]] = defaultdict(dict)
+        self._verdicts: dict[Hashable, tuple[Verdict, tuple[Hashable, ...]]] = {}
+        self._readers: defaultdict[Hashable, set[Hashable]] = defaultdict(set)
+        #: What the running rule has read, and what it was refused.
+        self._read: set[Hashable] = set()
+        self._unseen: set[str] = set()
+        self._scheduler: SchedulingState | None = None
+        self._scheduled_classes: tuple[type[Any], ...] = (Pod,)
+        self._may_place_otherwise = False
+
+    # -- changes
+
+    def put(self, obj: ApiObject, *, deleted: bool = False) -> None:
+        """Add, replace or remove an object."""
+        identity = identity_of(obj)
+        old = self.objects.pop(identity, None)
+        for term in _terms(old) if old is not None else ():
+            del self._index[term][identity]
+            if not self._index[term]:
+                del self._index[term]
+            self._outdate(term)
+        if not deleted:
+            self.objects[identity] = obj
+            for term in _terms(obj):
+                self._index[term][identity] = obj
+                if term in self._readers:
+                    self._outdate(term)
+        if old is None and not deleted and identity not in self._readers:
+            self.outdated[identity] = None
+        else:
+            self._outdate(identity)
+        if self._scheduler and isinstance(obj, self._scheduled_classes) and (old or not deleted):
+            self._scheduler.observe(old, None if deleted else obj)
+        self._may_place_otherwise |= isinstance(obj, self._scheduled_classes)
+
+    def advance(self, now: float) -> None:
+        """Set the time. Pending pods depend on every pod and node, so only this has them tried again."""
+        self._now = now
+        if self._may_place_otherwise:
+            self._may_place_otherwise = False
+            self._outdate(_SCHEDULER)
+        self._outdate(_CLOCK)
+
+    def begin_asking_scheduler(self) -> None:
+        """Have pending pods tried from now on."""
+        self.asks_scheduler = True
+        self._outdate(_SCHEDULER)
+
+    def _outdate(self, key: Hashable) -> None:
+        for term in self._verdicts.pop(key, (None, ()))[1]:
+            self._readers[term].discard(key)
+            if not self._readers[term]:
+                del self._readers[term]
+        for reader in self._readers.pop(key, ()):
+            self._outdate(reader)
+        self.outdated.pop(key, None)
+        if key in self.objects:
+            self.outdated[key] = None
+
+    # -- what rules ask
+
+    def remembered(self, key: Hashable, rule: Callable[[], Verdict]) -> Verdict:
+        """The rule's verdict, with what it could not see. It runs again only if what it read has changed."""
+        if key not in self._verdicts:
+            outer = self._read, self._unseen
+            read, unseen = self._read, self._unseen = set[Hashable](), set[str]()
+            try:
+                verdict = rule()
+            finally:
+                self._read, self._unseen = outer
+            self._verdicts[key] = (
+                verdict._replace(unseen=tuple(sorted(unseen))) if unseen else verdict,
+                (*read,),
+            )
+            for term in read:
+                self._readers[term].add(key)
+        verdict, terms = self._verdicts[key]
+        if terms:
+            self._read.add(key)
+        self._unseen.update(verdict.unseen)
+        return verdict
+
+    def sees(self, *queries: Query) -> bool:
+        """Whether the user may read all these lists. Raises UnreadError, as do all that return objects."""
+        missing = [each for each in queries if not self._covers(each)]
+        if not missing:
+            return True
+        if unread := [each for each in missing if self._is_unread(each)]:
+            raise UnreadError(*unread)
+        for each in missing:
+            kind = kind_of(each.cls)
+            self._unseen.add(kind.plural + " of all namespaces" * (kind.namespaced and not each.namespace))
+        return False
+
+    def _covers(self, query: Query) -> bool:
+        cls, namespace, fields, _ = query
+        wider: Any = ((cls, where, which, "") for where in ("", namespace) for which in ("", fields))
+        return any(map(self.lists.get, wider)) or self.lists.get(query, False)
+
+    def _is_unread(self, query: Query) -> bool:
+        return query not in self.lists and Query(query.cls, query.namespace) not in self.lists
+
+    def find(
+        self,
+        cls: type[M],
+        namespace: str = "",
+        by: tuple[str, ...] = (),
+        *,
+        fields: str = "",
+        labels: str = "",
+    ) -> list[M]:
+        """The objects of a namespace ("": all) that the user sees. `by`: one of the indexes of `_terms`."""
+        self.sees(Query(cls, namespace, fields, labels))
+        self._read.add(term := (cls, namespace, by))
+        found = self._index.get(term, {})
+        return [found[identity] for identity in sorted(found)]
+
+    def get(self, cls: type[M], namespace: str, name: str, *, fields: str = "") -> M | None:
+        """None if it does not exist, or if the user does not see its kind."""
+        self._read.add(identity := (cls, namespace, name))
+        if identity not in self.objects:
+            self.sees(Query(cls, namespace, fields))
+        return self.objects.get(identity)
+
+    def owned(self, cls: type[M], owner: ApiObject, labels: str = "") -> list[M]:
+        """Those that name the owner, the newest first."""
+        found = self.find(cls, owner.metadata.namespace, ("owner", owner.metadata.uid), labels=labels)
+        return sorted(found, key=lambda each: -each.metadata.creation_timestamp.seconds)
+
+    def events(self, obj: ApiObject, fields: str) -> list[Event]:
+        """The events of this very object, the latest first."""
+        metadata = obj.metadata
+        terms = (("about", metadata.uid), ("about", kind_of(obj).kind, metadata.name))
+        found = [each for by in terms for each in self.find(Event, metadata.namespace, by, fields=fields)]
+        return sorted(found, key=event_order, reverse=True)
+
+    def warnings(self, obj: ApiObject) -> list[Event]:
+        """The same, of the type Warning."""
+        return [each for each in self.events(obj, "type=Warning") if each.type == "Warning"]
+
+    @property
+    def now(self) -> float:
+        """A verdict that reads it holds only until the time advances."""
+        self._read.add(_CLOCK)
+        return self._now
+
+    def is_recent(self, time: Timestamp, seconds: float) -> bool:
+        """Whether it is less than `seconds` ago. Once it is not, the time no longer matters."""
+        if is_recent := self._now - time.seconds < seconds:
+            self._read.add(_CLOCK)
+        return is_recent
+
+    def scheduler(self) -> SchedulingState | None:
+        """None unless the user sees all that the scheduler does: a part would give wrong numbers."""
+        # Not at the top: most commands end sooner without.
+        from h9s.placement.state import CLASSES, SchedulingState
+
+        self._read.add(_SCHEDULER)
+        if not (
+            self.asks_scheduler and self.sees(Query(Node), Query(Pod)) and self.sees(*map(Query, CLASSES))
+        ):
+            return None
+        if self._scheduler is None:
+            state = SchedulingState()
+            for cls in CLASSES:
+                for obj in self._index.get((cls, "", ()), {}).values():
+                    state.observe(None, obj)
+            self._scheduler, self._scheduled_classes = state, CLASSES
+        return self._scheduler
+
+
+def may_matter(event: Event) -> bool:
+    """Whether it is in one of the lists of events that rules read. Most events are not."""
+    return (
+        event.type == "Warning"
+        or event.reason == "Killing"
+        or event.involved_object.kind == "PersistentVolumeClaim"
+    )
+
+
+def identity_of(obj: ApiObject) -> Identity:
+    """Its key in `Snapshot.objects`."""
+    metadata = obj.metadata
+    return type(obj), metadata.namespace, metadata.name
+
+
+def _terms(obj: ApiObject) -> set[Hashable]:
+    cls, metadata = type(obj), obj.metadata
+    namespace = metadata.namespace
+    indexes: list[tuple[str, ...]] = [(), *[("owner", each.uid) for each in metadata.owner_references[:]]]
+    if cls is Pod or cls is EndpointSlice:
+        labels = metadata.labels
+        indexes += [("label", key, labels[key]) for key in labels]
+    elif isinstance(obj, Event):
+        about = obj.involved_object
+        indexes = [("about", about.uid) if about.uid else ("about", about.kind, about.name)]
+    return {(cls, "", ()), *[(cls, namespace, by) for by in indexes]}

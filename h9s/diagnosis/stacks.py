@@ -1,0 +1,168 @@
+"""How far the services of a stack are, and why one is not up."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
+from h9s._pb.batch_pb2 import Job
+from h9s._pb.core_pb2 import Pod
+from h9s.api import conditions, pods
+from h9s.api.kinds import ApiObject
+from h9s.api.stacks import MODE, ROLLBACK, ROLLED_BACK, SERVICE_LABEL, STACK_LABEL, ended_pods
+from h9s.diagnosis import rollouts
+from h9s.diagnosis.pods import delay_of
+from h9s.diagnosis.rules import diagnose, listed_objects
+from h9s.diagnosis.snapshot import Snapshot
+from h9s.diagnosis.verdict import Subject, Verdict, look_closer, worst
+from h9s.errors import NotFoundError, RefusedError
+
+Workload: TypeAlias = Deployment | StatefulSet | DaemonSet | Job
+STACK = "Stack"
+_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "Job", "PersistentVolumeClaim", "Service", "Ingress")
+
+
+@dataclass(frozen=True)
+class ServiceState:
+    """One service. `has_failed`: waiting will not help."""
+
+    name: str
+    replicas: str
+    is_up: bool
+    has_failed: bool = False
+    problem: Verdict | None = None
+    restarts: int = 0
+
+
+def of_stack(stack: Subject, snapshot: Snapshot) -> Verdict:
+    """A stack is as well as the worst object with its label. Raises NotFoundError."""
+    verdict = snapshot.remembered(stack, lambda: _of_members(stack, snapshot))
+    if verdict.label == "Unknown" and not verdict.unseen:
+        raise NotFoundError(f"there is no stack {stack.name} in namespace {stack.namespace}")
+    return verdict
+
+
+def _of_members(stack: Subject, snapshot: Snapshot) -> Verdict:
+    found, states = [], []
+    for obj in listed_objects(stack.namespace, snapshot, _KINDS):
+        if obj.metadata.labels.get(STACK_LABEL) != stack.name:
+            continue
+        verdict, title = diagnose(obj, snapshot), f"{type(obj).__name__} {obj.metadata.name}"
+        if isinstance(obj, Workload):
+            title = f"service {_service_of(obj)}"
+            states.append(f"{title}: {replicas_of(obj)}, {verdict.label}")
+            verdict = _rolled_back(obj) or verdict if not verdict.is_unwell else verdict
+            # A one-off that serves is a Job that never completes.
+            if verdict.level == "busy" and is_up(obj, _stack_pods(obj, snapshot)):
+                continue
+        found.append(verdict.through(obj, cause=f"{title}: {verdict.cause or verdict.label.lower()}"))
+    if not (found or states):
+        return Verdict("idle", "Unknown", "you see none of its objects")
+    # What others depend on is the cause.
+    first = worst([Verdict("ok", "Up"), *sorted(found, key=lambda each: "it depends on" in each.cause)])
+    return first._replace(evidence=(*states, *first.evidence))
+
+
+def mode_of(workload: Workload) -> str:
+    """Return `replicated`, `global`, `replicated-job` or `one-off`."""
+    return workload.metadata.annotations.get(MODE) or "replicated"
+
+
+def replicas_of(workload: Workload) -> str:
+    """Return `2/3`: ready pods of those that are wanted; of a Job, completed ones."""
+    if isinstance(workload, Job) and workload.status.active and mode_of(workload) == "one-off":
+        return f"{workload.status.ready}/{workload.spec.completions or 1}"
+    if isinstance(workload, Job):
+        return f"{workload.status.succeeded}/{workload.spec.completions or 1} completed"
+    if isinstance(workload, DaemonSet):
+        return f"{workload.status.number_ready}/{workload.status.desired_number_scheduled}"
+    ready, wanted = workload.status.ready_replicas, workload.spec.replicas
+    if ended := len(ended_pods(workload.status.conditions)):
+        return (
+            f"{ended}/{wanted} completed"
+            if ended == ready
+            else f"{ready - ended}/{wanted}, {ended} completed"
+        )
+    return f"{ready}/{wanted}"
+
+
+def is_up(workload: Workload, stack_pods: Iterable[Pod]) -> bool:
+    """Whether a service runs as it was deployed, or has completed."""
+    return _outcome(workload, [pod for pod in stack_pods if _runs_for(pod, workload)])[0]
+
+
+def service_state(workload: Workload, snapshot: Snapshot) -> ServiceState:
+    """Judge a service that is being deployed, for which a rollback is a failure."""
+    own = [pod for pod in _stack_pods(workload, snapshot) if _runs_for(pod, workload)]
+    own.sort(key=lambda pod: -pod.metadata.creation_timestamp.seconds)
+    runs, failure = _outcome(workload, own)
+    if problem := _rolled_back(workload):
+        runs, failure = False, problem.cause
+    elif not runs and not (problem := delay_of(own, snapshot)):
+        if (verdict := diagnose(workload, snapshot)).next_step:
+            problem = verdict
+        elif failure:
+            problem = Verdict("error", "Failed", failure, look_closer(workload))
+    restarts = sum(each.restart_count for pod in own for each in pod.status.container_statuses)
+    return ServiceState(_service_of(workload), replicas_of(workload), runs, bool(failure), problem, restarts)
+
+
+def _service_of(obj: ApiObject) -> str:
+    return obj.metadata.labels.get(SERVICE_LABEL, "")
+
+
+def _stack_pods(workload: Workload, snapshot: Snapshot) -> list[Pod]:
+    namespace, name = workload.metadata.namespace, workload.metadata.labels.get(STACK_LABEL, "")
+    return snapshot.find(Pod, namespace, ("label", STACK_LABEL, name), labels=f"{STACK_LABEL}={name}")
+
+
+def _rolled_back(workload: Workload) -> Verdict | None:
+    said = workload.metadata.annotations.get(ROLLBACK, "")
+    if not said.startswith(ROLLED_BACK):
+        return None
+    cause = f"the update was rolled back: {said.removeprefix(ROLLED_BACK)}"
+    return Verdict("warning", "Rolled back", cause, "mend that in the Compose file, and deploy again")
+
+
+def _runs_for(pod: Pod, workload: Workload) -> bool:
+    if _service_of(pod) != _service_of(workload):
+        return False
+    if pod.metadata.HasField("deletion_timestamp"):
+        return pods.is_on_lost_node(pod) and not isinstance(workload, Job)
+    if isinstance(workload, Job):  # not the pods of the Job that it has replaced
+        return any(owner.uid == workload.metadata.uid for owner in pod.metadata.owner_references)
+    return not pods.is_terminal(pod)
+
+
+def _outcome(workload: Workload, own: Sequence[Pod]) -> tuple[bool, str]:
+    """Return whether it is up, and why it never will be."""
+    if isinstance(workload, Job):
+        failed = conditions.get(workload.status.conditions, "Failed")
+        failure = failed.message or failed.reason if failed is not None and failed.status == "True" else ""
+        # A one-off may be a server, which never completes.
+        runs = mode_of(workload) == "one-off" and not failure and any(map(pods.is_ready, own))
+        return runs or conditions.is_true(workload.status.conditions, "Complete"), failure
+    # The status of a workload lags behind that of its pods.
+    are_ready = all(pods.is_ready(pod) or pods.is_on_lost_node(pod) for pod in own)
+    try:
+        is_rolled_out = rollouts.progress(workload).done
+    except RefusedError as error:
+        return False, error.message
+    return are_ready and (is_rolled_out or _is_on_all_ready_nodes(workload, own)), ""
+
+
+def _is_on_all_ready_nodes(workload: Workload, own: Sequence[Pod]) -> bool:
+    """Whether a global service lacks only the pods of lost nodes."""
+    if (
+        not isinstance(workload, DaemonSet)
+        or workload.metadata.generation > workload.status.observed_generation
+    ):
+        return False
+    status, lost = workload.status, [pod for pod in own if pods.is_on_lost_node(pod)]
+    outdated = sum(pod.metadata.HasField("deletion_timestamp") for pod in lost)
+    wanted = status.desired_number_scheduled
+    return status.updated_number_scheduled >= wanted - outdated and status.number_available >= wanted - len(
+        lost
+    )

@@ -1,0 +1,127 @@
+"""Claims, volumes, snapshots and backups."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from h9s._pb.cluster_backups_pb2 import BackupTarget, ClusterBackup
+from h9s._pb.core_pb2 import Pod
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
+from h9s.api import backups, replication, storage
+from h9s.diagnosis.snapshot import Query, Snapshot
+from h9s.diagnosis.verdict import Level, Verdict, condition, quoted
+
+_BINDING_SECONDS = 30
+#: Of all these kinds. Other phases are on the way to one of these.
+_PHASES: dict[str, Level] = {
+    **dict.fromkeys(("Bound", "Ready", "Complete", "Succeeded", "Replicated"), "ok"),
+    **dict.fromkeys(("Available", "Planned"), "idle"),
+    **dict.fromkeys(("Partial", "Degraded"), "warning"),
+    **dict.fromkeys(("Failed", "Damaged", "Unavailable"), "error"),
+}
+BACK_UP = "mend that, and make a new backup: `howbectl backup create`"
+
+
+def by_phase(obj: Any, _: Snapshot) -> Verdict:
+    """For a kind whose status has a phase and a message."""
+    return Verdict(_PHASES.get(obj.status.phase, "busy"), obj.status.phase or "Pending", obj.status.message)
+
+
+def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
+    """A claim also tells of its replicated volume, which a user of one namespace does not see."""
+    if claim.status.phase == "Lost":
+        cause = f"its volume “{claim.spec.volume_name}” is gone or belongs to another claim"
+        return Verdict(
+            "error", "Lost", cause, "restore its data from a snapshot or a backup: `howbectl backup ls`"
+        )
+    if replicated := condition(claim, replication.CONDITION):
+        return _of_copies(replicated.reason, replicated.message)
+    if claim.status.phase == "Bound":
+        return Verdict("ok", "Bound")
+    events = snapshot.events(claim, "involvedObject.kind=PersistentVolumeClaim")[:1]
+    said, name = "".join(each.message for each in events), storage.class_of(claim)
+    found = snapshot.get(StorageClass, "", name) if name else None
+    is_told = said.startswith("storageclass") and "not found" in said
+    step = "create the claim with one of `howbectl get storageclasses`, or add a volume that matches it"
+    if name and not found and (is_told or snapshot.sees(Query(StorageClass))):
+        return Verdict("error", "Pending", f"the StorageClass “{name}” does not exist", step, quoted(events))
+    if (
+        events[0].reason == "WaitForFirstConsumer"
+        if events
+        else found and storage.waits_for_first_consumer(found)
+    ):
+        return Verdict("idle", "Waiting", "it gets its volume when a pod that uses it is scheduled")
+    if events and events[0].type == "Warning":
+        return Verdict("error", "Pending", said, step, quoted(events))
+    if snapshot.is_recent(claim.metadata.creation_timestamp, _BINDING_SECONDS):
+        return Verdict("busy", "Pending", said)
+    return Verdict("warning", "Pending", said or "it has got no volume", step, quoted(events))
+
+
+def claim_in_the_way(pod: Pod, message: str, snapshot: Snapshot) -> Verdict | None:
+    """The verdict on an unwell claim of the pod, if the message about the pod blames a volume."""
+    for name in storage.claim_names(pod) if "volume" in message.lower() else ():
+        claim = snapshot.get(PersistentVolumeClaim, pod.metadata.namespace, name)
+        # A volume with one copy left can still be used.
+        if (
+            claim
+            and (verdict := of_claim(claim, snapshot)).is_unwell
+            and verdict.label in ("Pending", "Lost", "Unavailable")
+        ):
+            return verdict.through(
+                claim, cause=f"the claim “{name}” is {verdict.label.lower()}, because {verdict.cause}"
+            )
+    return None
+
+
+def of_volume(volume: PersistentVolume, snapshot: Snapshot) -> Verdict:
+    """A replicated one is as well as its copies."""
+    phase = volume.status.phase
+    if (
+        phase == "Bound"
+        and replication.is_replicated(volume)
+        and (record := snapshot.get(ReplicatedVolume, "", volume.metadata.name))
+    ):
+        return of_replicated(record, snapshot)
+    if phase == "Released":
+        return Verdict("idle", phase, "its claim is gone, and its data is kept")
+    if phase == "Failed":
+        return Verdict("error", phase, volume.status.message or "it could not be reclaimed")
+    return by_phase(volume, snapshot)
+
+
+def of_replicated(record: ReplicatedVolume, _: Snapshot) -> Verdict:
+    """By the state of its copies."""
+    return _of_copies(record.status.phase or "Creating", record.status.message)
+
+
+def _of_copies(phase: str, message: str) -> Verdict:
+    level = _PHASES.get(phase, "busy")
+    if message and level != "error" and phase != "Deleting":
+        level = "warning"
+    step = "see its copies with `howbectl volume ls`, and bring back a machine that is missing"
+    return Verdict(level, phase, message, step if level in ("error", "warning") else "")
+
+
+def of_target(target: BackupTarget, snapshot: Snapshot) -> Verdict:
+    """With all of its problems."""
+    problems, phase = backups.problems(target, snapshot.now), target.status.phase
+    cause = "; ".join((*problems.values(), *target.status.warnings))
+    if phase == "Failed":
+        return Verdict("error", phase, cause, BACK_UP)
+    if cause:
+        label = "Overdue" if problems.keys() & {"complete", "proven"} else "Problem"
+        return Verdict("error" if "complete" in problems else "warning", label, cause, BACK_UP)
+    return Verdict("ok", phase) if phase else Verdict("busy", "Pending")
+
+
+def of_backup(backup: ClusterBackup, snapshot: Snapshot) -> Verdict:
+    """With its trial restore."""
+    status = backup.status
+    if backup.spec.remove:
+        return Verdict("busy", "Removing", status.message)
+    if status.phase == "Complete" and status.HasField("trial"):
+        problem = status.trial.problem
+        return Verdict("error", "Trial failed", problem, BACK_UP) if problem else Verdict("ok", "Proven")
+    return by_phase(backup, snapshot)

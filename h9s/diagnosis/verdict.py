@@ -1,0 +1,158 @@
+"""What the rules answer, and the wording that they share."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from typing import Any, Literal, NamedTuple
+
+from h9s._pb.core_pb2 import Event
+from h9s._pb.meta_pb2 import Condition
+from h9s.api import conditions
+from h9s.api.kinds import ApiObject, kind_of
+
+Level = Literal["error", "warning", "busy", "ok", "idle"]
+#: The worst first.
+LEVELS: tuple[Level, ...] = ("error", "warning", "busy", "ok", "idle")
+#: In characters. A status or an event can have a message of any length.
+LONGEST_TEXT = 1000
+_LISTED_NODES = 10
+
+
+class Subject(NamedTuple):
+    """What a verdict is about."""
+
+    kind: str
+    namespace: str
+    name: str
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.namespace}{'/' if self.namespace else ''}{self.name}"
+
+
+class Log(NamedTuple):
+    """A log that may say more. `previous`: of the container's run before the present one."""
+
+    pod: str
+    container: str
+    previous: bool
+
+
+class Verdict(NamedTuple):
+    """How well something is. `cause` and `next_step` are clauses, so that other sentences can quote them."""
+
+    level: Level
+    label: str
+    cause: str = ""
+    next_step: str = ""
+    evidence: tuple[str, ...] = ()
+    #: The objects that lead from the subject to the cause.
+    chain: tuple[Subject, ...] = ()
+    #: If a pod finds no node: each node, with the constraints that it fails.
+    nodes: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    log: Log | None = None
+    #: What the rules asked for, but the user may not list.
+    unseen: tuple[str, ...] = ()
+
+    @property
+    def is_unwell(self) -> bool:
+        """Whether it needs somebody's attention."""
+        return self.level in ("error", "warning")
+
+    def through(self, obj: ApiObject, **changes: Any) -> Verdict:
+        """The verdict on `obj`, as that of something which depends on it."""
+        return self._replace(chain=(subject_of(obj), *self.chain), **changes)
+
+    def abridged(self) -> Verdict:
+        """For lists, which would else grow with the pending pods times the nodes."""
+        if len(self.nodes) <= _LISTED_NODES:
+            return self
+        remark = f"these are {_LISTED_NODES} of {len(self.nodes):,} nodes: `howbectl why KIND/NAME` lists all"
+        return self._replace(nodes=self.nodes[:_LISTED_NODES], evidence=(*self.evidence, remark))
+
+    def document(self) -> dict[str, Any]:
+        """The fields of the kind Diagnosis, without empty ones."""
+        fields = {
+            "level": self.level,
+            "state": one_line(self.label),
+            "cause": sentence(self.cause),
+            "nextStep": sentence(self.next_step),
+            "evidence": list(map(one_line, self.evidence)),
+            "chain": [each._asdict() for each in self.chain],
+            "nodes": [{"name": name, "fails": list(fails)} for name, fails in self.nodes],
+            "unseen": list(self.unseen),
+        }
+        return {key: value for key, value in fields.items() if value}
+
+
+#: Of an object that has no state, such as a ConfigMap.
+STATELESS = Verdict("ok", "")
+
+
+def diagnosis_document(subject: Subject, verdict: Verdict) -> dict[str, Any]:
+    """An object of the kind Diagnosis, as an item of a list."""
+    place = {"namespace": subject.namespace} if subject.namespace else {}
+    metadata = {"name": f"{subject.kind.lower()}.{subject.name}", **place}
+    return {"metadata": metadata, "subject": subject._asdict(), **verdict.document()}
+
+
+def subject_of(obj: ApiObject) -> Subject:
+    """The kind, namespace and name."""
+    return Subject(kind_of(obj).kind, obj.metadata.namespace, obj.metadata.name)
+
+
+def condition(obj: Any, name: str, status: str = "") -> Condition | None:
+    """The object's condition of this type, if it has this status or none is given."""
+    found = conditions.get(obj.status.conditions, name)
+    return found if found and status in ("", found.status) else None
+
+
+def is_deleted(obj: ApiObject) -> bool:
+    """Whether it only waits to go."""
+    return obj.metadata.HasField("deletion_timestamp")
+
+
+def command(words: str, obj: ApiObject, target: str = "") -> str:
+    """A command line of howbectl in the object's namespace, for `target` or else the object itself."""
+    target = shlex.quote(target or f"{kind_of(obj).singular}/{obj.metadata.name}")
+    return f"`howbectl {words} {target}{obj.metadata.namespace and ' -n '}{obj.metadata.namespace}`"
+
+
+def one_line(text: str) -> str:
+    """Without line ends, and of a limited length."""
+    return " ".join(text[:LONGEST_TEXT].split()) + "…" * (len(text) > LONGEST_TEXT)
+
+
+def sentence(clause: str) -> str:
+    """With a capital and a full stop."""
+    line = one_line(clause).removesuffix(".")
+    return line and f"{line[0].upper()}{line[1:]}{'' if line.endswith('…') else '.'}"
+
+
+def count(number: int, one: str, many: str = "") -> str:
+    """`1 pod`, `1,200 pods`."""
+    return f"{number:,} {one if number == 1 else many or f'{one}s'}"
+
+
+def listed(words: Sequence[str], limit: int = 3) -> str:
+    """`a`, `a and b`, `a, b, c and 4 more`."""
+    shown = [*words[:limit], f"{len(words) - limit} more"] if len(words) > limit else words
+    return " and ".join(filter(None, (", ".join(shown[:-1]), *shown[-1:])))
+
+
+def quoted(events: Sequence[Event], limit: int = 3) -> tuple[str, ...]:
+    """As evidence: the first event of each reason."""
+    firsts: dict[str, str] = {}
+    for each in events:
+        firsts.setdefault(each.reason, f"event {each.reason}: {each.message}")
+    return tuple(firsts.values())[:limit]
+
+
+def look_closer(obj: ApiObject) -> str:
+    """The next step where no rule knows a better one."""
+    return f"read its status and events: {command('describe', obj)}"
+
+
+def worst(verdicts: Sequence[Verdict]) -> Verdict:
+    """The first of the worst level."""
+    return min(verdicts, key=lambda each: LEVELS.index(each.level))

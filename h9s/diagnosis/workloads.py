@@ -1,0 +1,241 @@
+"""Workloads with replicas, Jobs and CronJobs."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple, TypeAlias
+
+from h9s._pb.apps_pb2 import DaemonSet, Deployment, ReplicaSet, ReplicationController, StatefulSet
+from h9s._pb.batch_pb2 import CronJob, Job
+from h9s._pb.core_pb2 import Pod
+from h9s.api import pods
+from h9s.api.kinds import ApiObject
+from h9s.api.labels import Selector
+from h9s.diagnosis import messages
+from h9s.diagnosis.pending import PATIENCE_SECONDS
+from h9s.diagnosis.pods import delay_of, of_pod, trouble_of
+from h9s.diagnosis.snapshot import Snapshot
+from h9s.diagnosis.verdict import Verdict, command, condition, count, is_deleted, look_closer, worst
+from h9s.presentation.columns.events import event_time
+from h9s.syntax.durations import human_duration
+
+Replicated: TypeAlias = Deployment | StatefulSet | DaemonSet | ReplicaSet | ReplicationController
+REPLICATED: tuple[type[Replicated], ...] = (
+    Deployment,
+    StatefulSet,
+    DaemonSet,
+    ReplicaSet,
+    ReplicationController,
+)
+
+
+class Counts(NamedTuple):
+    """Numbers of pods. `updated`: of the current template; `old`: of earlier ones."""
+
+    wanted: int
+    ready: int
+    updated: int = 0
+    old: int = 0
+
+
+def counts_of(workload: Replicated) -> Counts:
+    """As its status has them."""
+    if isinstance(workload, DaemonSet):
+        status, updated = workload.status, workload.status.updated_number_scheduled
+        old = max(status.current_number_scheduled - updated, 0)
+        return Counts(status.desired_number_scheduled, status.number_ready, updated, old)
+    counts = Counts(workload.spec.replicas, workload.status.ready_replicas)
+    if isinstance(workload, Deployment | StatefulSet):
+        updated = workload.status.updated_replicas
+        return counts._replace(updated=updated, old=max(workload.status.replicas - updated, 0))
+    return counts
+
+
+def pods_of(workload: Replicated | Job, snapshot: Snapshot) -> list[Pod]:
+    """The newest first."""
+    labels = str(Selector.from_spec(workload.spec.selector))
+    return [pod for owner in _creators(workload, snapshot) for pod in snapshot.owned(Pod, owner, labels)]
+
+
+def _creators(workload: ApiObject, snapshot: Snapshot) -> Sequence[ApiObject]:
+    return snapshot.owned(ReplicaSet, workload) if isinstance(workload, Deployment) else [workload]
+
+
+def of_workload(workload: Replicated, snapshot: Snapshot) -> Verdict:
+    """Its pods' trouble comes first, then what keeps pods from being made, then the rollout."""
+    wanted, ready, updated, old = counts = counts_of(workload)
+    own = pods_of(workload, snapshot)
+    active = shown = list(filter(pods.is_active, own))
+    # A pod that cannot leave its lost node is the reason why its replacement is missing, or finds no node.
+    if len(active) < len(own) and (stranded := [pod for pod in own if _is_stranded(pod, workload)]):
+        placed = [pod for pod in active if pod.spec.node_name]
+        shown = stranded + placed if len(placed) < wanted else active
+    verdict = trouble_of(shown, snapshot)
+    if not verdict and (len(active) < wanted or condition(workload, "ReplicaFailure", "True")):
+        some = (
+            f"{wanted - len(active):,} of {count(wanted, 'pod')}" if 0 < len(active) < wanted else "its pods"
+        )
+        verdict = _refused(workload, active, some, snapshot)
+    if verdict and ready:
+        verdict = verdict._replace(level="warning", label="Rollout stuck" if old else verdict.label)
+    verdict = verdict or _of_rollout(workload, counts, snapshot)
+    if verdict.level in ("ok", "idle"):
+        return verdict
+    if not verdict.next_step and (delay := delay_of(active, snapshot) or _last_warning(workload, snapshot)):
+        cause = "; ".join(filter(None, (verdict.cause, delay.cause)))
+        verdict = delay._replace(level=verdict.level, label=verdict.label, cause=cause)
+    if verdict.label == "Rollout stuck" and old:
+        undo = f"go back with {command('rollout undo', workload)}"
+        verdict = verdict._replace(next_step="; or ".join(filter(None, (verdict.next_step, undo))))
+    versions = f", {updated:,} of the new version, {old:,} of an old one" if old else ""
+    return verdict._replace(
+        evidence=(f"pods: {wanted:,} wanted, {ready:,} ready{versions}", *verdict.evidence)
+    )
+
+
+def _is_stranded(pod: Pod, workload: Replicated) -> bool:
+    return pod.status.reason == pods.NODE_LOST and (
+        isinstance(workload, StatefulSet | DaemonSet)
+        or any(each.HasField("persistent_volume_claim") for each in pod.spec.volumes)
+    )
+
+
+def _of_rollout(workload: Replicated, counts: Counts, snapshot: Snapshot) -> Verdict:
+    wanted, ready, updated, old = counts
+    progress = f"{updated:,} of {count(wanted, 'pod')} {'has' if updated == 1 else 'have'} the new version"
+    if condition(workload, "Progressing", "False"):
+        return Verdict(
+            "warning", "Rollout stuck", f"the rollout has made no progress within its deadline: {progress}"
+        )
+    if isinstance(workload, Deployment) and workload.spec.paused:
+        cause, step = "changes are not rolled out until it is resumed", command("rollout resume", workload)
+        return Verdict(
+            "busy" if ready < wanted else "ok" if wanted else "idle", "Paused", cause, f"run {step}"
+        )
+    if workload.status.observed_generation < workload.metadata.generation:
+        if not (
+            workload.status.observed_generation
+            or snapshot.is_recent(workload.metadata.creation_timestamp, PATIENCE_SECONDS)
+        ):
+            step = "see whether a controller manager runs: `howbectl cluster status`"
+            said = _last_warning(workload, snapshot) or Verdict(
+                "busy", "", "no controller has looked at it", step
+            )
+            return said._replace(level="warning", label="Not started")
+        return Verdict("busy", "Updating" if workload.metadata.generation > 1 else "Starting")
+    if old and not _is_held(workload, counts):
+        return Verdict("busy", "Rolling out", progress)
+    if ready < wanted:
+        return Verdict(
+            "busy", "Starting", f"{ready:,} of {count(wanted, 'pod')} {'is' if ready == 1 else 'are'} ready"
+        )
+    if ready > wanted:
+        return Verdict("busy", "Scaling down")
+    if not wanted and isinstance(workload, DaemonSet):
+        return Verdict("idle", "No nodes", "no node matches it", "check its nodeSelector and tolerations")
+    return Verdict("ok", "Ready") if wanted else Verdict("idle", "Scaled to zero")
+
+
+def _is_held(workload: Replicated, counts: Counts) -> bool:
+    """Whether the strategy leaves the old pods alone."""
+    if isinstance(workload, StatefulSet) and (kept := workload.spec.update_strategy.rolling_update.partition):
+        return counts.updated >= counts.wanted - kept
+    return isinstance(workload, StatefulSet | DaemonSet) and workload.spec.update_strategy.type == "OnDelete"
+
+
+def _refused(owner: ApiObject, made: Sequence[ApiObject], what: str, snapshot: Snapshot) -> Verdict | None:
+    """Why a controller cannot create what it owns, unless it has `made` one since."""
+    if isinstance(owner, Replicated) and (failure := condition(owner, "ReplicaFailure", "True")):
+        message = failure.message
+    else:
+        event = next((each for each in snapshot.warnings(owner) if each.reason == "FailedCreate"), None)
+        if not event or any(
+            each.metadata.creation_timestamp.seconds > event_time(event).seconds for each in made
+        ):
+            return None
+        message = event.message
+    cause, step = messages.refusal(message, owner)
+    return Verdict("error", "Blocked", f"{what} cannot be created: {cause}", step, (message,))
+
+
+def _last_warning(workload: ApiObject, snapshot: Snapshot) -> Verdict | None:
+    """What its controller has complained of last."""
+    events = (
+        each for owner in (workload, *_creators(workload, snapshot)) for each in snapshot.warnings(owner)
+    )
+    # A rollback is about an earlier update.
+    event = next((each for each in events if each.reason != "RolledBack"), None)
+    return Verdict("busy", "Starting", event.message, look_closer(workload)) if event else None
+
+
+def of_job(job: Job, snapshot: Snapshot) -> Verdict:
+    """With the cause of its last failed pod."""
+    if condition(job, "Complete", "True"):
+        return Verdict("ok", "Completed")
+    own, failed = pods_of(job, snapshot), job.status.failed
+    if failure := condition(job, "Failed", "True") or condition(job, "FailureTarget", "True"):
+        cause = failure.message or failure.reason
+        if failure.reason == "DeadlineExceeded":
+            cause = (
+                f"it did not finish within its deadline of {human_duration(job.spec.active_deadline_seconds)}"
+            )
+            return Verdict("error", "Failed", cause, "raise activeDeadlineSeconds, and create the Job again")
+        if failure.reason == "BackoffLimitExceeded":
+            is_in_place = job.spec.template.spec.restart_policy == "OnFailure"
+            tries = "too many restarts" if is_in_place else count(failed or 1, "failed attempt")
+            cause = f"it gave up after {tries}"
+        return _with_last_failure(Verdict("error", "Failed", cause, look_closer(job)), own, snapshot)
+    if job.spec.suspend:
+        return Verdict("idle", "Suspended", "it starts no pods until it is resumed", _resume(job))
+    active = list(filter(pods.is_active, own))
+    if trouble := trouble_of(active, snapshot) if active else _refused(job, own, "its pods", snapshot):
+        return trouble
+    if failed:
+        cause = f"{count(failed, 'attempt has', 'attempts have')} failed"
+        return _with_last_failure(Verdict("warning", "Retrying", cause), own, snapshot)
+    label = "Running" if job.status.active else "Starting"
+    delay = delay_of(active, snapshot) if own else _last_warning(job, snapshot)
+    return delay._replace(level="busy", label=label) if delay else Verdict("busy", label)
+
+
+def _with_last_failure(verdict: Verdict, own: Sequence[Pod], snapshot: Snapshot) -> Verdict:
+    for pod in own:
+        if pod.status.phase == "Failed" and not is_deleted(pod):
+            last = of_pod(pod, snapshot)
+            return last.through(
+                pod, level=verdict.level, label=verdict.label, cause=f"{verdict.cause}: {last.cause}"
+            )
+    return verdict
+
+
+def telling_jobs(cron_job: CronJob, snapshot: Snapshot) -> list[Job]:
+    """The last Job that has ended, and those that run."""
+    ended, running = list[Job](), list[Job]()
+    for job in snapshot.owned(Job, cron_job):
+        (ended if condition(job, "Complete", "True") or condition(job, "Failed", "True") else running).append(
+            job
+        )
+    # The Job that succeeded afterwards may not be kept.
+    success = cron_job.status.last_successful_time.seconds
+    return [job for job in ended[:1] if job.metadata.creation_timestamp.seconds >= success] + running
+
+
+def of_cron_job(cron_job: CronJob, snapshot: Snapshot) -> Verdict:
+    """It is as well as the worst of `telling_jobs`."""
+    if cron_job.spec.suspend:
+        return Verdict("idle", "Suspended", "it starts no Jobs until it is resumed", _resume(cron_job))
+    if refused := _refused(cron_job, snapshot.owned(Job, cron_job), "its Job", snapshot):
+        return refused
+    for last in snapshot.warnings(cron_job)[:1]:
+        if (
+            last.reason == "UnparseableSchedule"
+            and event_time(last).seconds > cron_job.status.last_schedule_time.seconds
+        ):
+            return Verdict("error", "Bad schedule", last.message, f"correct it: {command('edit', cron_job)}")
+    verdicts = (of_job(job, snapshot).through(job) for job in telling_jobs(cron_job, snapshot))
+    found = worst([Verdict("ok", "Scheduled"), *verdicts])
+    return found._replace(level="warning", label="Last run failed") if found.label == "Failed" else found
+
+
+def _resume(obj: ApiObject) -> str:
+    return f"set spec.suspend to false: {command('edit', obj)}"

@@ -1,0 +1,67 @@
+"""`diagnoses`: what `howbectl why` says, from what the user may read."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+from aiohttp import web
+
+from h9s.api.fields import FieldRequirement
+from h9s.api.kinds import ApiObject
+from h9s.client.history import Point
+from h9s.diagnosis.reading import Reader
+from h9s.diagnosis.stacks import STACK, of_stack
+from h9s.diagnosis.verdict import Subject, diagnosis_document, subject_of
+from h9s.errors import InvalidError
+from h9s.gateway.own_api.answers import Document, Row, metadata_filter, send_items
+from h9s.gateway.own_api.history.queries import find_any_kind, find_point, selected_fields
+from h9s.gateway.request import ApiRequest
+from h9s.gateway.status import StatusError, bad_request
+
+_FIELDS = ("kind", "name", "at")
+_COLUMNS = ("Name", "State", "Cause", "Next Step")
+
+
+async def serve(request: ApiRequest) -> web.StreamResponse:
+    """Get `KIND.NAME`; list all objects of one kind, or without one all that is unwell."""
+    matches, fields = metadata_filter(request, _FIELDS), selected_fields(request, _FIELDS)
+    kind, name = fields.get("kind", ""), fields.get("name", "")
+    if request.name:
+        kind, _, name = request.name.partition(".")
+        if not (kind and name):
+            raise StatusError(404, "NotFound", "a diagnosis is named KIND.NAME, such as deployment.web")
+    elif name and not kind:
+        raise bad_request("the field selector name needs kind")
+    point = await find_point(request.client, fields["at"]) if "at" in fields else Point(0, 0.0)
+    reader = Reader(request.client, revision=point.revision, now=point.time, run=asyncio.to_thread)
+    if kind.lower() == "stack" and name and request.namespace:
+        stack = Subject(STACK, request.namespace, name)
+        found = [(stack, await reader.ask(of_stack, stack))]
+    elif kind:
+        objects = await _objects(request, kind, name, point.revision)
+        found = list(zip(map(subject_of, objects), await reader.diagnose(objects), strict=True))
+    else:
+        found = await reader.unwell(request.namespace)
+        request.warnings += filter(None, [reader.left_out(request.namespace)])
+    documents = (diagnosis_document(subject, each if name else each.abridged()) for subject, each in found)
+    items = await asyncio.to_thread(lambda: [each for each in documents if request.name or matches(each)])
+    return await send_items(request, items, columns=_COLUMNS, rows=_rows)
+
+
+async def _objects(request: ApiRequest, kind_name: str, name: str, revision: int) -> Sequence[ApiObject]:
+    client = request.client
+    try:
+        kind = await find_any_kind(client, kind_name)
+    except InvalidError as error:
+        raise bad_request(error.message) from error
+    if request.name:
+        return [await client.get(kind, name, request.namespace, revision=revision)]
+    named = name and str(FieldRequirement("metadata.name", True, name))
+    return (await client.list(kind, request.namespace, field_selector=named, revision=revision)).items
+
+
+def _rows(item: Document) -> list[Row]:
+    return [
+        Row(item, [item["metadata"]["name"], *(item.get(key, "") for key in ("state", "cause", "nextStep"))])
+    ]

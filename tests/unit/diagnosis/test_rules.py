@@ -1,0 +1,236 @@
+"""The cause and the next step for each kind of trouble."""
+
+import random
+import re
+
+import pytest
+
+from h9s._pb.apps_pb2 import Deployment, StatefulSet
+from h9s._pb.autoscaling_pb2 import HorizontalPodAutoscaler
+from h9s._pb.batch_pb2 import CronJob
+from h9s._pb.config_pb2 import ResourceQuota, Secret
+from h9s._pb.core_pb2 import Namespace, Node, Pod
+from h9s._pb.networking_pb2 import Ingress, NetworkPolicy
+from h9s._pb.policy_pb2 import PodDisruptionBudget
+from h9s._pb.services_pb2 import EndpointSlice, Service
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
+from h9s.api.kinds import KINDS
+from h9s.controllers import lost_pods
+from h9s.diagnosis.rules import diagnose
+from h9s.diagnosis.snapshot import identity_of
+from tests.unit.cli.fake_cluster import START
+from tests.unit.diagnosis.objects import (
+    LOST,
+    READY,
+    asking,
+    backing_off,
+    deployment,
+    event,
+    job,
+    made,
+    node,
+    pending,
+    pod,
+    snapshot_of,
+)
+
+LONG_AGO = "2020-01-01T00:00:00Z"
+RUNS = {"state": {"running": {"startedAt": LONG_AGO}}}
+SILENT = {"type": "Ready", "status": "Unknown", "message": "no heartbeat from its howbelet for 8 s"}
+GONE = {"deletionTimestamp": LONG_AGO}
+HELD = {**GONE, "finalizers": ["example.com/hold"]}
+TAKEN = {"type": "IngressControllerReady", "status": "False", "message": "port 80 is taken"}
+PREEMPTED = {"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler"}
+SERVICE = made(Service, "shop", spec={"selector": {"app": "web"}, "ports": [{"port": 80}]})
+SLICE = made(
+    EndpointSlice,
+    "shop-1",
+    metadata={"labels": {"kubernetes.io/service-name": "shop"}},
+    endpoints=[{}],
+    ports=[{"port": 8080}],
+)
+INGRESS = made(
+    Ingress, "front", spec={"defaultBackend": {"service": {"name": "shop", "port": {"number": 80}}}}
+)
+CLAIM = made(PersistentVolumeClaim, "data", spec={"storageClassName": "ssd"})
+VOLUMES = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
+UNBOUND = pending('persistentvolumeclaim "data" is not bound yet', volumes=VOLUMES)
+
+
+def unready(container, **spec):
+    return pod("a", "web-1", container=container, conditions=(), **spec)
+
+
+def waiting(reason, message=""):
+    return unready({"state": {"waiting": {"reason": reason, "message": message}}})
+
+
+def refused(message):
+    failure = {"type": "ReplicaFailure", "status": "True", "message": message}
+    return made(Deployment, "web", spec={"replicas": 1}, status={"conditions": [failure]})
+
+
+def guarded(*ports):
+    policy = made(NetworkPolicy, "guard", spec={"ingress": [{"ports": [each]} for each in ports]})
+    return [SERVICE, SLICE, policy, pod("a", ports=[{"name": "http", "containerPort": 8080}])]
+
+
+def stranded():
+    found = made(Pod, "db-0", "db", metadata=GONE, spec={"nodeName": "n1"}, status={"reason": "NodeLost"})
+    found.metadata.owner_references[0].kind = "StatefulSet"
+    found.status.message = lost_pods.outlook(found, [])
+    return found
+
+
+#: Objects, and what is said of the first: `level/label: cause => next step`.
+CASES = [
+    ([waiting("ContainerCreating")], "busy/Starting:  => $"),
+    ([pod("a", container=RUNS)], "ok/Running:  => $"),
+    (
+        [unready(backing_off(reason="OOMKilled"), resources={"limits": {"memory": "16Mi"}})],
+        "error/Out of memory: .* its limit of 16Mi => raise its memory limit",
+    ),
+    ([unready(backing_off(exitCode=127))], r"error/.* not found\) => .*logs -c app --previous pod/a -n shop"),
+    ([unready(backing_off(reason="Completed"))], "error/.* expected to keep running => .* Job"),
+    ([waiting("ImagePullBackOff", "manifest unknown")], "error/.* shop:2 does not exist in its registry"),
+    ([waiting("ErrImagePull", "access denied")], "error/.* wants a login => .* imagePullSecrets"),
+    ([waiting("ErrImagePull", "dial tcp: no such host")], "error/.* cannot be reached"),
+    ([waiting("Any", "secret 'db' has no key 'url'")], "error/.* => add that key to the Secret “db”"),
+    ([waiting("Any", 'exec: "srve": executable file not found')], "error/.* “srve” is not in its image"),
+    ([unready(RUNS, readinessProbe={})], "warning/Not ready: the readiness probe of container app fails =>"),
+    ([unready(RUNS, readinessProbe={"initialDelaySeconds": 2**31 - 1})], "busy/Starting"),
+    ([unready(RUNS), event("a", "Health check failed: no db")], r"warning/.* health check .* \(no db\)"),
+    (
+        [
+            unready(backing_off(exitCode=137), livenessProbe={}),
+            event("a", "Stopping container app: its liveness probe failed", "Killing", "Normal"),
+            event("a", "Liveness probe failed: 10.0.0.1:80: Connection refused"),
+        ],
+        r"error/.* its liveness probe fails \(nothing listens on port 80\)",
+    ),
+    (
+        [pod("a", conditions=[LOST]), node("n1", conditions=[SILENT])],
+        "error/Node lost: the node n1 is not ready => start the machine",
+    ),
+    ([asking(nodeName="n9")], "error/.* the node n9 does not exist"),
+    ([asking(schedulerName="mine")], "warning/.* the scheduler “mine”"),
+    ([made(Pod, "a", status={"nominatedNodeName": "n2"})], "busy/.* make room for it on n2"),
+    ([pod("a", phase="Failed", conditions=[PREEMPTED])], "error/Preempted: .* => .* priorityClassName"),
+    (
+        [pending("1 Insufficient cpu", requests={"cpu": "3"}), node("n1")],
+        "error/.* the only node has too little free cpu => lower .* from 3 to 2; then it fits on n1",
+    ),
+    ([pending("1 Too many pods. preemption: none"), node("n1")], "error/.* of pods => it fits on n1 now"),
+    (
+        [made(StatefulSet, "db", spec={"replicas": 1}), stranded()],
+        "error/Node lost: .* is not replaced => start n1 again, or .* delete node n1",
+    ),
+    (
+        [
+            made(
+                Deployment,
+                "web",
+                spec={"replicas": 1},
+                status={"replicas": 2, "updatedReplicas": 1, "readyReplicas": 1},
+            ),
+            *deployment(pod("b", "web-1"), waiting("InvalidImageName"))[1:],
+        ],
+        "warning/Rollout stuck: 1 of 2 pods cannot start: .* rollout undo deployment/web -n shop",
+    ),
+    (
+        [refused('resource quota "q" would be exceeded: limited to pods=2')],
+        "error/Blocked: .* allows only pods=2 => .* edit resourcequota/q",
+    ),
+    (
+        [refused("ValidatingAdmissionPolicy 'p' with binding 'b' denied request: no")],
+        "error/Blocked: .* => .* validatingadmissionpolicy/p",
+    ),
+    ([made(Deployment, "web", metadata={"generation": 1})], "warning/Not started: .* cluster status"),
+    ([made(CronJob, "nightly"), job("one", "Failed", "nightly")], "warning/Last run failed"),
+    ([node("n1", conditions=[SILENT])], "error/Not ready: no heartbeat from its howbelet for 8 s"),
+    ([node("n1", conditions=[SILENT | {"lastTransitionTime": LONG_AGO}])], r"error/.* howbelet for \d+y"),
+    ([node("n1", conditions=[READY, TAKEN])], "warning/Ingress fails: port 80 is taken"),
+    ([made(Secret, "any", metadata=HELD)], "warning/Terminating: .* the finalizer example.com/hold"),
+    ([made(Namespace, "shop", metadata=GONE), CLAIM], "warning/.* holds PersistentVolumeClaim data"),
+    ([made(PersistentVolumeClaim, "data", metadata=GONE), UNBOUND], "warning/.* still used by Pod new"),
+    ([made(PersistentVolume, "v", status={"phase": "Failed"})], "error/.* reclaimed => read its status"),
+    ([INGRESS], "error/No Service: the Service “shop” does not exist"),
+    ([INGRESS, SERVICE, UNBOUND, CLAIM], "error/No endpoints: .* the StorageClass “ssd” does not exist"),
+    ([made(Ingress, "front", spec={"ingressClassName": "nginx"})], "error/Not served"),
+    ([INGRESS, SERVICE, SLICE], "warning/Not served: no ingress controller runs"),
+    ([INGRESS, SERVICE, SLICE, node("n1", conditions=[TAKEN | {"status": "True"}])], "ok/Ready"),
+    ([SERVICE], "warning/.* no pod has the label app=web"),
+    (guarded(), "warning/Blocked"),
+    (guarded({"port": {"intValue": 80}}, {"protocol": "UDP"}), "warning/Blocked: .* port 8080/TCP"),
+    (guarded({"port": {"intValue": 8000}, "endPort": 9000}), "ok/Ready"),
+    (guarded({"port": {"stringValue": "http"}}), "ok/Ready"),
+    (
+        [made(ResourceQuota, "q", status={"hard": {"pods": "1", "secrets": "0"}, "used": {"pods": "1"}})],
+        r"warning/.* for pods \(1\) =>",
+    ),
+    ([made(PodDisruptionBudget, "b", status={"expectedPods": 2, "desiredHealthy": 2})], "warning/Not met"),
+    (
+        [
+            made(
+                HorizontalPodAutoscaler,
+                "h",
+                status={"conditions": [{"type": "ScalingActive", "status": "False"}]},
+            )
+        ],
+        "warning/No metrics",
+    ),
+]
+
+
+@pytest.mark.parametrize(("objects", "wanted"), CASES)
+def test_the_cause_and_the_next_step(objects, wanted):
+    verdict = diagnose(objects[0], snapshot_of(objects))
+    assert re.match(wanted, f"{verdict.level}/{verdict.label}: {verdict.cause} => {verdict.next_step}")
+    assert verdict.next_step or not verdict.is_unwell
+
+
+def test_the_chain_leads_to_the_cause():
+    verdict = diagnose(INGRESS, snapshot_of([INGRESS, SERVICE, UNBOUND, CLAIM]))
+    assert [each.name for each in verdict.chain] == ["shop", "new", "data"]
+
+
+def test_without_the_nodes_the_schedulers_own_words_remain():
+    objects = deployment(
+        pending("1 Insufficient cpu", owner="web-1"), event("new", "n1: free 0.2", "FailedScheduling")
+    )
+    verdict = diagnose(objects[0], snapshot_of(objects, hidden=[Node]))
+    assert (verdict.nodes, verdict.unseen) == ((), ("nodes",))
+    assert "event FailedScheduling: n1: free 0.2" in verdict.evidence
+
+
+@pytest.mark.parametrize("metadata", [{}, HELD])
+def test_a_bare_object_of_any_kind_has_a_verdict(metadata):
+    for kind in KINDS:
+        obj = made(kind.message, "bare", metadata=metadata)
+        verdict = diagnose(obj, snapshot_of([obj]))
+        assert verdict.next_step or not verdict.is_unwell, kind
+
+
+def test_a_snapshot_that_follows_changes_agrees_with_a_new_one():
+    rng, pool = random.Random(1), [each for objects, _ in CASES for each in objects]
+    following, shown = snapshot_of([], now=0), {}
+    for step in range(600):
+        following.put(rng.choice(pool), deleted=rng.random() < 0.2)
+        following.advance(now := step if step < 300 else START + step)
+        while following.outdated:
+            identity, _ = following.outdated.popitem()
+            shown[identity] = diagnose(following.objects[identity], following)
+        fresh = snapshot_of(following.objects.values(), now=now)
+        for identity, obj in fresh.objects.items():
+            assert shown[identity] == diagnose(obj, fresh), (step, identity)
+
+
+def test_a_change_outdates_only_what_depends_on_it():
+    objects = [*deployment(pod("a", "web-1"), pod("b", "web-1"), wanted=2, ready=2), pod("lone"), node("n1")]
+    snapshot = snapshot_of(objects)
+    for each in objects:
+        diagnose(each, snapshot)
+    snapshot.outdated.clear()
+    snapshot.advance(START + 3600)
+    snapshot.put(waiting("ErrImagePull"))
+    assert set(snapshot.outdated) == set(map(identity_of, objects[:3]))
