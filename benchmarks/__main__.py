@@ -23,6 +23,7 @@ from benchmarks.idle import IdleSettings, run_idle
 from benchmarks.machine import describe_machine
 from benchmarks.report import Report, Result, to_json, to_table
 from benchmarks.scale import ScaleSettings, run_scale
+from benchmarks.scale_peer import SETUP as PEER_SETUP
 from benchmarks.services import ServicesSettings, run_services
 from benchmarks.startup import StartupSettings, run_startup
 from benchmarks.store import StoreSettings, run_store
@@ -112,7 +113,8 @@ NAMES = (
     "--case",
     "cases",
     multiple=True,
-    help="backup: what the volume holds; may be given several times.  [default: 1GB, 10GB, 100000files]",
+    help="May be given several times. backup: what the volume holds.  [default: 1GB, 10GB, 100000files]  "
+    "scale: plain, priorities or spread.  [default: all for 10,000 pods on 1,000 nodes, else plain]",
 )
 @click.option(
     "--soak",
@@ -213,8 +215,8 @@ def _choose(
             services = _changed(ServicesSettings(), requested)
             return services, run_services(services, peer=peer)
         case "scale":
-            scale = _changed(ScaleSettings(), requested)
-            return scale, run_scale(folder, scale)
+            scale = _changed(ScaleSettings(peer_setup=PEER_SETUP if peer else "none"), requested)
+            return scale, run_scale(folder, scale, peer=peer)
         case "cli":
             cli = _changed(CliSettings(), requested)
             return cli, run_cli(folder, cli)

@@ -1,4 +1,7 @@
-"""Benchmark scale: many nodes and many pods at once. The nodes are simulated, the rest is real."""
+"""Benchmark scale: many nodes and many pods at once. The nodes are simulated, the rest is real.
+
+With 10,000 pods on 1,000 nodes and 100,000 on 5,000 in one run, the second is compared with the first.
+"""
 
 from __future__ import annotations
 
@@ -8,15 +11,20 @@ import json
 import re
 import sys
 import urllib.request
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
+from typing import NamedTuple
 
-from benchmarks.report import Result, at_most, percentile
-from benchmarks.simulated_nodes import NodesPlan
-from benchmarks.usage import usage_of
+from benchmarks import scale_peer
+from benchmarks.report import Result, at_most, percentile, ratio
+from benchmarks.simulated_nodes import HOSTNAME, ZONE, NodesPlan
+from benchmarks.usage import peak_memory_mib, usage_of
+from cluster.kubernetes_apiserver import missing_for_apiserver
 from h9s._pb import apps_pb2, config_pb2, core_pb2, meta_pb2
+from h9s._pb.pod_classes_pb2 import PriorityClass
+from h9s.api.kinds import ApiObject
 from h9s.client.client import Client
 from h9s.clock import SystemClock
 from h9s.concurrency.time_limit import time_limit
@@ -41,47 +49,101 @@ _REST_SECONDS = 3.0
 _END_SECONDS = 10.0
 #: (nodes, pods) -> the goal for the seconds until all pods run.
 _AIM_SECONDS = {(300, 6_000): 25.0, (1_000, 10_000): 60.0}
+_CASES = {"plain": "", "priorities": ", with priorities", "spread": ", with spread and anti-affinity"}
+_USUAL, _LARGE = (1_000, 10_000), (5_000, 100_000)
+_TIME, _MEMORY = "until all run", "peak memory of the control plane"
+
+
+class _Run(NamedTuple):
+    nodes: int
+    pods: int
+    case: str
+
+    def __str__(self) -> str:
+        return f"{self.pods:,} pods on {self.nodes:,} nodes{_CASES[self.case]}"
+
+
+#: A result, the run that it is compared with, that one in words, and the factor that it should not exceed.
+_COMPARISONS = (
+    (_Run(*_USUAL, "priorities"), _TIME, _Run(*_USUAL, "plain"), "plain pods", 1.1),
+    (_Run(*_USUAL, "spread"), _TIME, _Run(*_USUAL, "priorities"), "priorities alone", 2),
+    *(
+        (_Run(*_LARGE, case), what, _Run(*_USUAL, case), "10,000 pods", 12)
+        for case in _CASES
+        for what in (_TIME, _MEMORY)
+    ),
+)
 
 
 @dataclass(frozen=True)
 class ScaleSettings:
-    """The numbers of nodes and pods, one cluster each; how long to measure heartbeats, and how long pods
-    may take to start."""
+    """The numbers of nodes and pods, one cluster each; how long to measure heartbeats, and how long each
+    10,000 pods may take to start."""
 
     nodes: tuple[int, ...] = (300, 1_000)
     pods: tuple[int, ...] = (6_000, 10_000)
     seconds: float = 20.0
     limit_seconds: float = 180.0
+    cases: tuple[str, ...] = ()
+    peer_setup: str = "none"
 
 
-async def run_scale(folder: Path, settings: ScaleSettings) -> list[Result]:
+async def run_scale(folder: Path, settings: ScaleSettings, *, peer: bool = False) -> list[Result]:
     """Measure each cluster, and the heartbeats of the largest one while it is idle.
 
-    Raises UsageError unless there is a number of pods for each number of nodes.
+    Raises UsageError for settings that make no sense, or a peer that cannot be started.
     """
     if len(settings.nodes) != len(settings.pods):
         raise UsageError("give as many numbers of pods as of nodes")
+    if unknown := set(settings.cases) - _CASES.keys():
+        raise UsageError(f"there is no case {min(unknown)!r}; there are {', '.join(_CASES)}")
+    if peer and (missing := missing_for_apiserver()):
+        raise UsageError(missing)
+    runs = [
+        _Run(*size, case)
+        for size in zip(settings.nodes, settings.pods, strict=True)
+        for case in settings.cases or (_CASES if size == _USUAL else ["plain"])
+    ]
+    largest = max(runs, key=lambda run: run.nodes)
     results: list[Result] = []
-    for turn, (nodes, pods) in enumerate(zip(settings.nodes, settings.pods, strict=True)):
-        async with temporary_control_plane(folder / f"h9s-{turn}") as cluster:
-            for name in _CONTROL_LOOPS:
-                cluster.start(name)
+    for turn, run in enumerate(runs):
+        timed, *others = await _measure(folder / f"h9s-{turn}", run, settings, heartbeats=run is largest)
+        if peer:
+            seconds = await scale_peer.seconds_until_all_run(
+                folder / f"kubernetes-{turn}", [*_objects(run)], nodes=run.nodes, pods=run.pods
+            )
+            timed = replace(timed, peer=seconds, ratio=ratio(timed.value, seconds))
+        results += [timed, *others]
+    return [*results, *_comparisons({each.name: each.value for each in results})]
+
+
+def _comparisons(values: Mapping[str, float]) -> Iterator[Result]:
+    for run, what, other, words, factor in _COMPARISONS:
+        if (value := values.get(f"{run}: {what}")) and (base := values.get(f"{other}: {what}")):
+            yield at_most(f"{run}: {what}, beside {words}", value / base, "×", factor)
+
+
+async def _measure(folder: Path, run: _Run, settings: ScaleSettings, *, heartbeats: bool) -> list[Result]:
+    """The time comes first."""
+    results = []
+    async with temporary_control_plane(folder) as cluster:
+        for name in _CONTROL_LOOPS:
+            cluster.start(name)
+        await asyncio.sleep(_REST_SECONDS)
+        idle = await _processor_percent(cluster, settings.seconds) if heartbeats else 0.0
+        plan = NodesPlan(str(cluster.layout.admin_config), run.nodes, run.pods)
+        async with simulated_nodes(plan, log=folder.with_suffix(".simulated.log")) as simulated:
             await asyncio.sleep(_REST_SECONDS)
-            counts = nodes == max(settings.nodes)
-            idle = await _processor_percent(cluster, settings.seconds) if counts else 0.0
-            plan = NodesPlan(str(cluster.layout.admin_config), nodes, pods)
-            async with simulated_nodes(plan, log=folder / f"simulated-{turn}.log") as simulated:
-                if counts:
-                    await asyncio.sleep(_REST_SECONDS)
-                    percent = await _processor_percent(cluster, settings.seconds) - idle
-                    name = f"heartbeats of {nodes:,} nodes: processor, all apiservers"
-                    results.append(at_most(name, max(percent, 0.0), "% of a core", 10.0))
-                results += await _run_pods(cluster, simulated, plan, limit=settings.limit_seconds)
-    return results
+            if heartbeats:
+                percent = await _processor_percent(cluster, settings.seconds) - idle
+                name = f"heartbeats of {run.nodes:,} nodes: processor, all apiservers"
+                results.append(at_most(name, max(percent, 0.0), "% of a core", max(10.0, run.nodes / 100)))
+            limit = settings.limit_seconds * max(1, run.pods / 10_000)
+            return [*await _run_pods(cluster, simulated, run, limit=limit), *results]
 
 
 async def _run_pods(
-    cluster: LocalCluster, simulated: asyncio.subprocess.Process, plan: NodesPlan, *, limit: float
+    cluster: LocalCluster, simulated: asyncio.subprocess.Process, run: _Run, *, limit: float
 ) -> list[Result]:
     """Create the pods with Deployments and wait until all run, while another client writes."""
     layout = cluster.layout
@@ -94,9 +156,8 @@ async def _run_pods(
         begin = _CLOCK.monotonic()
         try:
             async with time_limit(limit):
-                for number in range(_DEPLOYMENTS):
-                    share = plan.pods // _DEPLOYMENTS + (number < plan.pods % _DEPLOYMENTS)
-                    await client.create(_deployment(f"crowd-{number}", replicas=share))
+                for obj in _objects(run):
+                    await client.create(obj)
                 await _read_line(simulated, "running")
         except TimeoutError:
             all_run = False
@@ -104,20 +165,42 @@ async def _run_pods(
         other.cancel()
         terms = (await await_leader(client, layout.api_addresses)).term - terms
         leases = _lost_leases(layout) - leases
-    name = f"{plan.pods:,} pods on {plan.nodes:,} nodes"
-    aim = _AIM_SECONDS.get((plan.nodes, plan.pods))
+    name = str(run)
+    records = filter(None, map(cluster.record, (*REPLICA_IDS, *_CONTROL_LOOPS)))
+    aim = _AIM_SECONDS.get((run.nodes, run.pods))
     if not all_run:
         timed = Result(f"{name}: given up, not all run", seconds, "s", met=False)
     elif aim is None:
-        timed = Result(f"{name}: until all run", seconds, "s")
+        timed = Result(f"{name}: {_TIME}", seconds, "s")
     else:
-        timed = at_most(f"{name}: until all run", seconds, "s", aim)
+        timed = at_most(f"{name}: {_TIME}", seconds, "s", aim)
     return [
         timed,
+        Result(f"{name}: {_MEMORY}", sum(peak_memory_mib(each.pid) for each in records), "MiB"),
         at_most(f"{name}: leases lost", leases, "leases", 0),
         at_most(f"{name}: new terms", terms, "terms", 0),
         at_most(f"{name}: another client's writes, p99", percentile(writes_ms, 99), "ms", 250.0),
     ]
+
+
+def _objects(run: _Run) -> Iterator[ApiObject]:
+    """Unless they are plain, each Deployment has its own priority. To spread, its pods must also be even
+    over the zones, and no two may share a node."""
+    count = max(_DEPLOYMENTS, -(-run.pods // run.nodes) if run.case == "spread" else 0)
+    for number in range(count):
+        name = f"crowd-{number}"
+        deployment = _deployment(name, replicas=run.pods // count + (number < run.pods % count))
+        spec, own = deployment.spec.template.spec, deployment.spec.selector
+        if run.case != "plain":
+            spec.priority_class_name = name
+            yield PriorityClass(metadata=meta_pb2.ObjectMeta(name=name), value=number)
+        if run.case == "spread":
+            spec.topology_spread_constraints.add(
+                topology_key=ZONE, max_skew=1, when_unsatisfiable="DoNotSchedule", label_selector=own
+            )
+            terms = spec.affinity.pod_anti_affinity.required_during_scheduling_ignored_during_execution
+            terms.add(topology_key=HOSTNAME, label_selector=own)
+        yield deployment
 
 
 def _deployment(name: str, *, replicas: int) -> apps_pb2.Deployment:

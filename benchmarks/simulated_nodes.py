@@ -28,10 +28,12 @@ from h9s.concurrency.waiting import wait_until
 from h9s.config import ClientConfig
 from h9s.errors import NotFoundError
 from h9s.kubelet.node.heartbeats import Heartbeats
-from h9s.programs.daemon import freeze_startup_objects
+from h9s.programs.daemon import freeze_startup_objects, raise_file_limit
 
 _CLOCK = SystemClock()
 _CAPACITY = {"cpu": "32", "memory": "64Gi", "pods": "110"}
+HOSTNAME, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
+_ZONES = 5
 #: How many nodes register at the same time.
 _AT_ONCE = 32
 #: The pause between the starts of two nodes, and how long all may take to be ready.
@@ -54,9 +56,10 @@ def node_name(number: int) -> str:
     return f"simulated-{number:05}"
 
 
-def new_node(name: str) -> core_pb2.Node:
+def new_node(number: int) -> core_pb2.Node:
     """Return a large node, with the status that a howbelet reports."""
-    labels = {"kubernetes.io/hostname": name, "kubernetes.io/os": "linux"}
+    name = node_name(number)
+    labels = {HOSTNAME: name, ZONE: f"zone-{number % _ZONES}", "kubernetes.io/os": "linux"}
     status = core_pb2.NodeStatus(
         capacity=_CAPACITY,
         allocatable=_CAPACITY,
@@ -65,12 +68,12 @@ def new_node(name: str) -> core_pb2.Node:
     return core_pb2.Node(metadata=meta_pb2.ObjectMeta(name=name, labels=labels), status=status)
 
 
-def running_status(pod: core_pb2.Pod, address: str) -> core_pb2.PodStatus:
+def running_status(pod: core_pb2.Pod, number: int) -> core_pb2.PodStatus:
     """Return the status that a howbelet reports when all containers run."""
     return core_pb2.PodStatus(
         phase="Running",
         host_ip="127.0.0.1",
-        pod_ip=address,
+        pod_ip=f"10.{number >> 16}.{number >> 8 & 255}.{number & 255}",
         conditions=[meta_pb2.Condition(type=kind, status="True") for kind in _POD_CONDITIONS],
         container_statuses=[
             core_pb2.ContainerStatus(
@@ -113,8 +116,7 @@ class SimulatedPods:
                             tasks.create_task(self._report_running(pod))
 
     async def _report_running(self, pod: core_pb2.Pod) -> None:
-        number = len(self._reported)
-        pod.status.CopyFrom(running_status(pod, f"10.{number >> 16}.{number >> 8 & 255}.{number & 255}"))
+        pod.status.CopyFrom(running_status(pod, len(self._reported)))
         # The status is valid whatever else has changed, so do not check the version.
         pod.metadata.resource_version = ""
         with suppress(NotFoundError):
@@ -137,7 +139,7 @@ async def run_nodes(plan: NodesPlan) -> None:
             BatchingClient(config, clock=_CLOCK, rng=system_random(), name="simulated")
         )
         for start in range(0, len(names), _AT_ONCE):
-            nodes = [new_node(name) for name in names[start : start + _AT_ONCE]]
+            nodes = map(new_node, range(plan.nodes)[start : start + _AT_ONCE])
             await asyncio.gather(*(client.create(node) for node in nodes))
         tasks = await stack.enter_async_context(asyncio.TaskGroup())
         pods = SimulatedPods(client, expected=plan.pods)
@@ -180,6 +182,7 @@ def _report_missing(name: str) -> None:
 
 
 def main() -> None:
+    raise_file_limit()
     plan = NodesPlan(**json.loads(sys.stdin.readline()))
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(run_nodes(plan))

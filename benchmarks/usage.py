@@ -30,6 +30,11 @@ def proportional_usage_of(pid: int) -> Usage:
     raise ValueError(f"/proc/{pid}/smaps_rollup has no Pss")
 
 
+def peak_memory_mib(pid: int) -> float:
+    """The most resident memory that a process has had."""
+    return int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) / 1024
+
+
 def _cpu_seconds(pid: int) -> float:
     stat = Path(f"/proc/{pid}/stat").read_bytes()
     # Fields after the program's name: utime and stime are the 12th and 13th.

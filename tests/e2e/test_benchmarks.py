@@ -108,6 +108,7 @@ async def test_scale_is_measured_with_simulated_nodes(tmp_path: Path):
     document = await bench("scale", "--nodes=5", "--pods=20", "--seconds=1", data_dir=tmp_path)
     results = {result["name"]: result for result in document["results"]}
     assert results["20 pods on 5 nodes: until all run"]["value"] > 0
+    assert results["20 pods on 5 nodes: peak memory of the control plane"]["value"] > 100
     assert results["heartbeats of 5 nodes: processor, all apiservers"]["aim"] == "≤ 10 % of a core"
     assert results["20 pods on 5 nodes: another client's writes, p99"]["value"] > 0
     assert {"20 pods on 5 nodes: leases lost", "20 pods on 5 nodes: new terms"} < results.keys()
