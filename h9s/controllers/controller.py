@@ -195,7 +195,7 @@ class ControlLoop(Generic[K]):
         return await self._carry_out(key, decision)
 
     async def _carry_out(self, key: K, decision: Decision) -> float | None:
-        if decision.operations:
+        while decision.operations:
             try:
                 response = await self._client.commit(decision.operations)
             except (ConflictError, NotFoundError, AlreadyExistsError) as error:
@@ -211,6 +211,9 @@ class ControlLoop(Generic[K]):
                 self._written[key] = response.revision
             self._count(decision.operations)
             self._record(decision.event_notes, response.objects)
+            if decision.then is None:
+                break
+            decision = decision.then(response.objects)
         else:
             self._conflicts.pop(key, None)
             self._record(decision.event_notes, ())

@@ -45,7 +45,8 @@ class Decision:
     decision to take instead if the apiserver refuses the commit, because of a quota for example; without it,
     an event is recorded and the key is retried with backoff. `failure`: the error that kept the controller
     from doing more; the key is retried with backoff. `is_in_cache`: whether the shared cache gets the
-    commit's changes, so that the key's next decision waits for them.
+    commit's changes, so that the key's next decision waits for them. `then`: gives the next batch from the
+    written objects after a success, which saves looking at thousands of objects again. It may be left out.
     """
 
     operations: tuple[api_pb2.Operation, ...] = ()
@@ -54,6 +55,7 @@ class Decision:
     if_refused: Callable[[H9sError], Decision] | None = None
     failure: H9sError | None = None
     is_in_cache: bool = True
+    then: Callable[[Sequence[api_pb2.Object]], Decision] | None = None
 
 
 NOTHING_TO_DO = Decision()

@@ -12,7 +12,7 @@ from h9s.controllers.controller import Controller
 from h9s.controllers.decision import Decision
 
 _EVERYTHING = "events"
-#: Large, because all events are listed for each batch.
+_LONGEST_INTERVAL_SECONDS = 600.0
 _BATCH_SIZE = 500
 
 
@@ -22,11 +22,21 @@ def decide(
     """Delete events that last happened more than `ttl_seconds` ago, unless they happen again meanwhile.
 
     Events that are more than `ttl_seconds` in the future are deleted too: a clock was ahead. `now` is in
-    seconds since 1970. Requeues after `requeue_after` seconds, or at once if there are more to delete.
+    seconds since 1970. Requeues after `requeue_after` seconds, at once if there are more to delete, and
+    later if none will be old by then: a large cluster has very many to list.
     """
     old = [event for event in events if abs(now - _last_seen(event)) > ttl_seconds]
-    batch = tuple(operations.delete_unchanged(event) for event in old[:_BATCH_SIZE])
-    return Decision(batch, requeue_after=0.0 if len(old) > _BATCH_SIZE else requeue_after)
+    first = min([now, *map(_last_seen, events)])
+    wait = max(requeue_after, min(first + ttl_seconds - now, _LONGEST_INTERVAL_SECONDS))
+
+    def delete_from(start: int) -> Decision:
+        end = start + _BATCH_SIZE
+        batch = tuple(map(operations.delete_unchanged, old[start:end]))
+        if end < len(old):
+            return Decision(batch, requeue_after=0.0, then=lambda _: delete_from(end))
+        return Decision(batch, requeue_after=wait)
+
+    return delete_from(0)
 
 
 class EventTtlController(Controller[str]):
@@ -38,7 +48,7 @@ class EventTtlController(Controller[str]):
     def __init__(self, cluster: Cluster, *, ttl_seconds: float) -> None:
         super().__init__(cluster)
         self._ttl_seconds = ttl_seconds
-        self._interval_seconds = min(600.0, max(1.0, ttl_seconds / 50))
+        self._interval_seconds = min(_LONGEST_INTERVAL_SECONDS, max(1.0, ttl_seconds / 50))
 
     def initial_keys(self) -> Iterable[str]:
         return (_EVERYTHING,)

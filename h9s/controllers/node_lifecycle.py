@@ -314,12 +314,16 @@ class NodeLifecycleController(Controller[str]):
 
     async def decide(self, key: str) -> Decision:
         announcement = self._announcements.pop(key, None)
+        node = self._cluster.nodes.get("", key)
+        if announcement is None and node is not None and key in self._ready and not node.spec.taints:
+            # Each new pod leads here, and must not cost a look at all the others.
+            return NOTHING_TO_DO
         members = tuple(sorted(self._cluster.pods_by_node.get(key), key=eviction_order))
         led = self._led_from(key, members) if key in self._not_ready_since else {}
         decision = decide(
             ObservedNode(
                 name=key,
-                node=self._cluster.nodes.get("", key),
+                node=node,
                 pods=members,
                 now=self._clock.monotonic(),
                 not_ready_since=self._not_ready_since.get(key),
@@ -408,9 +412,10 @@ class NodeLifecycleController(Controller[str]):
             return () if same else (new.metadata.name,)
         node = new if new is not None else old
         assert node is not None
-        return (
-            (node.metadata.name, *self._not_ready_since) if len(self._ready) <= 1 else (node.metadata.name,)
+        is_decisive = len(self._ready) <= 1 and any(
+            each is not None and is_ready(each) for each in (old, new)
         )
+        return (node.metadata.name, *(self._not_ready_since if is_decisive else ()))
 
 
 def _keys_of_pod(old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[str]:

@@ -18,7 +18,7 @@ from typing import NamedTuple, TypeAlias
 from h9s._pb import core_pb2, policy_pb2
 from h9s.api import pods
 from h9s.api.labels import Selector
-from h9s.api.objects import Key, controller_of, key_of
+from h9s.api.objects import Key, key_of
 from h9s.placement.cluster import Cluster, ObservedPod
 from h9s.placement.node import ObservedNode
 from h9s.placement.plugin import CycleState
@@ -222,9 +222,8 @@ def _can_be_victim(pod: core_pb2.Pod) -> bool:
     # It is from before classes acted: how important it is, is not known.
     if spec.priority_class_name and not spec.HasField("priority"):
         return False
-    # A binding counts as a generation. So this pod's template names the node, and its successor would be
-    # there at once, again and again.
-    return not (pod.metadata.generation == 1 and spec.node_name and controller_of(pod) is not None)
+    # Its successor would be there at once, again and again.
+    return not pods.is_pinned(pod)
 
 
 class _Trial:

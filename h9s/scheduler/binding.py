@@ -39,14 +39,11 @@ class Binder:
     async def bind_batch(self, bindings: Sequence[Binding]) -> None:
         """Bind the pods of one of the `batches` in one commit; if that fails, each in a commit of its own."""
         if len(bindings) > 1:
-            node = bindings[0].node
             try:
                 with metrics.BINDING_SECONDS.time():
-                    await self._client.commit(bind_pods([binding.pod for binding in bindings], node))
+                    await self._client.commit(bind_pods(bindings))
             except H9sError as error:
-                logger.debug(
-                    "%d pods are bound to %s one by one: %s", len(bindings), node.metadata.name, error.message
-                )
+                logger.debug("%d pods are bound one by one: %s", len(bindings), error.message)
             else:
                 for binding in bindings:
                     self._record_bound(binding)
@@ -81,15 +78,15 @@ class Binder:
 
 
 def batches(bindings: Iterable[Binding]) -> Iterator[Sequence[Binding]]:
-    """The bindings that share a commit: those to one node, if they bind no claims. One that binds claims
-    has its own commit, since it depends on more objects and is more likely to conflict."""
-    by_node: defaultdict[str, list[Binding]] = defaultdict(list)
+    """The bindings that share a commit: those of one namespace, if they bind no claims. One that binds
+    claims has its own commit, since it depends on more objects and is more likely to conflict."""
+    by_namespace: defaultdict[str, list[Binding]] = defaultdict(list)
     for binding in bindings:
         if binding.claim_bindings:
             yield (binding,)
         else:
-            by_node[binding.node.metadata.name].append(binding)
-    for found in by_node.values():
+            by_namespace[binding.pod.metadata.namespace].append(binding)
+    for found in by_namespace.values():
         for start in range(0, len(found), _MAX_PODS_PER_COMMIT):
             yield found[start : start + _MAX_PODS_PER_COMMIT]
 
@@ -102,14 +99,15 @@ def bind_pod(
     claim_changes = (
         operation for binding in claim_bindings for operation in _bind_claim(binding, node.metadata.name)
     )
-    return (*bind_pods([pod], node), *claim_changes)
+    return (*bind_pods([Binding(pod, node)]), *claim_changes)
 
 
-def bind_pods(pods: Iterable[core_pb2.Pod], node: core_pb2.Node) -> tuple[api_pb2.Operation, ...]:
-    """The commit that sets the node of pods without claims. It fails if the node or any of the pods has
+def bind_pods(bindings: Sequence[Binding]) -> tuple[api_pb2.Operation, ...]:
+    """The commit that sets the nodes of pods without claims. It fails if any of the nodes or pods has
     changed."""
-    node_is_unchanged = operations.unchanged(node)
-    return (node_is_unchanged, *(operations.update(_with_node(pod, node)) for pod in pods))
+    nodes = {node.metadata.name: node for _, node, _ in bindings}
+    updates = (operations.update(_with_node(pod, node)) for pod, node, _ in bindings)
+    return (*map(operations.unchanged, nodes.values()), *updates)
 
 
 def _with_node(pod: core_pb2.Pod, node: core_pb2.Node) -> core_pb2.Pod:

@@ -55,9 +55,16 @@ class GarbageCollector(Controller[OwnerKey]):
     async def decide(self, key: OwnerKey) -> Decision:
         if not self._is_known(key.kind):
             return Decision(requeue_after=_SECRETS_SECONDS) if key.kind is _SECRET else NOTHING_TO_DO
+        owner = self._find(key)
+        if (
+            owner is not None
+            and owner.metadata.uid == key.uid
+            and not owner.metadata.HasField("deletion_timestamp")
+        ):
+            # Each new dependent leads here, and must not cost a look at all the others.
+            return NOTHING_TO_DO
         observed = self._observe(key)
         decision = decide(observed)
-        owner = observed.found[key]
         if owner is not None and owner.metadata.uid == key.uid and waits_for_dependents(owner):
             revision = int(owner.metadata.resource_version)
             if self._cluster.cache.revision < revision:

@@ -19,6 +19,8 @@ from h9s.controllers.workloads import WorkloadController
 #: created and deleted without this wait.
 _STATUS_INTERVAL_PER_POD = 0.001
 _MAX_STATUS_INTERVAL = 0.5
+#: The maximum grows with each so many pods, or the decisions would take all the time there is.
+_MANY_PODS = 1000
 
 
 class PodReplicasController(WorkloadController, Generic[R]):
@@ -61,7 +63,7 @@ class PodReplicasController(WorkloadController, Generic[R]):
             return 0.0
         if replica_set.status.observed_generation != replica_set.metadata.generation:
             return 0.0
-        interval = min(count * _STATUS_INTERVAL_PER_POD, _MAX_STATUS_INTERVAL)
+        interval = min(count * _STATUS_INTERVAL_PER_POD, _MAX_STATUS_INTERVAL * max(1, count / _MANY_PODS))
         return self._written.get(key, -interval) + interval - self._clock.monotonic()
 
 

@@ -18,7 +18,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from h9s._pb import api_pb2, apps_pb2, core_pb2, meta_pb2
 from h9s.api import conditions, pods, stacks
 from h9s.api.labels import Selector
-from h9s.api.objects import is_controlled_by
+from h9s.api.objects import from_object, is_controlled_by
 from h9s.client import operations
 from h9s.controllers.adoption import adopt_and_release, claim_objects, pod_for
 from h9s.controllers.decision import BATCH_SIZE, Decision, EventNote, first_batch, pod_notes
@@ -127,7 +127,8 @@ def decide(observed: ObservedReplicaSet[R]) -> Decision:
         if observed.namespace_active:
             # After a refusal try only one pod: the next ones would probably be refused too.
             most = 1 if conditions.is_true(replica_set.status.conditions, FAILURE) else BATCH_SIZE
-            return _create(observed, held, min(missing, most))
+            further = min(missing - most, len(held) // 2) // BATCH_SIZE if most > 1 else 0
+            return _followed(_create(observed, held, min(missing, most)), further)
     surplus = first_batch([pod for pod in _completed(observed) if pod.metadata.name not in ended])
     return _commit(observed, held, held, tuple(map(operations.delete, surplus)))
 
@@ -162,6 +163,21 @@ def _create(observed: ObservedReplicaSet[R], held: list[core_pb2.Pod], count: in
         return _create(observed, held, count // 2) if count > 1 else _give_up(observed, held, error)
 
     return replace(decision, if_refused=if_refused)
+
+
+def _followed(creation: Decision, batches: int) -> Decision:
+    """The creation of a batch of pods, and of so many more. Each needs the revision that the last wrote."""
+
+    def then(written: Sequence[api_pb2.Object]) -> Decision:
+        replica_set = from_object(written[0])
+        assert isinstance(replica_set, apps_pb2.ReplicaSet | apps_pb2.ReplicationController)
+        replica_set.status.replicas += BATCH_SIZE
+        replica_set.status.fully_labeled_replicas += BATCH_SIZE
+        commit = (operations.update_status(replica_set), *creation.operations[1:])
+        # The last batch has enqueued the ReplicaSet, and that decision deals with a refusal.
+        return _followed(Decision(commit, creation.event_notes, if_refused=lambda _: Decision()), batches - 1)
+
+    return replace(creation, then=then) if batches > 0 and len(creation.operations) > BATCH_SIZE else creation
 
 
 def _give_up(observed: ObservedReplicaSet[R], held: list[core_pb2.Pod], error: H9sError) -> Decision:

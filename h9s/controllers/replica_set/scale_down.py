@@ -7,9 +7,10 @@ newer. The replicas per node are counted again after each choice, so that the re
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Sequence
 from itertools import groupby
+from operator import itemgetter
 
 from h9s._pb import core_pb2
 from h9s.api import conditions, pods
@@ -25,16 +26,15 @@ def pods_to_delete(active: Sequence[core_pb2.Pod], count: int) -> list[core_pb2.
     per_node = Counter(pod.spec.node_name for pod in active if pod.spec.node_name)
     chosen: list[core_pb2.Pod] = []
     for _, alike in groupby(sorted(active, key=_deletion_order), key=_deletion_order):
-        by_node: dict[str, list[core_pb2.Pod]] = defaultdict(list)
-        for pod in sorted(alike, key=_age, reverse=True):
-            by_node[pod.spec.node_name].append(pod)
-        while by_node and len(chosen) < count:
-            node = min(by_node, key=lambda name: (-per_node[name], _age(by_node[name][-1])))
-            chosen.append(by_node[node].pop())
-            per_node[node] -= 1
-            if not by_node[node]:
-                del by_node[node]
-    return chosen
+        ranked = []
+        for age, pod in sorted(((_age(pod), pod) for pod in alike), key=itemgetter(0)):
+            # When it is this pod's turn, the younger ones of its node have gone.
+            ranked.append(((-per_node[pod.spec.node_name], age), pod))
+            per_node[pod.spec.node_name] -= 1
+        chosen += (pod for _, pod in sorted(ranked, key=itemgetter(0)))
+        if len(chosen) >= count:
+            break
+    return chosen[:count]
 
 
 def _deletion_order(pod: core_pb2.Pod) -> tuple[bool, int, bool, int]:

@@ -9,6 +9,7 @@ from aiohttp import web
 
 from h9s._pb import api_pb2
 from h9s.api.objects import decode
+from h9s.api.priorities import SYSTEM_CLASSES
 from h9s.client import operations
 from h9s.clock import Clock
 from h9s.conventions import resource_versions
@@ -67,6 +68,9 @@ class Deletions:
 
         async def delete_one(stored: api_pb2.Object) -> bytes:
             entry = self._cache.get(request.resource, stored)
+            if request.kind.built_in_name == "PriorityClass" and entry.name in SYSTEM_CLASSES:
+                request.warnings.append(f"the system's PriorityClass {entry.name} stays")
+                return b""
             # Somebody else may have been faster.
             with suppress(NotFoundError):
                 await self._delete(request, entry.name, options)
@@ -79,7 +83,7 @@ class Deletions:
                     items += await asyncio.gather(
                         *map(delete_one, page.objects[start : start + _CONCURRENT_DELETIONS])
                     )
-        return await renderer.send_list(items, list_metadata(page, selection))
+        return await renderer.send_list([each for each in items if each], list_metadata(page, selection))
 
     async def evict(self, request: ApiRequest) -> web.StreamResponse:
         """POST of an Eviction, which deletes a pod unless a PodDisruptionBudget forbids it."""

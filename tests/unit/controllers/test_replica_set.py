@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from h9s._pb import api_pb2, apps_pb2, core_pb2, meta_pb2
 from h9s.api import pods
-from h9s.api.objects import controller_of, is_controlled_by, new_controller_ref
+from h9s.api.objects import controller_of, is_controlled_by, new_controller_ref, to_any
 from h9s.client import operations
 from h9s.controllers.decision import BATCH_SIZE, Decision
 from h9s.controllers.replica_set.decide import ObservedReplicaSet, decide
@@ -387,3 +387,20 @@ def test_a_pod_that_has_done_its_work_is_not_replaced_even_when_it_is_deleted() 
         world.commit([operations.update(scaled)])
         settle(world)
         assert sum(map(pods.is_active, world.all(core_pb2.Pod))) == replicas
+
+
+def test_a_large_set_grows_by_further_batches_that_each_succeed_only_once():
+    world = make_world(2 * BATCH_SIZE)
+    settle(world)
+    scale(world, 4 * BATCH_SIZE + 1)
+    first = step(world)
+    assert first.then is not None
+    second = first.then(
+        [api_pb2.Object(value=to_any(observed_of(world).replica_set), mod_revision=world.revision)]
+    )
+    assert second.operations == decide(observed_of(world)).operations
+    assert second.then is None
+    world.commit(second.operations)
+    with pytest.raises(ConflictError):
+        world.commit(second.operations)
+    assert (settle(world), len(active(world))) == (1, 4 * BATCH_SIZE + 1)

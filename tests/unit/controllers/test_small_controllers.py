@@ -105,6 +105,15 @@ def test_very_many_old_events_are_looked_at_again_at_once():
     decision = event_ttl.decide(events, now=NOW, ttl_seconds=60, requeue_after=9.0)
     assert len(deleted(decision)) == 500
     assert decision.requeue_after == 0.0
+    assert decision.then is not None
+    assert deleted(decision.then(())) == ["500"]
+
+
+def test_events_are_not_listed_again_before_one_is_old():
+    assert (
+        event_ttl.decide([make_event("a", age=20)], now=NOW, ttl_seconds=60, requeue_after=9.0).requeue_after
+        == 40
+    )
 
 
 def test_the_oldest_terminated_pods_are_deleted():

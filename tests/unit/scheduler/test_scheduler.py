@@ -255,9 +255,9 @@ async def test_scheduling_goes_on_when_the_apiservers_change_their_leader():
 
 
 @virtual
-async def test_pods_for_one_node_are_bound_in_one_commit():
+async def test_pods_of_one_round_are_bound_in_one_commit():
     cluster = Cluster()
-    cluster.put(make_node(), *(make_pod(f"p{i}", cpu="100m") for i in range(10)))
+    cluster.put(make_node(), make_node("n2"), *(make_pod(f"p{i}", cpu="100m") for i in range(10)))
     async with leading(cluster):
         await until(lambda: len(cluster.bound()) == 10)
         revisions = {cluster.pod(f"p{i}").metadata.resource_version for i in range(10)}

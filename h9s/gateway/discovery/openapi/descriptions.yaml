@@ -445,6 +445,8 @@ fields:
     nodeName: The node of the pod. Usually the scheduler sets it.
     nodeSelector: Labels that the node must have.
     os: The operating system that the containers need.
+    priority: The value of its PriorityClass when the pod was created.
+    priorityClassName: A PriorityClass. Pods of a higher one are scheduled first, and may preempt others.
     resources: Requests and limits of the pod as a whole, which its containers share.
     readinessGates: Further conditions that must be true for the pod to be ready.
     restartPolicy: When ended containers start again. Always (the default), OnFailure or Never.
