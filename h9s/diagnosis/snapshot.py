@@ -7,6 +7,7 @@ cluster, and a change costs only the verdicts that depend on it.
 
 from __future__ import annotations
 
+import copy
 from collections import defaultdict
 from collections.abc import Callable, Hashable
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
@@ -87,8 +88,11 @@ class Snapshot:
             self.outdated[identity] = None
         else:
             self._outdate(identity)
-        if self._scheduler and isinstance(obj, self._scheduled_classes) and (old or not deleted):
-            self._scheduler.observe(old, None if deleted else obj)
+        if self._scheduler and isinstance(obj, self._scheduled_classes):
+            if old is not None:
+                self._scheduler.observe(old, None)
+            if not deleted:
+                self._scheduler.observe(None, _as_placed(obj))
         self._may_place_otherwise |= isinstance(obj, self._scheduled_classes)
 
     def advance(self, now: float) -> None:
@@ -222,7 +226,7 @@ class Snapshot:
             state = SchedulingState()
             for cls in CLASSES:
                 for obj in self._index.get((cls, "", ()), {}).values():
-                    state.observe(None, obj)
+                    state.observe(None, _as_placed(obj))
             self._scheduler, self._scheduled_classes = state, CLASSES
         return self._scheduler
 
@@ -240,6 +244,14 @@ def identity_of(obj: ApiObject) -> Identity:
     """Its key in `Snapshot.objects`."""
     metadata = obj.metadata
     return type(obj), metadata.namespace, metadata.name
+
+
+def _as_placed(obj: ApiObject) -> ApiObject:
+    """A pod that waits for its victims holds room on their node, which only a running scheduler counts."""
+    if isinstance(obj, Pod) and obj.status.nominated_node_name and not obj.spec.node_name:
+        obj = copy.deepcopy(obj)
+        obj.spec.node_name = obj.status.nominated_node_name
+    return obj
 
 
 def _terms(obj: ApiObject) -> set[Hashable]:

@@ -234,3 +234,16 @@ def test_a_change_outdates_only_what_depends_on_it():
     snapshot.advance(START + 3600)
     snapshot.put(waiting("ErrImagePull"))
     assert set(snapshot.outdated) == set(map(identity_of, objects[:3]))
+
+
+def test_room_that_a_preempting_pod_holds_is_not_free():
+    low, high = (
+        pending("1 Insufficient cpu", requests={"cpu": "1"}),
+        asking("high", requests={"cpu": "1500m"}),
+    )
+    high.status.nominated_node_name = "n1"
+    snapshot = snapshot_of([low, high, node("n1")])
+    assert diagnose(low, snapshot).nodes == (("n1", ("cpu 500m short (1 requested, 500m of 2 free)",)),)
+    snapshot.put(asking("high", requests={"cpu": "1500m"}))
+    snapshot.advance(START)
+    assert diagnose(low, snapshot).next_step.startswith("it fits on n1 now")
