@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.core_pb2 import Event, Node, Pod
-from h9s._pb.services_pb2 import EndpointSlice
 from h9s.api.kinds import ApiObject, M, kind_of
 from h9s.diagnosis.verdict import Verdict
 from h9s.presentation.columns.events import event_order
@@ -58,6 +57,8 @@ class Snapshot:
         self.asks_scheduler = asks_scheduler
         self._now = now
         self._index: defaultdict[Hashable, dict[Identity, Any]] = defaultdict(dict)
+        #: The classes and namespaces that are indexed by label, which few rules need.
+        self._labelled: set[tuple[type[Any], str]] = set()
         self._verdicts: dict[Hashable, tuple[Verdict, tuple[Hashable, ...]]] = {}
         self._readers: defaultdict[Hashable, set[Hashable]] = defaultdict(set)
         #: What the running rule has read, and what it was refused.
@@ -71,16 +72,17 @@ class Snapshot:
 
     def put(self, obj: ApiObject, *, deleted: bool = False) -> None:
         """Add, replace or remove an object."""
-        identity = identity_of(obj)
+        cls, namespace, _ = identity = identity_of(obj)
+        by_label = (cls, namespace) in self._labelled
         old = self.objects.pop(identity, None)
-        for term in _terms(old) if old is not None else ():
+        for term in _terms(old, namespace, by_label=by_label) if old is not None else ():
             del self._index[term][identity]
             if not self._index[term]:
                 del self._index[term]
             self._outdate(term)
         if not deleted:
             self.objects[identity] = obj
-            for term in _terms(obj):
+            for term in _terms(obj, namespace, by_label=by_label):
                 self._index[term][identity] = obj
                 if term in self._readers:
                     self._outdate(term)
@@ -173,6 +175,11 @@ class Snapshot:
     ) -> list[M]:
         """The objects of a namespace ("": all) that the user sees. `by`: one of the indexes of `_terms`."""
         self.sees(Query(cls, namespace, fields, labels))
+        if by[:1] == ("label",) and (cls, namespace) not in self._labelled:
+            self._labelled.add((cls, namespace))
+            for identity, obj in self._index.get((cls, namespace, ()), {}).items():
+                for each in _terms(obj, namespace, by_label=True):
+                    self._index[each][identity] = obj
         self._read.add(term := (cls, namespace, by))
         found = self._index.get(term, {})
         return [found[identity] for identity in sorted(found)]
@@ -254,14 +261,15 @@ def _as_placed(obj: ApiObject) -> ApiObject:
     return obj
 
 
-def _terms(obj: ApiObject) -> set[Hashable]:
-    cls, metadata = type(obj), obj.metadata
-    namespace = metadata.namespace
-    indexes: list[tuple[str, ...]] = [(), *[("owner", each.uid) for each in metadata.owner_references[:]]]
-    if cls is Pod or cls is EndpointSlice:
-        labels = metadata.labels
-        indexes += [("label", key, labels[key]) for key in labels]
-    elif isinstance(obj, Event):
+def _terms(obj: ApiObject, namespace: str, *, by_label: bool) -> set[Hashable]:
+    cls = type(obj)
+    terms: set[Hashable] = {(cls, "", ()), (cls, namespace, ())}
+    for owner in obj.metadata.owner_references[:]:
+        terms.add((cls, namespace, ("owner", owner.uid)))
+    if by_label:
+        labels = obj.metadata.labels
+        terms.update([(cls, namespace, ("label", key, labels[key])) for key in labels])
+    if isinstance(obj, Event):
         about = obj.involved_object
-        indexes = [("about", about.uid) if about.uid else ("about", about.kind, about.name)]
-    return {(cls, "", ()), *[(cls, namespace, by) for by in indexes]}
+        terms.add((cls, namespace, ("about", about.uid) if about.uid else ("about", about.kind, about.name)))
+    return terms

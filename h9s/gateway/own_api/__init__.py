@@ -6,7 +6,6 @@ calls needs its own permission (see `authentication.delegation_of`).
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
@@ -17,6 +16,7 @@ from h9s.clock import Clock
 from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.objects.cache import SerializationCache
 from h9s.gateway.own_api import changes, diagnoses, plans, submissions, usage
+from h9s.gateway.own_api.changes.verdicts import Shared
 from h9s.gateway.own_api.history.reads import serve_diffs, serve_history, serve_revisions
 from h9s.gateway.own_api.history.undo import serve_undo
 from h9s.gateway.own_api.raft import Raft
@@ -39,9 +39,7 @@ def handlers(
     """
     raft = Raft(own_client, clock=clock, kill_command=kill_command)
     return {
-        "Change": partial(
-            changes.serve, cache=cache, own_client=own_client, clock=clock, turns=asyncio.Lock()
-        ),
+        "Change": partial(changes.serve, cache=cache, own_client=own_client, clock=clock, shared=Shared()),
         "Diagnosis": diagnoses.serve,
         "Failover": raft.failovers,
         "Plan": plans.serve,

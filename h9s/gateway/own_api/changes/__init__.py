@@ -32,7 +32,7 @@ from h9s.gateway.objects.cache import SerializationCache
 from h9s.gateway.objects.rendering import rendered, time_sliced
 from h9s.gateway.own_api.changes import lines
 from h9s.gateway.own_api.changes.options import Options
-from h9s.gateway.own_api.changes.verdicts import Verdicts
+from h9s.gateway.own_api.changes.verdicts import Shared, Verdicts
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.resources import Resource
 from h9s.gateway.responses import LiveResponse
@@ -46,13 +46,13 @@ _NO_LEADER, _NO_APISERVER = "NoLeader", "NoApiserver"
 
 
 async def serve(
-    request: ApiRequest, *, cache: SerializationCache, own_client: Client, clock: Clock, turns: asyncio.Lock
+    request: ApiRequest, *, cache: SerializationCache, own_client: Client, clock: Clock, shared: Shared
 ) -> web.StreamResponse:
     """Answer with the stream. `own_client` has the gateway's identity. An error before the first line is
-    the status of the response, unless it means that the client has to list again. `turns`: see `Verdicts`."""
+    the status of the response, unless it means that the client has to list again."""
     options = Options.of(request)
     async with LiveResponse(request) as response:
-        verdicts = Verdicts(request.client, response.send, turns) if request.flag("diagnoses") else None
+        verdicts = Verdicts(request.client, response.send, shared) if request.flag("diagnoses") else None
         try:
             await _Stream(request.client, options, response, cache, own_client, clock, verdicts).run()
         except (H9sError, StatusError) as error:

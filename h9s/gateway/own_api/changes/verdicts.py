@@ -7,13 +7,15 @@ waits for them.
 from __future__ import annotations
 
 import asyncio
-import copy
+import hashlib
 import logging
 from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
+from dataclasses import dataclass
 from itertools import islice
 from typing import NoReturn
+from weakref import WeakValueDictionary
 
 from h9s._pb import api_pb2
 from h9s._pb.cluster_pb2 import ResourceAccess
@@ -39,19 +41,42 @@ _REST, _SHORTEST_REST, _LONGEST_REST = 3, 0.02, 0.5
 _CHANGES_PER_TURN, _QUERIES_PER_REVIEW = 5000, 400
 
 
+@dataclass
+class _Version:
+    """Of an object. A message cannot be referred to weakly."""
+
+    message: ApiObject
+
+
+class Shared:
+    """What the streams of a gateway share."""
+
+    def __init__(self) -> None:
+        #: Each further busy thread would slow the event loop down more.
+        self.turns = asyncio.Lock()
+        self._versions = WeakValueDictionary[tuple[str, int, bytes], _Version]()
+
+    def decoded(self, stored: api_pb2.Object) -> _Version:
+        """One for all streams that hold it. It is found by the bytes that the user was sent."""
+        value = stored.value
+        key = (value.type_url, stored.mod_revision, hashlib.sha256(value.value).digest())
+        return self._versions.get(key) or self._versions.setdefault(key, _Version(_slim(from_object(stored))))
+
+
 class Verdicts:
-    """Of one stream. All streams share `turns`: each busy thread would slow the event loop down more."""
+    """Of one stream."""
 
     def __init__(
-        self, client: Client, send: Callable[[Iterable[bytes]], Awaitable[None]], turns: asyncio.Lock
+        self, client: Client, send: Callable[[Iterable[bytes]], Awaitable[None]], shared: Shared
     ) -> None:
-        self._client, self._clock, self._send, self._turns = client, client.clock, send, turns
+        self._client, self._clock, self._send, self._shared = client, client.clock, send, shared
         self._snapshot = Snapshot(0.0)
         #: Those of the stream of which the user sees anything.
         self._kinds: set[Kind] = set()
         self._changes: deque[tuple[api_pb2.Object, bool]] = deque()
         self._has_changes = asyncio.Event()
-        #: By uid.
+        #: Both by uid.
+        self._held: dict[str, _Version] = {}
         self._sent: dict[str, Verdict] = {}
         #: The lists that rules have asked for, of which it is not known yet whether the user sees them.
         self._unread: set[Query] = set()
@@ -99,7 +124,7 @@ class Verdicts:
                         await self._has_changes.wait()
 
     async def _take_turn(self, now: float | None = None) -> None:
-        async with self._turns:
+        async with self._shared.turns:
             changed = await asyncio.to_thread(self._judge, now)
         await self._send(changed)
         if self._unread:
@@ -112,10 +137,13 @@ class Verdicts:
         waiting_changes = len(self._changes)
         for _ in range(min(waiting_changes, _CHANGES_PER_TURN)):
             stored, deleted = self._changes.popleft()
-            obj = from_object(stored)
+            version = self._shared.decoded(stored)
+            obj = version.message
+            self._held[obj.metadata.uid] = version
             deleted = deleted or (isinstance(obj, Event) and not may_matter(obj))
-            snapshot.put(obj if deleted else _slim(obj), deleted=deleted)
+            snapshot.put(obj, deleted=deleted)
             if deleted:
+                del self._held[obj.metadata.uid]
                 self._sent.pop(obj.metadata.uid, None)
         if waiting_changes > _CHANGES_PER_TURN:
             return []
@@ -164,4 +192,6 @@ def _slim(obj: ApiObject) -> ApiObject:
     obj.metadata.annotations.pop(LAST_APPLIED, None)
     if isinstance(obj, Secret):
         return Secret(metadata=obj.metadata, type=obj.type, data={"tls.crt": obj.data.get("tls.crt", b"")})
-    return ConfigMap(metadata=obj.metadata) if isinstance(obj, ConfigMap) else copy.deepcopy(obj)
+    if isinstance(obj, ConfigMap):
+        return ConfigMap(metadata=obj.metadata)
+    return type(obj).FromString(obj.SerializeToString())
