@@ -94,13 +94,13 @@ NAMES = (
     "--nodes",
     multiple=True,
     type=click.IntRange(min=1),
-    help="scale: how many simulated nodes; may be given several times, with as many --pods. web: how many.",
+    help="scale, cli: how many simulated nodes; scale takes several, with as many --pods. web: how many.",
 )
 @click.option(
     "--pods",
     multiple=True,
     type=click.IntRange(min=1),
-    help="scale: how many pods at once on those nodes. gateway: how many in the long list. web: how many.",
+    help="scale, cli: how many pods on those nodes. gateway: how many in the long list. web: how many.",
 )
 @click.option(
     "--part",
@@ -147,7 +147,8 @@ def main(
 
     store: writes, reads and watches. growth: the store with 1,000 to 300,000 objects. failover: how long
     writes fail when the leader is killed. startup: many replicas at once, on Docker. scale: many pods at once
-    on many simulated nodes. cli: the processor time of howbectl. gateway: the REST API, beside
+    on many simulated nodes. cli: the processor time of howbectl; with --nodes and --pods, how long `why` and
+    `plan` take on such a cluster. gateway: the REST API, beside
     Kubernetes' apiserver if its programs are there. web: the web page in Chromium, also with a large
     recorded cluster. backup, as root: backups and restores beside plain restic; with reflinks if --data-dir
     is on XFS or Btrfs.

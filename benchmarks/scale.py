@@ -40,7 +40,7 @@ from h9s.programs.processes import ProcessError
 _CLOCK = SystemClock()
 _ROOT = Path(__file__).resolve().parents[1]
 #: Components that elect a leader.
-_CONTROL_LOOPS = ("scheduler", "controller-manager")
+CONTROL_LOOPS = ("scheduler", "controller-manager")
 _LOST_LEASES = re.compile(rb'^h9s_election_transitions_total\{[^}]*to="standby"[^}]*\} (\S+)$', re.MULTILINE)
 _DEPLOYMENTS = 10
 #: The pause between another client's writes; after a start; and the time for the simulated nodes to end.
@@ -127,7 +127,7 @@ async def _measure(folder: Path, run: _Run, settings: ScaleSettings, *, heartbea
     """The time comes first."""
     results = []
     async with temporary_control_plane(folder) as cluster:
-        for name in _CONTROL_LOOPS:
+        for name in CONTROL_LOOPS:
             cluster.start(name)
         await asyncio.sleep(_REST_SECONDS)
         idle = await _processor_percent(cluster, settings.seconds) if heartbeats else 0.0
@@ -158,7 +158,7 @@ async def _run_pods(
             async with time_limit(limit):
                 for obj in _objects(run):
                     await client.create(obj)
-                await _read_line(simulated, "running")
+                await read_line(simulated, "running")
         except TimeoutError:
             all_run = False
         seconds = _CLOCK.monotonic() - begin
@@ -166,7 +166,7 @@ async def _run_pods(
         terms = (await await_leader(client, layout.api_addresses)).term - terms
         leases = _lost_leases(layout) - leases
     name = str(run)
-    records = filter(None, map(cluster.record, (*REPLICA_IDS, *_CONTROL_LOOPS)))
+    records = filter(None, map(cluster.record, (*REPLICA_IDS, *CONTROL_LOOPS)))
     aim = _AIM_SECONDS.get((run.nodes, run.pods))
     if not all_run:
         timed = Result(f"{name}: given up, not all run", seconds, "s", met=False)
@@ -189,8 +189,8 @@ def _objects(run: _Run) -> Iterator[ApiObject]:
     count = max(_DEPLOYMENTS, -(-run.pods // run.nodes) if run.case == "spread" else 0)
     for number in range(count):
         name = f"crowd-{number}"
-        deployment = _deployment(name, replicas=run.pods // count + (number < run.pods % count))
-        spec, own = deployment.spec.template.spec, deployment.spec.selector
+        crowd = deployment(name, replicas=run.pods // count + (number < run.pods % count))
+        spec, own = crowd.spec.template.spec, crowd.spec.selector
         if run.case != "plain":
             spec.priority_class_name = name
             yield PriorityClass(metadata=meta_pb2.ObjectMeta(name=name), value=number)
@@ -200,10 +200,10 @@ def _objects(run: _Run) -> Iterator[ApiObject]:
             )
             terms = spec.affinity.pod_anti_affinity.required_during_scheduling_ignored_during_execution
             terms.add(topology_key=HOSTNAME, label_selector=own)
-        yield deployment
+        yield crowd
 
 
-def _deployment(name: str, *, replicas: int) -> apps_pb2.Deployment:
+def deployment(name: str, *, replicas: int) -> apps_pb2.Deployment:
     labels = {"app": name}
     requests = {"cpu": "100m", "memory": "64Mi"}
     container = core_pb2.Container(
@@ -274,7 +274,7 @@ async def simulated_nodes(plan: NodesPlan, *, log: Path) -> AsyncIterator[asynci
     assert process.stdin is not None
     try:
         process.stdin.write(json.dumps(asdict(plan)).encode() + b"\n")
-        await _read_line(process, "ready")
+        await read_line(process, "ready")
         yield process
     finally:
         process.stdin.close()
@@ -286,7 +286,7 @@ async def simulated_nodes(plan: NodesPlan, *, log: Path) -> AsyncIterator[asynci
             await process.wait()
 
 
-async def _read_line(process: asyncio.subprocess.Process, word: str) -> None:
+async def read_line(process: asyncio.subprocess.Process, word: str) -> None:
     """Wait for a line. Raises ProcessError for another line, or the end of the output."""
     assert process.stdout is not None
     line = (await process.stdout.readline()).decode().strip()
