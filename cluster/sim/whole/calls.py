@@ -30,6 +30,12 @@ class ApiNetwork:
         self.servers: dict[str, Process] = {}
         self.unreachable: set[str] = set()
         self.calls: dict[Call, None] = {}
+        #: The part of all messages that are held up for up to a second, so that caches fall behind.
+        self.stalls = 0.0
+
+    def delay(self) -> float:
+        """How long the next message takes."""
+        return self.rng.random() if self.rng.random() < self.stalls else self.rng.uniform(*_LATENCY)
 
     def connects(self, first: str, second: str) -> bool:
         """Whether packets pass between these machines."""
@@ -101,8 +107,8 @@ class Process:
 class _Pipe:
     """One direction of a call. None or an error is its last item."""
 
-    def __init__(self, rng: random.Random, message: Any) -> None:
-        self._rng, self._message = rng, message
+    def __init__(self, network: ApiNetwork, message: Any) -> None:
+        self._network, self._message = network, message
         self._arrived: asyncio.Queue[bytes | H9sError | None] = asyncio.Queue()
         self._due = 0.0
         self._has_ended = False
@@ -114,7 +120,7 @@ class _Pipe:
 
     def afterwards(self, act: Callable[[], object], delay: float) -> None:
         loop = asyncio.get_running_loop()
-        self._due = max(self._due + 1e-6, loop.time() + delay + self._rng.uniform(*_LATENCY))
+        self._due = max(self._due + 1e-6, loop.time() + delay + self._network.delay())
         loop.call_at(self._due, act)
 
     def __aiter__(self) -> _Pipe:
@@ -136,8 +142,8 @@ class Call:
     ) -> None:
         network = self._network = client.network
         self._requests, self._answers = (
-            _Pipe(network.rng, method.request),
-            _Pipe(network.rng, method.response),
+            _Pipe(network, method.request),
+            _Pipe(network, method.response),
         )
         server = network.servers[address]
         self.ends = (client, server)

@@ -89,11 +89,9 @@ class SimCluster:
         for name in self.nodes:
             on_start = functools.partial(self.invariants.started, name)
             self.runtimes[name] = SimRuntime(self.clock, self._new_rng(), on_start)
-        self._network = ApiNetwork(self._new_rng())
+        self.network = ApiNetwork(self._new_rng())
         self._processes: dict[tuple[str, str], Process] = {}
-        self.admin = self._client(
-            Process(self._network, "", _credential("admin", pki.ROLE_ADMIN).certificate)
-        )
+        self.admin = self._client(Process(self.network, "", _credential("admin", pki.ROLE_ADMIN).certificate))
 
     @property
     def store(self) -> ReplicatedStore:
@@ -132,7 +130,7 @@ class SimCluster:
     def cut(self, machine: str) -> None:
         """Pull the machine's cable. Its containers keep running."""
         self.trace(f"{machine} is cut off")
-        self._network.cut(machine)
+        self.network.cut(machine)
         for other in self._peers(machine):
             self.replicas.network.drop_messages(machine, other)
             self.replicas.network.drop_messages(other, machine)
@@ -156,8 +154,8 @@ class SimCluster:
     async def power_on(self, machine: str) -> None:
         """Undo `cut`, `power_off` and `kill`."""
         self.trace(f"{machine} is up")
-        if machine in self._network.unreachable:
-            self._network.unreachable.remove(machine)
+        if machine in self.network.unreachable:
+            self.network.unreachable.remove(machine)
             for other in self._peers(machine):
                 self.replicas.network.heal_one(machine, other)
                 self.replicas.network.reset(machine, other)
@@ -166,7 +164,7 @@ class SimCluster:
                 await self._start(machine, program)
 
     def _peers(self, machine: str) -> list[str]:
-        others = sorted({*self.servers} - {machine} - self._network.unreachable)
+        others = sorted({*self.servers} - {machine} - self.network.unreachable)
         return others if machine in self.servers else []
 
     def _programs(self, machine: str) -> list[str]:
@@ -177,7 +175,7 @@ class SimCluster:
     async def _start(self, machine: str, program: str) -> None:
         role = {APISERVER: pki.ROLE_REPLICA, HOWBELET: pki.ROLE_NODE}.get(program, pki.ROLE_COMPONENT)
         credential = _credential(f"{machine}.{program}" if role == pki.ROLE_COMPONENT else machine, role)
-        process = self._processes[machine, program] = Process(self._network, machine, credential.certificate)
+        process = self._processes[machine, program] = Process(self.network, machine, credential.certificate)
         main: Coroutine[Any, Any, None]
         if program == APISERVER:
             await self.replicas.start(machine)
@@ -202,7 +200,7 @@ class SimCluster:
         )
         for add, service in server.services():
             add(service, cast(Any, process))
-        self._network.servers[name] = process
+        self.network.servers[name] = process
         return server
 
     async def _run_howbelet(self, process: Process) -> None:

@@ -7,6 +7,7 @@ It knows the features that `generator` uses: selectors by labels, and budgets in
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
@@ -14,6 +15,7 @@ from typing import Any
 from cluster.sim.whole.nodes import SimRuntime
 from h9s._pb.apps_pb2 import Deployment, StatefulSet
 from h9s._pb.core_pb2 import Node, Pod
+from h9s._pb.meta_pb2 import Condition
 from h9s._pb.policy_pb2 import PodDisruptionBudget
 from h9s._pb.volumes_pb2 import PersistentVolume
 from h9s.api.kinds import M
@@ -21,6 +23,10 @@ from h9s.api.objects import decode, parse_key
 from h9s.kubelet.pods.observed import PodIdentity
 from h9s.store.model import RevisionRecord
 from h9s.syntax import quantity
+
+_DISRUPTIONS = {"EvictionByEvictionAPI": "evictions", "PreemptionByScheduler": "preemptions"}
+#: A step of a rollout may have been decided so long before, without knowing that a pod was lost since.
+_NOTICE_SECONDS = 3.0
 
 
 class Invariants:
@@ -34,6 +40,8 @@ class Invariants:
         #: By uid, also those that are gone.
         self._pods: dict[str, Pod] = {}
         self._now = asyncio.get_running_loop().time
+        #: When each app last lost a ready pod other than by its own controller.
+        self._disturbed_at: dict[str, float] = {}
         self.changed_at = 0.0
         self.counts: Counter[str] = Counter()
 
@@ -58,7 +66,7 @@ class Invariants:
                 self._trace(f"{record.revision} {record.author}: {kind.kind} {name} is {_state(new)}")
             if isinstance(new, Pod):
                 self._pods[new.metadata.uid] = new
-                for violation in self._check_pod(old or Pod(), new):
+                for violation in self._check_pod(old or Pod(), new, record.author):
                     self._fail(f"revision {record.revision}: {name} {violation}")
 
     def started(self, node: str, pod: PodIdentity) -> None:
@@ -104,20 +112,39 @@ class Invariants:
             ]:
                 yield f"{workload.metadata.name} does not finish its rollout, although no pod is pending"
 
-    def _check_pod(self, old: Pod, pod: Pod) -> Iterator[str]:
+    def _check_pod(self, old: Pod, pod: Pod, author: str) -> Iterator[str]:
         if old.metadata.uid and pod.spec.node_name != old.spec.node_name:
             self.counts["bindings"] += 1
             if node := self._stored[Node].get(("", pod.spec.node_name)):
                 for obstacle in self._obstacles(pod, node):
                     yield f"is bound to {pod.spec.node_name}, where it does not fit: {obstacle}"
-        if _is_deleted(pod) and not _is_deleted(old):
-            reason = next(
-                (each.reason for each in pod.status.conditions if each.type == "DisruptionTarget"), ""
+        marks = (each for each in pod.status.conditions if each.type == "DisruptionTarget")
+        mark, goes = next(marks, Condition()), _is_deleted(pod) and not _is_deleted(old)
+        if goes and mark.reason in _DISRUPTIONS:
+            self.counts[_DISRUPTIONS[mark.reason]] += 1
+            # A preemption may break a budget as the last resort, but has to say so.
+            if _is_healthy(old) and "without breaking" not in mark.message:
+                yield from self._broken_budgets(pod)
+        if goes and mark.reason == "PreemptionByScheduler":
+            waiting = (
+                each for each in self.objects(Pod) if each.status.nominated_node_name == pod.spec.node_name
             )
-            if reason == "EvictionByEvictionAPI":
-                self.counts["evictions"] += 1
-                if _is_healthy(old):
-                    yield from self._broken_budgets(pod)
+            if all(each.spec.priority <= pod.spec.priority for each in waiting):
+                yield "is preempted, but nothing more important waits for its node"
+        if _is_healthy(old) and not _is_healthy(pod):
+            app = pod.metadata.labels.get("app", "")
+            if mark.reason or not goes or not author.endswith("controller-manager"):
+                self._disturbed_at[app] = self._now()
+            elif self._now() > self._disturbed_at.get(app, -math.inf) + _NOTICE_SECONDS:
+                yield from self._broken_rollout_limit(pod, app)
+
+    def _broken_rollout_limit(self, pod: Pod, app: str) -> Iterator[str]:
+        owner = self._stored[Deployment].get((pod.metadata.namespace, app))
+        limit = owner and owner.spec.strategy.rolling_update.max_unavailable
+        if owner and limit and limit.WhichOneof("value") == "int_value":
+            left = sum(map(_is_healthy, self._selected(owner, owner.spec.selector)))
+            if left < owner.spec.replicas - limit.int_value:
+                yield f"is deleted against maxUnavailable, which leaves {left} of {owner.spec.replicas} pods"
 
     def _broken_budgets(self, pod: Pod) -> Iterator[str]:
         for budget in self.objects(PodDisruptionBudget):

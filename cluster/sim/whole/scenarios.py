@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from cluster.sim.whole.cluster import APISERVER, CONTROLLERS, HOWBELET, SCHEDULER, SimCluster, simulate
-from cluster.sim.whole.generator import ZONE, generate_nodes, generate_objects
+from cluster.sim.whole.generator import ZONE, generate_nodes, generate_objects, generate_workload
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.core_pb2 import Node, Pod
@@ -55,8 +55,13 @@ async def leaders_killed_in_rollout(cluster: SimCluster, rng: random.Random) -> 
 
 async def back_after_a_week(cluster: SimCluster, rng: random.Random) -> None:
     """A machine misses a rollout, and the history that its watches need. Most of each day is skipped."""
-    await _lose(cluster, rng, rng.choice(cluster.machines))
+    name = rng.choice(cluster.machines)
+    await _lose(cluster, rng, name)
     await cluster.rest()
+    if rng.random() < 0.4:
+        # What an administrator is told to do, so that its StatefulSets' pods run elsewhere.
+        await cluster.power_off(name)
+        await cluster.admin.delete(Node, name)
     missed = cluster.store.revision
     await _roll_out(cluster)
     for _ in range(7):
@@ -106,7 +111,15 @@ async def _drain(cluster: SimCluster, rng: random.Random) -> None:
             *(evict(pod) for pod in cluster.objects(Pod) if pod.spec.node_name == node.metadata.name)
         )
         await asyncio.sleep(1.0)
-    await cluster.edit(node, lambda stored: setattr(stored.spec, "unschedulable", False))
+    with suppress(NotFoundError):
+        await cluster.edit(node, lambda stored: setattr(stored.spec, "unschedulable", False))
+
+
+async def _deploy_important(cluster: SimCluster, rng: random.Random) -> None:
+    await asyncio.sleep(rng.uniform(0.0, 15.0))
+    made: list[Any] = list(generate_workload(rng, "Deployment", "important", rng.randint(2, 4), 800))
+    made[0].spec.template.spec.priority_class_name = "high"
+    await cluster.create(made)
 
 
 @dataclass
@@ -133,7 +146,8 @@ def run_seed(seed: int) -> Result:
             await cluster.create(generate_objects(rng, nodes))
             await cluster.rest(4.0)
             cluster.trace(f"the scenario {scenario.__name__} begins")
-            acts = (scenario, _drain) if rng.random() < 0.6 else (scenario,)
+            cluster.network.stalls = rng.choice((0.0, 0.01, 0.05))
+            acts = (scenario, *(act for act in (_drain, _deploy_important) if rng.random() < 0.6))
             await asyncio.gather(*(act(cluster, random.Random(rng.getrandbits(64))) for act in acts))
             for machine in cluster.machines:
                 await cluster.power_on(machine)

@@ -1,0 +1,135 @@
+"""Each invariant of the whole cluster holds in a small story, and breaks once a fault is planted in h9s."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+import pytest
+
+from cluster.sim.whole.cluster import SimCluster, simulate
+from cluster.sim.whole.nodes import NodeSpec
+from h9s._pb.core_pb2 import Pod
+from h9s.api.manifests.codec import from_dict
+from h9s.client import operations
+from h9s.errors import TooManyDisruptionsError
+from h9s.placement.preemption import Preemption
+
+NODES = [NodeSpec("n1", cpu_millis=1100), NodeSpec("n2", cpu_millis=1100)]
+
+
+def made(version: str, kind: str, name: str, **fields: Any) -> Any:
+    metadata = {"name": name, "namespace": "" if kind == "PriorityClass" else "default"}
+    return from_dict({"apiVersion": version, "kind": kind, "metadata": metadata, **fields})
+
+
+def workload(name: str, replicas: int, cpu: str = "100m", kind: str = "Deployment", **pod: Any) -> Any:
+    pod["containers"] = [{"name": "main", "image": "app:1", "resources": {"requests": {"cpu": cpu}}}]
+    template = {"metadata": {"labels": {"app": name}}, "spec": pod}
+    return made(
+        "apps/v1",
+        kind,
+        name,
+        spec={"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template},
+    )
+
+
+def budget(name: str, needed: int) -> Any:
+    return made(
+        "policy/v1",
+        "PodDisruptionBudget",
+        name,
+        spec={"selector": {"matchLabels": {"app": name}}, "minAvailable": needed},
+    )
+
+
+async def deploy(cluster: SimCluster, *objects: Any) -> None:
+    await cluster.create(objects)
+    await cluster.rest(3, within=15)
+
+
+async def evict_all(cluster: SimCluster) -> None:
+    await deploy(cluster, workload("web", 2), budget("web", 1))
+    for pod in cluster.objects(Pod):
+        with suppress(TooManyDisruptionsError):
+            await cluster.admin.commit([operations.evict(pod)])
+
+
+async def roll_out(cluster: SimCluster) -> None:
+    web = workload("web", 1)
+    web.spec.strategy.rolling_update.max_unavailable.int_value = 0
+    await deploy(cluster, web)
+    await cluster.edit(web, lambda stored: setattr(stored.spec.template.spec.containers[0], "image", "app:2"))
+
+
+async def overfill(cluster: SimCluster) -> None:
+    await deploy(cluster, workload("web", 3, "600m"))
+
+
+async def cut_off_a_member(cluster: SimCluster) -> None:
+    await deploy(cluster, workload("db", 1, kind="StatefulSet"))
+    node = cluster.objects(Pod)[0].spec.node_name
+    cluster.cut(node)
+    await cluster.rest(10)
+    await cluster.power_on(node)
+
+
+async def preempt(cluster: SimCluster) -> None:
+    high = made("scheduling.k8s.io/v1", "PriorityClass", "high", value=10)
+    await deploy(cluster, high, workload("small", 1), workload("web", 1, "600m"), budget("web", 1))
+    await deploy(cluster, workload("important", 3, "600m", priorityClassName="high"))
+
+
+def violations(story) -> str:
+    found: list[str] = []
+
+    async def run(cluster: SimCluster) -> None:
+        cluster.invariants._fail = found.append
+        await story(cluster)
+        await cluster.rest(3, within=30)
+        found.extend(cluster.invariants.at_rest())
+
+    try:
+        simulate(run, NODES)
+    except AssertionError as error:
+        found.append(str(error))
+    return "\n".join(found)
+
+
+def among_equals(self, name, priority, original=Preemption._occupants_of):
+    return original(self, name, priority + 1)
+
+
+FAULTS = [
+    (evict_all, "apiserver.commit.disruption_budgets.charge", lambda *_: None, ["against its budget"]),
+    (roll_out, "controllers.deployment.rollout.RolloutLimits.min_available", 0, ["against maxUnavailable"]),
+    (roll_out, "controllers.deployment.rollout.available_of", lambda _: 0, ["does not finish its rollout"]),
+    (overfill, "placement.node.ObservedNode.with_pods", lambda self, _: self, ["is bound to", "runs on"]),
+    (overfill, "scheduler.scheduler.Scheduler._wake", lambda _: None, ["stays pending, but fits"]),
+    (
+        cut_off_a_member,
+        "client.operations.delete",
+        partial(operations.delete, grace_period_seconds=0),
+        ["runs twice"],
+    ),
+    (preempt, "placement.preemption.Preemption._broken_budgets", lambda *_: {}, ["against its budget"]),
+    (
+        preempt,
+        "placement.preemption.Preemption._occupants_of",
+        among_equals,
+        ["nothing more important", "does not come to rest"],
+    ),
+]
+
+
+@pytest.mark.parametrize("story", dict.fromkeys(story for story, *_ in FAULTS))
+def test_nothing_is_found_without_a_fault(story) -> None:
+    assert not violations(story)
+
+
+@pytest.mark.parametrize(("story", "place", "fault", "findings"), FAULTS, ids=[each[1] for each in FAULTS])
+def test_a_planted_fault_is_found(story, place, fault, findings, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(f"h9s.{place}", fault)
+    found = violations(story)
+    assert all(each in found for each in findings), found
