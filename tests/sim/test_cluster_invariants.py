@@ -13,6 +13,7 @@ from cluster.sim.whole.nodes import NodeSpec
 from h9s._pb.core_pb2 import Pod
 from h9s.api.manifests.codec import from_dict
 from h9s.client import operations
+from h9s.conventions.rebalancing import Setting
 from h9s.errors import TooManyDisruptionsError
 from h9s.placement.preemption import Preemption
 
@@ -133,3 +134,14 @@ def test_a_planted_fault_is_found(story, place, fault, findings, monkeypatch: py
     monkeypatch.setattr(f"h9s.{place}", fault)
     found = violations(story)
     assert all(each in found for each in findings), found
+
+
+def test_rebalancing_that_swings_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def rebalance(cluster: SimCluster) -> None:
+        await deploy(cluster, workload("web", 1))
+        await deploy(cluster, Setting(single_replicas=True).as_config_map())
+
+    monkeypatch.setattr("h9s.placement.rebalance._CLEAR_GAIN", -1)
+    assert not violations(rebalance)
+    monkeypatch.setattr("h9s.placement.rebalance.REST_SECONDS", 0)
+    assert "does not come to rest" in violations(rebalance)

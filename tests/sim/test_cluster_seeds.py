@@ -13,7 +13,7 @@ from cluster.sim.__main__ import parse_seeds
 from cluster.sim.whole.scenarios import run_seed
 
 
-@pytest.mark.parametrize("seed", parse_seeds(os.environ.get("H9S_SIM_CLUSTER_SEEDS", "3..5")))
+@pytest.mark.parametrize("seed", parse_seeds(os.environ.get("H9S_SIM_CLUSTER_SEEDS", "2..4")))
 def test_all_invariants_hold(seed: int) -> None:
     result = run_seed(seed)
     replay = f"replay with: ./scripts/sim --cluster --seeds {seed}"
@@ -21,11 +21,11 @@ def test_all_invariants_hold(seed: int) -> None:
 
 
 def test_a_seed_repeats_exactly_in_a_process_with_other_hashes() -> None:
-    result = run_seed(2)
+    result = run_seed(1)
     assert not result.failures
-    assert any("leaders_killed_in_rollout begins" in line for line in result.trace)
+    assert any("flapping_node begins" in line for line in result.trace)
     printed = subprocess.check_output(
-        [sys.executable, "-m", "cluster.sim", "--cluster", "--seeds=2", "--processes=1", "--trace"],
+        [sys.executable, "-m", "cluster.sim", "--cluster", "--seeds=1", "--processes=1", "--trace"],
         cwd=Path(__file__).parents[2],
         env={**os.environ, "PYTHONHASHSEED": "random"},
         text=True,

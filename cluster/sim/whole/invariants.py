@@ -20,6 +20,7 @@ from h9s._pb.policy_pb2 import PodDisruptionBudget
 from h9s._pb.volumes_pb2 import PersistentVolume
 from h9s.api.kinds import M
 from h9s.api.objects import decode, parse_key
+from h9s.conventions.rebalancing import MOVE
 from h9s.kubelet.pods.observed import PodIdentity
 from h9s.store.model import RevisionRecord
 from h9s.syntax import quantity
@@ -121,7 +122,7 @@ class Invariants:
         marks = (each for each in pod.status.conditions if each.type == "DisruptionTarget")
         mark, goes = next(marks, Condition()), _is_deleted(pod) and not _is_deleted(old)
         if goes and mark.reason in _DISRUPTIONS:
-            self.counts[_DISRUPTIONS[mark.reason]] += 1
+            self.counts["moves" if MOVE in pod.metadata.annotations else _DISRUPTIONS[mark.reason]] += 1
             # A preemption may break a budget as the last resort, but has to say so.
             if _is_healthy(old) and "without breaking" not in mark.message:
                 yield from self._broken_budgets(pod)

@@ -16,6 +16,7 @@ from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.core_pb2 import Node, Pod
 from h9s.client import operations
 from h9s.client.election import NAMESPACE
+from h9s.conventions.rebalancing import Setting
 from h9s.errors import ConflictError, NotFoundError, TimeoutExpiredError, TooManyDisruptionsError
 
 #: Longer than any controller waits before it tries again.
@@ -144,6 +145,9 @@ def run_seed(seed: int) -> Result:
     async def story(cluster: SimCluster) -> None:
         try:
             await cluster.create(generate_objects(rng, nodes))
+            if rng.random() < 0.7:
+                setting = Setting(after=rng.choice((1, 10)), single_replicas=rng.random() < 0.5)
+                await cluster.create([setting.as_config_map()])
             await cluster.rest(4.0)
             cluster.trace(f"the scenario {scenario.__name__} begins")
             cluster.network.stalls = rng.choice((0.0, 0.01, 0.05))

@@ -161,7 +161,7 @@ class DesiredPods:
         checkpoint."""
         self.complete = True
         saved = {pod.metadata.uid for pod in self._checkpoint.load()}
-        for uid in (self._sizes.keys() | saved) - listed:
+        for uid in sorted((self._sizes.keys() | saved) - listed):
             self._remove(uid)
 
     def restore(self) -> int:

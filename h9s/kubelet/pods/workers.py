@@ -48,7 +48,7 @@ class PodWorkers:
 
     def wake_all(self, uids: Iterable[str]) -> None:
         """`wake` each of them."""
-        for uid in list(uids):
+        for uid in sorted(uids):
             self.wake(uid)
 
     async def follow_runtime(self) -> NoReturn:

@@ -133,10 +133,10 @@ class StatusManager:
                 self._wakeup.clear()
                 fresh = self._waiting.keys() - self._sending.keys()
                 self._sending |= {uid: self._waiting.pop(uid) for uid in fresh}
-                together = [uid for uid in fresh if self._sending[uid].may_go_with_others]
+                together = [uid for uid in sorted(fresh) if self._sending[uid].may_go_with_others]
                 for start in range(0, len(together), _TOGETHER):
                     group.create_task(self._send_together(together[start : start + _TOGETHER]))
-                for uid in fresh - set(together):
+                for uid in sorted(fresh - set(together)):
                     group.create_task(self._send(uid))
                 self._count()
         raise AssertionError("sending does not end")
