@@ -31,7 +31,7 @@ stored. Each line is a JSON object, with at most 64 KiB of objects or one larger
 | `resources` | built-in resources, with commas: `pods,deployments.apps` |
 | `after=REVISION` | go on after this revision, without lists, on any gateway |
 | `at=REVISION` | only the lists as they were at this revision |
-| `diagnoses=true` | also `DIAGNOSES` lines: for all objects before `SYNCED`, then as they change |
+| `diagnoses=true` | also `DIAGNOSES` lines: of all objects (before `SYNCED`, unless `after`), then changes |
 
 `LIST` lines come first, then `SYNCED`, then `CHANGE` lines and a `BOOKMARK` each second. The `revision` of
 any line is safe for `after`; the events of an incomplete transaction are then repeated. Objects have no

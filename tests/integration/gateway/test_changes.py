@@ -431,7 +431,7 @@ async def test_diagnoses_follow_other_objects_also_after_a_resume_and_in_the_pas
         assert "create secret tls" in (await reader.diagnosis(ingress, "No certificate"))["nextStep"]
     for when, state in (("after", "No certificate"), ("at", "No Service")):
         async with stream(https, DIAGNOSED, diagnoses="true", **{when: reader.synced["revision"]}) as again:
-            assert again.diagnoses[ingress["metadata"]["uid"]]["state"] == state
+            assert "does not exist" in (await again.diagnosis(ingress, state))["cause"]
             assert bool(again.lists) == (when == "at")
 
 

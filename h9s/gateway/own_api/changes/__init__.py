@@ -177,7 +177,10 @@ class _Stream:
         async with aclosing(self._watch()) as responses:
             # The lists count only if the watch can go on from them.
             first = await anext(responses)
-            if self._verdicts:
+            if self._verdicts and self._options.after:
+                # The client still has the last ones, so changes need not wait for them.
+                await self._response.send([lines.NO_DIAGNOSES])
+            elif self._verdicts:
                 # Trying pending pods may take long, and can follow.
                 await self._verdicts.send_all(self._clock.wall(), asks_scheduler=False)
             await self._response.send([lines.synced(self._revision, self._clock.wall(), self._forbidden)])

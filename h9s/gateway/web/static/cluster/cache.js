@@ -33,8 +33,10 @@ export class Cache {
   time = 0;
   /** The kinds of which the user may see nothing. */
   forbidden = new Set();
-  /** @type {Map<string, Health>} By uid. */
-  health = new Map();
+  /** @type {Map<string, {health?: Health}>} By uid: all versions of an object share one. */
+  #slots = new Map();
+  // Pages ask for the health of 10,000 pods in a frame, and an object is a quicker key than its uid.
+  #slotsByObject = new WeakMap();
   /** @type {Map<string, {keys: string[], objects: ApiObject[], version: number}>} */
   #collections = new Map();
   /** @type {Map<string, Set<ApiObject>>} */
@@ -68,16 +70,26 @@ export class Cache {
 
   put(object) {
     this.#replace(object, [object]);
+    this.#slotsByObject.set(object, this.#slot(object.metadata.uid));
   }
 
   delete(object) {
     this.#replace(object, NONE);
-    this.health.delete(object.metadata.uid);
+    this.#slots.delete(object.metadata.uid);
+  }
+
+  #slot(uid) {
+    if (!this.#slots.has(uid)) this.#slots.set(uid, { health: undefined });
+    return this.#slots.get(uid);
+  }
+
+  healthOf(object) {
+    return (this.#slotsByObject.get(object) ?? this.#slots.get(object.metadata.uid))?.health;
   }
 
   diagnose(diagnosis) {
     const health = healthFrom(diagnosis);
-    for (const uid of diagnosis.uids) this.health.set(uid, health);
+    for (const uid of diagnosis.uids) this.#slot(uid).health = health;
     this.#collection(diagnosis.kind).version += 1;
   }
 

@@ -74,7 +74,7 @@ export const cluster = {
   },
   /** The time that the page shows, in milliseconds since 1970. */
   now: () => (past.at && shown().time) || Date.now(),
-  healthOf: ({ metadata }) => shown().health.get(metadata.uid),
+  healthOf: (object) => shown().healthOf(object),
   isForbidden: (kind) => shown().forbidden.has(kind),
   get: (kind, namespace, name) => shown().get(kind, RESOURCES.get(kind)?.namespaced ? namespace : "", name),
   /** All objects of a kind, by namespace and name. Read the array only, and do not keep it. */
