@@ -132,6 +132,14 @@ def controller_of(message: ApiObject) -> meta_pb2.OwnerReference | None:
     return None
 
 
+def eventual_controller_of(message: ApiObject) -> meta_pb2.OwnerReference | None:
+    """As `controller_of`. But a moving pod controls its replacement only until the other owner takes it."""
+    found = controller_of(message)
+    if found is None or found.kind != "Pod":
+        return found
+    return next((each for each in message.metadata.owner_references if not each.controller), found)
+
+
 def is_controlled_by(message: ApiObject, owner: ApiObject) -> bool:
     """Whether `owner`, identified by its uid, manages the object."""
     reference = controller_of(message)

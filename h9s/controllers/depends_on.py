@@ -14,7 +14,7 @@ from typing import ClassVar, TypeAlias
 from h9s._pb import apps_pb2, batch_pb2, core_pb2
 from h9s.api import conditions, pods, stacks
 from h9s.api.kinds import ApiObject
-from h9s.api.objects import controller_of
+from h9s.api.objects import eventual_controller_of
 from h9s.client import operations
 from h9s.client.informer import Index
 from h9s.controllers.cluster import Cluster
@@ -58,7 +58,7 @@ def decide(observed: ObservedStack) -> Decision:
 
 
 def _revision(pod: core_pb2.Pod) -> tuple[str, str]:
-    owner = controller_of(pod)
+    owner = eventual_controller_of(pod)
     return (owner or pod.metadata).uid, pod.metadata.labels.get("controller-revision-hash", "")
 
 

@@ -16,7 +16,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from h9s._pb import core_pb2, meta_pb2, policy_pb2
 from h9s.api import conditions, pods
 from h9s.api.labels import Selector
-from h9s.api.objects import controller_of
+from h9s.api.objects import eventual_controller_of
 from h9s.client import operations
 from h9s.client.informer import Key, key_of
 from h9s.controllers.cluster import Cluster
@@ -101,12 +101,11 @@ def _expected_and_desired(observed: ObservedDisruption) -> tuple[int, int]:
 
 
 def _expected(observed: ObservedDisruption) -> int:
-    """The sum of the replicas of the pods' workloads. Pods without a controller do not count, nor do
-    those that are about to replace the pod that controls them."""
+    """The sum of the replicas of the pods' workloads. Pods without a controller do not count."""
     controllers = {}
     for pod in observed.pods:
-        controller = controller_of(pod)
-        if controller is not None and controller.kind != "Pod":
+        controller = eventual_controller_of(pod)
+        if controller is not None:
             controllers[controller.uid] = controller
     for uid, controller in controllers.items():
         if uid not in observed.scales:
@@ -151,7 +150,7 @@ class DisruptionController(Controller[Key]):
         scales = {
             controller.uid: scale
             for pod in protected
-            if (controller := controller_of(pod)) is not None
+            if (controller := eventual_controller_of(pod)) is not None
             and (scale := self._scale(namespace, controller)) is not None
         }
         return decide(ObservedDisruption(budget, protected, scales, self._clock.wall()))
@@ -167,7 +166,7 @@ class DisruptionController(Controller[Key]):
         found = collection.get(namespace, controller.name) if collection is not None else None
         if found is None or found.metadata.uid != controller.uid:
             return None
-        above = controller_of(found)
+        above = eventual_controller_of(found)
         scale = self._scale(namespace, above, below | {controller.uid}) if above is not None else None
         return scale or Scale(controller.uid, found.spec.replicas)
 

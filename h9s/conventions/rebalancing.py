@@ -12,6 +12,8 @@ from h9s.syntax.durations import parse_duration
 
 #: On a pod that is to move: its own uid, so that no template or copy can carry the order.
 MOVE = "h9s.io/move"
+#: On that pod, from the commit that creates the new one: so that is created once.
+MOVE_STARTED = "h9s.io/move-started"
 #: On the pod that takes its place: the node that was left.
 MOVED_FROM = "h9s.io/moved-from"
 #: On a pod whose move was given up: when, in seconds since 1970, then a space and why.
@@ -25,7 +27,8 @@ def ordered_to_move(pod: core_pb2.Pod) -> core_pb2.Pod:
     """A copy of the pod with the order."""
     changed = copy.deepcopy(pod)
     changed.metadata.annotations[MOVE] = pod.metadata.uid
-    changed.metadata.annotations.pop(MOVE_FAILED, "")
+    for name in (MOVE_STARTED, MOVE_FAILED):
+        changed.metadata.annotations.pop(name, "")
     return changed
 
 

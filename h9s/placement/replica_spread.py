@@ -6,7 +6,7 @@ Applies to pods without topology spread constraints.
 from __future__ import annotations
 
 from h9s._pb import core_pb2
-from h9s.api.objects import controller_of
+from h9s.api.objects import eventual_controller_of
 
 #: What a node with very many pods of the controller costs at most; the first one makes up half of it. 1 is
 #: the cost of a fully loaded node.
@@ -18,7 +18,7 @@ def spread_owner_of(pod: core_pb2.Pod) -> str:
     topology spread constraints."""
     if pod.spec.topology_spread_constraints:
         return ""
-    controller = controller_of(pod)
+    controller = eventual_controller_of(pod)
     return controller.uid if controller is not None else ""
 
 

@@ -12,7 +12,8 @@ from h9s._pb.apps_pb2 import ReplicaSet
 from h9s._pb.core_pb2 import Event, Node, Pod
 from h9s.cli.commands.rebalance import rebalance
 from h9s.cli.errors import CommandError
-from h9s.conventions.rebalancing import Setting, ordered_to_move
+from h9s.client import operations
+from h9s.conventions.rebalancing import MOVE, Setting, ordered_to_move
 from tests.sim.planning import NAMES, THREE, budget, make, serving, workload
 
 
@@ -160,3 +161,28 @@ def test_the_setting_acts_once_for_each_return_when_the_node_has_stayed():
         await cluster.edit(setting, lambda stored: stored.data.update(after="soon"))
         await cluster.rest(4)
         assert "InvalidSetting" in {each.reason for each in (await cluster.admin.list(Event)).items}
+
+
+def test_a_replacement_keeps_apart_from_the_other_replicas_also_on_the_fullest_node():
+    @after_return(workload("web", 4), workload("other", cpu="300m", pod="nodeName: n3"))
+    async def _(cluster):
+        await rebalance(cluster.admin, Setting())
+        assert spread(cluster) == [1, 2, 1]
+
+
+def test_an_order_can_be_given_again_and_a_replacement_that_a_budget_has_counted_stays():
+    @after_return(workload("web", 4, spec="minReadySeconds: 8"), budget("web", "minAvailable: 4"))
+    async def _(cluster):
+        def order(stored):
+            stored.CopyFrom(ordered_to_move(stored))
+
+        pod = cluster.objects(Pod)[0]
+        for change, ready in ((order, 5), (lambda each: each.metadata.annotations.pop(MOVE), 4), (order, 5)):
+            await cluster.edit(pod, change)
+            await asyncio.sleep(4)
+            assert sum(spread(cluster)) == ready
+        await cluster.admin.commit([operations.evict(pod)])
+        for _ in range(50):
+            await asyncio.sleep(0.1)
+            assert sum(spread(cluster)) == 4
+        assert [len(each.metadata.owner_references) for each in cluster.objects(Pod)] == [1] * 4

@@ -5,7 +5,7 @@ from __future__ import annotations
 from h9s._pb import apps_pb2, batch_pb2, core_pb2, volumes_pb2
 from h9s.api import stacks, storage
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.api.objects import controller_of, decode
+from h9s.api.objects import decode, eventual_controller_of
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.conventions.stack_volumes import IMAGE_VOLUMES, volume_of_claim
 
@@ -40,7 +40,7 @@ def add_claim(pod: core_pb2.Pod, keys: ReadWriteSet) -> None:
 
 def _owner(owned: ApiObject, keys: ReadWriteSet) -> ApiObject:
     """Its controller, or else the object itself."""
-    reference = controller_of(owned)
+    reference = eventual_controller_of(owned)
     if reference is None or (kind := _OWNERS.get(reference.kind)) is None:
         return owned
     value = keys.peek(kind, owned.metadata.namespace, reference.name)

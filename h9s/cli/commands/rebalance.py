@@ -40,8 +40,8 @@ if TYPE_CHECKING:
 @click.option(
     "--with-volumes",
     is_flag=True,
-    help="Also move pods with shared claims, hostPaths and emptyDirs. The files of the last two stay behind"
-    " or are deleted.",
+    help="Also move pods with shared claims, hostPaths (their files stay behind), and emptyDirs or ephemeral"
+    " volumes (their files are deleted).",
 )
 @click.option(
     "--auto",

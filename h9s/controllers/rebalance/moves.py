@@ -1,8 +1,8 @@
 """Carries out the move of a pod: starts its replacement first, and evicts it when that one is available.
 
 Until then the old pod controls the new one. One commit evicts the old pod and hands the new one to the
-ReplicaSet, which so never has a pod too many or too few. If the old pod is deleted before that, the garbage
-collector deletes the new one.
+ReplicaSet, which so never has a pod too many or too few. It owns the new pod from the start, so that this is
+placed like its other pods. It also gets it if the old pod ends early: a budget may have counted on it.
 """
 
 from __future__ import annotations
@@ -14,20 +14,18 @@ from typing import ClassVar
 
 from h9s._pb import apps_pb2, core_pb2
 from h9s.api import conditions, pods
-from h9s.api.objects import Key, controller_of, is_controlled_by, key_of, new_controller_ref
+from h9s.api.objects import Key, controller_of, is_controlled_by, key_of, new_controller_ref, new_owner_ref
 from h9s.client import operations
 from h9s.controllers.adoption import pod_for, with_controller, without_owners
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
-from h9s.conventions.rebalancing import MOVE, MOVE_FAILED, MOVED_FROM, has_order
+from h9s.conventions.rebalancing import MOVE, MOVE_FAILED, MOVE_STARTED, MOVED_FROM, has_order
 from h9s.errors import H9sError
 
 #: How long a new pod may take to be ready, and to get a node.
 READY_SECONDS = 600
 _SCHEDULING_SECONDS = 10
 _POLL_SECONDS = 1.0
-#: On the old pod, from the commit that creates the new one: so that is created once.
-_STARTED = "h9s.io/move-started"
 
 
 @dataclass(frozen=True)
@@ -44,7 +42,11 @@ class ObservedMove:
 def decide(observed: ObservedMove) -> Decision:
     """The next step of the move. A move that is given up leaves the old pod as it is."""
     pod, workload = observed.pod, observed.workload
-    if not has_order(pod) or not pods.is_active(pod):
+    if not pods.is_active(pod):
+        # The ReplicaSet adopts them.
+        freed = (without_owners(each, {pod.metadata.uid}) for each in observed.replacements)
+        return Decision(tuple(map(operations.update, freed)))
+    if not has_order(pod):
         return Decision(tuple(map(operations.delete_unchanged, observed.replacements)))
     if workload is None:
         return _give_up(observed, "it belongs to no ReplicaSet")
@@ -91,14 +93,14 @@ def _start(
     observed: ObservedMove, workload: apps_pb2.ReplicaSet | apps_pb2.ReplicationController
 ) -> Decision:
     pod = observed.pod
-    if _STARTED in pod.metadata.annotations:
+    if MOVE_STARTED in pod.metadata.annotations:
         return _give_up(observed, "its replacement was deleted")
     new = pod_for(workload, workload.spec.template)
     new.metadata.annotations[MOVED_FROM] = pod.spec.node_name
     del new.metadata.owner_references[:]
-    new.metadata.owner_references.append(new_controller_ref(pod))
+    new.metadata.owner_references.extend((new_controller_ref(pod), new_owner_ref(workload)))
     started = copy.deepcopy(pod)
-    started.metadata.annotations[_STARTED] = "true"
+    started.metadata.annotations[MOVE_STARTED] = "true"
     return Decision(
         (operations.update(started), operations.create(new)),
         if_refused=lambda error: _give_up(observed, f"its replacement was refused: {error.message}"),
@@ -107,7 +109,7 @@ def _start(
 
 def _give_up(observed: ObservedMove, why: str) -> Decision:
     pod = copy.deepcopy(observed.pod)
-    for name in (MOVE, _STARTED):
+    for name in (MOVE, MOVE_STARTED):
         pod.metadata.annotations.pop(name, "")
     pod.metadata.annotations[MOVE_FAILED] = f"{int(observed.now)} {why}"
     return Decision(
