@@ -41,6 +41,8 @@ class Snapshot(NamedTuple):
     revision: int
     status: bytes
     now: float
+    #: Whether the caller may know what each node has and lacks.
+    shows_nodes: bool = True
 
 
 def copied(view: View) -> Iterator[list[tuple[str, bytes, int, int]]]:
@@ -95,7 +97,7 @@ def make_plan(snapshot: Snapshot, request: bytes, share: slice) -> bytes:
     stored = list(map(KeyValue._make, snapshot.stored))
     cluster_copy = ClusterCopy(stored, revision=snapshot.revision, now=snapshot.now, admit=admit)
     return (
-        Planner(cluster_copy, status.replicas)
+        Planner(cluster_copy, status.replicas, shows_nodes=snapshot.shows_nodes)
         .plan(PlanRequest.FromString(request), share)
         .SerializeToString()
     )

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
+from h9s._pb.batch_pb2 import Job
 from h9s._pb.plans_pb2 import PlanResponse
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.managed_fields.steps import Action, Step
@@ -66,7 +67,11 @@ def _operations(steps: Iterable[Step]) -> list[api_pb2.Operation]:
         if step.action is not Action.UPDATE and step.before is not None:
             found.append(operations.delete(step.before))
         if step.action is not Action.PRUNE:
-            found.append(write_operation(step.message, exists=step.action is Action.UPDATE, patch=True))
+            obj, exists = copy.deepcopy(step.message), step.action is Action.UPDATE
+            if isinstance(obj, Job) and not (exists or obj.spec.manual_selector):
+                # The dry run has made it from a uid that the Job will not have.
+                obj.spec.ClearField("selector")
+            found.append(write_operation(obj, exists=exists, patch=True))
     return found
 
 

@@ -39,7 +39,7 @@ class ObservedStack:
 
 def decide(observed: ObservedStack) -> Decision:
     """Remove the gate of pods that need not wait; tell the others what they wait for, once."""
-    begun = {_revision(pod) for pod in observed.pods if not stacks.dependencies(pod)}
+    begun = {revision_of(pod) for pod in observed.pods if not stacks.dependencies(pod)}
     reasons: dict[tuple[str, str], str] = {}
     free, notes = [], []
     for pod in observed.pods:
@@ -48,7 +48,7 @@ def decide(observed: ObservedStack) -> Decision:
             continue
         reasons |= {each: _unmet(observed, *each) for each in wanted if each not in reasons}
         reason = next(filter(None, (reasons[each] for each in wanted)), "")
-        if not reason or _revision(pod) in begun:
+        if not reason or revision_of(pod) in begun:
             free.append(pod)
         elif observed.reported.get(pod.metadata.uid) != reason:
             notes.append(EventNote(pod, "Normal", "WaitingForDependency", reason))
@@ -57,7 +57,8 @@ def decide(observed: ObservedStack) -> Decision:
     return Decision(event_notes=tuple(notes))
 
 
-def _revision(pod: core_pb2.Pod) -> tuple[str, str]:
+def revision_of(pod: core_pb2.Pod) -> tuple[str, str]:
+    """The same for all pods that a workload makes from one template."""
     owner = eventual_controller_of(pod)
     return (owner or pod.metadata).uid, pod.metadata.labels.get("controller-revision-hash", "")
 

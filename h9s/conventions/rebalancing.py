@@ -12,7 +12,7 @@ from h9s.syntax.durations import parse_duration
 
 #: On a pod that is to move: its own uid, so that no template or copy can carry the order.
 MOVE = "h9s.io/move"
-#: On that pod, from the commit that creates the new one: so that is created once.
+#: On a moving pod once its replacement is created, so that there is only one.
 MOVE_STARTED = "h9s.io/move-started"
 #: On the pod that takes its place: the node that was left.
 MOVED_FROM = "h9s.io/moved-from"

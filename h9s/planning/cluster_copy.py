@@ -80,12 +80,14 @@ class _Clock:
 
     def __init__(self, now: float) -> None:
         self.now = now
+        #: How long the trials have taken. That brings no Job closer to its deadline.
+        self.undone = 0.0
 
     def monotonic(self) -> float:
         return self.now
 
     def wall(self) -> float:
-        return self.now
+        return self.now - self.undone
 
 
 class _Reader:
@@ -170,6 +172,7 @@ class ClusterCopy:
     def trial(self) -> Iterator[None]:
         """Undo all changes of the block. The copy must be at rest before it."""
         view, refusals, pending = self.view, dict(self.refusals), self.pending.get(True)
+        began = self.clock.now
         self._changed.clear()
         try:
             yield
@@ -180,6 +183,7 @@ class ClusterCopy:
                 self.scheduling.observe(pod, None)
                 self.scheduling.observe(None, pod)
             self.refusals = refusals
+            self.clock.undone += self.clock.now - began
             self._timers.clear()
             self._creations.clear()
             for each in self._queues.values():

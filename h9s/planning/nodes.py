@@ -6,9 +6,9 @@ import copy
 from collections.abc import Collection, Iterator
 from typing import Any
 
-from h9s._pb import config_pb2, core_pb2, images_pb2, meta_pb2
+from h9s._pb import config_pb2, core_pb2, images_pb2, meta_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api import conditions, loaded_images, pods, replication
+from h9s.api import conditions, loaded_images, pods, replication, storage
 from h9s.api.components import READY
 from h9s.api.kinds import kind_of
 from h9s.api.objects import Key, controller_of, key_of, object_key
@@ -16,6 +16,7 @@ from h9s.api.stacks import STACK_LABEL
 from h9s.api.token_volume import ROOT_CA_CONFIG_MAP
 from h9s.client import operations
 from h9s.clock import now_timestamp
+from h9s.controllers.depends_on import revision_of
 from h9s.conventions import volume_records
 from h9s.conventions.last_copies import can_do_without, ready_names
 from h9s.planning.cluster_copy import HORIZON_SECONDS, ClusterCopy
@@ -34,12 +35,17 @@ class Nodes:
         self.ready: set[str] = set()
         self._cluster.nodes.add_handler(self._observe_node)
         self._images = self._cluster.cache.of(images_pb2.LoadedImage)
-        self._unwell = {
-            pod.metadata.uid
+        unwell = [
+            pod
             for pod in self._cluster.pods.items()
-            if pod.spec.node_name and not pods.is_ready(pod) and not self.obstacle(pod)[0]
-            if not _is_starting(pod, cluster_copy.clock.now)
-        }
+            if not pods.is_ready(pod) and pods.is_active(pod) and self._is_served(pod)
+            if not self.obstacle(pod)[0] and not _is_starting(pod, cluster_copy.clock.now)
+        ]
+        self._unwell = {pod.metadata.uid for pod in unwell}
+        #: The revisions that have such a pod, and no ready one. Their new pods do no better.
+        self._failing = set(map(revision_of, unwell))
+        if unwell:
+            self._failing -= {revision_of(pod) for pod in self._cluster.pods.items() if pods.is_ready(pod)}
         #: The pods that have a node, and have yet to start or to stop.
         self._waiting: dict[Key, core_pb2.Pod] = {}
         self._cluster.pods.add_handler(self._observe_pod)
@@ -73,6 +79,14 @@ class Nodes:
         for cls, name in _required(pod):
             if view.get(object_key(kind_of(cls), namespace, name)) is None:
                 return f"there is no {cls.__name__} {name}", "Create it, or correct the name."
+        for name, key in _required_keys(pod):
+            found = self._cluster.config_maps.get(namespace, name)
+            if found is not None and key not in found.data and key not in found.binary_data:
+                return f"the ConfigMap {name} has no key {key}", "Add it, or correct the key."
+        for name in storage.claim_names(pod):
+            claim = self._cluster.claims.get(namespace, name)
+            if claim is not None and claim.metadata.HasField("deletion_timestamp"):
+                return f"the claim {name} is deleted", "Keep the claim, or take it out of the pod."
         for container in pods.all_containers(pod) if self._images else ():
             image = self._images.get("", loaded_images.object_name(container.image))
             if image is not None and {pod.spec.node_name, *self.ready}.isdisjoint(
@@ -82,7 +96,7 @@ class Nodes:
                     f"no ready node has the image {container.image}",
                     "Load it again with `howbectl image load`.",
                 )
-        for record in self._cluster.records_of(pod):
+        for record in self._cluster.records_of(pod) if pod.spec.node_name else ():
             if record.status.primary != pod.spec.node_name:
                 why = f"the volume of claim {record.spec.claim_name} cannot be used on {pod.spec.node_name}"
                 return why, f"See `howbectl volume describe -n {namespace} {record.spec.claim_name}`."
@@ -104,7 +118,8 @@ class Nodes:
         found = [
             copy.deepcopy(pod)
             for pod in self._waiting.values()
-            if self._is_served(pod) and pod.metadata.uid not in self._unwell and not self.obstacle(pod)[0]
+            if self._is_served(pod) and pod.metadata.uid not in self._unwell
+            if revision_of(pod) not in self._failing and not self.obstacle(pod)[0]
         ]
         for pod in found:
             pod.status.CopyFrom(
@@ -167,10 +182,21 @@ def _is_starting(pod: core_pb2.Pod, now: float) -> bool:
 
 def _required(pod: core_pb2.Pod) -> Iterator[tuple[type[Any], str]]:
     """The ConfigMaps and Secrets without which the pod does not start. Each namespace gets that of the CA."""
-    containers = pods.all_containers(pod)
-    mounted = {each.name for container in containers for each in container.volume_mounts}
-    found = pods.references_in(
-        containers, (each for each in pod.spec.volumes if each.name in mounted), optional=False
-    )
+    found = pods.references_in(pods.all_containers(pod), _mounted(pod), optional=False)
     yield from ((config_pb2.ConfigMap, name) for name in sorted(found.config_maps - {ROOT_CA_CONFIG_MAP}))
     yield from ((config_pb2.Secret, name) for name in sorted(found.secrets))
+
+
+def _required_keys(pod: core_pb2.Pod) -> Iterator[tuple[str, str]]:
+    """The same for keys of ConfigMaps, each after the name."""
+    for container in pods.all_containers(pod):
+        references = (each.value_from.config_map_key_ref for each in container.env if not each.value)
+        yield from ((each.name, each.key) for each in references if each.name and not each.optional)
+    for volume in _mounted(pod):
+        sources: list[Any] = [volume.config_map, *(each.config_map for each in volume.projected.sources)]
+        yield from ((each.name, item.key) for each in sources if not each.optional for item in each.items)
+
+
+def _mounted(pod: core_pb2.Pod) -> list[volumes_pb2.Volume]:
+    names = {each.name for container in pods.all_containers(pod) for each in container.volume_mounts}
+    return [each for each in pod.spec.volumes if each.name in names]

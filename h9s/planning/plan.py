@@ -6,13 +6,14 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from typing import Any
 
-from h9s._pb import admission_policies_pb2, api_pb2, cluster_pb2, config_pb2, webhooks_pb2
+from h9s._pb import admission_policies_pb2, api_pb2, batch_pb2, cluster_pb2, config_pb2, webhooks_pb2
 from h9s._pb.plans_pb2 import PlanFinding, PlanOutcome, PlanRequest, PlanResponse
 from h9s.api import pods
 from h9s.api.kinds import ApiObject, kind_by
-from h9s.api.objects import decode, from_any, object_key, to_any
+from h9s.api.objects import decode, from_any, key_of, object_key, to_any
 from h9s.errors import NotFoundError, RefusedError, TooManyDisruptionsError
 from h9s.planning.cluster_copy import ClusterCopy, NoShortcutError
+from h9s.planning.later_pods import LaterPods
 from h9s.planning.losses import Machines, is_local
 from h9s.planning.nodes import Nodes
 from h9s.planning.shortcut import Shortcut
@@ -29,11 +30,13 @@ CONTESTED = "Several workloads compete for room. Which of their pods get it can 
 class Planner:
     """For one request. What the cluster is doing anyway is finished first, and is no part of the plan."""
 
-    def __init__(self, cluster_copy: ClusterCopy, replicas: Sequence[cluster_pb2.Replica]) -> None:
+    def __init__(
+        self, cluster_copy: ClusterCopy, replicas: Sequence[cluster_pb2.Replica], *, shows_nodes: bool
+    ) -> None:
         self._copy, self._replicas = cluster_copy, replicas
         self._nodes = Nodes(cluster_copy)
         self._nodes.settle()
-        self._workloads = Workloads(cluster_copy, self._nodes)
+        self._workloads = Workloads(cluster_copy, self._nodes, shows_nodes=shows_nodes)
         self._is_contested = False
 
     def plan(self, request: PlanRequest, share: slice = slice(None)) -> PlanResponse:
@@ -50,7 +53,8 @@ class Planner:
             cases += [sorted(set(request.without_nodes))] if request.without_nodes else []
             is_long = request.any_node and len(self._copy.cluster.pods) > FEW_PODS
             shortcut = Shortcut(self._copy, self._nodes, self._workloads) if is_long else None
-            response.losses.extend(self._loss(machines, lost, shortcut) for lost in cases)
+            later = LaterPods(self._copy, self._nodes, self._workloads)
+            response.losses.extend(self._loss(machines, later, lost, shortcut) for lost in cases)
             if all(map(is_local, self._replicas)):
                 response.notes.append(
                     "The servers share one computer, but count as machines of their own here."
@@ -63,12 +67,18 @@ class Planner:
 
     def _change(self, operations: Sequence[api_pb2.Operation]) -> PlanOutcome:
         self._workloads.begin()
-        written = [self._make(each) for each in operations if each.verb != _Op.EVICT]
+        cluster, writes = self._copy.cluster, [each for each in operations if each.verb != _Op.EVICT]
+        keys = (from_any(each.object).metadata if each.HasField("object") else each.key for each in writes)
+        later = LaterPods(self._copy, self._nodes, self._workloads, {each.namespace for each in keys})
+        written: list[ApiObject] = [obj for each in writes if (obj := self._make(each)) is not None]
+        for gone in [each for each in written if isinstance(each, batch_pb2.CronJob)]:
+            if cluster.cache.of(batch_pb2.CronJob).get(*key_of(gone)) is None:
+                written += cluster.dependents(gone.metadata.uid)
         self._copy.retry_refused()
         blocked = self._evict([each for each in operations if each.verb == _Op.EVICT])
-        outcome = self._workloads.outcome(written=list(filter(None, written)))
-        outcome.findings.extend(blocked)
+        outcome = self._workloads.outcome(written=written)
         self._note_contest(outcome)
+        outcome.findings.extend((*blocked, *later.findings()))
         return outcome
 
     def _make(self, operation: api_pb2.Operation) -> ApiObject | None:
@@ -105,7 +115,9 @@ class Planner:
                 ]
             waiting = [each for each, _ in refused]
 
-    def _loss(self, machines: Machines, lost: list[str], shortcut: Shortcut | None) -> PlanOutcome:
+    def _loss(
+        self, machines: Machines, later: LaterPods, lost: list[str], shortcut: Shortcut | None
+    ) -> PlanOutcome:
         outcome = PlanOutcome(
             findings=machines.findings(lost),
             voters=len(machines.voters),
@@ -122,8 +134,9 @@ class Planner:
                     self._nodes.settle()
                 outcome.MergeFrom(self._workloads.outcome(lost=lost, has_majority=has_majority))
                 self._note_contest(outcome)
+                outcome.findings.extend(later.findings() if has_majority else ())
         except NoShortcutError:
-            return self._loss(machines, lost, None)
+            return self._loss(machines, later, lost, None)
         return outcome
 
     def _note_contest(self, outcome: PlanOutcome) -> None:

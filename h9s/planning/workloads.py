@@ -60,7 +60,8 @@ class _Cause(NamedTuple):
 class Workloads:
     """Follows the pods of a copy."""
 
-    def __init__(self, cluster_copy: ClusterCopy, nodes: Nodes) -> None:
+    def __init__(self, cluster_copy: ClusterCopy, nodes: Nodes, *, shows_nodes: bool) -> None:
+        self._shows_nodes = shows_nodes
         self._copy, self._cluster, self._nodes = cluster_copy, cluster_copy.cluster, nodes
         #: The nodes that the plan loses or cordons. To use them is no advice.
         self._given_up: set[str] = set()
@@ -89,7 +90,10 @@ class Workloads:
         nodes = (each for each in written if isinstance(each, core_pb2.Node))
         self._given_up = {*lost, *(each.metadata.name for each in nodes if each.spec.unschedulable)}
         asked = {
-            self.of(each) for each in written if type(each) in _CLASSES.values() and not controller_of(each)
+            self.of(each)
+            for each in written
+            if type(each) in _CLASSES.values()
+            and (isinstance(each, batch_pb2.Job) or not controller_of(each))
         }
         hit = {self.of(pod) for name in lost for pod in self._cluster.pods_by_node.get(name)}
         outcome = PlanOutcome(nodes=lost)
@@ -180,14 +184,20 @@ class Workloads:
         has_majority: bool,
     ) -> PlanFinding | None:
         obj, members = self._object(workload), list(self._pods[workload].values())
+        if isinstance(obj, batch_pb2.Job) and conditions.is_true(obj.status.conditions, "Complete"):
+            return None
         there = [pod for pod in members if pod.spec.node_name in lost]
         had = self._serving_before.get(workload, self._serving[workload])
         has = self._serving[workload] - sum(map(_serves, there))
         wanted = _wanted(obj, had if not is_asked else 0)
-        if workload.kind == "DaemonSet":
+        if isinstance(obj, apps_pb2.DaemonSet):
             # Its pod on a node that is away is not missed, unless there is no other.
             members = [pod for pod in members if pod.spec.node_name in ("", *self._nodes.ready)]
-            wanted = len(members) or min(had, len(there))
+            unready = () if is_asked else {uid for uid, pod in before.items() if not _serves(pod)}
+            counted = [
+                pod for pod in members if pod.metadata.uid not in unready and not pods.is_terminal(pod)
+            ]
+            wanted = len(counted) or min(had, 1)
 
         def finding(severity: str, reason: str, message: str, advice: str = "") -> PlanFinding:
             return PlanFinding(
@@ -204,11 +214,17 @@ class Workloads:
                 cause = (
                     self._held_back(workload, there)
                     or cause
+                    or self._waits(workload, members)
                     or _not_replaced(workload, before.keys() & self._preempted)
                 )
-        elif cause is None and is_asked and has < wanted and workload.kind != "Job":
-            advice = f"See `howbectl why -n {workload.namespace} {workload.kind.lower()}/{workload.name}`."
-            cause = _Cause("Blocked", "pods that are not ready now stay as they are", advice)
+        elif cause is None and is_asked and workload.kind == "Pod" and not (before or members):
+            cause = _Cause("CannotStart", "it is evicted as soon as it is there", "Check its nodeName.")
+        elif cause is None and is_asked and obj is not None and workload.kind not in ("Job", "Pod"):
+            is_outdated = _updated(obj) < wanted
+            if is_outdated and (why := _why_no_rollout(obj)):
+                return finding(NOTICE, "Blocked", f"does not get all its new pods: {why}")
+            if is_outdated or has < max(wanted, sum(map(pods.is_active, members))):
+                cause = _not_ready(workload)
         if cause is not None:
             state = f"runs {has} of {wanted} pods" if has < wanted else "does not get all its new pods"
             state = state if has else "stops" if had else "does not start"
@@ -248,12 +264,29 @@ class Workloads:
             elif pod.spec.scheduler_name not in SCHEDULER_NAMES:
                 return _Cause("Blocked", f"it waits for {pod.spec.scheduler_name}, which no plan can ask", "")
             else:
-                return self._misfit(pod)
+                return self.misfit(pod)
         return None
 
-    def _misfit(self, pod: core_pb2.Pod) -> _Cause:
+    def _waits(self, workload: Workload, members: Sequence[core_pb2.Pod]) -> _Cause | None:
+        """Which of its own pods keep a workload from having all."""
+        obj = self._object(workload)
+        for pod in members:
+            if pods.is_active(pod) and not pods.is_ready(pod) and pod.spec.node_name in self._nodes.ready:
+                return _not_ready(workload)
+            if pod.metadata.HasField("deletion_timestamp"):
+                why = f"it waits until {pod.metadata.name} is gone"
+                if isinstance(obj, apps_pb2.StatefulSet):
+                    return _Cause("NotReplaced", why, "")
+                if isinstance(obj, batch_pb2.Job) and obj.spec.pod_replacement_policy == "Failed":
+                    return _Cause("NotReplaced", why, "Set its podReplacementPolicy to TerminatingOrFailed.")
+        return None
+
+    def misfit(self, pod: core_pb2.Pod) -> _Cause:
+        """Why no node takes a pod that fits nowhere."""
         refusal = self._copy.scheduling.try_pod(pod)
         assert isinstance(refusal, Unschedulable), "the scheduler has come to rest"
+        if not self._shows_nodes:
+            return _Cause("DoesNotFit", refusal.summary().rstrip("."), "")
         left = tuple(each for each in refusal.rejections if each.node not in self._given_up)
         nodes = [f"{each.node}: {', '.join(failed_constraints(each))}" for each in left[:_MOST_NODES]]
         why = "; ".join(nodes) or "There is no other node"
@@ -303,12 +336,31 @@ def _not_replaced(workload: Workload, preempted: Collection[str]) -> _Cause:
     return _Cause("NotReplaced", "no other node takes its pods", "Add a machine on which they may run.")
 
 
+def _not_ready(workload: Workload) -> _Cause:
+    advice = f"See `howbectl why -n {workload.namespace} {workload.kind.lower()}/{workload.name}`."
+    return _Cause("Blocked", "some of its pods are not ready now, and this does not mend them", advice)
+
+
+def _updated(obj: Any) -> int:
+    """How many pods a workload has of its present template."""
+    if isinstance(obj, apps_pb2.DaemonSet):
+        return obj.status.updated_number_scheduled
+    return int(getattr(obj.status, "updated_replicas", obj.spec.replicas))
+
+
+def _why_no_rollout(obj: Any) -> str:
+    """What in a workload's spec keeps old pods; "" if nothing does."""
+    if isinstance(obj, apps_pb2.Deployment):
+        return "it is paused" if obj.spec.paused else ""
+    if obj.spec.update_strategy.type == "OnDelete":
+        return "its strategy is OnDelete"
+    return "it has a partition" if getattr(obj.spec.update_strategy.rolling_update, "partition", 0) else ""
+
+
 def _wanted(obj: Any, otherwise: int) -> int:
     """How many pods that serve a workload should have."""
     if obj is not None and kind_of(obj).scalable:
         return int(obj.spec.replicas) - len(stacks.ended_pods(obj.status.conditions))
-    if isinstance(obj, batch_pb2.Job) and conditions.is_true(obj.status.conditions, "Complete"):
-        return 0
     return otherwise
 
 

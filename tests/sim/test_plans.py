@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from cluster.sim.whole.cluster import simulate
 from h9s._pb.core_pb2 import Node, Pod
 from h9s.api.objects import from_object
 from h9s.client import operations
-from h9s.errors import NotFoundError
+from h9s.errors import InvalidError, NotFoundError
 from h9s.presentation import plans
 from tests.sim.planning import (
     NAMES,
@@ -232,3 +234,84 @@ def test_a_change_of_what_a_workload_follows_replaces_its_pods():
                 assert [
                     each.fate for each in (await apply(cluster, operations.update(checked))).pods
                 ] == fates
+
+
+async def planned(cluster, verb, *objects):
+    return (await cluster.admin.plan(map(verb, objects))).change
+
+
+def test_a_template_whose_pods_fail_does_no_better_in_a_plan():
+    @on_cluster(workload("web", 3), workload("daemon", kind="DaemonSet"))
+    async def _(cluster):
+        for each in cluster.runtimes.values():
+            each.missing_images.add("app:2")
+        bad = workload("web", 3, image="app:2"), workload("daemon", kind="DaemonSet", image="app:2")
+        await cluster.admin.commit(list(map(operations.update, bad)))
+        await asyncio.sleep(6)
+        for loss in (await cluster.admin.plan(any_node=True)).losses[:3]:
+            assert (said(loss), [each for each in loss.pods if each.fate == "Ends"]) == ({}, [])
+        assert said(await planned(cluster, operations.update, bad[0])) == {"web": "Degraded Blocked"}
+        assert said(await planned(cluster, operations.update, workload("web", 3))) == {}
+
+
+def test_a_change_that_reaches_no_pod_or_no_node_is_named():
+    @on_cluster(workload("web"), workload("daemon", kind="DaemonSet"))
+    async def _(cluster):
+        paused = workload("web", image="app:2", spec="paused: true")
+        nowhere = workload("daemon", kind="DaemonSet", pod="nodeSelector: {typo: x}")
+        outcome = await planned(cluster, operations.update, paused, nowhere)
+        assert said(outcome) == {"web": "Notice Blocked", "daemon": "Outage NotReplaced"}
+        outcome = await planned(cluster, operations.create, workload("bare", kind="Pod", pod="nodeName: n4"))
+        assert said(outcome) == {"bare": "Outage CannotStart"}
+        with pytest.raises(InvalidError, match="cannot delete a namespace"):
+            await planned(cluster, operations.delete, make("v1 Namespace", "shop", namespace=""))
+        await cluster.power_off("n3")
+        await cluster.rest(12)
+        outcome = await apply(cluster, operations.update(workload("daemon", kind="DaemonSet", image="app:2")))
+        assert said(outcome) == {"daemon": "Degraded Blocked"}
+
+
+def test_what_running_pods_need_to_start_again_is_missed():
+    size = "spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}"
+    needed = make("v1 ConfigMap", "a", "data: {k: v}"), make("v1 PersistentVolumeClaim", "a", size)
+
+    @on_cluster(
+        *needed,
+        workload("web", pod="volumes: [{name: v, configMap: {name: a, items: [{key: k, path: k}]}}]"),
+        workload("db", pod="volumes: [{name: v, persistentVolumeClaim: {claimName: a}}]"),
+    )
+    async def _(cluster):
+        outcome = await planned(cluster, operations.delete, *needed)
+        assert said(outcome) == dict.fromkeys(("web", "db"), "Degraded CannotStart")
+        assert "has no key k" in text(await planned(cluster, operations.update, make("v1 ConfigMap", "a")))
+        assert said(await planned(cluster, operations.update, *needed[:1])) == {}
+
+
+def test_jobs_and_the_next_runs_of_cron_jobs():
+    def job(name, pod, spec=""):
+        return workload(name, kind="Job", pod=f"restartPolicy: Never, {pod}", spec=spec)
+
+    def cron_job(name, node, schedule="@yearly"):
+        made = make("batch/v1 CronJob", name, f"spec: {{schedule: '{schedule}'}}")
+        made.spec.job_template.spec.CopyFrom(
+            job(name, f"nodeSelector: {{kubernetes.io/hostname: {node}}}").spec
+        )
+        return made
+
+    @on_cluster(
+        workload("slow", 3, pod=f"tolerations: [{{{TOLERATES}, tolerationSeconds: 300}}]"),
+        job("patient", PREFERS_N1, "podReplacementPolicy: Failed"),
+        job("timed", PREFERS_N1.replace("n1", "n2"), "activeDeadlineSeconds: 200"),
+        cron_job("backup", "n3"),
+        cron_job("never-fitted", "n4"),
+        often := cron_job("often", "n1", "* * * * *"),
+    )
+    async def _(cluster):
+        first, second, third, _ = (await cluster.admin.plan(any_node=True)).losses
+        assert "podReplacementPolicy" in text(first)
+        assert (said(second), said(third)) == ({"timed": "Notice Pauses"}, {"backup": "Degraded DoesNotFit"})
+        outcome = await planned(cluster, operations.create, cron_job("new", "n4"))
+        assert said(outcome) == {"new": "Degraded DoesNotFit"}
+        while "often" not in by_workload(serving(cluster)):
+            await asyncio.sleep(1)
+        assert list(said(await planned(cluster, operations.delete, often)).values()) == ["Notice Stops"]

@@ -13,7 +13,7 @@ from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authentication import author_of
 from h9s.apiserver.auth.authorization import forbidden
 from h9s.apiserver.auth.user_info import USER_ROLES
-from h9s.apiserver.commit.object_metadata import NODE, POD
+from h9s.apiserver.commit.object_metadata import NAMESPACE, NODE, POD
 from h9s.apiserver.commit.targets import target_of
 from h9s.apiserver.errors import not_leader
 from h9s.apiserver.plan_job import COPIED_KINDS, Snapshot, copied, make_plan
@@ -85,7 +85,9 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
         for part in copied(view):
             stored += part
             await asyncio.sleep(0)
-        snapshot = Snapshot(stored, view.revision, self.store.status().SerializeToString(), self.clock.wall())
+        sees = all(self.authorizer.allows(caller, Attributes.of_kind("list", of, "")) for of in (NODE, POD))
+        status = self.store.status().SerializeToString()
+        snapshot = Snapshot(stored, view.revision, status, self.clock.wall(), shows_nodes=sees)
         shares = (
             [slice(nodes // 2), slice(nodes // 2, None)] if nodes > _NODES_OF_ONE_PROCESS else [slice(None)]
         )
@@ -109,6 +111,8 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
             if operation.verb not in _VERBS or operation.subresource:
                 raise InvalidError("a plan can only create, update, delete and evict whole objects")
             kind, namespace, name = target_of(operation)
+            if kind is NAMESPACE and operation.verb == _Op.DELETE:
+                raise InvalidError("a plan cannot delete a namespace: delete its workloads instead")
             if kind in COPIED_KINDS:
                 self.authorizer.authorize_operation(caller, operation, kind, namespace, name)
                 asked.operations.append(operation)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -19,9 +19,6 @@ from h9s.cli.options import (
 from h9s.cli.plans import Question
 from h9s.cli.session import Session
 from h9s.errors import UsageError
-
-if TYPE_CHECKING:
-    pass
 
 
 @command("plan")
@@ -51,10 +48,11 @@ def plan_command(
 ) -> None:
     """Show what would happen after `apply`, or without a machine, or both. Changes nothing.
 
-    The cluster's controllers and scheduler run on a copy of it. The plan takes it that images can be pulled
-    and that containers get ready. It asks no operator, autoscaler or second scheduler, and no webhook about
-    pods. Where pods compete for the last room, or replace each other one by one, timing can give them other
-    nodes. It names only objects that you may list; for machines you must be allowed to list nodes. A cluster
+    The cluster's controllers and scheduler run on a copy of it. The plan takes it that images can be pulled,
+    that Secrets have their keys, and that pods get ready, unless those of the same template do not. It asks
+    no operator, autoscaler or second scheduler, and no webhook about pods. Where pods compete for the last
+    room, or replace each other one by one, timing can give them other nodes. It names only objects that you
+    may list; for machines you must be allowed to list nodes. A cluster
     may have 30,000 objects, and for --any-node 200 nodes.
 
     \b

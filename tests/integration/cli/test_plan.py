@@ -31,11 +31,15 @@ def test_the_exit_code_tells_no_change_from_changes_and_from_trouble(howbectl, r
     assert howbectl("get configmap codes").exit_code == 1
     run("apply -f f.yaml")
     assert run("plan -f f.yaml").startswith("Nothing would change")
-    save(workload("codes"), workload("bare", kind="Pod"))
+    save(
+        workload("codes"),
+        workload("bare", kind="Pod"),
+        workload("once", kind="Job", pod="restartPolicy: Never"),
+    )
     trouble = howbectl("plan -f f.yaml -o json")
     found = json.loads(trouble.stdout)
     assert (trouble.exit_code, found["severity"], found["objects"][0]["action"]) == (3, "Outage", "created")
-    assert [each["reason"] for each in found["change"]["findings"]] == ["DoesNotFit"] * 2
+    assert [each["reason"] for each in found["change"]["findings"]] == ["DoesNotFit"] * 3
 
 
 @pytest.mark.parametrize(
@@ -114,3 +118,7 @@ def test_what_a_user_may_not_list_counts_but_has_no_name(howbectl, run):
     hidden = howbectl(f"{as_nora} plan --without-node far -o json").stdout
     assert "objects that you may not list" in hidden
     assert "confidential" not in hidden
+    save(workload("large", cpu="9", namespace="nora"))
+    assert "far: " in howbectl("plan -f f.yaml").stdout
+    counted = howbectl(f"{as_nora} plan -f f.yaml").stdout
+    assert ("0/1 nodes are available" in counted, "far" in counted) == (True, False)
