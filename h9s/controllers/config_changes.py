@@ -19,6 +19,7 @@ from typing import Any, ClassVar, NamedTuple, TypeAlias
 from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s.api.config_changes import CONFIG_CHANGE, CONFIG_VERSIONS, Workload, follows_changes
 from h9s.api.objects import key_of
+from h9s.api.pods import references_in
 from h9s.client import operations
 from h9s.client.informer import Index, Informer
 from h9s.controllers.cluster import Cluster
@@ -59,21 +60,15 @@ def followed(workload: Workload) -> dict[str, bool]:
     if not follows_changes(workload):
         return {}
     spec = workload.spec.template.spec
-    pairs: list[tuple[Any, Any]] = []
-    for container in (*spec.init_containers, *spec.containers):
-        pairs += (
-            (each.value_from.config_map_key_ref, each.value_from.secret_key_ref) for each in container.env
+    parts = (*spec.init_containers, *spec.containers), spec.volumes
+    return {
+        f"{kind}/{name}": is_optional
+        for is_optional in (True, False)
+        for kind, names in zip(
+            ("configmap", "secret"), references_in(*parts, optional=is_optional), strict=True
         )
-        pairs += ((each.config_map_ref, each.secret_ref) for each in container.env_from)
-    for volume in spec.volumes:
-        pairs += ((each.config_map, each.secret) for each in volume.projected.sources)
-        pairs.append((volume.config_map, volume.secret))
-    found: dict[str, bool] = {}
-    for pair in pairs:
-        for kind, source in zip(("configmap", "secret"), pair, strict=True):
-            if name := getattr(source, "secret_name", "") or getattr(source, "name", ""):
-                found[f"{kind}/{name}"] = found.get(f"{kind}/{name}", True) and source.optional
-    return found
+        for name in names
+    }
 
 
 def decide(workload: Workload, versions: Mapping[str, Version]) -> Decision:

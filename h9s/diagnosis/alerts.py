@@ -20,9 +20,9 @@ from h9s.diagnosis.network import of_secret
 from h9s.diagnosis.nodes import FAULTS, of_node
 from h9s.diagnosis.pods import of_pod, trouble_of
 from h9s.diagnosis.rules import diagnose
-from h9s.diagnosis.snapshot import Snapshot
+from h9s.diagnosis.snapshot import Snapshot, UnreadError
 from h9s.diagnosis.storage import of_claim
-from h9s.diagnosis.verdict import Verdict, condition, is_deleted
+from h9s.diagnosis.verdict import Verdict, condition, is_deleted, look_closer
 from h9s.diagnosis.workloads import Replicated, counts_of, of_job, pods_of, telling_jobs
 
 
@@ -38,7 +38,16 @@ class Problem:
 
 
 def problem_of(obj: ApiObject, snapshot: Snapshot) -> Problem | None:
-    """Of a node, a claim, a Secret, or a workload that no other one controls."""
+    """Of a node, a claim, a Secret, or a workload that no other one controls. Raises only UnreadError."""
+    try:
+        return _judge(obj, snapshot)
+    except UnreadError:
+        raise
+    except Exception as error:  # noqa: BLE001 - one odd object must not end the messages about all others
+        return Problem(f"its diagnosis failed: {error!r}", next_step=look_closer(obj))
+
+
+def _judge(obj: ApiObject, snapshot: Snapshot) -> Problem | None:
     match obj:
         case Node() if not condition(obj, "Ready", "True"):
             return _problem(of_node(obj, snapshot))

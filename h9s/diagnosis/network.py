@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from h9s._pb.apps_pb2 import DaemonSet
+from h9s._pb.apps_pb2 import DaemonSet, ReplicaSet
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.networking_pb2 import Ingress, IngressBackend, IngressClass, NetworkPolicy, NetworkPolicyPort
@@ -13,13 +13,14 @@ from h9s.api import pods, services, stacks
 from h9s.api.components import INGRESS_CONTROLLER_READY
 from h9s.api.fields import FieldRequirement
 from h9s.api.labels import Selector
+from h9s.api.objects import controller_of
 from h9s.conventions import ingress_classes
 from h9s.diagnosis.pending import PATIENCE_SECONDS
 from h9s.diagnosis.pods import trouble_of
 from h9s.diagnosis.readiness import no_match_hint
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import STATELESS, Verdict, command, condition, listed, worst
-from h9s.diagnosis.workloads import REPLICATED, of_workload
+from h9s.diagnosis.workloads import REPLICATED, counts_of, of_workload
 from h9s.errors import InvalidError
 
 TLS_TYPE = "kubernetes.io/tls"
@@ -59,9 +60,8 @@ def of_service(service: Service, snapshot: Snapshot) -> Verdict:
 def _selected(service: Service, snapshot: Snapshot) -> list[Pod]:
     namespace, labels = service.metadata.namespace, service.spec.selector
     selector = Selector.from_spec(labels)
-    by_label = (
-        snapshot.find(Pod, namespace, ("label", *each), labels=str(selector)) for each in labels.items()
-    )
+    text = str(selector)
+    by_label = (snapshot.find(Pod, namespace, ("label", *each), labels=text) for each in labels.items())
     fewest: list[Pod] = min(by_label, key=len, default=[])
     return [pod for pod in fewest if selector.matches(pod.metadata.labels) and pods.is_active(pod)]
 
@@ -79,25 +79,27 @@ def _without_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
         )
     if not snapshot.sees(Query(Pod, namespace)):
         return Verdict("warning", label, f"{because} it has no ready endpoint")
-    for workload in (each for cls in REPLICATED for each in snapshot.find(cls, namespace)):
-        if services.selects_pod(service, namespace, workload.spec.template.metadata.labels):
-            title = f"the {type(workload).__name__} “{workload.metadata.name}”"
-            if not isinstance(workload, DaemonSet) and not workload.spec.replicas:
-                step = f"run {command('scale --replicas=1', workload)}"
-                return Verdict("idle", label, f"{title} is scaled to zero", step).through(workload)
-            verdict = of_workload(workload, snapshot)
-            cause = f"{because} {title} has no pods" + f": {verdict.cause}" * verdict.is_unwell
-            return verdict.through(workload, level="warning", label=label, cause=cause)
+    # A Deployment's old ReplicaSets will never have pods again.
+    owners = [
+        each
+        for cls in REPLICATED
+        for each in snapshot.find(cls, namespace)
+        if services.selects_pod(service, namespace, each.spec.template.metadata.labels)
+        and not (isinstance(each, ReplicaSet) and controller_of(each))
+    ]
+    if workload := max(owners, key=lambda each: counts_of(each).wanted, default=None):
+        title = f"the {type(workload).__name__} “{workload.metadata.name}”"
+        if not isinstance(workload, DaemonSet) and not workload.spec.replicas:
+            step = f"run {command('scale --replicas=1', workload)}"
+            return Verdict("idle", label, f"{title} is scaled to zero", step).through(workload)
+        verdict = of_workload(workload, snapshot)
+        cause = f"{because} {title} has no pods" + f": {verdict.cause}" * verdict.is_unwell
+        return verdict.through(workload, level="warning", label=label, cause=cause)
     labels = [f"{key}={value}" for key, value in sorted(service.spec.selector.items())]
     cause = f"{because} no pod has the label{'s' * (len(labels) > 1)} {', '.join(labels)}"
     hint = no_match_hint(service, list(filter(pods.is_active, snapshot.find(Pod, namespace))))
-    return Verdict(
-        "warning",
-        label,
-        cause,
-        f"start such pods, or correct the selector: {command('edit', service)}",
-        (hint,),
-    )
+    step = f"start such pods, or correct the selector: {command('edit', service)}"
+    return Verdict("warning", label, cause, step, (hint,))
 
 
 def _behind_policies(service: Service, ports: Sequence[EndpointSlicePort], snapshot: Snapshot) -> Verdict:
@@ -234,9 +236,10 @@ def of_secret(secret: Secret, snapshot: Snapshot) -> Verdict:
         info = CertificateInfo.of(secret.data.get("tls.crt", b""))
     except InvalidError:
         return STATELESS
-    left = info.not_after - snapshot.now
-    if left >= min(_LAST_PART * (info.not_after - info.not_before), _LAST_SECONDS):
+    notice = min(_LAST_PART * (info.not_after - info.not_before), _LAST_SECONDS)
+    if snapshot.is_before(info.not_after - notice):
         return STATELESS
-    cause = f"its certificate {'ends' if left > 0 else 'ended'} on {date_of(info.not_after)}"
+    is_valid = snapshot.is_before(info.not_after)
+    cause = f"its certificate {'ends' if is_valid else 'ended'} on {date_of(info.not_after)}"
     step = "put a new one into the Secret; if ACME is to renew it, mend what the Ingress's events say"
-    return Verdict("warning" if left > 0 else "error", "Old certificate", cause, step)
+    return Verdict("warning" if is_valid else "error", "Old certificate", cause, step)

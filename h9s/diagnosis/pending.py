@@ -50,19 +50,21 @@ def of_pending(pod: Pod, snapshot: Snapshot) -> Verdict:
     # Replicas share the trial.
     owner, spec = controller_of(pod), pod.spec
     group = owner.uid if owner else (pod.metadata.namespace, *sorted(pod.metadata.labels.items()))
-    parts = [spec.affinity, *(each.resources for each in spec.containers)] if owner else [spec]
-    key = (group, message, *claim_names(pod), *(each.SerializeToString() for each in parts))
+    sizes = (spec.resources, *(each.resources for each in (*spec.init_containers, *spec.containers)))
+    parts = [spec.affinity, *spec.tolerations, *sizes] if owner else [spec]
+    asked = (*sorted(spec.node_selector.items()), *(each.SerializeToString() for each in parts))
+    key = (group, message, *claim_names(pod), *asked)
     return snapshot.remembered(key, lambda: _tried(pod, message, snapshot))
 
 
 def _tried(pod: Pod, message: str, snapshot: Snapshot) -> Verdict:
-    # Not at the top: most commands end sooner without.
-    from h9s.diagnosis.scheduling import change_after, failed_constraints
-
     verdict = Verdict("error", "Unschedulable", NO_NODE + messages.unschedulable(message))
     if (state := snapshot.scheduler()) is None:
         step = "ask for less or relax the pod's constraints; `howbectl why` tells an administrator how much"
         return verdict._replace(next_step=step)
+    # Not at the top: most commands end sooner without.
+    from h9s.diagnosis.scheduling import change_after, failed_constraints
+
     result = state.try_pod(pod)
     if isinstance(result, str):
         return verdict._replace(next_step=f"it fits on {result} now; if it stays pending, {_CHECK_SCHEDULER}")

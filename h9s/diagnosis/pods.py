@@ -43,6 +43,8 @@ _EXIT_HINTS = {
 _LEAST_STABLE, _MOST_STABLE = 60, 600
 #: How long a probe may fail at least while its container starts, and a node may take to report a pod.
 _START_SECONDS = 15
+#: How long a pod that is to keep running may take to start: a Deployment's default deadline.
+_LONGEST_START = 600
 #: By label: what one pod does, and what several do.
 _VERBS = {
     **dict.fromkeys(("Crashing", "Out of memory"), ("crashes", "crash")),
@@ -121,7 +123,7 @@ def _judge(pod: Pod, snapshot: Snapshot) -> Verdict:
         cause, start, ways_out = status.message.partition(". Start ")
         lost = _node_lost(pod, snapshot, cause)
         return lost._replace(next_step=f"start {ways_out}") if start else lost
-    if is_deleted(pod):
+    if is_deleted(pod) and (pods.is_terminal(pod) or not pods.is_on_lost_node(pod)):
         leaving = of_deleted(pod, snapshot)
         return leaving if leaving.is_unwell else _disrupted(pod, leaving)
     if status.phase == "Succeeded":
@@ -293,7 +295,8 @@ def _mend_check(pod: Pod, container: _Container, check: str) -> str:
 
 def _unready(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> Verdict:
     if (ready := condition(pod, "Ready")) and ready.reason == "ReadinessGatesNotReady":
-        return Verdict("busy", "Starting", ready.message, "look at the controller that sets this condition")
+        step = "look at the controller that sets this condition"
+        return _unless_overdue(Verdict("busy", "Starting", ready.message, step), pod, snapshot)
     if not containers and not snapshot.is_recent(pod.metadata.creation_timestamp, _START_SECONDS):
         name = pod.spec.node_name
         node = snapshot.get(Node, "", name)
@@ -307,7 +310,8 @@ def _unready(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> 
             continue
         if is_init:
             step = f"see what it does: {command(f'logs -c {spec.name}', pod)}"
-            return Verdict("busy", "Initializing", f"{each} has to finish first", step)
+            waiting = Verdict("busy", "Initializing", f"{each} has to finish first", step)
+            return _unless_overdue(waiting, pod, snapshot)
         probe, has_probe = spec.readiness_probe, spec.HasField("readiness_probe")
         check = "readiness probe" if has_probe else "health check"
         tries = (probe.period_seconds or 10) * (probe.failure_threshold or 3)
@@ -320,3 +324,11 @@ def _unready(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> 
             )
     cause = pod.status.message or next((each.message for each in _warnings(pod, snapshot)), "")
     return Verdict("busy", "Starting", cause, cause and f"wait, or read its log: {command('logs', pod)}")
+
+
+def _unless_overdue(waiting: Verdict, pod: Pod, snapshot: Snapshot) -> Verdict:
+    """Nothing else ends the wait for an init container or a readiness gate."""
+    ready, may_end = condition(pod, "Ready"), pod.spec.restart_policy in ("Never", "OnFailure")
+    if may_end or not ready or snapshot.is_recent(ready.last_transition_time, _LONGEST_START):
+        return waiting
+    return waiting._replace(level="warning", label="Not ready")

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.core_pb2 import Pod
 from h9s.api.kinds import ApiObject, is_too_new, kind_of
+from h9s.api.labels import MAX_REQUIREMENTS
 from h9s.concurrency.bounded import gather_bounded
 from h9s.diagnosis.rules import diagnose, surveyed
 from h9s.diagnosis.snapshot import Query, Snapshot, UnreadError, identity_of
@@ -110,7 +111,8 @@ class Reader:
             listing = await self._client.list(
                 query.cls,
                 query.namespace,
-                label_selector=query.labels,
+                # An object's selector may be longer than a list takes.
+                label_selector=query.labels if query.labels.count(",") < MAX_REQUIREMENTS else "",
                 field_selector=query.fields,
                 revision=self._revision,
                 # Their values matter only to a rule that selects them.

@@ -31,15 +31,8 @@ def failed_constraints(rejection: NodeRejection) -> tuple[str, ...]:
     return tuple(map(_constraint, _distinct(rejection.reasons)))
 
 
-def smallest_change(pod: Pod, state: SchedulingState) -> str:
-    """What would give a node to a pod without one, as an instruction without a full stop; "" if it fits as
-    it is. Changes neither argument."""
-    refusal = state.try_pod(pod)
-    return "" if isinstance(refusal, str) else change_after(refusal, pod, state)
-
-
 def change_after(refusal: Unschedulable, pod: Pod, state: SchedulingState) -> str:
-    """`smallest_change`, for a caller that has tried the pod."""
+    """What would give a node to the refused pod, as an instruction without a full stop. Changes nothing."""
     if not refusal.rejections:
         return "add a node: `h9s join-command` prints how"
     owner = controller_of(pod)

@@ -61,6 +61,7 @@ class Snapshot:
         self._labelled: set[tuple[type[Any], str]] = set()
         self._verdicts: dict[Hashable, tuple[Verdict, tuple[Hashable, ...]]] = {}
         self._readers: defaultdict[Hashable, set[Hashable]] = defaultdict(set)
+        self._deadlines: set[float] = set()
         #: What the running rule has read, and what it was refused.
         self._read: set[Hashable] = set()
         self._unseen: set[str] = set()
@@ -103,7 +104,9 @@ class Snapshot:
         if self._may_place_otherwise:
             self._may_place_otherwise = False
             self._outdate(_SCHEDULER)
-        self._outdate(_CLOCK)
+        for term in (_CLOCK, *(each for each in self._deadlines if each <= now)):
+            self._outdate(term)
+        self._deadlines = {each for each in self._deadlines if each in self._readers}
 
     def begin_asking_scheduler(self) -> None:
         """Have pending pods tried from now on."""
@@ -214,20 +217,25 @@ class Snapshot:
         return self._now
 
     def is_recent(self, time: Timestamp, seconds: float) -> bool:
-        """Whether it is less than `seconds` ago. Once it is not, the time no longer matters."""
-        if is_recent := self._now - time.seconds < seconds:
-            self._read.add(_CLOCK)
-        return is_recent
+        """Whether it is less than `seconds` ago."""
+        return self.is_before(time.seconds + seconds)
+
+    def is_before(self, deadline: float) -> bool:
+        """A verdict that asks holds until then."""
+        if is_before := self._now < deadline:
+            self._read.add(deadline)
+            self._deadlines.add(deadline)
+        return is_before
 
     def scheduler(self) -> SchedulingState | None:
         """None unless the user sees all that the scheduler does: a part would give wrong numbers."""
+        self._read.add(_SCHEDULER)
+        if not (self.asks_scheduler and self.sees(Query(Node), Query(Pod))):
+            return None
         # Not at the top: most commands end sooner without.
         from h9s.placement.state import CLASSES, SchedulingState
 
-        self._read.add(_SCHEDULER)
-        if not (
-            self.asks_scheduler and self.sees(Query(Node), Query(Pod)) and self.sees(*map(Query, CLASSES))
-        ):
+        if not self.sees(*map(Query, CLASSES)):
             return None
         if self._scheduler is None:
             state = SchedulingState()

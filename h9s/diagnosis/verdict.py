@@ -114,7 +114,11 @@ def is_deleted(obj: ApiObject) -> bool:
 
 def command(words: str, obj: ApiObject, target: str = "") -> str:
     """A command line of howbectl in the object's namespace, for `target` or else the object itself."""
-    target = shlex.quote(target or f"{kind_of(obj).singular}/{obj.metadata.name}")
+    kind = kind_of(obj)
+    # A custom kind may be called Service or Job too.
+    target = shlex.quote(
+        target or f"{kind.resource if kind.is_custom else kind.singular}/{obj.metadata.name}"
+    )
     return f"`howbectl {words} {target}{obj.metadata.namespace and ' -n '}{obj.metadata.namespace}`"
 
 

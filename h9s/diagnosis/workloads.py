@@ -11,6 +11,7 @@ from h9s._pb.core_pb2 import Pod
 from h9s.api import pods
 from h9s.api.kinds import ApiObject
 from h9s.api.labels import Selector
+from h9s.api.objects import is_controlled_by
 from h9s.diagnosis import messages
 from h9s.diagnosis.pending import PATIENCE_SECONDS
 from h9s.diagnosis.pods import delay_of, of_pod, trouble_of
@@ -71,13 +72,23 @@ def of_workload(workload: Replicated, snapshot: Snapshot) -> Verdict:
         placed = [pod for pod in active if pod.spec.node_name]
         shown = stranded + placed if len(placed) < wanted else active
     verdict = trouble_of(shown, snapshot)
+    if not verdict and len(active) < wanted and _waits_for_old_pods(workload):
+        verdict = trouble_of([*active, *filter(is_deleted, own)], snapshot)
     if not verdict and (len(active) < wanted or condition(workload, "ReplicaFailure", "True")):
         some = (
             f"{wanted - len(active):,} of {count(wanted, 'pod')}" if 0 < len(active) < wanted else "its pods"
         )
         verdict = _refused(workload, active, some, snapshot)
     if verdict and ready:
-        verdict = verdict._replace(level="warning", label="Rollout stuck" if old else verdict.label)
+        # Going back mends neither the old version nor a node.
+        is_stuck = (
+            old
+            and verdict.label != "Node lost"
+            and (
+                verdict.label == "Blocked" or trouble_of(_updated_pods(workload, active, snapshot), snapshot)
+            )
+        )
+        verdict = verdict._replace(level="warning", label="Rollout stuck" if is_stuck else verdict.label)
     verdict = verdict or _of_rollout(workload, counts, snapshot)
     if verdict.level in ("ok", "idle"):
         return verdict
@@ -91,6 +102,28 @@ def of_workload(workload: Replicated, snapshot: Snapshot) -> Verdict:
     return verdict._replace(
         evidence=(f"pods: {wanted:,} wanted, {ready:,} ready{versions}", *verdict.evidence)
     )
+
+
+def _waits_for_old_pods(workload: Replicated) -> bool:
+    if isinstance(workload, Deployment):
+        return workload.spec.strategy.type == "Recreate"
+    return isinstance(workload, StatefulSet | DaemonSet)
+
+
+def _updated_pods(workload: Replicated, active: Sequence[Pod], snapshot: Snapshot) -> Sequence[Pod]:
+    if not isinstance(workload, Deployment):
+        return active[: counts_of(workload).updated]
+    # Not at the top: most commands end sooner without.
+    from h9s.conventions.pod_templates import REVISION_ANNOTATION
+
+    revision = workload.metadata.annotations.get(REVISION_ANNOTATION)
+    return [
+        pod
+        for each in _creators(workload, snapshot)
+        if each.metadata.annotations.get(REVISION_ANNOTATION) == revision
+        for pod in active
+        if is_controlled_by(pod, each)
+    ]
 
 
 def _is_stranded(pod: Pod, workload: Replicated) -> bool:
@@ -212,9 +245,8 @@ def telling_jobs(cron_job: CronJob, snapshot: Snapshot) -> list[Job]:
     """The last Job that has ended, and those that run."""
     ended, running = list[Job](), list[Job]()
     for job in snapshot.owned(Job, cron_job):
-        (ended if condition(job, "Complete", "True") or condition(job, "Failed", "True") else running).append(
-            job
-        )
+        has_ended = condition(job, "Complete", "True") or condition(job, "Failed", "True")
+        (ended if has_ended else running).append(job)
     # The Job that succeeded afterwards may not be kept.
     success = cron_job.status.last_successful_time.seconds
     return [job for job in ended[:1] if job.metadata.creation_timestamp.seconds >= success] + running

@@ -165,7 +165,7 @@ def test_values_stay_text_and_those_of_a_secret_wait_for_a_click(page, api, name
     expect(page.get_by_text(HOSTILE_SHOWN)).to_have_count(0)
 
 
-def test_a_custom_resource_has_a_page_also_in_the_past(page, api, namespace):
+def test_a_custom_resource_has_a_page_also_in_the_past(page, api, namespace, console):
     # It has the name of a built-in kind.
     group = f"{namespace}.example.com"
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
@@ -202,6 +202,12 @@ def test_a_custom_resource_has_a_page_also_in_the_past(page, api, namespace):
         expect(page.get_by_text("This Job has been deleted")).to_be_visible()
         page.goto(f"{page.url}?at={revision}")
         expect(page.get_by_text("The oven is cold.")).to_be_visible()
+
+        # As a gateway from before diagnoses answers.
+        console.allow("404")
+        page.route(re.compile(r"/diagnoses\?"), lambda route: route.fulfill(status=404))
+        page.reload()
+        expect(page.get_by_text(HOSTILE_SHOWN)).to_be_visible()
     finally:
         page.goto("about:blank")
         api.delete(definition)

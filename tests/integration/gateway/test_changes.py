@@ -392,6 +392,14 @@ async def test_a_client_that_does_not_read_is_cut_off(https, client, monkeypatch
             await asyncio.wait_for(response.read(), 30)
 
 
+async def test_diagnoses_need_no_leader(https, apiserver, monkeypatch):
+    ingress = await create_ingress(https, "default")
+    apiserver.store.set_leadership(apiserver.store.leadership()._replace(leader_id=""))
+    monkeypatch.setattr(apiserver.store, "read_barrier", AsyncMock(side_effect=UnavailableError("no leader")))
+    async with stream(https, DIAGNOSED, diagnoses="true") as reader:
+        assert reader.diagnoses[ingress["metadata"]["uid"]]["state"] == "No Service"
+
+
 async def test_without_a_leader_an_admin_gets_what_an_apiserver_knows(https, apiserver, monkeypatch):
     await created(https, PODS, POD)
     leadership = apiserver.store.leadership()

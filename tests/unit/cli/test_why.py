@@ -6,7 +6,9 @@ import pytest
 
 from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Pod
+from h9s._pb.services_pb2 import Service
 from h9s.api.kinds import kind_of
+from h9s.api.labels import MAX_REQUIREMENTS
 from h9s.cli.commands import rollout
 from h9s.cli.printers.verdicts import verdict_text
 from h9s.client.client import Client
@@ -91,3 +93,9 @@ def test_a_message_cannot_steer_the_terminal(howbectl, cluster):
 def test_what_does_not_exist_is_not_called_well(howbectl, words):
     result = howbectl(f"why {words}")
     assert (bool(result.exit_code), result.stdout) == (True, "")
+
+
+def test_a_selector_may_be_longer_than_that_of_a_list(howbectl, cluster):
+    selector = {f"key{index}": "a" for index in range(MAX_REQUIREMENTS + 1)}
+    cluster.put(made(Service, "wide", spec={"selector": selector}))
+    assert howbectl("why service/wide -n shop").lines[:1] == ["Service shop/wide: No endpoints"]

@@ -138,3 +138,10 @@ def test_what_passes_by_itself_is_no_message():
     restarting = node("n1", conditions=[{**READY, "reason": "HowbeletRestarting"}])
     retrying = made(batch_pb2.Job, "migrate", status={"failed": 1})
     assert causes([restarting, node("n2", unschedulable=True), retrying]) == {}
+
+
+def test_an_object_that_cannot_be_judged_is_a_problem_and_hides_no_other():
+    odd = made(apps_pb2.StatefulSet, "odd", spec={"selector": {"matchExpressions": [{"operator": "Near"}]}})
+    found = causes([odd, *deployment()])
+    assert found["StatefulSet shop/odd"].startswith("its diagnosis failed")
+    assert "Deployment shop/web" in found

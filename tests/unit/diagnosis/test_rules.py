@@ -5,20 +5,23 @@ import re
 
 import pytest
 
-from h9s._pb.apps_pb2 import Deployment, StatefulSet
+from h9s import pki
+from h9s._pb.apps_pb2 import Deployment, ReplicaSet, StatefulSet
 from h9s._pb.autoscaling_pb2 import HorizontalPodAutoscaler
 from h9s._pb.batch_pb2 import CronJob
 from h9s._pb.config_pb2 import ResourceQuota, Secret
 from h9s._pb.core_pb2 import Namespace, Node, Pod
+from h9s._pb.extensions_pb2 import CustomObject
 from h9s._pb.networking_pb2 import Ingress, NetworkPolicy
 from h9s._pb.policy_pb2 import PodDisruptionBudget
 from h9s._pb.services_pb2 import EndpointSlice, Service
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.kinds import KINDS
 from h9s.controllers import lost_pods
+from h9s.conventions.pod_templates import REVISION_ANNOTATION
 from h9s.diagnosis.rules import diagnose
 from h9s.diagnosis.snapshot import identity_of
-from tests.unit.cli.fake_cluster import START
+from tests.unit.cli.fake_cluster import START, FixedClock
 from tests.unit.diagnosis.objects import (
     LOST,
     READY,
@@ -52,6 +55,8 @@ SLICE = made(
 INGRESS = made(
     Ingress, "front", spec={"defaultBackend": {"service": {"name": "shop", "port": {"number": 80}}}}
 )
+DB = made(StatefulSet, "db", spec={"replicas": 1})
+TEMPLATE = {"template": {"metadata": {"labels": {"app": "web"}}}}
 CLAIM = made(PersistentVolumeClaim, "data", spec={"storageClassName": "ssd"})
 VOLUMES = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
 UNBOUND = pending('persistentvolumeclaim "data" is not bound yet', volumes=VOLUMES)
@@ -80,6 +85,23 @@ def stranded():
     found.metadata.owner_references[0].kind = "StatefulSet"
     found.status.message = lost_pods.outlook(found, [])
     return found
+
+
+def rolling(old, new):
+    """A Deployment with a pod of each version, of which one is ready."""
+    old.metadata.owner_references[0].uid = "web-0"
+    web, current, *below = deployment(old, new, ready=1)
+    for each in (web, current):
+        each.metadata.annotations[REVISION_ANNOTATION] = "2"
+    web.status.replicas, web.status.updated_replicas = 2, 1
+    return [web, current, made(ReplicaSet, "web-0", "web"), *below]
+
+
+def initializing(**spec):
+    ready = {"type": "Ready", "status": "False", "lastTransitionTime": LONG_AGO}
+    status = {"conditions": [ready], "initContainerStatuses": [{"name": "wait", **RUNS}]}
+    spec |= {"nodeName": "n1", "initContainers": [{"name": "wait"}]}
+    return made(Pod, "db-0", "db", spec=spec, status=status)
 
 
 #: Objects, and what is said of the first: `level/label: cause => next step`.
@@ -122,20 +144,37 @@ CASES = [
     ),
     ([pending("1 Too many pods. preemption: none"), node("n1")], "error/.* of pods => it fits on n1 now"),
     (
-        [made(StatefulSet, "db", spec={"replicas": 1}), stranded()],
+        [DB, stranded()],
         "error/Node lost: .* is not replaced => start n1 again, or .* delete node n1",
     ),
     (
-        [
-            made(
-                Deployment,
-                "web",
-                spec={"replicas": 1},
-                status={"replicas": 2, "updatedReplicas": 1, "readyReplicas": 1},
-            ),
-            *deployment(pod("b", "web-1"), waiting("InvalidImageName"))[1:],
-        ],
+        rolling(pod("b", "web-1"), waiting("InvalidImageName")),
         "warning/Rollout stuck: 1 of 2 pods cannot start: .* rollout undo deployment/web -n shop",
+    ),
+    (rolling(waiting("InvalidImageName"), pod("b", "web-1")), "warning/No image: (?!.*undo)"),
+    (rolling(pod("b", "web-1"), pod("a", "web-1", conditions=[LOST])), "warning/Node lost: (?!.*undo)"),
+    (
+        [DB, initializing()],
+        "warning/Not ready: .* init container wait has to finish first => .* logs -c wait",
+    ),
+    ([initializing(restartPolicy="Never")], "busy/Initializing"),
+    (
+        [DB, made(Pod, "db-0", "db", metadata=HELD)],
+        "warning/Terminating: its pod does not stop: .* finalizer",
+    ),
+    (
+        [made(Pod, "a", metadata=GONE, spec={"nodeName": "n1"}, status={"conditions": [LOST]})],
+        "error/Node lost: the node n1 is not ready",
+    ),
+    ([SERVICE, made(ReplicaSet, "web-0", "web", spec=TEMPLATE)], "warning/.* no pod has the label app=web"),
+    ([SERVICE, made(Deployment, "blue", spec=TEMPLATE)], "idle/.* “blue” is scaled to zero"),
+    (
+        [
+            SERVICE,
+            made(Deployment, "blue", spec=TEMPLATE),
+            made(Deployment, "green", spec=TEMPLATE | {"replicas": 1}),
+        ],
+        "warning/.* “green” has no pods",
     ),
     (
         [refused('resource quota "q" would be exceeded: limited to pods=2')],
@@ -247,3 +286,35 @@ def test_room_that_a_preempting_pod_holds_is_not_free():
     snapshot.put(asking("high", requests={"cpu": "1500m"}))
     snapshot.advance(START)
     assert diagnose(low, snapshot).next_step.startswith("it fits on n1 now")
+
+
+def test_a_certificate_is_judged_again_only_when_its_time_comes():
+    secret = made(Secret, "tls", type="kubernetes.io/tls")
+    secret.data["tls.crt"] = pki.create_ca("shop.example", days=90, clock=FixedClock()).certificate
+    snapshot, levels = snapshot_of([secret]), []
+    for day in range(100):
+        snapshot.advance(START + day * 86_400)
+        levels += [diagnose(secret, snapshot).level for _ in snapshot.outdated]
+        snapshot.outdated.clear()
+    assert levels == ["ok", "warning", "error"]
+
+
+def test_pods_of_one_owner_share_a_trial_only_if_they_ask_for_the_same():
+    objects = [
+        pending(
+            "1 Insufficient cpu",
+            name=cpu,
+            owner="db",
+            initContainers=[{"resources": {"requests": {"cpu": cpu}}}],
+        )
+        for cpu in "34"
+    ]
+    snapshot = snapshot_of([*objects, node("n1")])
+    for each in objects:
+        assert f"from {each.metadata.name} to 2" in diagnose(each, snapshot).next_step
+
+
+def test_a_next_step_tells_a_custom_kind_from_its_built_in_namesake():
+    metadata = made(Service, "shop", metadata=HELD).metadata
+    custom = CustomObject(api_version="example.com/v1", kind="Service", plural="services", metadata=metadata)
+    assert "edit services.example.com/shop" in diagnose(custom, snapshot_of([custom])).next_step

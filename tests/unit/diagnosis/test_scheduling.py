@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from h9s.diagnosis.scheduling import failed_constraints, smallest_change
+from h9s.diagnosis.scheduling import change_after, failed_constraints
 from h9s.placement.state import SchedulingState
 from h9s.syntax.quantity import byte_count
 from tests.unit.diagnosis.objects import asking, node
@@ -23,6 +23,11 @@ PORTS = [{"hostPort": 80}]
 
 def tainted(*keys):
     return [{"key": key, "effect": "NoSchedule"} for key in keys]
+
+
+def smallest_change(pod, state):
+    refusal = state.try_pod(pod)
+    return "" if isinstance(refusal, str) else change_after(refusal, pod, state)
 
 
 def state_of(*objects):

@@ -37,7 +37,11 @@ export async function fetchHealth(resource, namespace, objects, at, signal) {
   if (resourceOf(resource) || !objects.some(mayHaveState)) return;
   const name = objects.length === 1 ? objects[0].metadata.name : undefined;
   const query = { fieldSelector: fieldSelector({ kind: resource.name, name, at }) };
-  const { items } = await request(apiPath(DIAGNOSES, namespace), { query, signal });
+  const { items } = await request(apiPath(DIAGNOSES, namespace), { query, signal }).catch((error) => {
+    // An older gateway has no diagnoses, and the page says so.
+    if (error.code !== 404) throw error;
+    return { items: [] };
+  });
   const keyOf = (named) => `${named.namespace ?? ""} ${named.name}`;
   const found = new Map(items.map((each) => [keyOf(each.subject), healthFrom(each)]));
   for (const object of objects) fetched.set(object, found.get(keyOf(object.metadata)));
