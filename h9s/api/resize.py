@@ -24,12 +24,15 @@ DEFERRED, INFEASIBLE = "Deferred", "Infeasible"
 
 def containers(pod: core_pb2.Pod) -> tuple[core_pb2.Container, ...]:
     """Those that have resources: all but the ephemeral ones."""
-    return (*pod.spec.init_containers, *pod.spec.containers)
+    # Slicing a repeated field is quicker than iterating it, which ends with an exception.
+    spec = pod.spec
+    return (*spec.init_containers[:], *spec.containers[:])
 
 
 def statuses(pod: core_pb2.Pod) -> tuple[core_pb2.ContainerStatus, ...]:
     """The statuses of `containers`."""
-    return (*pod.status.init_container_statuses, *pod.status.container_statuses)
+    status = pod.status
+    return (*status.init_container_statuses[:], *status.container_statuses[:])
 
 
 def asked(pod: core_pb2.Pod) -> dict[str, ResourceRequirements]:
@@ -85,7 +88,7 @@ def at_its_largest(pod: core_pb2.Pod) -> core_pb2.Pod:
 
 def on_its_node(pod: core_pb2.Pod) -> core_pb2.Pod:
     """As `at_its_largest`, but without what the node can never grant."""
-    pending = conditions.get(pod.status.conditions, PENDING)
+    pending = conditions.get(pod.status.conditions[:], PENDING)
     if pending and (pending.reason, pending.observed_generation) == (INFEASIBLE, pod.metadata.generation):
         pod = with_resources(pod, {status.name: status.resources for status in statuses(pod)})
     return at_its_largest(pod)

@@ -49,7 +49,7 @@ def ephemeral_claim_name(pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> str:
 
 def claim_names(pod: core_pb2.Pod) -> Iterator[str]:
     """The claims that the pod's volumes stand for, in the pod's namespace."""
-    for volume in pod.spec.volumes:
+    for volume in pod.spec.volumes[:]:
         if volume.HasField("persistent_volume_claim"):
             yield volume.persistent_volume_claim.claim_name
         elif volume.HasField("ephemeral"):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -31,6 +30,9 @@ def no_match_hint(
         lacking[
             tuple((key, labels.get(key) or "") for key, value in wanted.items() if labels.get(key) != value)
         ] += 1
+
+    # Not at the top: most commands end sooner without.
+    import difflib
 
     def nearness(entry: tuple[tuple[str, str], ...]) -> tuple[int, float, int]:
         likeness = sum(difflib.SequenceMatcher(None, wanted[key], value).ratio() for key, value in entry)

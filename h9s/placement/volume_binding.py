@@ -75,16 +75,16 @@ def claim_ref_of(volume: Volume) -> ClaimKey:
 
 def claims_of_pod(pod: core_pb2.Pod) -> PodClaims | None:
     """The claims that the pod's volumes refer to; None if there are none."""
-    if not pod.spec.volumes:
+    if not (names := dict.fromkeys(storage.claim_names(pod))):
         return None
     namespace = pod.metadata.namespace
-    claims = tuple(dict.fromkeys((namespace, name) for name in storage.claim_names(pod)))
+    claims = tuple((namespace, name) for name in names)
     ephemeral = tuple(
         (namespace, storage.ephemeral_claim_name(pod, volume))
         for volume in pod.spec.volumes
         if volume.HasField("ephemeral")
     )
-    return PodClaims(pod.metadata.uid, claims, ephemeral) if claims else None
+    return PodClaims(pod.metadata.uid, claims, ephemeral)
 
 
 class VolumeBinding(Generic[K]):

@@ -204,7 +204,7 @@ def test_a_custom_resource_has_a_page_also_in_the_past(page, api, namespace, con
         expect(page.get_by_text("The oven is cold.")).to_be_visible()
 
         # As a gateway from before diagnoses answers.
-        console.allow("404")
+        console.allow("status of 404")
         page.route(re.compile(r"/diagnoses\?"), lambda route: route.fulfill(status=404))
         page.reload()
         expect(page.get_by_text(HOSTILE_SHOWN)).to_be_visible()

@@ -11,7 +11,7 @@ from typing import TypeAlias
 from h9s._pb import api_pb2, core_pb2
 from h9s.api.fields import FieldSelector
 from h9s.api.kinds import EXTENSIONS_LEVEL, KINDS, ApiObject, Kind, kind_by, kind_of
-from h9s.api.labels import Selector
+from h9s.api.labels import Operator, Selector
 from h9s.api.objects import collection_prefix, decode, encode, object_key, parse_key
 from h9s.apiserver.auth.authorization import hidden_kinds, may_read_custom_objects, sees_only_metadata
 from h9s.apiserver.errors import require_scope
@@ -22,6 +22,8 @@ from h9s.pki import Identity
 from h9s.store.model import KeyRange, KeyValue
 
 _MAX_CACHED_OBJECTS = 2048
+#: A longer value is decoded once for all watches, instead of being searched by each.
+_MAX_SEARCHED_BYTES = 16 * 1024
 POD = kind_of(core_pb2.Pod)
 _BUILT_IN_PREFIXES = tuple({f"/{kind.group or 'core'}/" for kind in KINDS})
 
@@ -141,7 +143,7 @@ def select(
     one. Raises InvalidError."""
     label_selector, field_selector = Selector.parse(labels), FieldSelector.parse(fields)
     kind = kind or (kind_by(key.group, key.kind) if key.kind else None)
-    predicate = _predicate(label_selector, field_selector, objects)
+    predicate = _predicate(label_selector, field_selector, objects, kind)
     metadata_only = metadata_only or sees_only_metadata(caller, kind)
     custom = None
     if custom_reads is not None and (kind is None or kind.is_custom):
@@ -217,11 +219,26 @@ def _node_name(fields: FieldSelector) -> str:
     )
 
 
-def _predicate(labels: Selector, fields: FieldSelector, objects: ObjectCache) -> Predicate | None:
+def _predicate(
+    labels: Selector, fields: FieldSelector, objects: ObjectCache, kind: Kind | None
+) -> Predicate | None:
     if not labels and not fields:
         return None
+    # Protobuf stores a string as it is, and a search for one is far quicker than decoding.
+    needed = [
+        each.values[0]
+        for each in labels.requirements
+        if each.operator is Operator.IN and len(each.values) == 1
+    ]
+    if kind is kind_of(core_pb2.Event):
+        needed += [
+            each.value for each in fields.requirements if each.equal and each.path in ("type", "reason")
+        ]
+    longest = max(needed, key=len, default="").encode()
 
     def selects(found: KeyValue) -> bool:
+        if len(found.value) <= _MAX_SEARCHED_BYTES and longest not in found.value:
+            return False
         message = objects.of(found)
         return labels.matches(message.metadata.labels) and fields.matches(message)
 

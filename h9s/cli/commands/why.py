@@ -17,7 +17,6 @@ from h9s.cli.resources.read import Query, check_query, read_targets
 from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session
 from h9s.diagnosis.reading import Reader
-from h9s.diagnosis.stacks import STACK, of_stack
 from h9s.diagnosis.verdict import Subject, Verdict, diagnosis_document, subject_of
 from h9s.errors import ForbiddenError, NotFoundError, UsageError
 
@@ -107,6 +106,7 @@ async def _objects(client: Client, targets: Sequence[Target], query: Query) -> _
 async def _stack(client: Client, session: Session, name: str) -> _Found:
     # Not at the top: the other questions are answered sooner without.
     from h9s.cli.commands.stack import existing_stack
+    from h9s.diagnosis.stacks import STACK, of_stack
     from h9s.stacks.members import no_such_stack
 
     stack = await existing_stack(session, client, name)

@@ -1,11 +1,15 @@
 """What "every kind" means for clients of different versions."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from h9s._pb import api_pb2
+from h9s._pb.core_pb2 import Event
 from h9s.api.kinds import ALL_KINDS_LEVEL
 from h9s.apiserver.reads.selection import ObjectCache, select
 from h9s.raft.members.feature_levels import FEATURE_LEVEL
+from h9s.store.model import KeyValue
 from tests.unit.apiserver.support import ADMIN
 
 
@@ -15,3 +19,23 @@ def test_a_client_gets_only_the_kinds_that_it_can_read(level, has_roles):
     selection = select(key, labels="", fields="", caller=ADMIN, objects=ObjectCache())
     assert selection.covers("/core/Pod/default/a")
     assert selection.covers("/rbac.authorization.k8s.io/Role/default/a") is has_roles
+
+
+@pytest.mark.parametrize(
+    ("labels", "fields", "is_selected", "is_decoded"),
+    [
+        ("app=web", "type=Normal", True, True),
+        ("app in (shop,web),tier!=database", "type!=Warning,reason=", True, True),
+        ("app=Normal", "", False, True),
+        ("app=shop", "", False, False),
+        ("", "type=Warning", False, False),
+    ],
+)
+def test_a_value_that_lacks_a_wanted_text_is_not_decoded(labels, fields, is_selected, is_decoded):
+    event, objects = Event(type="Normal"), Mock(wraps=ObjectCache())
+    event.metadata.labels["app"] = "web"
+    key = api_pb2.ObjectKey(kind="Event")
+    selects = select(key, labels=labels, fields=fields, caller=ADMIN, objects=objects).selects
+    assert selects
+    assert selects(KeyValue("/core/Event/default/a", event.SerializeToString(), 1, 1)) is is_selected
+    assert objects.of.called is is_decoded
