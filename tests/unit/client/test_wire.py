@@ -13,6 +13,7 @@ from h9s._pb import (
     images_pb2,
     meta_pb2,
     network_pb2,
+    plans_pb2,
 )
 from h9s.client import operations, transport
 from h9s.client.grpc_errors import to_error
@@ -40,6 +41,7 @@ def test_every_method_matches_the_proto_files():
             history_pb2.DESCRIPTOR,
             images_pb2.DESCRIPTOR,
             network_pb2.DESCRIPTOR,
+            plans_pb2.DESCRIPTOR,
         )
         for service in file.services_by_name.values()
         # Howbelets call this one on each other, without the client.
