@@ -23,6 +23,10 @@ _CANDIDATES = 5
 _MEBIBYTE = 2**20
 #: Stands for the node in a change, until the scheduler has chosen it.
 _NODE = "<node>"
+_SPARED = (
+    "of lower priority that it cannot preempt: pods whose workload sets nodeName, or that were created before"
+    " the upgrade to priorities"
+)
 _PRESSURES = {taint.key: condition for condition, taint in taints.PRESSURE_TAINTS.items()}
 
 
@@ -45,7 +49,11 @@ def change_after(refusal: Unschedulable, pod: Pod, state: SchedulingState) -> st
             closest.setdefault(tuple(reason.summary for reason in each.reasons), each)
     tried = (_change_for(each, pod, state) for each in list(closest.values())[:_CANDIDATES])
     obstacle = refusal.cause or f"on {ranked[0].node}, {'; '.join(failed_constraints(ranked[0]))}"
-    return next(filter(None, tried), f"mend this first: {obstacle}")
+    change = next(filter(None, tried), f"mend this first: {obstacle}")
+    for each in ranked:
+        if all(reason.shortage for reason in each.reasons) and (count := state.spared(pod, each.node)):
+            return f"{change} ({each.node} has {count} {_SPARED})"
+    return change
 
 
 def _distinct(reasons: Sequence[Reason]) -> Iterator[Reason]:

@@ -19,6 +19,7 @@ from h9s._pb import core_pb2, policy_pb2
 from h9s.api import pods
 from h9s.api.labels import Selector
 from h9s.api.objects import Key, key_of
+from h9s.api.priorities import PREEMPT_LOWER
 from h9s.placement.cluster import Cluster, ObservedPod
 from h9s.placement.node import ObservedNode
 from h9s.placement.plugin import CycleState
@@ -125,6 +126,13 @@ class Preemption:
                 best = harm, Nomination(bound.node, victims)
         return None if best is None else best[1]
 
+    def spared(self, pod: core_pb2.Pod, node_name: str) -> int:
+        """How many pods of the node are no victims of this one, although their priority is lower."""
+        others = (self._assigned.get(key) for key in self._cluster.pods_on(node_name) if may_preempt(pod))
+        return sum(
+            each.spec.priority < pod.spec.priority and not _can_be_victim(each) for each in others if each
+        )
+
     def _least_harm(self, pod: ObservedPod, node: ObservedNode) -> _Harm | None:
         """A quick lower bound, with which most nodes need no trial."""
         leaving, preemptible, lowest, largest = self._occupants_of(node.name, pod.priority)
@@ -217,13 +225,16 @@ class Preemption:
         return pod is not None and key not in self._condemned and pods.is_active(pod) and pods.is_ready(pod)
 
 
-def _can_be_victim(pod: core_pb2.Pod) -> bool:
+def may_preempt(pod: core_pb2.Pod) -> bool:
+    """Before classes acted, users could write any number and policy: that gives no such right."""
     spec = pod.spec
-    # It is from before classes acted: how important it is, is not known.
-    if spec.priority_class_name and not spec.HasField("priority"):
-        return False
-    # Its successor would be there at once, again and again.
-    return not pods.is_pinned(pod)
+    return spec.preemption_policy == PREEMPT_LOWER and (spec.priority <= 0 or bool(spec.priority_class_name))
+
+
+def _can_be_victim(pod: core_pb2.Pod) -> bool:
+    # One from before classes acted may have a successor of a higher class, which would preempt the next.
+    # That of a pinned one would be there at once, again and again.
+    return pod.spec.HasField("priority") and not pods.is_pinned(pod)
 
 
 class _Trial:

@@ -20,11 +20,10 @@ from h9s._pb import core_pb2, policy_pb2
 from h9s.api import pods
 from h9s.api.conditions import GATED_MESSAGE
 from h9s.api.objects import Key, key_of
-from h9s.api.priorities import PREEMPT_LOWER
 from h9s.placement.cluster import Cluster, ObservedPod, observed_pod
 from h9s.placement.node import observed_node
 from h9s.placement.plugin import CycleState
-from h9s.placement.preemption import Nomination, Preemption
+from h9s.placement.preemption import Nomination, Preemption, may_preempt
 from h9s.placement.schedule import NodeChooser, Unschedulable
 from h9s.placement.storage_cache import CLASSES as STORAGE_CLASSES
 from h9s.placement.storage_cache import StorageCache, is_relevant
@@ -278,6 +277,10 @@ class SchedulingState:
         scores = self._chooser.scores(observed, states, self._chooser.suitable(observed.requirements))
         return {each.name: each.cost for each in sorted(scores)}
 
+    def spared(self, pod: core_pb2.Pod, node_name: str) -> int:
+        """As `Preemption.spared`."""
+        return self._preemption.spared(pod, node_name)
+
     def _ask(self, pod: core_pb2.Pod) -> tuple[ObservedPod, list[CycleState]]:
         key, observed = key_of(pod), observed_pod(pod)
         return observed, self._chooser.pre_filter(
@@ -341,8 +344,7 @@ class SchedulingState:
 
     def _nomination(self, pending: _PendingPod, states: Sequence[CycleState]) -> Nomination | None:
         pod, held = pending.observed, pending.nominated_node
-        # Only admission fills in the policy: pods from before priorities acted preempt nobody.
-        if pending.pod.spec.preemption_policy != PREEMPT_LOWER or any(state.rejection for state in states):
+        if not may_preempt(pending.pod) or any(state.rejection for state in states):
             return None
         suitable = self._chooser.suitable(pod.requirements)
         if held in suitable and self._preemption.nominate(pod, states, [held]) == Nomination(held):

@@ -13,7 +13,7 @@ from h9s._pb.core_pb2 import Event, Node, Pod
 from h9s.cli.commands.rebalance import rebalance
 from h9s.cli.errors import CommandError
 from h9s.client import operations
-from h9s.conventions.rebalancing import MOVE, Setting, ordered_to_move
+from h9s.conventions.rebalancing import MOVE, Setting, last_failure, ordered_to_move
 from tests.sim.planning import NAMES, THREE, budget, make, serving, workload
 
 
@@ -97,6 +97,21 @@ def test_a_pod_whose_replacement_fails_stays_and_is_not_tried_again(cause, capsy
         assert cause in capsys.readouterr().err
         await cluster.rest(4)
         assert {pod.metadata.uid for pod in cluster.objects(Pod)} == before
+
+
+def test_a_move_preempts_nobody():
+    high = make("scheduling.k8s.io/v1 PriorityClass", "high", "value: 100", namespace="")
+
+    @after_return(high, workload("web", 2, "1500m", pod="priorityClassName: high"))
+    async def _(cluster):
+        await cluster.create([workload("batch", 1, "1500m")])
+        await cluster.rest(4)
+        before = {pod.metadata.uid for pod in cluster.objects(Pod)}
+        name = next(each.metadata.name for each in cluster.objects(Pod) if each.spec.priority)
+        await cluster.admin.update(ordered_to_move(await cluster.admin.get(Pod, name, "default")))
+        await cluster.rest(12)
+        assert {pod.metadata.uid for pod in cluster.objects(Pod)} == before
+        assert "fits nowhere" in last_failure(await cluster.admin.get(Pod, name, "default"))[1]
 
 
 def test_a_move_outlasts_its_controller_and_ends_with_its_pod():

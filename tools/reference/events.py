@@ -53,17 +53,17 @@ Unlike in Kubernetes:
 - Nobody is preempted if pods that are ending make enough room and have a grace period of 30 s at most.
 - Nobody is preempted for a claim that is `ReadWriteOncePod`.
 - A pod whose workload sets `nodeName` is no victim, since its successor would take the room again. Nor is
-  one that names a class, but was created before classes acted.
+  one that was created before the upgrade to a version with priorities. `howbectl why` counts both.
 
 These get a warning and the event `NotActedOn`; a strict request is refused:
 
 | a pod or template has | the priority of its pods |
 |---|---|
-| a class that does not exist | that of the class with `globalDefault` (of several, the lowest), or 0 |
+| a class that does not exist | 0, or that of the class with `globalDefault` if it is lower |
 | another `priority` than its class | that of the class |
 | a `priority` without a class | that number, and `preemptionPolicy: Never` |
-| in a [confined namespace](../security.md#confined-namespaces), a system class or a number above the \
-default | the default |
+| in a [confined namespace](../security.md#confined-namespaces), a system class | as if it did not exist |
+| there, a number above the default | the default |
 """
 _RESIZING = """\
 ## Resizing a pod

@@ -101,6 +101,9 @@ def _grant(spec: core_pb2.PodSpec, namespace: str, keys: ReadWriteSet) -> _Grant
     elif name:
         unmet["priorityClassName"] = f'there is no PriorityClass "{name}": create it before the pods'
     found = named or _default_class(keys)
+    if name and named is None:
+        # Under another name, the default's rank would escape the quotas of that class.
+        found.value = min(found.value, 0)
     if spec.priority not in (0, found.value):
         if named is not None:
             unmet["priority"] = f'the PriorityClass "{name}" gives {found.value}'

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache
 
 from h9s._pb import api_pb2, plans_pb2_grpc
@@ -30,7 +30,7 @@ _SECONDS = 40.0
 #: With more nodes, two processes share the losses.
 _NODES_OF_ONE_PROCESS = 12
 #: Each holds a copy of the cluster while it waits.
-_MAX_AT_ONCE = 8
+_MAX_AT_ONCE, _MAX_OF_ONE_USER = 8, 4
 _HIDDEN = "objects that you may not list are affected"
 _Op = api_pb2.Operation
 _VERBS = (_Op.CREATE, _Op.UPDATE, _Op.DELETE, _Op.EVICT)
@@ -43,7 +43,8 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
 
     #: Not those of admission, which must not wait for a plan.
     workers: Workers
-    _under_way: int = 0
+    #: The author of each plan that is being made.
+    _under_way: list[str] = field(default_factory=list)
 
     @grpc_method
     async def Plan(self, request: PlanRequest, caller: Identity, context: ServicerContext) -> PlanResponse:
@@ -61,15 +62,16 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
         nodes = len(view.group(f"{NODE.key_prefix}/")) if request.any_node else 0
         if nodes > MAX_NODES:
             raise TooLargeError(f"{nodes} nodes are too many to try each; the limit is {MAX_NODES}")
-        if self._under_way >= _MAX_AT_ONCE:
-            raise OverloadedError(f"{_MAX_AT_ONCE} plans are being made already")
-        self._under_way += 1
+        author = author_of(caller)
+        if len(self._under_way) >= _MAX_AT_ONCE or self._under_way.count(author) >= _MAX_OF_ONE_USER:
+            raise OverloadedError(f"{len(self._under_way)} plans are being made already")
+        self._under_way.append(author)
         try:
             first, *others = await self._make(asked, view, caller, nodes)
         except WorkerLimitError as error:
             raise TooLargeError(f"the plan was {error.message}") from error
         finally:
-            self._under_way -= 1
+            self._under_way.remove(author)
         response.MergeFrom(first)
         for other in others:
             response.losses.extend(other.losses)

@@ -15,6 +15,7 @@ from typing import ClassVar
 from h9s._pb import apps_pb2, core_pb2
 from h9s.api import conditions, pods
 from h9s.api.objects import Key, controller_of, is_controlled_by, key_of, new_controller_ref, new_owner_ref
+from h9s.api.priorities import NEVER
 from h9s.client import operations
 from h9s.controllers.adoption import pod_for, with_controller, without_owners
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
@@ -97,6 +98,8 @@ def _start(
         return _give_up(observed, "its replacement was deleted")
     new = pod_for(workload, workload.spec.template)
     new.metadata.annotations[MOVED_FROM] = pod.spec.node_name
+    # The template may ask for more than the old pod did, and a move is never worth a victim.
+    new.spec.preemption_policy = NEVER
     del new.metadata.owner_references[:]
     new.metadata.owner_references.extend((new_controller_ref(pod), new_owner_ref(workload)))
     started = copy.deepcopy(pod)

@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from h9s.api.priorities import PREEMPT_LOWER
 from h9s.diagnosis.scheduling import change_after, failed_constraints
 from h9s.placement.state import SchedulingState
 from h9s.syntax.quantity import byte_count
@@ -35,6 +36,14 @@ def state_of(*objects):
     for each in objects:
         state.observe(None, each)
     return state
+
+
+def test_pods_that_cannot_be_preempted_are_counted():
+    state = state_of(node("n1"), asking("old", requests={"cpu": "2"}, nodeName="n1"))
+    pod = asking(requests={"cpu": "1"})
+    assert "preempt" not in smallest_change(pod, state)
+    pod.spec.priority_class_name, pod.spec.priority, pod.spec.preemption_policy = "high", 5, PREEMPT_LOWER
+    assert "(n1 has 1 of lower priority that it cannot preempt" in smallest_change(pod, state)
 
 
 def test_a_node_names_each_constraint_once():

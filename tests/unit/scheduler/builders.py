@@ -76,6 +76,7 @@ def labelled_node(name: str) -> core_pb2.Node:
 def ranked(pod: core_pb2.Pod, priority: int) -> core_pb2.Pod:
     """As admission leaves it; ready if it has a node."""
     pod.spec.priority, pod.spec.preemption_policy = priority, "PreemptLowerPriority"
+    pod.spec.priority_class_name = f"class-{priority}" if priority else ""
     if pod.spec.node_name:
         pod.status.conditions.add(type="Ready", status="True")
     return pod

@@ -142,9 +142,16 @@ def test_only_the_policy_lets_a_pod_preempt(policy):
     assert World(1, pod("a", 0, "n1"), high).victims == []
 
 
-def test_pods_of_unknown_priority_and_those_that_would_be_back_at_once_are_spared():
+def test_a_number_that_no_class_has_given_preempts_nobody():
+    high = pod("high", 5)
+    high.spec.priority_class_name = ""
+    assert World(1, pod("a", 0, "n1"), high).victims == []
+
+
+@pytest.mark.parametrize("class_name", ["important", ""])
+def test_pods_of_unknown_priority_and_those_that_would_be_back_at_once_are_spared(class_name):
     earlier, pinned = make_pod("earlier", cpu="4", node="n1"), pod("pinned", 0, "n2")
-    earlier.spec.priority_class_name = "important"
+    earlier.spec.priority_class_name = class_name
     pinned.metadata.generation = 1
     pinned.metadata.owner_references.add(uid="owner", controller=True)
     assert World(2, earlier, pinned, pod("high", 5)).victims == []

@@ -295,7 +295,7 @@ async def test_a_pod_that_changed_or_went_meanwhile_holds_up_none_that_is_bound_
 @virtual
 async def test_a_refused_preemption_is_told_and_tried_again(monkeypatch):
     cluster = Cluster()
-    cluster.put(make_node(cpu="1"), make_pod("low", node="n1"), ranked(make_pod("high"), 5))
+    cluster.put(make_node(cpu="1"), ranked(make_pod("low", node="n1"), 0), ranked(make_pod("high"), 5))
     execute = cluster.api.objects._execute
 
     def refuse(request: api_pb2.CommitRequest) -> api_pb2.CommitResponse:

@@ -94,6 +94,14 @@ async def test_the_lowest_default_acts_and_a_pod_keeps_what_it_got():
             await cluster.commit(update(pod(change)))
 
 
+@pytest.mark.parametrize(("default", "priority"), [(10, 0), (-10, -10)])
+@virtual
+async def test_a_missing_class_gives_no_rank_that_a_quota_of_the_default_class_would_miss(default, priority):
+    cluster = await with_classes()
+    await cluster.commit(create(default_class("usual", default)))
+    assert (await cluster.commit_one(create(pod("priorityClassName: missing")))).spec.priority == priority
+
+
 @virtual
 async def test_classes_act_on_pods_that_are_made_after_the_upgrade(monkeypatch):
     cluster, sent = await with_classes(), pod("priorityClassName: high")
