@@ -38,7 +38,7 @@ def count_by_turn(monkeypatch, turns, owner, name):
 
 async def test_a_field_selector_parses_no_large_object_on_the_loop(monkeypatch):
     workers = WatchedWorkers()
-    monkeypatch.setattr("h9s.apiserver.server.WorkerProcesses", lambda: workers)
+    monkeypatch.setattr("h9s.apiserver.server.WorkerProcesses", lambda **_: workers)
     async with serving() as api, api.client() as client:
         selectable = {**version(text={"type": "string"}), "selectableFields": [{"jsonPath": ".spec.size"}]}
         await client.create(definition(selectable))
