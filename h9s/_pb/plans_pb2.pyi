@@ -177,7 +177,9 @@ class PlanFinding(_message.Message):
     severity: _builtins.str
     """Notice (all is well afterwards), Degraded (it runs with fewer pods than it wants) or Outage."""
     reason: _builtins.str
-    """NoMajority, Pauses, DoesNotFit, Refused, CannotStart, NotReplaced, Stops, Blocked, OnlyCopy or AddressLost."""
+    """NoMajority, Pauses, DoesNotFit, Refused, CannotStart, NotReplaced, Stops, Blocked, NoEndpoints, OnlyCopy or
+    AddressLost.
+    """
     message: _builtins.str
     advice: _builtins.str
     """What to change."""

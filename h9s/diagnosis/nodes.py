@@ -55,6 +55,8 @@ def of_node(node: Node, snapshot: Snapshot) -> Verdict:
         step = (
             f"start the machine or mend its network, then {doctor}" if ready.status == "Unknown" else doctor
         )
+        if ready.reason == components.HOWBELET_STOPPED:
+            step = f"start h9s on {name}; its pods run on, and are replaced after 5 minutes as NotReady"
         return Verdict("error", "Not ready", _silence(ready, snapshot), step, said)
     if ready.reason == components.HOWBELET_RESTARTING:
         return Verdict("warning", "Howbelet down", ready.message, f"wait, or {doctor}", said)
@@ -73,8 +75,8 @@ def _fact(node: str, found: Condition) -> str:
 
 def _silence(ready: Condition, snapshot: Snapshot) -> str:
     """The message of a silent node tells how long it had been silent when the condition was written."""
-    match = re.fullmatch(r"(no heartbeat .* for) (\d{1,9})(\.\d+)? s", ready.message)
+    match = re.fullmatch(r"((?:no heartbeat|its howbelet) .* for) (\d{1,9})(?:\.\d+)? s(;.*|)", ready.message)
     if not match or not ready.last_transition_time.seconds:
         return ready.message or ready.reason or "it does not report"
     since = max(snapshot.now - ready.last_transition_time.seconds, 0)
-    return f"{match[1]} {human_duration(int(match[2]) + since)}"
+    return f"{match[1]} {human_duration(int(match[2]) + since)}{match[3]}"

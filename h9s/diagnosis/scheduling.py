@@ -11,7 +11,9 @@ import math
 from collections.abc import Callable, Iterator, Sequence
 
 from h9s._pb.core_pb2 import Pod
+from h9s.api import pods
 from h9s.api.objects import controller_of
+from h9s.api.priorities import NEVER
 from h9s.placement import taints
 from h9s.placement.filters import Reason, Shortage
 from h9s.placement.schedule import NodeRejection, Unschedulable
@@ -50,10 +52,37 @@ def change_after(refusal: Unschedulable, pod: Pod, state: SchedulingState) -> st
     tried = (_change_for(each, pod, state) for each in list(closest.values())[:_CANDIDATES])
     obstacle = refusal.cause or f"on {ranked[0].node}, {'; '.join(failed_constraints(ranked[0]))}"
     change = next(filter(None, tried), f"mend this first: {obstacle}")
-    for each in ranked:
-        if all(reason.shortage for reason in each.reasons) and (count := state.spared(pod, each.node)):
-            return f"{change} ({each.node} has {count} {_SPARED})"
-    return change
+    full = [each.node for each in ranked if all(reason.shortage for reason in each.reasons)]
+    remark = _why_no_preemption(pod, full, state) if full else ""
+    return f"{change} ({remark})" if remark else change
+
+
+def room_for_rollout(members: Sequence[Pod], state: SchedulingState | None) -> str:
+    """The step that lets a Deployment's rollout go on, if only its own old pods are in the way; else "".
+    `members`: its pods, of which as many serve as it wants. Changes nothing."""
+    active = list(filter(pods.is_active, members))
+    waiting = next((pod for pod in active if not pod.spec.node_name), None)
+    if waiting is None or state is None:
+        return ""
+    older = {pod.spec.node_name: pod for pod in active if controller_of(pod) != controller_of(waiting)}
+    for old in [pod for node, pod in older.items() if node][:_CANDIDATES]:
+        state.observe(old, None)
+        fits = isinstance(state.try_pod(waiting), str)
+        state.observe(None, old)
+        if fits:
+            return "let an old pod go first: set spec.strategy.rollingUpdate.maxUnavailable to 1"
+    return ""
+
+
+def _why_no_preemption(pod: Pod, full_nodes: Sequence[str], state: SchedulingState) -> str:
+    """Only where its user may expect one."""
+    spec = pod.spec
+    if spec.priority_class_name and not spec.priority:
+        return f"its priority is 0: see whether the PriorityClass “{spec.priority_class_name}” exists"
+    if spec.priority > 0 and spec.preemption_policy == NEVER:
+        return "it preempts no pod, since its preemptionPolicy is Never"
+    found = ((name, state.spared(pod, name)) for name in full_nodes)
+    return next((f"{name} has {count} {_SPARED}" for name, count in found if count), "")
 
 
 def _distinct(reasons: Sequence[Reason]) -> Iterator[Reason]:

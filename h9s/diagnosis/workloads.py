@@ -88,6 +88,12 @@ def of_workload(workload: Replicated, snapshot: Snapshot) -> Verdict:
                 verdict.label == "Blocked" or trouble_of(_updated_pods(workload, active, snapshot), snapshot)
             )
         )
+        if is_stuck and verdict.nodes and isinstance(workload, Deployment) and ready >= wanted:
+            # Not at the top: most commands end sooner without.
+            from h9s.diagnosis.scheduling import room_for_rollout
+
+            step = room_for_rollout(active, snapshot.scheduler())
+            verdict = verdict._replace(next_step=step or verdict.next_step)
         verdict = verdict._replace(level="warning", label="Rollout stuck" if is_stuck else verdict.label)
     verdict = verdict or _of_rollout(workload, counts, snapshot)
     if verdict.level in ("ok", "idle"):

@@ -11,11 +11,13 @@ from h9s._pb.plans_pb2 import PlanFinding, PlanOutcome, PlanRequest, PlanRespons
 from h9s.api import pods
 from h9s.api.kinds import ApiObject, kind_by
 from h9s.api.objects import decode, from_any, key_of, object_key, to_any
+from h9s.diagnosis.verdict import listed
 from h9s.errors import NotFoundError, RefusedError, TooManyDisruptionsError
 from h9s.planning.cluster_copy import ClusterCopy, NoShortcutError
 from h9s.planning.later_pods import LaterPods
 from h9s.planning.losses import Machines, is_local
 from h9s.planning.nodes import Nodes
+from h9s.planning.routes import Routes
 from h9s.planning.shortcut import Shortcut
 from h9s.planning.workloads import Workloads
 from h9s.presentation.plans import DEGRADED, PREEMPTED, SEVERITIES, STARTS, title
@@ -55,6 +57,10 @@ class Planner:
             shortcut = Shortcut(self._copy, self._nodes, self._workloads) if is_long else None
             later = LaterPods(self._copy, self._nodes, self._workloads)
             response.losses.extend(self._loss(machines, later, lost, shortcut) for lost in cases)
+            if away := sorted(
+                {each.metadata.name for each in self._copy.cluster.nodes.items()} - self._nodes.ready
+            ):
+                response.notes.append(f"Not ready already, and missing in each case: {listed(away, 8)}.")
             if all(map(is_local, self._replicas)):
                 response.notes.append(
                     "The servers share one computer, but count as machines of their own here."
@@ -69,7 +75,9 @@ class Planner:
         self._workloads.begin()
         cluster, writes = self._copy.cluster, [each for each in operations if each.verb != _Op.EVICT]
         keys = (from_any(each.object).metadata if each.HasField("object") else each.key for each in writes)
-        later = LaterPods(self._copy, self._nodes, self._workloads, {each.namespace for each in keys})
+        namespaces = {each.namespace for each in keys}
+        later = LaterPods(self._copy, self._nodes, self._workloads, namespaces)
+        routes = Routes(cluster, namespaces)
         written: list[ApiObject] = [obj for each in writes if (obj := self._make(each)) is not None]
         for gone in [each for each in written if isinstance(each, batch_pb2.CronJob)]:
             if cluster.cache.of(batch_pb2.CronJob).get(*key_of(gone)) is None:
@@ -78,7 +86,7 @@ class Planner:
         blocked = self._evict([each for each in operations if each.verb == _Op.EVICT])
         outcome = self._workloads.outcome(written=written)
         self._note_contest(outcome)
-        outcome.findings.extend((*blocked, *later.findings()))
+        outcome.findings.extend((*blocked, *later.findings(), *routes.findings()))
         return outcome
 
     def _make(self, operation: api_pb2.Operation) -> ApiObject | None:

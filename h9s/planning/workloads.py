@@ -12,7 +12,8 @@ from h9s.api import conditions, pods, stacks
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import controller_of
 from h9s.controllers.lost_pods import is_only_on
-from h9s.diagnosis.scheduling import change_after, failed_constraints
+from h9s.diagnosis.scheduling import change_after, failed_constraints, room_for_rollout
+from h9s.diagnosis.verdict import sentence
 from h9s.placement.schedule import Unschedulable
 from h9s.placement.state import SCHEDULER_NAMES
 from h9s.planning.cluster_copy import ClusterCopy
@@ -206,8 +207,18 @@ class Workloads:
 
         if had and not has and not wanted:
             return finding(NOTICE, "Stops", "stops, as asked")
-        cause = self._cause(workload, [pod for pod in members if is_asked or pod.metadata.uid not in before])
-        if has < min(had, wanted):
+        # New pods first: they have the template that is asked about.
+        new = [pod for pod in members if pod.metadata.uid not in before]
+        cause = self._cause(
+            workload, new + [pod for pod in members if is_asked and pod.metadata.uid in before]
+        )
+        if lost and has >= had:
+            # Whatever it lacks, it lacks with that machine too.
+            cause = None
+        elif cause and isinstance(obj, apps_pb2.Deployment) and has >= wanted and not lost:
+            if step := room_for_rollout(members, self._copy.scheduling if self._shows_nodes else None):
+                cause = cause._replace(advice=sentence(step))
+        elif has < min(had, wanted):
             if not has_majority:
                 cause = _Cause("NotReplaced", "without a majority, no pod is replaced", "")
             else:
@@ -293,9 +304,10 @@ class Workloads:
         if len(left) > _MOST_NODES:
             why = refusal.summary().rstrip(".")
         advice = change_after(Unschedulable(left, refusal.cause), pod, self._copy.scheduling)
-        return _Cause(
-            "DoesNotFit", refusal.cause or f"a pod fits nowhere. {why}", f"{advice[0].upper()}{advice[1:]}."
-        )
+        kept_away = (any(one.filter == "volumes" for one in each.reasons) for each in left)
+        if 0 < len(left) < len(refusal.rejections) and not refusal.cause and all(kept_away):
+            advice = "take its volume to another node first: see `howbectl volume move --help`"
+        return _Cause("DoesNotFit", refusal.cause or f"a pod fits nowhere. {why}", sentence(advice))
 
     def _held_back(self, workload: Workload, there: Sequence[core_pb2.Pod]) -> _Cause | None:
         """Why pods on a lost node cannot run elsewhere."""

@@ -7,9 +7,11 @@ import asyncio
 import pytest
 
 from cluster.sim.whole.cluster import simulate
+from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Node, Pod
 from h9s.api.objects import from_object
 from h9s.client import operations
+from h9s.diagnosis.reading import Reader
 from h9s.errors import InvalidError, NotFoundError
 from h9s.presentation import plans
 from tests.sim.planning import (
@@ -315,3 +317,66 @@ def test_jobs_and_the_next_runs_of_cron_jobs():
         while "often" not in by_workload(serving(cluster)):
             await asyncio.sleep(1)
         assert list(said(await planned(cluster, operations.delete, often)).values()) == ["Notice Stops"]
+
+
+def test_a_drain_names_the_volume_that_keeps_a_pod_from_leaving():
+    claim = "spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}"
+    volumes = "volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]"
+
+    @on_cluster(
+        make("v1 PersistentVolumeClaim", "data", claim), workload("db", pod=f"{PREFERS_N1}, {volumes}")
+    )
+    async def _(cluster):
+        node = await cluster.admin.get(Node, "n1")
+        node.spec.unschedulable = True
+        plan = await cluster.admin.plan(
+            [operations.update(node), *map(operations.evict, cluster.objects(Pod))]
+        )
+        assert "howbectl volume move" in text(plan.change)
+
+
+def service(name, app, port=80):
+    return make("v1 Service", name, f"spec: {{selector: {{app: {app}}}, ports: [{{port: {port}}}]}}")
+
+
+def test_a_change_that_cuts_traffic_off_is_an_outage():
+    backend = "spec: {defaultBackend: {service: {name: web, port: {number: 80}}}}"
+    front = make("networking.k8s.io/v1 Ingress", "front", backend)
+
+    @on_cluster(workload("web"), service("web", "web"), service("never", "none"), front)
+    async def _(cluster):
+        async def after(change):
+            return said((await cluster.admin.plan([change])).change)
+
+        assert await after(operations.update(service("web", "wbe"))) == {"web": "Outage NoEndpoints"}
+        assert await after(operations.update(service("web", "web", 81))) == {"front": "Outage NoEndpoints"}
+        assert await after(operations.delete(service("web", "web"))) == {"front": "Outage NoEndpoints"}
+        assert await after(operations.create(service("new", "wbe"))) == {"new": "Notice NoEndpoints"}
+        assert await after(operations.update(workload("web", 0))) == {"web": "Notice Stops"}
+        assert await after(operations.update(workload("web", image="app:2"))) == {}
+
+
+def test_a_rollout_without_room_is_told_what_helps_by_plan_and_why():
+    @on_cluster(workload("web", 3, "1500m"))
+    async def _(cluster):
+        larger = await cluster.admin.plan([operations.update(workload("web", 3, "2500m"))])
+        assert "from 2500m" in text(larger.change)
+        assert "maxUnavailable" in text(await apply(cluster, operations.update(workload("web", 3, "1600m"))))
+        (verdict,) = await Reader(cluster.admin).diagnose(cluster.objects(Deployment))
+        assert verdict.next_step.startswith("let an old pod go first")
+        patient = workload("web", 3, "1600m", spec="strategy: {rollingUpdate: {maxUnavailable: 1}}")
+        assert said(await apply(cluster, operations.update(patient))) == {}
+
+
+def test_a_plan_explains_the_new_template_and_blames_no_machine_for_old_faults():
+    missing = "volumes: [{name: v, configMap: {name: missing}}]"
+
+    @on_cluster(workload("big", 4, "2200m"), workload("broken", pod=f"{PREFERS_N1}, {missing}"))
+    async def _(cluster):
+        change = (await cluster.admin.plan([operations.update(workload("big", 4, "1900m"))])).change
+        assert "1900m requested" in text(change)
+        await cluster.power_off("n3")
+        await cluster.rest(12)
+        plan = await cluster.admin.plan(without_nodes=["n1"])
+        assert said(plan.losses[0]) == {}
+        assert "Not ready already, and missing in each case: n3." in plan.notes

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 @click.option(
     "--auto",
     metavar="DURATION|off",
-    help="Let the cluster rebalance with these options whenever a machine has been back for so long.",
+    help="Rebalance with these options now, and whenever a machine has been back for so long.",
 )
 @timeout_option(900.0, "How long to wait for each move; default 15m, 0 means no limit.")
 @pass_session

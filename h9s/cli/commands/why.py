@@ -39,7 +39,7 @@ def why_command(session: Session, targets: tuple[str, ...], all_namespaces: bool
 
     \b
     howbectl why                all that is unwell; with -n, in one namespace
-    howbectl why deploy/web     also pods, Services, Ingresses, claims, nodes and others
+    howbectl why deploy/web     also pod, service, ingress, pvc, node and others
     howbectl why stack/shop
     howbectl why pods           the unwell ones of a kind
     """

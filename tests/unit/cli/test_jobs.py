@@ -3,6 +3,7 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb import autoscaling_pb2, batch_pb2, policy_pb2
+from h9s._pb.pod_classes_pb2 import PriorityClass
 from h9s.syntax import int_or_string
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import START, FakeCluster
@@ -149,6 +150,13 @@ def test_create_a_cron_job_and_a_budget(cluster: FakeCluster, howbectl: Howbectl
     assert found.spec.min_available.string_value == "50%"
     assert found.spec.selector.match_labels["app"] == "web"
     assert howbectl("create pdb two --selector=app=web").exit_code == 2
+
+
+def test_create_a_priority_class(cluster: FakeCluster, howbectl: Howbectl) -> None:
+    assert howbectl("create pc low --value=-5 --global-default --preemption-policy=Never").exit_code == 0
+    found = cluster.stored(PriorityClass, "low", "")
+    assert (found.value, found.global_default, found.preemption_policy) == (-5, True, "Never")
+    assert howbectl("create priorityclass huge --value=2147483648").exit_code == 2
 
 
 def test_autoscale(cluster: FakeCluster, howbectl: Howbectl) -> None:

@@ -40,6 +40,12 @@ from tests.unit.diagnosis.objects import (
 LONG_AGO = "2020-01-01T00:00:00Z"
 RUNS = {"state": {"running": {"startedAt": LONG_AGO}}}
 SILENT = {"type": "Ready", "status": "Unknown", "message": "no heartbeat from its howbelet for 8 s"}
+STOPPED = {
+    **SILENT,
+    "reason": "HowbeletStopped",
+    "message": "its howbelet has been down for 40 s; its machine is up",
+    "lastTransitionTime": LONG_AGO,
+}
 GONE = {"deletionTimestamp": LONG_AGO}
 HELD = {**GONE, "finalizers": ["example.com/hold"]}
 TAKEN = {"type": "IngressControllerReady", "status": "False", "message": "port 80 is taken"}
@@ -106,6 +112,10 @@ def initializing(**spec):
 
 #: Objects, and what is said of the first: `level/label: cause => next step`.
 CASES = [
+    (
+        [node("n1", conditions=[STOPPED])],
+        r"error/Not ready: .* down for \d+[dy].*; its machine is up => start h9s on n1",
+    ),
     ([waiting("ContainerCreating")], "busy/Starting:  => $"),
     ([pod("a", container=RUNS)], "ok/Running:  => $"),
     (

@@ -38,12 +38,16 @@ def state_of(*objects):
     return state
 
 
-def test_pods_that_cannot_be_preempted_are_counted():
+def test_it_says_why_an_important_pod_preempts_nobody():
     state = state_of(node("n1"), asking("old", requests={"cpu": "2"}, nodeName="n1"))
     pod = asking(requests={"cpu": "1"})
     assert "preempt" not in smallest_change(pod, state)
     pod.spec.priority_class_name, pod.spec.priority, pod.spec.preemption_policy = "high", 5, PREEMPT_LOWER
     assert "(n1 has 1 of lower priority that it cannot preempt" in smallest_change(pod, state)
+    pod.spec.preemption_policy = "Never"
+    assert "its preemptionPolicy is Never" in smallest_change(pod, state)
+    pod.spec.priority = 0
+    assert "whether the PriorityClass “high” exists" in smallest_change(pod, state)
 
 
 def test_a_node_names_each_constraint_once():

@@ -1,13 +1,17 @@
-"""`howbectl create job`, `cronjob` and `poddisruptionbudget`."""
+"""`howbectl create job`, `cronjob`, `poddisruptionbudget` and `priorityclass`."""
 
 from __future__ import annotations
+
+from typing import Any
 
 import click
 
 from h9s._pb import batch_pb2, core_pb2, policy_pb2
+from h9s._pb.pod_classes_pb2 import PriorityClass
 from h9s.api.kinds import ApiObject, find_kind
 from h9s.api.labels import Operator, Selector
 from h9s.api.objects import new_controller_ref
+from h9s.api.priorities import NEVER, PREEMPT_LOWER
 from h9s.cli.commands.create.common import creates
 from h9s.cli.options import command
 from h9s.cli.session import Session
@@ -117,3 +121,24 @@ def disruption_budget_command(
     field = budget.spec.min_available if min_available else budget.spec.max_unavailable
     field.CopyFrom(int_or_string.of(int(text) if text.isdecimal() else text))
     return budget
+
+
+@command("priorityclass")
+@click.argument("name")
+@click.option("--value", type=click.IntRange(-(2**31), 2**31 - 1), default=0, help="Higher goes first.")
+@click.option("--global-default", is_flag=True, help="Also for pods that name no class.")
+@click.option("--description", default="", help="When to use it.")
+@click.option(
+    "--preemption-policy",
+    type=click.Choice((PREEMPT_LOWER, NEVER)),
+    default=PREEMPT_LOWER,
+    help="Whether its pods preempt others.",
+)
+@creates
+def priority_class_command(**fields: Any) -> ApiObject:
+    """Create a PriorityClass: which pods get room first.
+
+    \b
+    howbectl create priorityclass important --value=1000
+    """
+    return PriorityClass(**fields)
