@@ -32,6 +32,50 @@ _HEAD = """\
 What h9s does not act on in a manifest, and the annotations that it reads. [Differences](../differences.md)
 has what acts otherwise than in Kubernetes.
 """
+_BY_KIND = """\
+## Differences by kind
+
+### Workloads
+
+| kind | in h9s |
+|---|---|
+| Pod | A deleted pod [leaves the traffic](../networking.md#services) before it gets its stop signal, so it \
+needs no `preStop` sleep |
+| | Volumes can be mounted below a read-only volume. Only below a claim or hostPath must the directory exist |
+| | If the key of a `subPath` is missing, the container sees an empty directory |
+| | On a node without howbe-proxy, `dnsPolicy: ClusterFirst` acts as `Default` |
+| StatefulSet | A newer template replaces a pod that never becomes ready; Kubernetes waits until you delete \
+it. Names may be longer than 52 characters. A change to `OnDelete` drops a default `rollingUpdate` |
+| DaemonSet | Unavailable pods of the old template count against `maxUnavailable` too |
+| Job | When a Job fails, its pods are stopped instead of deleted, so their logs stay. Pods that are \
+stopped because it was suspended, scaled down or completed do not count as failed |
+| CronJob | When the clocks change, a Job at a fixed hour runs once that day. A changed schedule makes up \
+for no earlier runs |
+| | `@every 20s` is honoured below a minute. `7` is Sunday; `L`, `LW`, `5L` and `5#2` are the last day, the \
+last workday, and the last and the second Friday |
+| PodDisruptionBudget | An eviction lowers `disruptionsAllowed` as it deletes the pod, so `disruptedPods` \
+stays empty |
+| HorizontalPodAutoscaler | It needs no metrics server, and knows only CPU and memory |
+
+### Storage and network
+
+| kind | in h9s |
+|---|---|
+| PersistentVolume | It is a directory (without `mountOptions`), a replicated volume or an NFS export; \
+there are no CSI drivers |
+| PersistentVolumeClaim | A claim for a local volume may ask for any access mode, and all its pods run on \
+the volume's node |
+| Service | It has one IPv4 address. A load balancer's address is also written to `loadBalancerIP`. Without \
+[pools](../networking.md#load-balancers), it uses the nodes' addresses |
+| | DNS also has a pod's host name below a Service with a cluster IP, and SRV records of all ports at the \
+Service's name |
+| Endpoints | Those that a user wrote stay when their Service is deleted. A Service without pods has no \
+EndpointSlice |
+| Ingress | The [common annotations of ingress-nginx](#ingress-annotations) act. Backends of type \
+ExternalName are not served |
+| NetworkPolicy | It is enforced for IPv4, with [some exceptions](../networking.md#network-policies). A new \
+pod that it selects has no connections until its address is known |
+"""
 _ROUTING = """\
 ## Routing of Ingresses
 
@@ -328,6 +372,7 @@ def page() -> str:
         "## Old API versions",
         "They are read as the version of today, with a warning.",
         table(("kind", "old versions"), ((kind, code(sorted(old[kind]))) for kind in sorted(old))),
+        _BY_KIND,
         _ROUTING,
         *annotation_tables.sections(),
         _EXTENSIONS,

@@ -17,11 +17,12 @@ longer lose it |
 | component | a daemon of h9s, such as the scheduler |
 | control plane | the apiservers, gateways, schedulers and controller managers |
 | controller | a loop that makes the cluster match the objects of one kind |
+| diagnosis | what `howbectl why` says of an object: its state, the cause and the next step |
 | engine | the Docker Engine |
 | fault | a failure that a test causes on purpose |
 | feature level | a number that says what a version of h9s understands |
 | field error | what validation finds wrong in one field of an object |
-| finding | what `h9s doctor` reports, with its remedy |
+| finding | what `h9s doctor` or a plan reports, with its remedy |
 | howbelet | the daemon that runs the pods of a node; Kubernetes' kubelet |
 | kind | a type of object, such as Pod. A *manifest* is an object written as YAML or JSON |
 | leader | the replica that decides all writes |
@@ -31,7 +32,9 @@ longer lose it |
 | member | a replica as Raft's configuration lists it: a *voter*, or a *learner* without a vote |
 | node | a howbelet as the cluster knows it: a place where pods run |
 | observed state | the objects on which a controller bases one decision |
+| plan | what a change or the loss of a machine would do, tried on a copy of the cluster |
 | pod | containers that run together on a node and share an address |
+| preemption | ending pods of lower priority, the *victims*, to make room for a pod |
 | problem | a message that says what is wrong, such as why a pod is not ready |
 | replica | one apiserver with its copy of the store. Kubernetes' field `replicas` is a number of pods |
 | revision | the number of a transaction, and of the store's state after it. A *rollout revision* numbers a \

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from tools.reference import commands, compose, events, fields, glossary, metrics, settings
+from tools.reference import commands, compose, events, fields, glossary, limits, metrics, settings
 from tools.reference.access import entries, page
 from tools.reference.sources import ROOT
 
@@ -18,6 +18,7 @@ PAGES: Mapping[str, Callable[[], str]] = {
     "metrics": metrics.page,
     "fields": fields.page,
     "events": events.page,
+    "limits": limits.page,
     "compose": compose.page,
     "glossary": glossary.page,
     "access": lambda: page.render(asyncio.run(entries.all_entries())),
