@@ -65,20 +65,22 @@ def room_for_rollout(members: Sequence[Pod], state: SchedulingState | None) -> s
     if waiting is None or state is None:
         return ""
     older = {pod.spec.node_name: pod for pod in active if controller_of(pod) != controller_of(waiting)}
-    for old in [pod for node, pod in older.items() if node][:_CANDIDATES]:
+    tried = [pod for node, pod in older.items() if node][:_CANDIDATES]
+    for old in tried:
         state.observe(old, None)
         fits = isinstance(state.try_pod(waiting), str)
         state.observe(None, old)
-        if fits:
-            return "let an old pod go first: set spec.strategy.rollingUpdate.maxUnavailable to 1"
-    return ""
+        if not fits:
+            return ""
+    first = "accept a pause, and let the old pod" if len(active) == 2 else "let an old pod"
+    return f"{first} go first: set spec.strategy.rollingUpdate.maxUnavailable to 1" if tried else ""
 
 
 def _why_no_preemption(pod: Pod, full_nodes: Sequence[str], state: SchedulingState) -> str:
     """Only where its user may expect one."""
     spec = pod.spec
-    if spec.priority_class_name and not spec.priority:
-        return f"its priority is 0: see whether the PriorityClass “{spec.priority_class_name}” exists"
+    if spec.priority_class_name and spec.HasField("priority") and not spec.priority:
+        return f"it has got the priority 0: check the PriorityClass “{spec.priority_class_name}” and its name"
     if spec.priority > 0 and spec.preemption_policy == NEVER:
         return "it preempts no pod, since its preemptionPolicy is Never"
     found = ((name, state.spared(pod, name)) for name in full_nodes)

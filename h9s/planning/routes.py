@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Iterator
+from typing import Any, NamedTuple, TypeAlias
 
+from h9s._pb.apps_pb2 import DaemonSet, Deployment, ReplicaSet, ReplicationController, StatefulSet
+from h9s._pb.batch_pb2 import CronJob, Job
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.plans_pb2 import PlanFinding
 from h9s._pb.services_pb2 import Service
@@ -11,7 +15,27 @@ from h9s.api import pods, services
 from h9s.api.objects import Key, controller_of, key_of
 from h9s.client import operations
 from h9s.controllers.cluster import Cluster
+from h9s.conventions.pod_templates import template_of
 from h9s.presentation.plans import NOTICE, OUTAGE
+
+_Labels: TypeAlias = frozenset[tuple[str, str]]
+_WORKLOADS: tuple[type[Any], ...] = (
+    Deployment,
+    StatefulSet,
+    DaemonSet,
+    ReplicaSet,
+    ReplicationController,
+    Job,
+    CronJob,
+)
+
+
+class _Backing(NamedTuple):
+    """What a selector finds: a ready pod; and any pod, or a workload that would make one."""
+
+    selector: _Labels
+    serves: bool
+    exists: bool
 
 
 class Routes:
@@ -19,44 +43,50 @@ class Routes:
 
     def __init__(self, cluster: Cluster, namespaces: Collection[str]) -> None:
         self._cluster, self._namespaces = cluster, namespaces
-        self._had_pods = {key_of(each): self._has_pods(each) for each in self._services()}
+        self._before = {key_of(service): backing for service, backing in self._backings()}
         self._known = set(self._bad_backends())
 
     def findings(self) -> Iterator[PlanFinding]:
         """A Service whose workload only lacks pods is left to the finding of that workload."""
-        for service in self._services():
-            had_pods = self._had_pods.get(key_of(service))
-            if had_pods is not False and not self._has_pods(service):
-                labels = ", ".join(f"{key}={value}" for key, value in sorted(service.spec.selector.items()))
+        for service, now in self._backings():
+            before = self._before.get(key_of(service), _Backing(now.selector, serves=False, exists=True))
+            is_diverted = before.serves and not now.serves and before.selector != now.selector
+            if is_diverted or (before.exists and not now.exists):
+                labels = ", ".join(map("=".join, sorted(now.selector)))
                 # The pods of a new one may come from an operator.
-                severity, state = (OUTAGE, "stops answering") if had_pods else (NOTICE, "does not answer")
-                yield _finding(severity, service, f"{state}: no pod has {labels}", "Check its selector.")
+                severity, state = (
+                    (OUTAGE, "stops answering") if before.serves else (NOTICE, "does not answer")
+                )
+                yield _finding(
+                    severity, service, f"{state}: no ready pod has {labels}", "Check its selector."
+                )
         for key, why in self._bad_backends():
             if (key, why) not in self._known and (ingress := self._cluster.cache.of(Ingress).get(*key)):
                 yield _finding(OUTAGE, ingress, f"leads nowhere: {why}", "Check its backend.")
 
-    def _services(self) -> list[Service]:
-        found = self._cluster.services.items()
-        return [
-            each
-            for each in found
-            if each.metadata.namespace in self._namespaces and services.selects_pods(each)
-        ]
+    def _backings(self) -> Iterator[tuple[Service, _Backing]]:
+        by_label: defaultdict[tuple[str, tuple[str, str]], set[tuple[_Labels, bool]]] = defaultdict(set)
+        for namespace, labels, is_ready in set(self._labelled()):
+            for label in labels:
+                by_label[namespace, label].add((labels, is_ready))
+        for service in filter(services.selects_pods, self._cluster.services.items()):
+            if (namespace := service.metadata.namespace) in self._namespaces:
+                selector = frozenset(service.spec.selector.items())
+                fewest = min((by_label[namespace, label] for label in selector), key=len)
+                found = [is_ready for labels, is_ready in fewest if selector <= labels]
+                yield service, _Backing(selector, any(found), bool(found))
 
-    def _has_pods(self, service: Service) -> bool:
-        """Or a workload that would make them."""
-        cluster, namespace = self._cluster, service.metadata.namespace
-        running = filter(pods.is_active, cluster.pods_by_namespace.get(namespace))
-        if any(services.selects_pod(service, namespace, pod.metadata.labels) for pod in running):
-            return True
-        owners = (cluster.deployments, cluster.stateful_sets, cluster.daemon_sets, cluster.replica_sets)
-        return any(
-            services.selects_pod(service, each.metadata.namespace, each.spec.template.metadata.labels)
-            for collection in owners
-            for each in collection.items()
+    def _labelled(self) -> Iterator[tuple[str, _Labels, bool]]:
+        """The namespace and labels of each pod and template, and whether it is a ready pod."""
+        cluster = self._cluster
+        for namespace in self._namespaces:
+            for pod in filter(pods.is_active, cluster.pods_by_namespace.get(namespace)):
+                yield namespace, frozenset(pod.metadata.labels.items()), pods.is_ready(pod)
+        for obj in (obj for cls in _WORKLOADS for obj in cluster.cache.of(cls).items()):
             # A Deployment's old ReplicaSets will never have pods again.
-            if collection is not cluster.replica_sets or controller_of(each) is None
-        )
+            is_part = isinstance(obj, ReplicaSet) and controller_of(obj) is not None
+            if obj.metadata.namespace in self._namespaces and not is_part and (template := template_of(obj)):
+                yield obj.metadata.namespace, frozenset(template.metadata.labels.items()), False
 
     def _bad_backends(self) -> Iterator[tuple[Key, str]]:
         for ingress in self._cluster.cache.of(Ingress).items():

@@ -216,7 +216,8 @@ class Workloads:
             # Whatever it lacks, it lacks with that machine too.
             cause = None
         elif cause and isinstance(obj, apps_pb2.Deployment) and has >= wanted and not lost:
-            if step := room_for_rollout(members, self._copy.scheduling if self._shows_nodes else None):
+            may_ask = self._shows_nodes and cause.reason == "DoesNotFit"
+            if step := room_for_rollout(members, self._copy.scheduling if may_ask else None):
                 cause = cause._replace(advice=sentence(step))
         elif has < min(had, wanted):
             if not has_majority:

@@ -10,6 +10,7 @@ from cluster.sim.whole.cluster import simulate
 from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Node, Pod
 from h9s.api.objects import from_object
+from h9s.api.stacks import STACK_LABEL
 from h9s.client import operations
 from h9s.diagnosis.reading import Reader
 from h9s.errors import InvalidError, NotFoundError
@@ -343,12 +344,13 @@ def test_a_change_that_cuts_traffic_off_is_an_outage():
     backend = "spec: {defaultBackend: {service: {name: web, port: {number: 80}}}}"
     front = make("networking.k8s.io/v1 Ingress", "front", backend)
 
-    @on_cluster(workload("web"), service("web", "web"), service("never", "none"), front)
+    @on_cluster(workload("web"), workload("idle", 0), service("web", "web"), service("never", "none"), front)
     async def _(cluster):
         async def after(change):
             return said((await cluster.admin.plan([change])).change)
 
         assert await after(operations.update(service("web", "wbe"))) == {"web": "Outage NoEndpoints"}
+        assert await after(operations.update(service("web", "idle"))) == {"web": "Outage NoEndpoints"}
         assert await after(operations.update(service("web", "web", 81))) == {"front": "Outage NoEndpoints"}
         assert await after(operations.delete(service("web", "web"))) == {"front": "Outage NoEndpoints"}
         assert await after(operations.create(service("new", "wbe"))) == {"new": "Notice NoEndpoints"}
@@ -356,11 +358,23 @@ def test_a_change_that_cuts_traffic_off_is_an_outage():
         assert await after(operations.update(workload("web", image="app:2"))) == {}
 
 
+def test_the_service_of_a_job_that_has_ended_is_no_finding():
+    task = workload("task", kind="Job", pod="restartPolicy: Never")
+    task.spec.template.metadata.labels[STACK_LABEL] = "shop"
+
+    @on_cluster()
+    async def _(cluster):
+        plan = await cluster.admin.plan([operations.create(task), operations.create(service("task", "task"))])
+        assert said(plan.change) == {}
+
+
 def test_a_rollout_without_room_is_told_what_helps_by_plan_and_why():
     @on_cluster(workload("web", 3, "1500m"))
     async def _(cluster):
         larger = await cluster.admin.plan([operations.update(workload("web", 3, "2500m"))])
         assert "from 2500m" in text(larger.change)
+        only_n1 = workload("web", 3, "1500m", pod="nodeSelector: {kubernetes.io/hostname: n1}")
+        assert "maxUnavailable" not in text((await cluster.admin.plan([operations.update(only_n1)])).change)
         assert "maxUnavailable" in text(await apply(cluster, operations.update(workload("web", 3, "1600m"))))
         (verdict,) = await Reader(cluster.admin).diagnose(cluster.objects(Deployment))
         assert verdict.next_step.startswith("let an old pod go first")

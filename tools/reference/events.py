@@ -53,7 +53,7 @@ Unlike in Kubernetes:
 - Nobody is preempted if pods that are ending make enough room and have a grace period of 30 s at most.
 - Nobody is preempted for a claim that is `ReadWriteOncePod`.
 - A pod whose workload sets `nodeName` is no victim, since its successor would take the room again. Nor is
-  one that was created before the upgrade to a version with priorities. `howbectl why` counts both.
+  one without `priority`, from before the upgrade to priorities. `howbectl why` counts both.
 
 These get a warning and the event `NotActedOn`; a strict request is refused:
 

@@ -60,11 +60,14 @@ last two are deleted,** and those of a hostPath stay behind |
 | with a claim for one node at a time | never: use [`howbectl volume \
 move`](../storage.md#moving-a-volume-or-losing-its-machine) |
 | of StatefulSets, DaemonSets and Jobs, or with the strategy `Recreate` | never |
-| of a workload that is rolling out or lacks ready pods | afterwards |
+| without an owner, of another scheduler, with a `nodeName`, or under two disruption budgets | never |
+| on a node that is cordoned, or has a taint that they do not tolerate | not while that lasts |
+| of a workload that is rolling out, lacks ready pods, or has an unmet budget | afterwards |
+| of a workload whose last move has failed | after an hour |
 
 A long grace period or `minReadySeconds` holds up the next move, in all namespaces. `--auto` is stored in \
 the ConfigMap
-`h9s-rebalance` in `kube-system`.
+`h9s-rebalance` in `kube-system`; `--auto off` deletes it.
 """
 _BACKUPS = """\
 ## Backups
@@ -134,7 +137,7 @@ and changes of the replicas. Protect its key like an administrator's |
 two have less |
 | the controller manager | write most kinds, but no roles or users. Of Secrets it sees only the metadata |
 | the scheduler and the proxy | read all but Secrets and ConfigMaps, and write Events. The scheduler also \
-binds pods and volumes |
+binds pods and volumes, and deletes pods |
 | `h9s:node` | read most built-in kinds, but only the Secrets and ConfigMaps that its pods or any Ingress \
 use; write its own Node and the status of its pods; get tokens for its pods; hold the Leases of virtual \
 addresses and upgrades |

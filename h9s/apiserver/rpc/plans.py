@@ -124,8 +124,9 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
     async def _hide_from(self, caller: Identity, response: PlanResponse) -> None:
         @cache
         def may_list(group: str, name: str, namespace: str) -> bool:
-            # Findings speak of pods, too.
+            # Findings speak of pods too, and those of Ingresses of Services.
             kinds = {_KINDS.get((group, name), POD), *([POD] if namespace else [])}
+            kinds.update([_KINDS["", "Service"]] if name == "Ingress" else [])
             return all(
                 self.authorizer.allows(caller, Attributes.of_kind("list", kind, namespace)) for kind in kinds
             )

@@ -47,7 +47,7 @@ def test_it_says_why_an_important_pod_preempts_nobody():
     pod.spec.preemption_policy = "Never"
     assert "its preemptionPolicy is Never" in smallest_change(pod, state)
     pod.spec.priority = 0
-    assert "whether the PriorityClass “high” exists" in smallest_change(pod, state)
+    assert "priority 0: check the PriorityClass “high”" in smallest_change(pod, state)
 
 
 def test_a_node_names_each_constraint_once():
