@@ -82,7 +82,7 @@ def workers() -> type:
 
 @pytest.fixture
 async def client(workers, monkeypatch) -> AsyncIterator[Any]:
-    monkeypatch.setattr(server, "WorkerProcesses", workers)
+    monkeypatch.setattr(server, "WorkerProcesses", lambda **_: workers())
     async with serving() as served, served.client() as client:
         yield client
 
