@@ -38,8 +38,7 @@ def components(machine: MachineSpec) -> dict[str, Component]:
     further = {
         # There is no machine controller that leads to the gateways.
         PROXY: (f"--local-api-port={PORTS.local_api}",),
-        # Hosts have no registry, but their engines have all images. Pods that started before the DNS of their
-        # host would never use it.
-        HOWBELET: ("--allow-cached-images", "--dns-patience=60"),
+        # Hosts have no registry, but their engines have all images.
+        HOWBELET: ("--allow-cached-images",),
     }
     return {kind: one.with_options(*further.get(kind, ())) for kind, one in plan(machine).components.items()}

@@ -238,6 +238,8 @@ def _howbelet_options(machine: MachineSpec) -> tuple[str, ...]:
         *("--port", str(settings.ports.howbelet)),
         *("--runtime", settings.runtime),
         *("--pod-network", settings.pod_network),
+        # Its proxy will bring a DNS, on a busy machine late. A pod that starts earlier would never use it.
+        "--dns-patience=60",
         *(f"--node-label={name}={value}" for name, value in sorted(settings.node_labels.items())),
         *((f"--node-label={SERVER_LABEL}=true",) if machine.is_server else ()),
         *(f"--node-taint={taint}" for taint in settings.node_taints),

@@ -52,6 +52,7 @@ def test_settings_reach_the_howbelet():
     )
     assert "--node-label=zone=a" in given
     assert {"--device=serial=/dev/ttyUSB*", "--no-gpus", "--image-gc-scope=pulled"} <= set(given)
+    assert "--dns-patience=60" in given
     assert "--node-taint=gpu=yes:NoSchedule" in given
     pairs = list(itertools.pairwise(given))
     assert ("--runtime", "process") in pairs
