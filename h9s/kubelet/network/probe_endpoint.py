@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import enum
 import logging
+import math
 import socket
 import struct
 import threading
@@ -26,6 +27,9 @@ _QUESTION, _ANSWER = b"h9s?", b"h9s!"
 #: Of IP and UDP.
 _HEADER_BYTES = 28
 _LARGEST = 65535
+#: A new node's first packets often come just before a firewall lets them in. Linux sends no more than one
+#: ICMP error a second to an address.
+_RESEND_SECONDS = 1.0
 #: Options of ip(7).
 _IP_RECVERR, _IP_MTU = 11, 14
 #: sock_extended_err of ip(7), of which only the ICMP type and code matter, and the address of its sender.
@@ -123,11 +127,13 @@ class ProbeEndpoint:
 
 
 async def _ask(asking: socket.socket, address: tuple[str, int], question: bytes, seconds: float) -> bytes:
-    try:
+    """The answer; empty if none comes in time, or an ICMP error does."""
+    tries = math.ceil(seconds / _RESEND_SECONDS)
+    with contextlib.suppress(OSError):
         asking.connect(address)
-        asking.send(question)
-        async with time_limit(seconds):
-            return await asyncio.get_running_loop().sock_recv(asking, _LARGEST)
-    except OSError:
-        # A timeout, or an ICMP error.
-        return b""
+        for _ in range(tries):
+            asking.send(question)
+            with contextlib.suppress(TimeoutError):
+                async with time_limit(seconds / tries):
+                    return await asyncio.get_running_loop().sock_recv(asking, _LARGEST)
+    return b""

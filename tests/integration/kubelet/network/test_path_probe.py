@@ -143,6 +143,19 @@ async def test_each_problem_of_direct_routes_has_its_cause_and_ends_with_it(
     assert "packets of 1337 bytes pass" in (await probes.says(first, "LargePacketsLost")).message
 
 
+async def test_a_path_that_opens_after_the_first_packet_needs_no_second_round(
+    three: list[Host], new_node: NewNode, probes: Probes
+) -> None:
+    first, second = await linked(three, new_node)
+    probes.start(second)
+    await probes.says(second, "PathsWork")
+    drop(second.host, "prerouting", "ip saddr 10.244.1.0/24 udp dport 7460 counter")
+    probes.start(first, timing=ProbeTiming(answer=3600))
+    await until_in_thread(lambda: "packets 0 " not in second.host.run("nft", "list", "table", "ip", "fault"))
+    mend(second.host)
+    await probes.says(first, "PathsWork")
+
+
 async def test_a_closed_port_of_the_overlay_is_named(
     three: list[Host], new_node: NewNode, probes: Probes
 ) -> None:
