@@ -92,6 +92,10 @@ cluster's support for tokens have none until you replace them.
 _POD_NETWORK = """\
 ## The pod network
 
+The first pods of an installed machine wait up to 60 s for the cluster's DNS. A pod of the pod network that
+starts without it has the machine's name servers, and the event `MissingClusterDNS`. Replace it once the DNS
+answers.
+
 A node's condition `PodNetworkReady` is false [when pods cannot reach each
 other](../networking.md#when-pods-cannot-reach-each-other).
 

@@ -43,6 +43,11 @@ logger = logging.getLogger(__name__)
 
 #: When to write a token again after a failure. The next renewal would come after the old one has expired.
 _RETRY_SECONDS = 30.0
+_NO_DNS = PodWarning(
+    "MissingClusterDNS",
+    "the cluster's DNS does not answer on this node, so the pod gets the machine's name servers and finds no"
+    " Service by name: run `h9s doctor` there, then replace the pod",
+)
 
 E = TypeVar("E", ContainerConfigError, VolumeError)
 
@@ -128,6 +133,8 @@ class RunOptionsGenerator:
             PodWarning("NoServiceAccountToken", f"container {container.name} starts without a token: {why}")
             for why in no_token
         )
+        if self._connects and not names.server and etc_files.asks_cluster(pod):
+            warnings += (_NO_DNS,)
         return RunOptions(
             {**found.variables, **grant.enforced}, mounts, found.warnings + warnings, grant.devices
         )

@@ -4,10 +4,13 @@ import asyncio
 
 import pytest
 
-from h9s._pb import network_pb2
+from h9s._pb import core_pb2, network_pb2
 from h9s.kubelet.containers.cluster_dns import ClusterNamesWatch, answers
 from h9s.kubelet.containers.etc_files import ClusterNames
+from h9s.kubelet.containers.run_options_generator import RunOptionsGenerator
+from h9s.kubelet.volumes.volume_manager import VolumeManager
 from h9s.testing.virtual_loop import VirtualTimeLoop
+from tests.unit.kubelet.world import FakeObjects, FakeRecorder, FakeServices, NoTokens, make_pod
 
 SPEC = network_pb2.ClusterNetworkSpec(cluster_domain="cluster.example", dns_address="10.96.0.10")
 
@@ -110,3 +113,31 @@ def test_a_cluster_without_a_network_has_no_names_and_nobody_waits(tmp_path):
 def test_the_dns_is_not_probed_on_another_machine():
     assert not answers("192.0.2.1", "cluster.local")
     assert not answers("127.77.1.1", "cluster.local", port=1)
+
+
+@pytest.mark.usefixtures("in_this_thread")
+@pytest.mark.parametrize(
+    ("since", "policy", "reasons"),
+    [(300, "ClusterFirst", []), (1000, "ClusterFirst", ["MissingClusterDNS"]), (1000, "Default", [])],
+)
+def test_a_pod_that_starts_without_the_dns_it_wants_is_warned(tmp_path, since, policy, reasons):
+    async def work():
+        watch = ClusterNamesWatch(FakeNetwork(SPEC), tmp_path / "mark", timeout_seconds=60, probe=Dns(since))
+        pod = make_pod(core_pb2.Container(name="main"), dns_policy=policy)
+        generator = RunOptionsGenerator(
+            FakeObjects(),
+            VolumeManager(tmp_path, may_mount=False),
+            services=FakeServices(),
+            tokens=NoTokens(),
+            recorder=FakeRecorder(),
+            find=lambda uid: pod,
+            host_ip="192.0.2.1",
+            names=watch,
+            connects=True,
+        )
+        task = asyncio.create_task(watch.run())
+        options = await generator.generate(pod, pod.spec.containers[0], pod_ip="10.244.0.2")
+        task.cancel()
+        return [each.reason for each in options.warnings]
+
+    assert run(work) == reasons
