@@ -314,8 +314,8 @@ def _(patch: pytest.MonkeyPatch) -> None:
 def _(patch: pytest.MonkeyPatch) -> None:
     begin = Watcher.__init__
 
-    def begin_later(self: Any, *arguments: Any, after_revision: int, previous: bool) -> None:
-        begin(self, *arguments, after_revision=after_revision + 1, previous=previous)
+    def begin_later(self: Any, *arguments: Any, after_revision: int, **options: Any) -> None:
+        begin(self, *arguments, after_revision=after_revision + 1, **options)
 
     patch.setattr(Watcher, "__init__", begin_later)
 

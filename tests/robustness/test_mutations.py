@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 
@@ -28,6 +29,7 @@ def test_a_schedule_fails_without_the_rule_that(one: Mutation):
     seed, failure = first_finding(one)
     assert failure, f"{one.seeds} schedules passed without the rule that {one.name}"
     assert seed >= 0
+    assert not re.search("(Type|Attribute|Name)Error", failure), "the patch no longer fits the code"
 
 
 def test_mutations_are_tried_in_processes_of_their_own():
