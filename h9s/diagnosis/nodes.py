@@ -56,7 +56,7 @@ def of_node(node: Node, snapshot: Snapshot) -> Verdict:
             f"start the machine or mend its network, then {doctor}" if ready.status == "Unknown" else doctor
         )
         if ready.reason == components.HOWBELET_STOPPED:
-            step = f"start h9s on {name}; its pods run on, and are replaced after 5 minutes as NotReady"
+            step = f"start h9s on {name}; its pods run on, and by default are replaced after 5 minutes"
         return Verdict("error", "Not ready", _silence(ready, snapshot), step, said)
     if ready.reason == components.HOWBELET_RESTARTING:
         return Verdict("warning", "Howbelet down", ready.message, f"wait, or {doctor}", said)
