@@ -38,6 +38,11 @@ def our_classes(classes: Iterable[IngressClass], names: Collection[str]) -> set[
     return ours - foreign
 
 
+def is_ours(ingress: Ingress, classes: Iterable[IngressClass], nodes: Iterable[Node]) -> bool:
+    """Whether its class is one of howbe-ingress."""
+    return class_of(ingress) in our_classes(classes, announced_classes(nodes))
+
+
 def announced_classes(nodes: Iterable[Node]) -> set[str]:
     """The classes that these machines serve without an IngressClass object."""
     return {DEFAULT_CLASS} | {

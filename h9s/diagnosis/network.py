@@ -15,6 +15,7 @@ from h9s.api.fields import FieldRequirement
 from h9s.api.labels import Selector
 from h9s.api.objects import controller_of
 from h9s.conventions import ingress_classes
+from h9s.conventions.ingress_backends import backends_of, find_port
 from h9s.diagnosis.pending import PATIENCE_SECONDS
 from h9s.diagnosis.pods import trouble_of
 from h9s.diagnosis.readiness import no_match_hint
@@ -177,12 +178,7 @@ def of_ingress(ingress: Ingress, snapshot: Snapshot) -> Verdict:
             )
     if not snapshot.sees(Query(Service, namespace)):
         return Verdict("idle", "Unknown", "you may not see its Services")
-    backends = [spec.default_backend] * spec.HasField("default_backend")
-    backends += [path.backend for rule in spec.rules for path in rule.http.paths]
-    found = [
-        _of_backend(ingress, each, snapshot)
-        for each in {each.SerializeToString(): each for each in backends}.values()
-    ]
+    found = [_of_backend(ingress, each, snapshot) for each in backends_of(ingress)]
     for name in filter(None, (each.secret_name for each in spec.tls)):
         named = str(FieldRequirement("metadata.name", True, name))
         if secret := snapshot.get(Secret, namespace, name, fields=named):
@@ -214,12 +210,20 @@ def _of_backend(ingress: Ingress, backend: IngressBackend, snapshot: Snapshot) -
     title = f"the Service “{backend.service.name}”"
     if not (service := snapshot.get(Service, ingress.metadata.namespace, backend.service.name)):
         return Verdict("error", "No Service", f"{title} does not exist", f"create it, or {step}")
-    ports = [str(each.name if wanted.name else each.port) for each in service.spec.ports]
-    if (port := str(wanted.name or wanted.number)) not in ports and service.spec.type != "ExternalName":
+    if service.spec.type == "ExternalName":
+        if snapshot.sees(Query(IngressClass), Query(Node)) and ingress_classes.is_ours(
+            ingress, snapshot.find(IngressClass), snapshot.find(Node)
+        ):
+            cause = f"{title} has the type ExternalName, which howbe-ingress does not follow"
+            return Verdict("error", "Bad backend", cause, step).through(service)
+    elif find_port(service, wanted) is None:
+        ports = [
+            f"{(wanted.name and each.name) or each.port}/{each.protocol or 'TCP'}"
+            for each in service.spec.ports
+        ]
+        cause = f"{title} has no TCP port {wanted.name or wanted.number}"
         evidence = (f"its ports: {listed(ports, 10) or 'none'}",)
-        return Verdict("error", "Port missing", f"{title} has no port {port}", step, evidence).through(
-            service
-        )
+        return Verdict("error", "Port missing", cause, step, evidence).through(service)
     if (verdict := of_service(service, snapshot)).level == "ok":
         return _READY._replace(evidence=verdict.evidence)
     return verdict.through(service, cause=verdict.cause and f"at {title}, {verdict.cause}")

@@ -19,6 +19,7 @@ from h9s.api.cluster_network import DEFAULT_DOMAIN
 from h9s.client.informer import key_of
 from h9s.conventions.auth_urls import REQUEST_HOST, AuthUrl, allowed_auth_urls, confined_auth_problem
 from h9s.conventions.confinement import CONFINED, is_confined
+from h9s.conventions.ingress_backends import find_port
 from h9s.conventions.ingress_classes import DEFAULT_CLASS, canary_annotation, class_of, our_classes
 from h9s.ingress.annotations import NO_ANNOTATIONS, Annotations, BackendOptions, annotations_of
 from h9s.ingress.path_patterns import PatternError, literal_of, pattern_of
@@ -146,18 +147,6 @@ def rules_of(
         ingresses=tuple(key_of(one) for one in ours),
         origins=collected.origins,
     )
-
-
-def find_port(
-    service: services_pb2.Service, wanted: networking_pb2.ServiceBackendPort
-) -> services_pb2.ServicePort | None:
-    """The TCP port of a Service with this name or number."""
-    for port in service.spec.ports:
-        if port.protocol not in ("", "TCP"):
-            continue
-        if port.name == wanted.name if wanted.name else port.port == wanted.number:
-            return port
-    return None
 
 
 class _NoServiceError(Exception):

@@ -99,9 +99,7 @@ class _Reader:
         self.clock, self.rng, self._copy = copy.clock, random.Random(0), copy
 
     async def list(self, cls: ClassOrKind[M], namespace: str = "", **_: Any) -> Listing[Any]:
-        kind, view = kind_of(cls), self._copy.view
-        found = view.scan(collection_prefix(kind, namespace))
-        return Listing([decode(kind, each.value, each.mod_revision) for each in found], view.revision)
+        return Listing(self._copy.read(cls, namespace), self._copy.view.revision)
 
     async def cluster_status(self) -> cluster_pb2.ClusterStatusResponse:
         return cluster_pb2.ClusterStatusResponse(feature_level=ALL_KINDS_LEVEL)
@@ -151,6 +149,12 @@ class ClusterCopy:
     def view(self) -> View:
         """All keys, as they are now."""
         return KeyspaceView(self._groups, revision=self._revision)
+
+    def read(self, cls: ClassOrKind[M], namespace: str = "") -> list[Any]:
+        """The objects of a kind, also of one that the controllers do not cache."""
+        kind = kind_of(cls)
+        found = self.view.scan(collection_prefix(kind, namespace))
+        return [decode(kind, each.value, each.mod_revision) for each in found]
 
     def commit(self, operations: Sequence[api_pb2.Operation]) -> None:
         """As an apiserver does. Raises H9sError."""

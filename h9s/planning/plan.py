@@ -77,7 +77,7 @@ class Planner:
         keys = (from_any(each.object).metadata if each.HasField("object") else each.key for each in writes)
         namespaces = {each.namespace for each in keys}
         later = LaterPods(self._copy, self._nodes, self._workloads, namespaces)
-        routes = Routes(cluster, namespaces)
+        routes = Routes(self._copy, namespaces)
         written: list[ApiObject] = [obj for each in writes if (obj := self._make(each)) is not None]
         for gone in [each for each in written if isinstance(each, batch_pb2.CronJob)]:
             if cluster.cache.of(batch_pb2.CronJob).get(*key_of(gone)) is None:

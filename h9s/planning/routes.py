@@ -8,14 +8,16 @@ from typing import Any, NamedTuple, TypeAlias
 
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, ReplicaSet, ReplicationController, StatefulSet
 from h9s._pb.batch_pb2 import CronJob, Job
-from h9s._pb.networking_pb2 import Ingress
+from h9s._pb.networking_pb2 import Ingress, IngressClass, IngressServiceBackend
 from h9s._pb.plans_pb2 import PlanFinding
 from h9s._pb.services_pb2 import Service
 from h9s.api import pods, services
 from h9s.api.objects import Key, controller_of, key_of
 from h9s.client import operations
-from h9s.controllers.cluster import Cluster
+from h9s.conventions.ingress_backends import backends_of, find_port
+from h9s.conventions.ingress_classes import is_ours
 from h9s.conventions.pod_templates import template_of
+from h9s.planning.cluster_copy import ClusterCopy
 from h9s.presentation.plans import NOTICE, OUTAGE
 
 _Labels: TypeAlias = frozenset[tuple[str, str]]
@@ -41,8 +43,8 @@ class _Backing(NamedTuple):
 class Routes:
     """Tells what has become worse in these namespaces since it was made."""
 
-    def __init__(self, cluster: Cluster, namespaces: Collection[str]) -> None:
-        self._cluster, self._namespaces = cluster, namespaces
+    def __init__(self, copy: ClusterCopy, namespaces: Collection[str]) -> None:
+        self._copy, self._cluster, self._namespaces = copy, copy.cluster, namespaces
         self._before = {key_of(service): backing for service, backing in self._backings()}
         self._known = set(self._bad_backends())
 
@@ -90,24 +92,21 @@ class Routes:
 
     def _bad_backends(self) -> Iterator[tuple[Key, str]]:
         for ingress in self._cluster.cache.of(Ingress).items():
-            namespace, spec = ingress.metadata.namespace, ingress.spec
-            backends = (
-                spec.default_backend,
-                *(path.backend for rule in spec.rules for path in rule.http.paths),
-            )
-            wanted = {
-                (each.service.name, each.service.port.name or each.service.port.number) for each in backends
-            }
-            for name, port in sorted(wanted, key=str) if namespace in self._namespaces else ():
-                service = self._cluster.services.get(namespace, name)
-                if name and service is None:
-                    yield key_of(ingress), f"there is no Service {name}"
-                elif service and service.spec.type != "ExternalName" and not _has_port(service, port):
-                    yield key_of(ingress), f"the Service {name} has no port {port}"
+            if ingress.metadata.namespace in self._namespaces:
+                wanted = (each.service for each in backends_of(ingress) if each.HasField("service"))
+                for why in sorted({self._problem(ingress, each) for each in wanted} - {""}):
+                    yield key_of(ingress), why
 
-
-def _has_port(service: Service, port: str | int) -> bool:
-    return any(port in (each.name, each.port) for each in service.spec.ports)
+    def _problem(self, ingress: Ingress, wanted: IngressServiceBackend) -> str:
+        service = self._cluster.services.get(ingress.metadata.namespace, wanted.name)
+        if service is None:
+            return f"there is no Service {wanted.name}"
+        if service.spec.type == "ExternalName":
+            if is_ours(ingress, self._copy.read(IngressClass), self._cluster.nodes.items()):
+                return f"the Service {wanted.name} has the type ExternalName"
+        elif find_port(service, wanted.port) is None:
+            return f"the Service {wanted.name} has no TCP port {wanted.port.name or wanted.port.number}"
+        return ""
 
 
 def _finding(severity: str, obj: Service | Ingress, message: str, advice: str) -> PlanFinding:

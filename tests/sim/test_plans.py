@@ -11,6 +11,7 @@ from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Node, Pod
 from h9s.api.objects import from_object
 from h9s.api.stacks import STACK_LABEL
+from h9s.apiserver.rpc.plans import PlansService
 from h9s.client import operations
 from h9s.diagnosis.reading import Reader
 from h9s.errors import InvalidError, NotFoundError
@@ -352,6 +353,9 @@ def test_a_change_that_cuts_traffic_off_is_an_outage():
         assert await after(operations.update(service("web", "wbe"))) == {"web": "Outage NoEndpoints"}
         assert await after(operations.update(service("web", "idle"))) == {"web": "Outage NoEndpoints"}
         assert await after(operations.update(service("web", "web", 81))) == {"front": "Outage NoEndpoints"}
+        for spec in ("ports: [{port: 80, protocol: UDP}]", "type: ExternalName, externalName: web.example"):
+            unusable = make("v1 Service", "web", f"spec: {{{spec}}}")
+            assert await after(operations.update(unusable)) == {"front": "Outage NoEndpoints"}
         assert await after(operations.delete(service("web", "web"))) == {"front": "Outage NoEndpoints"}
         assert await after(operations.create(service("new", "wbe"))) == {"new": "Notice NoEndpoints"}
         assert await after(operations.update(workload("web", 0))) == {"web": "Notice Stops"}
@@ -394,3 +398,22 @@ def test_a_plan_explains_the_new_template_and_blames_no_machine_for_old_faults()
         plan = await cluster.admin.plan(without_nodes=["n1"])
         assert said(plan.losses[0]) == {}
         assert "Not ready already, and missing in each case: n3." in plan.notes
+
+
+def test_one_user_has_four_plans_under_way_at_most(monkeypatch):
+    make_plan, under_way, counts = PlansService._make, [], []
+
+    async def slowly(*arguments):
+        under_way.append(arguments)
+        counts.append(len(under_way))
+        await asyncio.sleep(1)
+        under_way.pop()
+        return await make_plan(*arguments)
+
+    monkeypatch.setattr(PlansService, "_make", slowly)
+
+    @on_cluster()
+    async def _(cluster):
+        await asyncio.gather(*(cluster.admin.plan(any_node=True) for _ in range(6)))
+
+    assert (len(counts), max(counts)) == (6, 4)

@@ -108,6 +108,18 @@ def test_a_user_plans_what_they_may_write(howbectl, run):
     assert "Forbidden" in howbectl(f"{as_paula} plan --any-node").stderr
 
 
+def test_the_plan_of_an_ingress_names_services_only_to_who_may_list_them(howbectl, run):
+    as_ines = make_user(run, "ines")
+    run("create role routes -n ines --verb=get,list,create,patch --resource=ingresses,pods")
+    run("create rolebinding routes -n ines --role=routes --user=ines")
+    backend = "spec: {defaultBackend: {service: {name: web, port: {number: 80}}}}"
+    save(make("networking.k8s.io/v1 Ingress", "front", backend, namespace="ines"))
+    assert "there is no Service web" in howbectl("plan -f f.yaml").stdout
+    hidden = howbectl(f"{as_ines} plan -f f.yaml").stdout
+    assert "objects that you may not list" in hidden
+    assert "there is no Service" not in hidden
+
+
 def test_what_a_user_may_not_list_counts_but_has_no_name(howbectl, run):
     as_nora = make_user(run, "nora", "--clusterrole=edit")
     run("create clusterrole nodes --verb=list --resource=nodes")

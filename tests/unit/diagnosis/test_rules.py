@@ -12,7 +12,7 @@ from h9s._pb.batch_pb2 import CronJob
 from h9s._pb.config_pb2 import ResourceQuota, Secret
 from h9s._pb.core_pb2 import Namespace, Node, Pod
 from h9s._pb.extensions_pb2 import CustomObject
-from h9s._pb.networking_pb2 import Ingress, NetworkPolicy
+from h9s._pb.networking_pb2 import Ingress, IngressClass, NetworkPolicy
 from h9s._pb.policy_pb2 import PodDisruptionBudget
 from h9s._pb.services_pb2 import EndpointSlice, Service
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
@@ -60,6 +60,13 @@ SLICE = made(
 )
 INGRESS = made(
     Ingress, "front", spec={"defaultBackend": {"service": {"name": "shop", "port": {"number": 80}}}}
+)
+ALIAS = made(Service, "shop", spec={"type": "ExternalName", "externalName": "shop.example"})
+OTHER_DEFAULT = made(
+    IngressClass,
+    "other",
+    metadata={"annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}},
+    spec={"controller": "example.com/other"},
 )
 DB = made(StatefulSet, "db", spec={"replicas": 1})
 TEMPLATE = {"template": {"metadata": {"labels": {"app": "web"}}}}
@@ -204,6 +211,12 @@ CASES = [
     ([made(PersistentVolumeClaim, "data", metadata=GONE), UNBOUND], "warning/.* still used by Pod new"),
     ([made(PersistentVolume, "v", status={"phase": "Failed"})], "error/.* reclaimed => read its status"),
     ([INGRESS], "error/No Service: the Service “shop” does not exist"),
+    (
+        [INGRESS, made(Service, "shop", spec={"ports": [{"port": 80, "protocol": "UDP"}]}), SLICE],
+        "error/Port missing: .* no TCP port 80",
+    ),
+    ([INGRESS, ALIAS], "error/Bad backend: .* ExternalName"),
+    ([INGRESS, ALIAS, OTHER_DEFAULT], "ok/Ready"),
     ([INGRESS, SERVICE, UNBOUND, CLAIM], "error/No endpoints: .* the StorageClass “ssd” does not exist"),
     ([made(Ingress, "front", spec={"ingressClassName": "nginx"})], "error/Not served"),
     ([INGRESS, SERVICE, SLICE], "warning/Not served: no ingress controller runs"),

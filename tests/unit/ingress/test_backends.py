@@ -1,6 +1,6 @@
 from h9s._pb import networking_pb2, services_pb2
+from h9s.conventions.ingress_backends import find_port
 from h9s.ingress.backends import Address, backend_of
-from h9s.ingress.rules import find_port
 from tests.unit.ingress.objects import endpoint, endpoint_slice, port, service
 
 

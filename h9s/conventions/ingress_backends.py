@@ -1,0 +1,24 @@
+"""Where the backends of an Ingress lead, for howbe-ingress and for those who say what it does. Pure."""
+
+from __future__ import annotations
+
+from h9s._pb.networking_pb2 import Ingress, IngressBackend, ServiceBackendPort
+from h9s._pb.services_pb2 import Service, ServicePort
+
+
+def backends_of(ingress: Ingress) -> list[IngressBackend]:
+    """Each once, the default first."""
+    spec = ingress.spec
+    backends = [spec.default_backend] if spec.HasField("default_backend") else []
+    backends += [path.backend for rule in spec.rules for path in rule.http.paths]
+    return list({each.SerializeToString(): each for each in backends}.values())
+
+
+def find_port(service: Service, wanted: ServiceBackendPort) -> ServicePort | None:
+    """The TCP port of a Service with this name or number."""
+    for port in service.spec.ports:
+        if port.protocol not in ("", "TCP"):
+            continue
+        if port.name == wanted.name if wanted.name else port.port == wanted.number:
+            return port
+    return None
