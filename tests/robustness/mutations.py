@@ -5,6 +5,7 @@ With any of them some simulated schedule must fail, or where schedules find it t
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -68,12 +69,18 @@ def applied(one: Mutation) -> Iterator[None]:
         yield
 
 
+def require_fitting_patch(failure: str) -> None:
+    """A patch that no longer fits the code fails everything, and so shows nothing."""
+    assert not re.search("(Type|Attribute|Name)Error", failure), f"the patch is out of date: {failure}"
+
+
 def first_finding(one: Mutation, *, first_seed: int = 0) -> tuple[int, str]:
     """The first schedule that fails without the rule, and how; -1 if none does."""
     with applied(one):
         for seed in range(first_seed, first_seed + one.seeds):
             failures = run_seed(seed).failures
             if failures:
+                require_fitting_patch(failures[0])
                 return seed, failures[0]
     return -1, ""
 

@@ -6,13 +6,13 @@
 from __future__ import annotations
 
 import os
-import re
 import subprocess
 import sys
 
 import pytest
 
 from tests.robustness.every_mutation import MUTATIONS, Mutation, first_finding, first_findings
+from tests.robustness.mutations import require_fitting_patch
 
 pytestmark = pytest.mark.simulated
 
@@ -29,7 +29,6 @@ def test_a_schedule_fails_without_the_rule_that(one: Mutation):
     seed, failure = first_finding(one)
     assert failure, f"{one.seeds} schedules passed without the rule that {one.name}"
     assert seed >= 0
-    assert not re.search("(Type|Attribute|Name)Error", failure), "the patch no longer fits the code"
 
 
 def test_mutations_are_tried_in_processes_of_their_own():
@@ -52,5 +51,6 @@ def run_unit_test(one: Mutation, *options: str) -> subprocess.CompletedProcess[s
 def test_a_unit_test_fails_without_the_rule_that(one: Mutation):
     done = run_unit_test(one, "-p", "tests.robustness.mutating")
     assert (done.returncode, "1 failed" in done.stdout) == (1, True), done.stdout
+    require_fitting_patch(done.stdout)
     whole = run_unit_test(one)
     assert whole.returncode == 0, whole.stdout
