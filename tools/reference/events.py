@@ -94,7 +94,7 @@ _POD_NETWORK = """\
 
 The first pods of an installed machine wait up to 60 s for the cluster's DNS. A pod of the pod network that
 starts without it has the machine's name servers, and the event `MissingClusterDNS`. Replace it once the DNS
-answers.
+answers. Where a node has no DNS on purpose, give its pods `dnsPolicy: Default`.
 
 A node's condition `PodNetworkReady` is false [when pods cannot reach each
 other](../networking.md#when-pods-cannot-reach-each-other).

@@ -46,7 +46,7 @@ _RETRY_SECONDS = 30.0
 _NO_DNS = PodWarning(
     "MissingClusterDNS",
     "the cluster's DNS does not answer on this node, so the pod gets the machine's name servers and finds no"
-    " Service by name: run `h9s doctor` there, then replace the pod",
+    " Service by name: once howbe-proxy serves the DNS there, replace the pod",
 )
 
 E = TypeVar("E", ContainerConfigError, VolumeError)
