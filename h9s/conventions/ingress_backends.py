@@ -5,6 +5,9 @@ from __future__ import annotations
 from h9s._pb.networking_pb2 import Ingress, IngressBackend, ServiceBackendPort
 from h9s._pb.services_pb2 import Service, ServicePort
 
+#: Said of a Service. Other controllers may follow it.
+NOT_FOLLOWED = "has the type ExternalName, which howbe-ingress does not follow"
+
 
 def backends_of(ingress: Ingress) -> list[IngressBackend]:
     """Each once, the default first."""

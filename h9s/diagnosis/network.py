@@ -15,7 +15,7 @@ from h9s.api.fields import FieldRequirement
 from h9s.api.labels import Selector
 from h9s.api.objects import controller_of
 from h9s.conventions import ingress_classes
-from h9s.conventions.ingress_backends import backends_of, find_port
+from h9s.conventions.ingress_backends import NOT_FOLLOWED, backends_of, find_port
 from h9s.diagnosis.pending import PATIENCE_SECONDS
 from h9s.diagnosis.pods import trouble_of
 from h9s.diagnosis.readiness import no_match_hint
@@ -211,10 +211,10 @@ def _of_backend(ingress: Ingress, backend: IngressBackend, snapshot: Snapshot) -
     if not (service := snapshot.get(Service, ingress.metadata.namespace, backend.service.name)):
         return Verdict("error", "No Service", f"{title} does not exist", f"create it, or {step}")
     if service.spec.type == "ExternalName":
-        if snapshot.sees(Query(IngressClass), Query(Node)) and ingress_classes.is_ours(
-            ingress, snapshot.find(IngressClass), snapshot.find(Node)
-        ):
-            cause = f"{title} has the type ExternalName, which howbe-ingress does not follow"
+        cause = f"{title} {NOT_FOLLOWED}"
+        if not snapshot.sees(Query(IngressClass), Query(Node)):
+            return Verdict("idle", "Unknown", f"{cause}; you may not see which controller serves it")
+        if ingress_classes.is_ours(ingress, snapshot.find(IngressClass), snapshot.find(Node)):
             return Verdict("error", "Bad backend", cause, step).through(service)
     elif find_port(service, wanted) is None:
         ports = [

@@ -324,7 +324,7 @@ class _RuleCollector:
         port = find_port(service, wanted.port)
         if port is None:
             text = wanted.port.name or wanted.port.number
-            self._problem(ingress, "MissingPort", f"service {wanted.name!r} has no port {text}")
+            self._problem(ingress, "MissingPort", f"service {wanted.name!r} has no TCP port {text}")
             return None
         return Target(ingress[0], wanted.name, port.port)
 

@@ -14,7 +14,7 @@ from h9s._pb.services_pb2 import Service
 from h9s.api import pods, services
 from h9s.api.objects import Key, controller_of, key_of
 from h9s.client import operations
-from h9s.conventions.ingress_backends import backends_of, find_port
+from h9s.conventions.ingress_backends import NOT_FOLLOWED, backends_of, find_port
 from h9s.conventions.ingress_classes import is_ours
 from h9s.conventions.pod_templates import template_of
 from h9s.planning.cluster_copy import ClusterCopy
@@ -103,7 +103,7 @@ class Routes:
             return f"there is no Service {wanted.name}"
         if service.spec.type == "ExternalName":
             if is_ours(ingress, self._copy.read(IngressClass), self._cluster.nodes.items()):
-                return f"the Service {wanted.name} has the type ExternalName"
+                return f"the Service {wanted.name} {NOT_FOLLOWED}"
         elif find_port(service, wanted.port) is None:
             return f"the Service {wanted.name} has no TCP port {wanted.port.name or wanted.port.number}"
         return ""

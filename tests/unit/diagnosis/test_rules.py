@@ -256,6 +256,11 @@ def test_the_chain_leads_to_the_cause():
     assert [each.name for each in verdict.chain] == ["shop", "new", "data"]
 
 
+def test_an_external_name_is_not_called_ready_to_who_cannot_see_the_classes():
+    verdict = diagnose(INGRESS, snapshot_of([INGRESS, ALIAS], hidden=[IngressClass]))
+    assert (verdict.label, "ExternalName" in verdict.cause) == ("Unknown", True)
+
+
 def test_without_the_nodes_the_schedulers_own_words_remain():
     objects = deployment(
         pending("1 Insufficient cpu", owner="web-1"), event("new", "n1: free 0.2", "FailedScheduling")

@@ -75,4 +75,5 @@ export const routesTo = ({ metadata }) => routesByService().get(`${metadata.name
 
 /** Whether the port that a route names is this port of its Service. */
 export const leadsTo = (route, port) =>
-  route.port.name ? route.port.name === port.name : route.port.number === port.port;
+  (port.protocol ?? "TCP") === "TCP" &&
+  (route.port.name ? route.port.name === port.name : route.port.number === port.port);

@@ -114,11 +114,13 @@ function ingressFlows(ingress) {
   const routes = routesOf(ingress);
   const flows = routes.slice(0, LIMIT).map((route) => {
     const service = cluster.get("Service", ingress.metadata.namespace, route.serviceName);
+    if (service?.spec.type === "ExternalName")
+      return flow(routeBox(route), box(text(route.serviceName), "An ExternalName: howbe-ingress answers with 503"));
     const port = service?.spec.ports?.find((each) => leadsTo(route, each));
     if (port) return flow(routeBox(route), serviceBox(service, port), destinations(service, port));
     if (cluster.isForbidden("Service"))
       return flow(routeBox(route), box(text(route.serviceName), "You may not see Services"));
-    const reason = service ? `has no port ${route.port.name ?? route.port.number}` : "does not exist";
+    const reason = service ? `has no TCP port ${route.port.name ?? route.port.number}` : "does not exist";
     return flow(routeBox(route), problem("Answered with 503", text(`Service ${route.serviceName} ${reason}`)));
   });
   if (!routes.length) return h("p", { class: "muted" }, "No rule leads to a Service.");
