@@ -131,6 +131,8 @@ class Firewalld:
         self._zones = etc / "zones"
         self._proc = proc
         self._process: Path | None = None
+        #: What `narrow` has listed, for the `apply` that follows it: each listing takes most of a second.
+        self._listed_zones: dict[tuple[str, ...], str] = {}
 
     def stamp(self) -> Hashable | None:
         """See `Firewall`."""
@@ -143,7 +145,8 @@ class Firewalld:
 
     async def narrow(self, needs: Needs) -> Needs:
         """See `Firewall`."""
-        limited = list(limited_ports(await self._run([*_PERMANENT, "--list-all-zones"])))
+        zones = self._listed_zones[_PERMANENT] = await self._run([*_PERMANENT, "--list-all-zones"])
+        limited = list(limited_ports(zones))
         if not limited:
             return needs
         saved = settings_in(await self._run([*_PERMANENT, "--list-all-policies"])).get(_INPUT, [])
@@ -215,7 +218,8 @@ class Firewalld:
         """The administrator may move them to another zone."""
         if not needs.forwarded:
             return []
-        named = _zones_of_devices(await self._run([*command, "--list-all-zones"]))
+        zones = self._listed_zones.pop(command, "") or await self._run([*command, "--list-all-zones"])
+        named = _zones_of_devices(zones)
         return [each for each in _DEVICES if each not in named]
 
     async def _remove_devices(self, command: tuple[str, ...]) -> None:

@@ -176,6 +176,16 @@ async def test_firewalld_follows_members_now_and_for_good_without_a_reload() -> 
     assert run.changes == [*(f"--permanent {each}" for each in changes), *changes]
 
 
+async def test_the_saved_zones_are_listed_once_for_each_update() -> None:
+    saved = [ZONE, ZONE.replace(" h9w-+", "")]
+    policies = {"--list-all-policies": [POLICIES], "--permanent --list-all-policies": [POLICIES]}
+    run = Commands({**policies, "--list-all-zones": [ZONE], "--permanent --list-all-zones": saved})
+    firewall = Firewalld(run)
+    for is_mended in (False, True):
+        await firewall.apply(await firewall.narrow(NEEDS))
+        assert ("--permanent --add-interface=h9w-+" in run.changes) == is_mended
+
+
 async def test_the_reload_for_new_policies_keeps_what_was_not_permanent() -> None:
     zones = [*2 * [ZONE.format(services="ssh", ports="2222/tcp")], ZONE.format(services="http ssh", ports="")]
     run = Commands(
