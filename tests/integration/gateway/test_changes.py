@@ -424,11 +424,19 @@ async def create_ingress(https, namespace):
 
 
 async def create_service(https, namespace):
-    service = {"metadata": {"name": "web"}, "spec": {"type": "ExternalName", "externalName": "web.example"}}
+    """With a ready endpoint."""
+    endpoints = {
+        "metadata": {"name": "web", "labels": {"kubernetes.io/service-name": "web"}},
+        "addressType": "IPv4",
+        "endpoints": [{"addresses": ["192.0.2.1"]}],
+        "ports": [{"port": 80}],
+    }
+    await created(https, f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices", endpoints)
+    service = {"metadata": {"name": "web"}, "spec": {"clusterIP": "None", "ports": [{"port": 80}]}}
     await created(https, f"/api/v1/namespaces/{namespace}/services", service)
 
 
-DIAGNOSED = "ingresses,services,secrets,events"
+DIAGNOSED = "ingresses,services,endpointslices,networkpolicies,secrets,events"
 
 
 async def test_diagnoses_follow_other_objects_also_after_a_resume_and_in_the_past(https):
