@@ -1,20 +1,28 @@
-"""How tests wait for a condition. On a slow machine, H9S_TEST_SLOWNESS=3 lets them wait three times as
-long. A limit that a test gives itself is a promise, and stays."""
+"""How tests wait for a condition.
+
+A time-out only ends what hangs, and grows on a slow machine: it is `TIMEOUT_SECONDS`, or `scaled(seconds)`.
+One that the test wants to run out is `expiring(seconds)`.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import inspect
-import os
 import time
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar, overload
 
+from cluster.slowness import scaled
+
 T = TypeVar("T")
 
-SLOWNESS = float(os.environ.get("H9S_TEST_SLOWNESS", "1"))
 #: How long anything may take. It promises nothing, and only ends what hangs.
-TIMEOUT_SECONDS = 150.0 * SLOWNESS
+TIMEOUT_SECONDS = scaled(150)
+
+
+def expiring(seconds: float) -> float:
+    """Mark a time-out that is meant to run out. It is the same on every machine."""
+    return seconds
 
 
 @overload

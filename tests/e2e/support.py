@@ -11,6 +11,7 @@ from tempfile import TemporaryFile
 from typing import Any
 
 from cluster.lab.laboratory import Laboratory
+from cluster.slowness import scaled
 from h9s._pb import core_pb2
 from h9s.api.pods import is_ready
 from h9s.client.client import Client
@@ -18,11 +19,11 @@ from h9s.concurrency.waiting import wait_until
 from h9s.local.bring_up import open_client
 from h9s.local.manager import LocalCluster
 from tests.forked import start_forked
-from tests.waiting import SLOWNESS, TIMEOUT_SECONDS
+from tests.waiting import TIMEOUT_SECONDS
 
 Check = Callable[[], Awaitable[str]]
 #: How long one answer may take where none must fail.
-ANSWER_SECONDS = 30.0 * SLOWNESS
+ANSWER_SECONDS = scaled(30)
 
 
 @dataclass(frozen=True)

@@ -20,6 +20,7 @@ from typing import Any
 
 import yaml
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import cluster_pb2
 from h9s.apiserver.data import data_dir
@@ -33,14 +34,13 @@ from h9s.local.layout import HOST
 from h9s.local.ports import find_base_port
 from h9s.programs.processes import ProcessRecord, start_detached, tail
 from tests.robustness.proxy import ProxiedNetwork
-from tests.waiting import SLOWNESS
 
 CLUSTER_ID = "robustness"
 FOUNDERS = ("r1", "r2", "r3")
 _PORTS_EACH = 10
 _ASK_TIMEOUT = 2.0
 #: How long replicas may take to agree or to catch up. On a busy machine everything takes its time.
-TIMEOUT_SECONDS = 180.0 * SLOWNESS
+TIMEOUT_SECONDS = scaled(180)
 _SMALL_DISK_BYTES = 512 << 20
 _SMALL_DISK_RESERVE_BYTES = 64 << 20
 _BALLAST = "ballast"

@@ -14,14 +14,14 @@ from typing import Any
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import BrowserContext, Page, expect
 
+from cluster.slowness import scaled
 from h9s.config import ClientConfig
 from h9s.gateway.resources import RESOURCES
 from h9s.local.bring_up import open_client
 from h9s.local.layout import Layout
 from tests.kubernetes.faults import run_blocking
-from tests.waiting import SLOWNESS
 
-TIMEOUT_MS = 60_000 * SLOWNESS
+TIMEOUT_MS = scaled(60_000)
 #: Markup, right-to-left text, and an override of the direction that never ends.
 HOSTILE = '<img src=x onerror=alert(1)><b id="injected">&amp;</b> שלום عالم \u202egnp.exe'
 #: As the page shows it, outside of editable fields.

@@ -25,6 +25,7 @@ from benchmarks.volumes.by_hand import (
 from benchmarks.volumes.records import CLASS_MANIFEST, claim_manifest
 from cluster.lab.bare.volume_cluster import VolumeCluster
 from cluster.lab.machines import MachineError
+from cluster.slowness import scaled
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.kubelet.replication.drbd import DISK_OPTIONS, NET_OPTIONS, RESOURCE_OPTIONS
 from h9s.kubelet.replication.handler import DENIED, GRANTED
@@ -45,7 +46,7 @@ OPTIONS = Options(
 PENDING, CONFIRMED, FAILED = "", "0", "1"
 DISCARD = "--discard-my-data"
 #: DRBD needs seconds for anything here.
-block_until = partial(waiting.block_until, seconds=25 * waiting.SLOWNESS)
+block_until = partial(waiting.block_until, seconds=scaled(25))
 
 
 class Copy(Side):
