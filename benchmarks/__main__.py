@@ -146,14 +146,13 @@ def main(
     """Measure h9s on this machine, on new clusters.
 
     store: writes, reads and watches. growth: the store with 1,000 to 300,000 objects. failover: how long
-    writes fail when the leader is killed. startup: many replicas at once, on Docker. scale: many pods at once
-    on many simulated nodes. cli: the processor time of howbectl; with --nodes and --pods, how long `why` and
-    `plan` take on such a cluster. gateway: the REST API, beside
-    Kubernetes' apiserver if its programs are there. web: the web page in Chromium, also with a large
-    recorded cluster. backup, as root: backups and restores beside plain restic; with reflinks if --data-dir
-    is on XFS or Btrfs.
+    writes fail when the leader is killed. startup: many replicas at once, on Docker; with --peer as root.
+    scale: many pods at once on many simulated nodes. cli: the processor time of howbectl; with --nodes and
+    --pods, how long `why` and `plan` take on such a cluster. gateway: the REST API, beside Kubernetes'
+    apiserver if its programs are there. web: the web page in Chromium, also with a large recorded cluster.
+    backup, as root: backups and restores beside plain restic; with reflinks if --data-dir is on XFS or Btrfs.
 
-    In a laboratory of hosts, as root: idle: what h9s takes of an idle machine, one of three servers.
+    In a laboratory of hosts, as root: idle: what h9s and Docker take of one of three idle servers.
     services: requests through services, and how quickly changes take effect. volumes: replicated volumes
     under faults, their speed and their idle cost, mostly in emulated guests.
     """
@@ -235,7 +234,7 @@ def _choose(
             return backup, run_backup(folder, backup)
         case _:
             idle = _changed(IdleSettings(), requested)
-            return idle, run_idle(idle)
+            return idle, run_idle(idle, peer=peer)
 
 
 def _changed(standard: S, requested: Mapping[str, Any]) -> S:
