@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from h9s.apiserver.nodes.node_health import NodeHealth, ProbeResult
+from h9s.kubelet.network.path_probe import ProbeTiming
 
 ALIVE = ("True", "HowbeletReady")
 RESTARTING = ("True", "HowbeletRestarting")
@@ -221,3 +222,10 @@ def test_a_node_that_shuts_down_is_not_ready_until_its_next_start():
     assert node.wait(100) == SHUTDOWN
     node.heartbeat()
     assert node.ready["n1"] == ALIVE
+
+
+def test_a_stopped_node_is_not_ready_before_the_others_report_the_path_to_it():
+    node = Observed(machine=ProbeResult.REFUSED)
+    node.heartbeat()
+    node.health.stopping("n1", now=node.now)
+    assert node.until(STOPPED) < ProbeTiming().timeout
