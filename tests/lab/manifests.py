@@ -5,11 +5,14 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from cluster.slowness import scaled
 from tests.lab.programs import SERVER
 
 IMAGE = "python:latest"
 PORT = 8080
 NODE_PORT = 30808
+#: How long a pod waits for the rest of a request.
+_TIMEOUT_SECONDS = round(scaled(120))
 
 
 def _template(app: str, version: str = "1") -> dict[str, Any]:
@@ -17,7 +20,7 @@ def _template(app: str, version: str = "1") -> dict[str, Any]:
         "name": "server",
         "image": IMAGE,
         "imagePullPolicy": "Never",
-        "command": ["python3", "-c", SERVER],
+        "command": ["python3", "-c", SERVER, str(_TIMEOUT_SECONDS)],
         "env": [
             {"name": "POD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
             {"name": "VERSION", "value": version},
@@ -51,7 +54,7 @@ def web(replicas: int, version: str = "1") -> str:
     """A Deployment with a service in front of it, for those who load it."""
     template = _template("web", version)
     # A pod that is told to stop does so as soon as everybody was answered, however long that takes.
-    template["spec"]["terminationGracePeriodSeconds"] = 120
+    template["spec"]["terminationGracePeriodSeconds"] = _TIMEOUT_SECONDS
     deployment = {
         "apiVersion": "apps/v1",
         "kind": "Deployment",

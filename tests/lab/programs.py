@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-#: Answers its name over HTTP, and to every datagram, on port 8080. Told to stop, it accepts nobody any
-#: more, and finishes what it has accepted: so whoever is led to it too late notices.
+#: SERVER TIMEOUT: answers its name over HTTP, and to every datagram, on port 8080. Told to stop, it accepts
+#: nobody any more, and finishes what it has accepted: so whoever is led to it too late notices.
 SERVER = r"""
-import os, select, signal, socket, threading
+import os, select, signal, socket, sys, threading
 
 name = os.environ.get("POD_NAME") or socket.gethostname()
 # A handler in Python would wait for the next request if the signal came just before select().
@@ -17,7 +17,7 @@ signal.signal(signal.SIGTERM, lambda *_: None)
 
 def answer(connection):
     with connection:
-        connection.settimeout(120)
+        connection.settimeout(float(sys.argv[1]))
         try:
             request = b""
             while b"\r\n\r\n" not in request and (part := connection.recv(4096)):
@@ -111,20 +111,22 @@ with ThreadPoolExecutor(16) as pool:
 print(json.dumps(dict(zip(sys.argv[2:], results))))
 """
 
-#: LOAD HOST PORT THREADS PAUSE: asks with a new connection each time, until its standard input ends. Says
-#: "begun" after the first answer, then one JSON object: how many were answered, by whom, and every failure.
+#: LOAD HOST PORT THREADS PAUSE TIMEOUT LEAST: asks with a new connection each time, until its standard input
+#: has ended and it has so many answers or a failure. Says "begun" after the first answer, then one JSON
+#: object: how many were answered, by whom, and every failure.
 LOAD = r"""
 import json, socket, sys, threading, time
 
 host, port, count, pause = sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), float(sys.argv[4])
+timeout, least = float(sys.argv[5]), int(sys.argv[6])
 ended = threading.Event()
 began = threading.Event()
 lock = threading.Lock()
-answered, problems, slowest = {}, [], 0.0
+answered, problems = {}, []
 
 
 def ask():
-    with socket.create_connection((host, port), timeout=10) as connection:
+    with socket.create_connection((host, port), timeout=timeout) as connection:
         connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
         answer = b""
         while part := connection.recv(4096):
@@ -135,16 +137,18 @@ def ask():
     return body.decode()
 
 
+def is_over():
+    with lock:
+        return ended.is_set() and (problems or sum(answered.values()) >= least)
+
+
 def work():
-    global slowest
-    while not ended.is_set():
+    while not is_over():
         begin = time.monotonic()
         try:
             name = ask()
-            took = time.monotonic() - begin
             with lock:
                 answered[name] = answered.get(name, 0) + 1
-                slowest = max(slowest, took)
             began.set()
         except OSError as error:
             with lock:
@@ -164,5 +168,5 @@ sys.stdin.read()
 ended.set()
 for thread in threads:
     thread.join()
-print(json.dumps({"answered": answered, "problems": problems, "slowest": slowest}))
+print(json.dumps({"answered": answered, "problems": problems}))
 """

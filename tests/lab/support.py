@@ -14,14 +14,19 @@ from typing import Any
 import docker
 
 from cluster.lab.laboratory import Laboratory
+from cluster.slowness import scaled
 from h9s._pb import core_pb2
 from tests.e2e.support import ANSWER_SECONDS, until
 from tests.lab.programs import LOAD, TALK
-from tests.waiting import TIMEOUT_SECONDS
+from tests.waiting import TIMEOUT_SECONDS, expiring
 
 #: The hosts that share a link; what is behind the router has tests of its own.
 NEAR = ("h1", "h2", "h3")
 FAR = "h4"
+#: How long a question waits where there may be no answer.
+_ATTEMPT_SECONDS = expiring(2)
+#: Constant load goes on until so many requests are answered, unless one fails.
+LEAST_REQUESTS = 200
 
 
 @dataclass(frozen=True)
@@ -73,7 +78,7 @@ def _heard(text: str) -> dict[str, Heard]:
 
 
 async def ask_from_pod(
-    lab: Laboratory, pod: core_pb2.Pod, targets: Iterable[str], *, timeout: float = 2.0
+    lab: Laboratory, pod: core_pb2.Pod, targets: Iterable[str], *, timeout: float = _ATTEMPT_SECONDS
 ) -> dict[str, Heard]:
     """What a pod hears at these targets, with its own files: names are asked for as the pod asks. `timeout`:
     how many seconds an answer may take."""
@@ -83,7 +88,7 @@ async def ask_from_pod(
 
 async def ask_from_host(lab: Laboratory, name: str, targets: Iterable[str]) -> dict[str, Heard]:
     """What a host hears at these targets."""
-    return _heard(await run(lab.command(name, [sys.executable, "-c", TALK, "2", *targets])))
+    return _heard(await run(lab.command(name, [sys.executable, "-c", TALK, str(_ATTEMPT_SECONDS), *targets])))
 
 
 @dataclass(frozen=True)
@@ -119,9 +124,8 @@ async def await_talk(
     *,
     hosts: Sequence[str] = (),
     timeout: float = TIMEOUT_SECONDS,
-) -> float:
-    """Wait until every one of these pods and hosts hears at every target whom it has to; gives the
-    seconds."""
+) -> None:
+    """Wait until every one of these pods and hosts hears at every target whom it has to."""
 
     async def missing() -> str:
         from_pods = await asyncio.gather(*(ask_from_pod(lab, pod, expected.at) for pod in pods))
@@ -133,7 +137,7 @@ async def await_talk(
             found += expected.missing_from(name, heard)
         return "\n".join(found)
 
-    return await until(missing, "everybody to hear everybody", timeout=timeout)
+    await until(missing, "everybody to hear everybody", timeout=timeout)
 
 
 async def check_no_failure(lab: Laboratory, pods: Sequence[core_pb2.Pod], expected: Expected) -> None:
@@ -155,7 +159,6 @@ class Load:
 
     answered: dict[str, int] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
-    slowest: float = 0.0
 
     @property
     def requests(self) -> int:
@@ -167,8 +170,14 @@ class Load:
 async def constant_load(
     lab: Laboratory, pod: core_pb2.Pod, address: str, port: int, *, threads: int = 8, pause: float = 0.02
 ) -> AsyncIterator[Load]:
-    """Ask from a pod's network, a new connection each time, as long as the block runs."""
-    words = [sys.executable, "-c", LOAD, address, str(port), str(threads), str(pause)]
+    """Ask from a pod's network, a new connection each time, at least as long as the block runs."""
+    words = [
+        sys.executable,
+        "-c",
+        LOAD,
+        address,
+        *map(str, (port, threads, pause, scaled(10), LEAST_REQUESTS)),
+    ]
     process = await asyncio.create_subprocess_exec(
         *in_pod_network(lab, pod, words), stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE
     )
@@ -182,9 +191,9 @@ async def constant_load(
         process.stdin.close()
         async with asyncio.timeout(TIMEOUT_SECONDS):
             result = json.loads(await process.stdout.read())
-        load.answered, load.problems, load.slowest = result["answered"], result["problems"], result["slowest"]
+        load.answered, load.problems = result["answered"], result["problems"]
     finally:
         if process.returncode is None:
             process.stdin.close() if process.stdin else None
-            async with asyncio.timeout(30):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 await process.wait()

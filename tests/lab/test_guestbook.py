@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from cluster.lab.laboratory import Laboratory
+from cluster.slowness import scaled
 from h9s._pb import core_pb2, meta_pb2
 from h9s.client.client import Client
 from tests.e2e.support import Howbectl, await_ready_pods, until
@@ -21,7 +22,8 @@ NAMESPACE = "guestbook"
 async def ask(lab: Laboratory, asker: core_pb2.Pod, host: str, query: dict[str, str]) -> dict[str, str]:
     """What a frontend at an address answers somebody in the cluster."""
     url = f"http://{host}/guestbook.php?{urllib.parse.urlencode(query)}"
-    program = f"import urllib.request; print(urllib.request.urlopen({url!r}, timeout=10).read().decode())"
+    opened = f"urllib.request.urlopen({url!r}, timeout={scaled(10)})"
+    program = f"import urllib.request; print({opened}.read().decode())"
     answer: dict[str, str] = json.loads(await run(in_pod_network(lab, asker, ["python3", "-c", program])))
     return answer
 

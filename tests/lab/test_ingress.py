@@ -13,6 +13,7 @@ from h9s.client.client import Client
 from tests.e2e.support import Howbectl, await_ready_pods
 from tests.lab.manifests import ingress, web
 from tests.lab.support import Expected, await_talk, constant_load
+from tests.waiting import TIMEOUT_SECONDS
 
 HOST = "h2"
 REPLICAS = 3
@@ -42,7 +43,7 @@ async def entrance(lab: Laboratory, howbectl: Howbectl, client: Client) -> Async
         await await_ready_pods(client, "app=web", 0)
     finally:
         # HAProxy ends with it.
-        assert process.stop(grace=30.0)
+        assert process.stop(grace=TIMEOUT_SECONDS)
 
 
 async def test_changes_behind_an_ingress_fail_no_request(

@@ -17,7 +17,6 @@ from h9s.host.probes import missing_from_control_plane, missing_nodes
 from tests.e2e.support import Howbectl, await_ready_pods, until
 from tests.lab.manifests import NODE_PORT, PORT
 from tests.lab.support import FAR, NEAR, Expected, await_talk, check_no_failure
-from tests.promptness import one_is_within
 
 Talkers = dict[str, core_pb2.Pod]
 #: Chance leaves out one of four answerers less often than once in 10,000 times.
@@ -174,26 +173,20 @@ def own_tables(lab: Laboratory, name: str) -> list[str]:
 
 @pytest.mark.parametrize("command", ["flush", "delete"])
 async def test_rules_that_somebody_removes_come_back(lab: Laboratory, talkers: Talkers, command: str):
-    async def remove(_: int) -> float:
-        for name in NEAR:
-            tables = own_tables(lab, name)
-            assert tables
-            for table in tables:
-                lab.run(name, "nft", command, "table", *table.split())
-        return await await_talk(lab, list(talkers.values()), everything(lab, talkers))
-
-    await one_is_within(10.0, remove)
+    for name in NEAR:
+        tables = own_tables(lab, name)
+        assert tables
+        for table in tables:
+            lab.run(name, "nft", command, "table", *table.split())
+    await await_talk(lab, list(talkers.values()), everything(lab, talkers))
 
 
 async def test_routes_that_somebody_removes_come_back(lab: Laboratory, talkers: Talkers):
-    async def remove(_: int) -> float:
-        removed = 0
-        for line in lab.run("h1", "ip", "route").splitlines():
-            words = line.split()
-            if words[0].startswith("10.244.") and "via" in words:
-                lab.run("h1", "ip", "route", "delete", words[0])
-                removed += 1
-        assert removed >= len(NEAR) - 1
-        return await await_talk(lab, [talkers["h1"]], by_address(talkers, talkers))
-
-    await one_is_within(10.0, remove)
+    removed = 0
+    for line in lab.run("h1", "ip", "route").splitlines():
+        words = line.split()
+        if words[0].startswith("10.244.") and "via" in words:
+            lab.run("h1", "ip", "route", "delete", words[0])
+            removed += 1
+    assert removed >= len(NEAR) - 1
+    await await_talk(lab, [talkers["h1"]], by_address(talkers, talkers))

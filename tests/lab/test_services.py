@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from cluster.lab.laboratory import Laboratory
+from cluster.slowness import scaled
 from h9s._pb import core_pb2, services_pb2
 from h9s.client.client import Client
 from h9s.host.layout import PROXY
@@ -29,9 +30,9 @@ Talkers = dict[str, core_pb2.Pod]
 
 #: Says half of a request, "begun", and after a line on its standard input the rest; then what it was
 #: answered.
-_SLOW = """
+_SLOW = f"""
 import socket, sys
-with socket.create_connection((sys.argv[1], int(sys.argv[2])), timeout=60) as connection:
+with socket.create_connection((sys.argv[1], int(sys.argv[2])), timeout={TIMEOUT_SECONDS}) as connection:
     connection.sendall(b"GET / HTTP/1.0\\r\\n")
     print("begun", flush=True)
     sys.stdin.readline()
@@ -194,5 +195,5 @@ async def test_a_process_leads_where_the_kernel_does_not(
         await await_talk(lab, [], Expected(dict.fromkeys(targets[1:], names)), hosts=["h2"])
         await await_talk(lab, [], Expected({targets[2]: names}), hosts=["h1"])
     finally:
-        process.stop(grace=5.0)
+        process.stop(grace=scaled(5))
         lab.start("h2", PROXY)

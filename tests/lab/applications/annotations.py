@@ -6,6 +6,7 @@ import json
 import sys
 from typing import Any
 
+from cluster.slowness import scaled
 from h9s.conventions.ingresses import NGINX_PREFIX
 from h9s.programs.processes import ProcessRecord
 from tests.e2e.support import until
@@ -24,7 +25,7 @@ address, password, cookie = sys.argv[1:]
 credentials = base64.b64encode(f"ann:{{password}}".encode()).decode()
 headers = {{"Authorization": "Basic " + credentials, "Cookie": cookie}}
 def ask():
-    connection = http.client.HTTPConnection(address, {HTTP}, timeout=20)
+    connection = http.client.HTTPConnection(address, {HTTP}, timeout={scaled(20)})
     try:
         connection.request("GET", "/old", headers=headers | {{"Host": "{NAME}.example"}})
         answer = connection.getresponse()
@@ -98,5 +99,5 @@ async def scenario(outage: Outage) -> None:
         await outage.over()
     finally:
         for process in processes:
-            process.stop(grace=10.0)
+            process.stop(grace=scaled(10))
     await howbectl.ok("delete", "namespace", NAME, "--wait=false")

@@ -7,6 +7,7 @@ import json
 import shutil
 import sys
 
+from cluster.slowness import scaled
 from h9s._pb import config_pb2
 from h9s.programs.processes import ProcessRecord
 from tests.e2e.support import until
@@ -23,12 +24,13 @@ import socket, ssl, sys, time, urllib.request
 ca, pebble, address, host = sys.argv[1:]
 root = urllib.request.urlopen(f"https://{{pebble}}/roots/0", context=ssl.create_default_context(cafile=ca))
 trust = ssl.create_default_context(cadata=root.read().decode())
-for attempts_left in reversed(range(300)):
+deadline = time.monotonic() + {scaled(30)}
+while True:
     try:
         trust.wrap_socket(socket.create_connection((address, {HTTPS})), server_hostname=host).close()
         break
     except OSError:
-        if not attempts_left:
+        if time.monotonic() > deadline:
             raise
         time.sleep(0.1)
 """
@@ -99,5 +101,5 @@ async def scenario(outage: Outage) -> None:
         assert "now 2 accounts" not in pebble.log.read_text()
     finally:
         for process in processes:
-            process.stop(grace=10.0)
+            process.stop(grace=scaled(10))
     await howbectl.ok("delete", "namespace", NAME, "--wait=false")

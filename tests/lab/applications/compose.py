@@ -9,7 +9,7 @@ from h9s._pb import core_pb2
 from h9s.api.pods import is_ready
 from tests.e2e.support import describe, until
 from tests.lab.outage import Outage
-from tests.waiting import TIMEOUT_SECONDS
+from tests.waiting import TIMEOUT_SECONDS, expiring
 
 STACK = "composed"
 FILE = """\
@@ -55,7 +55,7 @@ async def scenario(outage: Outage) -> None:
     howbectl = outage.howbectl
 
     async def fetch(service: str, url: str) -> str:
-        command = ("timeout", "2", "wget", "-qO-", url)
+        command = ("timeout", str(expiring(2)), "wget", "-qO-", url)
         return (await howbectl.run("exec", "-n", STACK, await pod_of(service), "--", *command)).out
 
     async def pods(service: str) -> list[core_pb2.Pod]:

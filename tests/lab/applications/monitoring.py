@@ -9,16 +9,17 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
+from cluster.slowness import scaled
 from tests.e2e.support import until
 from tests.lab.outage import Outage
 from tests.lab.support import run
 
 EXAMPLE = Path(__file__).resolve().parents[3] / "cluster" / "examples" / "monitoring"
 #: Prints nothing while the Service still leads to the lost machine.
-GET = """\
+GET = f"""\
 import sys, urllib.request
 try:
-    print(urllib.request.urlopen(sys.argv[1], timeout=3).read().decode())
+    print(urllib.request.urlopen(sys.argv[1], timeout={scaled(3)}).read().decode())
 except OSError as error:
     print(error, file=sys.stderr)
 """

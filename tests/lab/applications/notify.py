@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 from cluster.lab.laboratory import Laboratory
+from cluster.slowness import scaled
 from h9s.programs.processes import ProcessRecord
 from tests.e2e.support import Howbectl, until
 from tests.lab.outage import Outage
@@ -83,5 +84,5 @@ async def scenario(outage: Outage) -> None:
         await told(outage.victim, "firing", "resolved")
     finally:
         for process in processes:
-            process.stop(grace=1.0)
+            process.stop(grace=scaled(1))
     await howbectl.ok("delete", "namespace", "notified", "--wait=false")

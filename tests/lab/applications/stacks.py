@@ -7,6 +7,7 @@ import asyncio
 from pathlib import Path
 
 from cluster.lab.laboratory import Laboratory
+from cluster.slowness import scaled
 from tests.e2e.support import until
 from tests.lab.outage import Outage
 from tests.lab.support import run
@@ -57,7 +58,7 @@ async def _ask(lab: Laboratory, host: str, vote: str = "") -> str:
     """Return the poll's answer at a host's address, or why there is none."""
     body = f"Content-Length: {len(vote)}\r\n\r\n{vote}"
     try:
-        async with asyncio.timeout(3):
+        async with asyncio.timeout(scaled(3)):
             reader, writer = await asyncio.open_connection(lab.topology.host(host).address, PORT)
             try:
                 writer.write(f"{'POST' if vote else 'GET'} / HTTP/1.0\r\n{body}".encode())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 from cluster.lab.bare.laboratory import BareLaboratory
+from cluster.slowness import scaled
 
 _DEFINITION = """
 apiVersion: apiextensions.k8s.io/v1
@@ -34,7 +35,7 @@ _LIST_SIZES = """
 import http.client, ssl, sys
 host, token, authority = sys.stdin.read().split("\\n", 2)
 tls = ssl.create_default_context(cadata=authority)
-connection = http.client.HTTPSConnection(host, context=tls, timeout=30)
+connection = http.client.HTTPSConnection(host, context=tls, timeout=float(sys.argv[1]))
 connection.request("GET", "/apis/example.com/v1/sizes", headers={"Authorization": f"Bearer {token}"})
 print(connection.getresponse().read().decode())
 """
@@ -47,11 +48,12 @@ def use_custom_kind_with_a_pods_token(lab: BareLaboratory, *, server: str, workl
     assert "must be positive" in lab.run(server, *apply, text=_SIZE % 0)
     assert "created" in lab.run(server, *apply, text=_SIZE % 1)
     in_pod = lab.run(server, "howbectl", "exec", workload, "--", "sh", "-c", _IN_POD)
-    assert json.loads(lab.run(server, "python3", "-c", _LIST_SIZES, text=in_pod))["code"] == 403
+    list_sizes = ("python3", "-c", _LIST_SIZES, str(scaled(30)))
+    assert json.loads(lab.run(server, *list_sizes, text=in_pod))["code"] == 403
     lab.run(
         server, "howbectl", "create", "clusterrole", "sizes", "--verb=list", "--resource=sizes.example.com"
     )
     binding = ("sizes", "--clusterrole=sizes", "--serviceaccount=default:default")
     lab.run(server, "howbectl", "create", "clusterrolebinding", *binding)
-    listed = json.loads(lab.run(server, "python3", "-c", _LIST_SIZES, text=in_pod))
+    listed = json.loads(lab.run(server, *list_sizes, text=in_pod))
     assert [each["value"] for each in listed["items"]] == [1]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cluster.lab.bare.laboratory import BareLaboratory
-from tests.waiting import block_until
+from tests.waiting import block_until, expiring
 
 #: No registry has such a name.
 IMAGE = "loaded.invalid/notes:1"
@@ -59,5 +59,5 @@ WHOLE = "image claim folder\n"
 
 def await_answer(lab: BareLaboratory, host: str, port: int = 30080) -> str:
     """What the pod found when it started."""
-    ask = f"curl --silent --max-time 2 {lab.address(host)}:{port} || true"
+    ask = f"curl --silent --max-time {expiring(2)} {lab.address(host)}:{port} || true"
     return block_until(lambda: lab.run(host, "sh", "-c", ask))

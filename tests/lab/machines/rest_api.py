@@ -10,7 +10,8 @@ import sys
 import yaml
 
 from cluster.lab.bare.laboratory import BareLaboratory
-from h9s.concurrency.waiting import wait_until
+from cluster.slowness import scaled
+from tests.e2e.support import until
 
 _LIST_NODES = """
 import base64, http.client, json, os, ssl, sys
@@ -37,14 +38,16 @@ def roots_kubeconfig(lab: BareLaboratory, name: str) -> str:
 async def nodes_seen_on(lab: BareLaboratory, name: str, kubeconfig: str) -> list[str]:
     """The names of the nodes, at the first attempt."""
     text = json.dumps(yaml.safe_load(kubeconfig))
-    return (await asyncio.to_thread(lab.run, name, "python3", "-c", _LIST_NODES, "30", text=text)).split()
+    command = ("python3", "-c", _LIST_NODES, str(scaled(30)))
+    return (await asyncio.to_thread(lab.run, name, *command, text=text)).split()
 
 
-async def await_rest_api(kubeconfig: str) -> float:
-    """Wait until this machine gets the nodes; return the seconds that it took."""
-    command, text = [sys.executable, "-c", _LIST_NODES, "3"], json.dumps(yaml.safe_load(kubeconfig))
+async def await_rest_api(kubeconfig: str) -> None:
+    """Wait until this machine gets the nodes."""
+    command = [sys.executable, "-c", _LIST_NODES, str(scaled(3))]
+    text = json.dumps(yaml.safe_load(kubeconfig))
 
     def missing() -> str:
         return subprocess.run(command, input=text, capture_output=True, text=True, check=False).stderr
 
-    return await wait_until(lambda: asyncio.to_thread(missing), what="the REST API", timeout=60, interval=0.5)
+    await until(lambda: asyncio.to_thread(missing), "the REST API", interval=0.5)

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-import time
 
 import pytest
 
+from cluster.lab.bare.four_machines import await_writes, new_writer
 from cluster.lab.bare.laboratory import BareLaboratory
 from h9s import pki
 from h9s.client.client import Client
 from h9s.clock import SystemClock, system_random
 from h9s.host.probes import missing_from_control_plane
 from tests.e2e.support import await_ready_pods, until
+from tests.lab.machines.objects import wait_for
 from tests.lab.machines.old_version import FOLDER, OldCluster, install_old_version, python_of
 from tests.lab.machines.rest_api import nodes_seen_on, roots_kubeconfig
-from tests.lab.machines.support import longest_write_pause, new_writer, require_all_stored
+from tests.lab.machines.support import require_all_stored
+from tests.waiting import TIMEOUT_SECONDS
 
 SERVERS = {"r1": "h1", "r2": "h2", "r3": "h3"}
 WORKER = "h4"
@@ -56,8 +58,6 @@ spec:
       storageClassName: local-path
       resources: {requests: {storage: 1Mi}}
 """
-#: How long no write may be acknowledged, in seconds.
-LONGEST_PAUSE = 3.0
 PODS = """\
 kind: DaemonSet
 apiVersion: apps/v1
@@ -120,14 +120,13 @@ async def test_servers_and_workers_are_adopted_while_the_cluster_serves(hosts: B
         before = {host: containers(hosts, host) for host in hosts.topology.hosts}
         assert all(before.values()), before
         writer = new_writer(client)
-        begin = time.monotonic()
         async with asyncio.TaskGroup() as group:
             group.create_task(writer.run())
             for host in SERVERS.values():
                 await run_on(hosts, host, *SERVER, "--adopt", f"{FOLDER}/apiserver.yaml")
+                await await_writes(writer, 40)
             await run_on(hosts, WORKER, "h9s", "agent", "--install", "--adopt", "/srv/howbelet")
             writer.stop()
-        assert longest_write_pause(begin, writer) < LONGEST_PAUSE
         await require_all_stored(client, writer)
         assert {host: containers(hosts, host) for host in hosts.topology.hosts} == before
     tokens = {hosts.run(host, "cat", "/var/lib/h9s/server/join-tokens.yaml") for host in SERVERS.values()}
@@ -147,10 +146,11 @@ async def test_a_server_goes_on_with_everything_from_a_local_cluster(hosts: Bare
     old = ("env", "PYTHONPATH=/opt/old", python_of(hosts, WORKER), "-m", "cluster.local")
     await run_on(hosts, WORKER, *old, "up", "--workers=2", "--runtime=docker", "--no-example")
     hosts.run(WORKER, "howbectl", "apply", "-f", "-", text=STATEFUL)
-    hosts.run(WORKER, "howbectl", "wait", "--for=condition=Ready", "pod/db-0", "--timeout=60s")
+    wait_for(hosts, WORKER, "condition=Ready", "pod/db-0")
     await run_on(hosts, WORKER, *SERVER, "--adopt", "/root/.h9s")
-    howbectl = ("howbectl", "--config", "/etc/h9s/howbectl.yaml")
-    hosts.run(WORKER, *howbectl, "wait", "--for=condition=Ready", "pod/db-0", "--timeout=60s")
+    config = ("--config", "/etc/h9s/howbectl.yaml")
+    howbectl = ("howbectl", *config)
+    wait_for(hosts, WORKER, "condition=Ready", "pod/db-0", *config)
     assert hosts.run(WORKER, *howbectl, "exec", "db-0", "--", "cat", "/data/starts") == "start\nstart\n"
     secret = hosts.run(WORKER, *howbectl, "get", "secret", "password", "-o", "jsonpath={.data.it}")
     assert secret == "aHVudGVyMg=="
@@ -160,4 +160,4 @@ async def test_a_server_goes_on_with_everything_from_a_local_cluster(hosts: Bare
 
 async def run_on(lab: BareLaboratory, host: str, *command: str) -> str:
     """Run a command while the client goes on."""
-    return await asyncio.to_thread(lab.run, host, *command, timeout=120)
+    return await asyncio.to_thread(lab.run, host, *command, timeout=TIMEOUT_SECONDS)

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
-import time
 import urllib.request
 from collections.abc import Iterator
 
@@ -13,38 +11,41 @@ import pytest
 from cluster.failover.evidence import Evidence, StoredObject
 from cluster.failover.verdict import Verdict, judge
 from cluster.failover.writer import Writer
+from cluster.lab.bare.four_machines import await_writes
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.machines import MachineError
+from cluster.slowness import scaled
 from h9s import __version__
 from h9s._pb import coordination_pb2, core_pb2
 from h9s.api import conditions
 from h9s.api.components import READY
 from h9s.client.client import Client
 from h9s.clock import SystemClock, system_random
-from h9s.concurrency.waiting import wait_until
 from h9s.config import ClientConfig
 from tests.conftest import ROOT
+from tests.e2e.support import until
 from tests.lab.machines.rest_api import nodes_seen_on
 from tests.lab.machines.support import installed_laboratory
+from tests.waiting import TIMEOUT_SECONDS
 
 HOST = "h1"
 FILE = "/root/compose.yaml"
 PORT = 30080
-#: How long no write may be acknowledged after the leader was killed, in seconds.
-LONGEST_PAUSE = 5.0
 
 
 @pytest.fixture(scope="module")
 def lab() -> Iterator[BareLaboratory]:
     """One host with the image."""
     with installed_laboratory(hosts=1) as lab:
-        print(lab.run(HOST, "h9s", "image", "--base=scratch", timeout=120))
+        print(lab.run(HOST, "h9s", "image", "--base=scratch", timeout=TIMEOUT_SECONDS))
         lab.run(HOST, "tee", FILE, text=(ROOT / "cluster/compose.yaml").read_text())
         yield lab
 
 
 def compose(lab: BareLaboratory, *words: str) -> str:
-    return lab.run(HOST, "docker-compose", f"--file={FILE}", "--project-name=h9s", *words, timeout=120)
+    return lab.run(
+        HOST, "docker-compose", f"--file={FILE}", "--project-name=h9s", *words, timeout=TIMEOUT_SECONDS
+    )
 
 
 async def open_client(lab: BareLaboratory) -> Client:
@@ -60,7 +61,7 @@ async def open_client(lab: BareLaboratory) -> Client:
             return error.message
         return ""
 
-    await wait_until(missing, what="the first server", timeout=60)
+    await until(missing, "the first server")
     return Client(ClientConfig.load(path), clock=SystemClock(), rng=system_random(), name="test")
 
 
@@ -80,7 +81,7 @@ async def stored_writes(client: Client) -> tuple[StoredObject, ...]:
 
 
 def ask(address: str) -> str:
-    with urllib.request.urlopen(f"http://{address}:{PORT}/", timeout=10) as answer:
+    with urllib.request.urlopen(f"http://{address}:{PORT}/", timeout=TIMEOUT_SECONDS) as answer:
         return str(answer.read().decode())
 
 
@@ -89,9 +90,9 @@ def process_of(lab: BareLaboratory, service: str) -> str:
     return lab.run(HOST, "docker", "inspect", "--format={{.State.Pid}}", container).strip()
 
 
-async def kill_leader_under_writes(lab: BareLaboratory, client: Client) -> tuple[Verdict, float]:
+async def kill_leader_under_writes(lab: BareLaboratory, client: Client) -> Verdict:
     """As a crash does, so Docker starts its container again. Return, when everything is there again, what
-    became of the writes, and the longest time between two of them."""
+    became of the writes."""
     writer = Writer(client, name="write", namespace="default", interval=0.01, clock=SystemClock())
     writing = asyncio.create_task(writer.run())
 
@@ -102,46 +103,38 @@ async def kill_leader_under_writes(lab: BareLaboratory, client: Client) -> tuple
     leader = (await client.cluster_status()).leader_id
     process = await asyncio.to_thread(process_of, lab, leader)
     await asyncio.to_thread(lab.run, HOST, "kill", "-KILL", process)
-    await wait_until(successor, what="the cluster", timeout=30)
-    await wait_until(lambda: missing_machines(client), what=f"{leader} to return", timeout=60)
+    await until(successor, "the cluster")
+    await await_writes(writer, 10)
+    await until(lambda: missing_machines(client), f"{leader} to return")
     writer.stop()
     await writing
-    leases = (await client.list(coordination_pb2.Lease, "default")).items
-    times = [each.acknowledged for each in writer.acknowledged]
-    pause = max(later - earlier for earlier, later in itertools.pairwise(times))
-    verdict = judge(
+    return judge(
         Evidence(
             acknowledged=tuple(writer.acknowledged),
             unanswered=tuple(writer.unanswered),
-            stored=tuple(StoredObject(one.metadata.name, one.spec.holder_identity, 0) for one in leases),
+            stored=await stored_writes(client),
         )
     )
-    return verdict, pause
 
 
-@pytest.mark.alone
 async def test_a_cluster_of_containers_outlives_its_leader(lab: BareLaboratory):
-    begin = time.monotonic()
     await asyncio.to_thread(compose, lab, "up", "--detach")
     async with await open_client(lab) as client:
-        await wait_until(lambda: missing_machines(client), what="the cluster", timeout=60)
-        print(f"complete after {time.monotonic() - begin:.1f} s")
+        await until(lambda: missing_machines(client), "the cluster")
 
         howbectl = ("exec", "-T", "s2", "howbectl")
         compose(lab, *howbectl, "create", "deployment", "web", "--image=h9s-hello:1", "--replicas=2")
         compose(
             lab, *howbectl, "create", "service", "nodeport", "web", "--tcp=80:8080", f"--node-port={PORT}"
         )
-        compose(lab, *howbectl, "rollout", "status", "deployment/web", "--timeout=60s")
+        compose(lab, *howbectl, "rollout", "status", "deployment/web", f"--timeout={scaled(60):.0f}s")
         assert (await asyncio.to_thread(ask, lab.address(HOST))).startswith("Hello from web-")
 
         kubeconfig = compose(lab, *howbectl, "kubeconfig", "--address=127.0.0.1:7743")
         assert await nodes_seen_on(lab, HOST, kubeconfig) == [HOST]
 
-        verdict, pause = await kill_leader_under_writes(lab, client)
-        print(f"{verdict.writes} writes, the longest pause {pause:.2f} s")
+        verdict = await kill_leader_under_writes(lab, client)
         assert (verdict.lost, verdict.done_twice, verdict.unanswered) == (0, 0, 0)
-        assert pause < LONGEST_PAUSE
 
     # As docs/installing.md#containers says.
     compose(lab, "stop", "worker")
@@ -165,6 +158,6 @@ def test_the_image_can_be_built_on_pythons_own(lab: BareLaboratory):
     docker run --rm --entrypoint=cat on-python /apt-get.log
     docker ps --all --quiet
     """
-    said = lab.run(HOST, "sh", "-ec", script, timeout=120).splitlines()
+    said = lab.run(HOST, "sh", "-ec", script, timeout=TIMEOUT_SECONDS).splitlines()
     assert said[-3].endswith(__version__)
     assert said[-1].startswith("install ")

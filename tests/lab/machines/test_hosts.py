@@ -10,10 +10,12 @@ from cluster.lab.bare.firewalls import Firewall, disable_firewall, enable_firewa
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.lifecycle import temporary_bare_laboratory
 from cluster.lab.machines import MachineError
+from cluster.slowness import scaled
 from h9s import __version__
 from tests.conftest import ROOT
+from tests.waiting import TIMEOUT_SECONDS
 
-CURL = ("curl", "--silent", "--noproxy", "*", "--connect-timeout", "1")
+CURL = ("curl", "--silent", "--noproxy", "*", "--connect-timeout", str(scaled(1)))
 #: Each writes a line into a file when it starts and when it stops.
 UNIT = """
 [Unit]
@@ -59,8 +61,8 @@ def test_hosts_reach_each_other_by_name_and_this_machine_reaches_a_moved_address
     machines.run("h2", "ip", "address", "add", f"{address}/32", "dev", "eth0")
     machines.start_process("h2", "python3", "-m", "http.server", "--directory=/etc", "8000")
     wait = "until curl --silent --fail h2:8000/hostname; do sleep 0.05; done"
-    assert machines.run("h1", "timeout", "20", "sh", "-c", wait) == "h2\n"
-    with urllib.request.urlopen(f"http://{address}:8000/hostname", timeout=5) as answer:
+    assert machines.run("h1", "timeout", str(scaled(20)), "sh", "-c", wait) == "h2\n"
+    with urllib.request.urlopen(f"http://{address}:8000/hostname", timeout=TIMEOUT_SECONDS) as answer:
         assert answer.read() == b"h2\n"
 
 
@@ -107,7 +109,9 @@ def serve(lab: BareLaboratory, name: str, port: int) -> str:
     """Start a web server on a host; return the address of a page with the host's name."""
     lab.start_process(name, "busybox", "httpd", "-f", "-vv", "-p", str(port), "-h", "/etc")
     url = f"http://{lab.address(name)}:{port}/hostname"
-    lab.run(name, "timeout", "20", "sh", "-c", f"until curl --silent --fail {url}; do sleep 0.05; done")
+    lab.run(
+        name, "timeout", str(scaled(20)), "sh", "-c", f"until curl --silent --fail {url}; do sleep 0.05; done"
+    )
     return url
 
 

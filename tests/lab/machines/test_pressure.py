@@ -8,8 +8,11 @@ from typing import Any
 
 import pytest
 
+from cluster.lab.bare.four_machines import open_client
 from cluster.lab.bare.laboratory import BareLaboratory
-from tests.lab.machines.support import installed_laboratory, open_client
+from tests.lab.machines.objects import wait_for
+from tests.lab.machines.support import installed_laboratory
+from tests.waiting import TIMEOUT_SECONDS
 
 #: Has more memory than `cat`, so the kernel would prefer it; and its shell ends if it cannot fork.
 BYSTANDER = "dd if=/dev/zero bs=4M count=1 | sleep 999 & while echo >/memory/file; do sleep 0.2; done"
@@ -21,9 +24,9 @@ FORKS = "(while :; do sleep 999 & done); exec sleep 999"
 def lab() -> Iterator[BareLaboratory]:
     with installed_laboratory(hosts=1, disks={"h1": 3072}) as lab:
         lab.limit("h1", memory_mib=1200, processes=1600)
-        lab.run("h1", "h9s", "server", "--install", timeout=120)
+        lab.run("h1", "h9s", "server", "--install", timeout=TIMEOUT_SECONDS)
         start(lab, "bystander", BYSTANDER)
-        lab.run("h1", "howbectl", "wait", "--for=condition=Ready", "pod/bystander", "--timeout=50s")
+        wait_for(lab, "h1", "condition=Ready", "pod/bystander")
         yield lab
 
 
@@ -64,7 +67,7 @@ async def untouched(lab: BareLaboratory) -> object:
 
 
 def end_of(lab: BareLaboratory, name: str) -> Any:
-    lab.run("h1", "howbectl", "wait", "--for=jsonpath={.status.phase}=Failed", f"pod/{name}", "--timeout=40s")
+    wait_for(lab, "h1", "jsonpath={.status.phase}=Failed", f"pod/{name}")
     return get(lab, "pod", name)["status"]
 
 

@@ -3,6 +3,7 @@
 import pytest
 
 from cluster.lab.machines import MachineError
+from cluster.slowness import scaled
 from h9s.host.layout import Ports
 from tests.lab.machines.support import installed_laboratory, print_journals
 from tests.waiting import block_until
@@ -29,7 +30,7 @@ def lab():
 
 def test_it_says_so_and_leaves_the_restored_cluster_alone(lab):
     def shell(host, line, **options):
-        return lab.run(host, "sh", "-c", line, timeout=300, **options)
+        return lab.run(host, "sh", "-c", line, timeout=scaled(300), **options)
 
     def run_pod(host, name):
         shell(host, "howbectl apply -f -", text=POD.replace("NAME", name))

@@ -6,8 +6,10 @@ import asyncio
 
 import pytest
 
+from cluster.lab.bare.four_machines import open_client
+from cluster.slowness import scaled
 from tests.e2e.support import until
-from tests.lab.machines.support import installed_laboratory, open_client
+from tests.lab.machines.support import installed_laboratory
 from tests.lab.machines.traffic import Callers
 
 pytestmark = pytest.mark.slow
@@ -27,7 +29,9 @@ async def test_a_worker_outside_reaches_servers_at_their_external_addresses():
     with installed_laboratory(hosts=2, far=1, nat=True) as lab:
 
         def h9s(name: str, words: str) -> str:
-            return lab.run(name, "sh", "-c", f"H9S_TOKEN=a-token-for-the-test h9s {words}", timeout=180)
+            return lab.run(
+                name, "sh", "-c", f"H9S_TOKEN=a-token-for-the-test h9s {words}", timeout=scaled(180)
+            )
 
         private = ", ".join(map(lab.address, EXTERNAL))
         forwarded = ", ".join(f"{address} : {lab.address(name)}" for name, address in EXTERNAL.items())
@@ -44,8 +48,8 @@ async def test_a_worker_outside_reaches_servers_at_their_external_addresses():
 
         async with open_client(lab) as client:
             callers = await Callers.start(lab, client)
-            await callers.await_all_paths(timeout=60)
+            await callers.await_all_paths()
             lab.run("h1", "howbectl", "cluster", "transfer-leader", "h2")
             lab.run("h1", "howbectl", "delete", "pod", callers.pods[WORKER].metadata.name)
-            await (await Callers.start(lab, client)).await_all_paths(timeout=60)
-        await until(problems, "the doctors", timeout=60)
+            await (await Callers.start(lab, client)).await_all_paths()
+        await until(problems, "the doctors")

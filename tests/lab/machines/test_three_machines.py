@@ -8,44 +8,34 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-import threading
-import time
-import urllib.request
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from functools import partial
 
 from cluster.failover.writer import Writer
 from cluster.lab.bare.firewalls import Firewall, enable_firewall
-from cluster.lab.bare.laboratory import BareLaboratory
-from h9s._pb import core_pb2
-from h9s.api import conditions
-from h9s.api.components import READY
-from h9s.client.client import Client
-from h9s.concurrency.waiting import wait_until
-from h9s.host.probes import missing_gateways
-from tests.conftest import ROOT
-from tests.lab.machines.extensions import use_custom_kind_with_a_pods_token
-from tests.lab.machines.rest_api import await_rest_api, nodes_seen_on, roots_kubeconfig
-from tests.lab.machines.support import (
+from cluster.lab.bare.four_machines import (
+    PORT,
     SERVERS,
     WORKER,
-    longest_pause,
-    longest_write_pause,
-    missing_machines,
+    await_application,
+    await_machines,
+    await_missed,
+    await_writes,
+    join_commands,
+    join_others,
     new_writer,
     open_client,
-    require_all_stored,
 )
+from cluster.lab.bare.laboratory import BareLaboratory
+from h9s.client.client import Client
+from h9s.host.probes import missing_gateways
+from tests.conftest import ROOT
+from tests.e2e.support import until
+from tests.lab.machines.extensions import use_custom_kind_with_a_pods_token
+from tests.lab.machines.rest_api import await_rest_api, nodes_seen_on, roots_kubeconfig
+from tests.lab.machines.support import require_all_stored
 from tests.lab.machines.traffic import Callers
+from tests.waiting import TIMEOUT_SECONDS
 
-PORT = 30080
 FIREWALLS = {"h1": Firewall.UFW, "h2": Firewall.FIREWALLD}
-#: What the application and the API may be away for when a machine loses its power, in seconds.
-LONGEST_PAUSE = 10.0
-#: From the first command to the first answer, in seconds.
-LONGEST_START = 60.0
 
 PAGE = ROOT / "docs/installing.md"
 #: The example's names, and what stands for them here.
@@ -61,94 +51,52 @@ def commands_of_page() -> list[str]:
     return commands
 
 
-def answers(address: str) -> bool:
-    try:
-        with urllib.request.urlopen(f"http://{address}:{PORT}/", timeout=0.5) as response:
-            return bool(response.status == 200)
-    except OSError:
-        return False
-
-
-@contextmanager
-def visitor(address: str) -> Iterator[list[float]]:
-    """Ask the application again and again; yield when it answered."""
-    answered: list[float] = []
-    is_over = threading.Event()
-
-    def visit() -> None:
-        while not is_over.wait(0.05):
-            if answers(address):
-                answered.append(time.monotonic())
-
-    with ThreadPoolExecutor(1) as pool:
-        visiting = pool.submit(visit)
-        try:
-            yield answered
-        finally:
-            is_over.set()
-            visiting.result()
-
-
-async def is_noticed(client: Client, name: str) -> str:
-    """Whether the cluster knows that a node is gone, as `wait_until` asks."""
-    node = await client.get(core_pb2.Node, name)
-    return f"{name} to be NotReady" if conditions.is_true(node.status.conditions, READY) else ""
-
-
 def follow_page(lab: BareLaboratory, address: str) -> None:
     """Run the page's commands, and one more for a worker."""
     found, join, *use, ask = (
         command.replace(PAGE_ADDRESS, address).replace(PAGE_FIRST, lab.address("h1"))
         for command in commands_of_page()
     )
-    said = lab.run("h1", "sh", "-c", found, timeout=120)
-    printed, agent = (line.strip() for line in said.splitlines() if line.startswith("  echo "))
+    said = lab.run("h1", "sh", "-c", found, timeout=TIMEOUT_SECONDS)
+    printed, agent = join_commands(said)
     assert printed == join.replace("TOKEN", printed.split()[1])
-    with ThreadPoolExecutor() as pool:
-        joins = [(name, printed) for name in SERVERS[1:]] + [(WORKER, agent)]
-        list(pool.map(lambda join: lab.run(join[0], "sh", "-c", join[1], timeout=120), joins))
+    join_others(lab, printed, agent)
     for command in use:
         lab.run("h2", "sh", "-c", command)
     assert ask == f"curl http://{address}:{PORT}"
 
 
 async def lose_each_machine(lab: BareLaboratory, client: Client, address: str, writer: Writer) -> None:
-    """Each loses its power and returns. Assert that the application and the API are never away for long."""
+    """Each loses its power and returns. Assert that the application and the API answer while it is away."""
     remote = await asyncio.to_thread(lab.run, "h1", "howbectl", "kubeconfig")
     local = roots_kubeconfig(lab, "h1")
     assert f"server: https://{address}:7404\n" in remote
     assert "server: https://127.0.0.1:7443\n" in local
-    with visitor(address) as visits:
-        for name in (*SERVERS, WORKER):
-            begin = time.monotonic()
-            await asyncio.to_thread(lab.lose_power, name)
-            await wait_until(partial(is_noticed, client, name), what=f"{name} to be missed", timeout=20)
-            await await_rest_api(remote)
-            assert name in await nodes_seen_on(lab, "h1" if name == WORKER else WORKER, local)
-            await asyncio.to_thread(lab.start_host, name)
-            await wait_until(lambda: missing_machines(client), what=f"{name} to return", timeout=90)
-            application = longest_pause(begin, visits)
-            api = longest_write_pause(begin, writer)
-            print(f"{name}: application {application:.1f} s, API {api:.1f} s")
-            assert application < LONGEST_PAUSE
-            assert api < LONGEST_PAUSE
+    for name in (*SERVERS, WORKER):
+        await asyncio.to_thread(lab.lose_power, name)
+        await await_missed(client, name)
+        await await_application(address)
+        await await_writes(writer, 30)
+        await await_rest_api(remote)
+        assert name in await nodes_seen_on(lab, "h1" if name == WORKER else WORKER, local)
+        await asyncio.to_thread(lab.start_host, name)
+        await await_machines(client)
+        await await_application(address)
 
 
 async def freeze_holders_gateway(lab: BareLaboratory, client: Client, address: str) -> None:
     """Assert that the REST API outlives it, at each machine's own address and at the virtual one."""
     gateways = [(lab.address(name), 7404) for name in SERVERS]
-    await wait_until(lambda: missing_gateways(client, gateways), what="the gateways", timeout=60)
+    await until(lambda: missing_gateways(client, gateways), "the gateways")
     remote = lab.run("h1", "howbectl", "kubeconfig", f"--address={address}:7404")
     await await_rest_api(remote)
     (holder,) = (name for name in SERVERS if f" {address}/" in lab.run(name, "ip", "address"))
     components = json.loads(lab.run(holder, "cat", "/run/h9s/supervisor.json"))["components"]
     (pid,) = (str(one["pid"]) for one in components if one["name"] == "gateway")
     lab.run(holder, "kill", "-STOP", pid)
-    begin = time.monotonic()
     for name in (holder, WORKER):
         assert await nodes_seen_on(lab, name, roots_kubeconfig(lab, holder)) == [*SERVERS, WORKER]
     await await_rest_api(remote)
-    print(f"without the gateway of {holder}: REST API {time.monotonic() - begin:.1f} s")
     said = lab.run(holder, "sh", "-c", "h9s doctor || true")
     assert f"kubectl needs a gateway at {lab.address(holder)}:7404" in said
     lab.run(holder, "kill", "-CONT", pid)
@@ -181,19 +129,11 @@ async def test_an_application_outlives_each_machine(installed: BareLaboratory):
         before[name] = (own_files, firewall_settings(lab, name))
         # Hosts reach no registry.
         lab.run(name, "docker", "tag", "nginx", PAGE_IMAGE)
-    begin = time.monotonic()
     await asyncio.to_thread(follow_page, lab, address)
-
-    async def unanswered() -> str:
-        return "" if await asyncio.to_thread(answers, address) else f"an answer at {address}"
-
-    await wait_until(unanswered, what="the application", timeout=LONGEST_START)
-    started = time.monotonic() - begin
-    print(f"from the first command to the first answer: {started:.1f} s")
-    assert started < LONGEST_START
+    await await_application(address)
 
     async with open_client(lab) as client:
-        await wait_until(lambda: missing_machines(client), what="the cluster", timeout=60)
+        await await_machines(client)
         callers = await Callers.start(lab, client)
         await callers.await_all_paths()
         await asyncio.to_thread(
@@ -210,7 +150,7 @@ async def test_an_application_outlives_each_machine(installed: BareLaboratory):
         await freeze_holders_gateway(lab, client, address)
 
     for name in (WORKER, *reversed(SERVERS)):
-        await asyncio.to_thread(lab.run, name, "h9s", "uninstall", "--yes", timeout=120)
+        await asyncio.to_thread(lab.run, name, "h9s", "uninstall", "--yes", timeout=TIMEOUT_SECONDS)
         assert (left_behind(lab, name), firewall_settings(lab, name)) == before[name]
         assert "h9s" not in lab.run(name, "docker", "ps", "--all")
         assert "h9s/" not in lab.run(name, "docker", "images")

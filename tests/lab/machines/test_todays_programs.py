@@ -9,9 +9,12 @@ from typing import Any
 import pytest
 
 from cluster.lab.bare.laboratory import BareLaboratory
+from cluster.slowness import scaled
 from tests.backup_targets import PASSWORD, quick_target
 from tests.lab.machines import notes
+from tests.lab.machines.objects import wait_for
 from tests.lab.machines.support import installed_laboratory
+from tests.waiting import TIMEOUT_SECONDS
 
 HOST = "h1"
 GPU = "GPU-5f0c"
@@ -43,10 +46,10 @@ systemctl restart containerd docker
 @pytest.fixture(scope="module")
 def lab() -> Iterator[BareLaboratory]:
     with installed_laboratory(hosts=1) as lab:
-        lab.run(HOST, "sh", "-ec", SETUP, timeout=120)
-        lab.run(HOST, "h9s", "server", "--install", "--ingress", timeout=180)
+        lab.run(HOST, "sh", "-ec", SETUP, timeout=TIMEOUT_SECONDS)
+        lab.run(HOST, "h9s", "server", "--install", "--ingress", timeout=scaled(180))
         pods = [
-            pod("idle", "ulimit -n; echo $CAME_THROUGH; sleep 600", {"nvidia.com/gpu": 1}),
+            pod("idle", "ulimit -n; echo $CAME_THROUGH; sleep 86400", {"nvidia.com/gpu": 1}),
             pod("chatty", f"seq {LINES} | sed 's/^/{'x' * 44}/'"),
             pod(
                 "survivor",
@@ -55,7 +58,7 @@ def lab() -> Iterator[BareLaboratory]:
             ),
         ]
         lab.run(HOST, "howbectl", "apply", "-f", "-", text="\n---\n".join(map(json.dumps, pods)))
-        lab.run(HOST, "howbectl", "wait", "--for=condition=Ready", "pod/idle", "--timeout=90s", timeout=120)
+        wait_for(lab, HOST, "condition=Ready", "pod/idle")
         yield lab
 
 
@@ -71,7 +74,7 @@ def pod(name: str, script: str, limits: dict[str, Any] | None = None) -> dict[st
 
 
 def howbectl(lab: BareLaboratory, *words: str) -> str:
-    return lab.run(HOST, "howbectl", *words, timeout=120)
+    return lab.run(HOST, "howbectl", *words, timeout=TIMEOUT_SECONDS)
 
 
 def in_pod(lab: BareLaboratory, script: str) -> str:
@@ -79,7 +82,7 @@ def in_pod(lab: BareLaboratory, script: str) -> str:
 
 
 def await_success(lab: BareLaboratory, name: str) -> None:
-    howbectl(lab, "wait", "--for=jsonpath={.status.phase}=Succeeded", f"pod/{name}", "--timeout=90s")
+    wait_for(lab, HOST, "jsonpath={.status.phase}=Succeeded", f"pod/{name}")
 
 
 def test_a_container_and_its_commands_get_all_open_files_and_the_gpu_through_cdi(lab):
@@ -106,12 +109,12 @@ def test_a_short_name_is_found_though_systemd_resolved_is_a_second_late(lab):
         "until ss -Hlun src 127.0.0.53 | grep -qE '^UNCONN +[1-9]'; do sleep 0.05; done\n"
         "sleep 1; systemctl kill --signal=CONT systemd-resolved; wait $asking"
     )
-    assert "192.0.2.7" in lab.run(HOST, "sh", "-ec", stall, timeout=120)
+    assert "192.0.2.7" in lab.run(HOST, "sh", "-ec", stall, timeout=TIMEOUT_SECONDS)
 
 
 def test_a_rotated_log_is_whole(lab):
     await_success(lab, "chatty")
-    assert int(lab.run(HOST, "sh", "-c", "howbectl logs chatty | wc -l", timeout=120)) == LINES
+    assert int(lab.run(HOST, "sh", "-c", "howbectl logs chatty | wc -l", timeout=TIMEOUT_SECONDS)) == LINES
 
 
 def test_a_pod_that_outlives_a_killed_child_has_completed(lab):
@@ -122,9 +125,7 @@ def test_a_pod_that_outlives_a_killed_child_has_completed(lab):
 
 def test_ingresses_return_on_both_families_when_port_80_is_free_again(lab):
     def await_condition(status: str) -> None:
-        howbectl(
-            lab, "wait", f"--for=condition=IngressControllerReady={status}", f"node/{HOST}", "--timeout=60s"
-        )
+        wait_for(lab, HOST, f"condition=IngressControllerReady={status}", f"node/{HOST}")
 
     await_condition("True")
     # The other program takes the port in the second before HAProxy is started again.
@@ -149,7 +150,7 @@ def test_a_backup_on_a_target_brings_all_back_before_a_pod_starts(lab: BareLabor
     """The last test: it replaces the cluster. test_backups.py has the whole story."""
 
     def shell(script: str, text: str = "") -> str:
-        return lab.run(HOST, "sh", "-ec", script, text=text, timeout=300)
+        return lab.run(HOST, "sh", "-ec", script, text=text, timeout=scaled(300))
 
     quick_target(lab.machine(HOST).path("/mnt/target"))
     target = "/mnt/target --password-file /root/pw"

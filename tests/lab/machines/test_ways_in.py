@@ -17,11 +17,13 @@ from cluster.lab.machines import MachineError
 from h9s.concurrency.waiting import wait_until
 from tests.conftest import ROOT
 from tests.lab.machines.support import installed_laboratory
-from tests.waiting import TIMEOUT_SECONDS
+from tests.waiting import TIMEOUT_SECONDS, expiring
 
 #: The columns of the manual's table.
 HOSTS = {"no firewall": "h1", "ufw": "h2", "firewalld": "h3"}
 BEHIND_NAT = "h4"
+#: How many seconds a request waits where there may be no answer.
+ATTEMPT = str(expiring(2))
 APPLICATION = """
 apiVersion: apps/v1
 kind: DaemonSet
@@ -93,9 +95,9 @@ def routed(lab: BareLaboratory, name: str) -> Iterator[None]:
 def answers(lab: BareLaboratory, target: str) -> bool:
     try:
         if target.endswith(":53"):
-            lab.neighbour.run(["timeout", "2", "bash", "-c", f"</dev/tcp/{target.replace(':', '/')}"])
+            lab.neighbour.run(["timeout", ATTEMPT, "bash", "-c", f"</dev/tcp/{target.replace(':', '/')}"])
         else:
-            lab.neighbour.run(["curl", "--fail", "--silent", "--noproxy", "*", "--max-time", "2", target])
+            lab.neighbour.run(["curl", "--fail", "--silent", "--noproxy", "*", "--max-time", ATTEMPT, target])
     except MachineError:
         return False
     return True
@@ -149,7 +151,7 @@ async def require_all_reach_all(lab: BareLaboratory, count: int) -> None:
     await eventually("the pods", lambda: len(pods(lab)) != count)
     found = pods(lab).values()
     targets = " ".join([*(f"{address}:8080" for _, address in found), "web:8001"])
-    script = f"for to in {targets}; do timeout 3 wget -qO- $to >/dev/null || echo $to; done"
+    script = f"for to in {targets}; do timeout {expiring(3)} wget -qO- $to >/dev/null || echo $to; done"
     for name, _ in found:
         command = ("howbectl", "exec", name, "--", "sh", "-c", script)
         await eventually(f"what {name} reaches", lambda command=command: lab.run("h1", *command))
@@ -162,11 +164,18 @@ def set_network(lab: BareLaboratory, **spec: object) -> None:
 
 async def test_only_what_is_published_answers_also_over_wireguard_with_a_worker_behind_nat(lab):
     with ThreadPoolExecutor() as pool:
-        founded = pool.submit(lab.run, "h1", "h9s", "server", "--install", "--ingress", timeout=120)
+        founded = pool.submit(
+            lab.run, "h1", "h9s", "server", "--install", "--ingress", timeout=TIMEOUT_SECONDS
+        )
         list(pool.map(enable_firewall, [lab] * 2, ("h2", "h3"), (Firewall.UFW, Firewall.FIREWALLD)))
         *_, join = (line.strip() for line in founded.result().splitlines() if line.startswith("  echo "))
         join = join.removesuffix(" --ingress")
-        list(pool.map(lambda name: lab.run(name, "sh", "-c", f"{join} --ingress", timeout=120), ("h2", "h3")))
+        list(
+            pool.map(
+                lambda name: lab.run(name, "sh", "-c", f"{join} --ingress", timeout=TIMEOUT_SECONDS),
+                ("h2", "h3"),
+            )
+        )
     lab.run("h1", "howbectl", "apply", "-f", "-", text=APPLICATION)
     await require_all_reach_all(lab, 3)
     await require_table(lab)
@@ -181,7 +190,7 @@ async def test_only_what_is_published_answers_also_over_wireguard_with_a_worker_
         )
 
     set_network(lab, transport="wireguard", trustedNetworks=None)
-    await asyncio.to_thread(lab.run, BEHIND_NAT, "sh", "-c", join, timeout=120)
+    await asyncio.to_thread(lab.run, BEHIND_NAT, "sh", "-c", join, timeout=TIMEOUT_SECONDS)
     await require_all_reach_all(lab, 4)
     await require_table(lab)
 
@@ -189,7 +198,7 @@ async def test_only_what_is_published_answers_also_over_wireguard_with_a_worker_
     assert lab.run("h1", "howbectl", "logs", name).strip() == name
     assert lab.run("h1", "howbectl", "exec", name, "--", "cat", "/sys/class/net/eth0/mtu").strip() == "1420"
     load = "docker tag busybox moved:1 && docker save moved:1 | howbectl image load -"
-    await asyncio.to_thread(lab.run, "h1", "sh", "-c", load, timeout=120)
+    await asyncio.to_thread(lab.run, "h1", "sh", "-c", load, timeout=TIMEOUT_SECONDS)
     await eventually("the image", lambda: not lab.run(BEHIND_NAT, "docker", "images", "--quiet", "moved:1"))
     for host in lab.topology.hosts:
         await eventually(f"the doctor of {host}", lambda host=host: not lab.run(host, "h9s", "doctor"))
@@ -206,10 +215,10 @@ async def test_only_what_is_published_answers_also_over_wireguard_with_a_worker_
     lab.lose_power("h1")
     lab.lose_power(BEHIND_NAT)
     await asyncio.to_thread(lab.start_host, BEHIND_NAT)
-    ask = ("curl", "--fail", "--silent", "--max-time", "2", f"{other}:8080")
+    ask = ("curl", "--fail", "--silent", "--max-time", ATTEMPT, f"{other}:8080")
     await eventually("the tunnel", lambda: not lab.run(BEHIND_NAT, *ask))
 
-    await asyncio.to_thread(lab.run, BEHIND_NAT, "h9s", "uninstall", "--yes", timeout=120)
+    await asyncio.to_thread(lab.run, BEHIND_NAT, "h9s", "uninstall", "--yes", timeout=TIMEOUT_SECONDS)
     left = lab.run(BEHIND_NAT, "sh", "-c", "ip link; ip rule; nft list ruleset; ls /sys/fs/cgroup/*/")
     assert not re.search("h9[svwp]", left)
     assert "8473" not in left

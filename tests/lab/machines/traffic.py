@@ -7,20 +7,21 @@ from collections.abc import Iterable
 
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.machines import MachineError
+from cluster.slowness import scaled
 from h9s._pb import core_pb2, services_pb2
 from h9s.client.client import Client
 from tests.e2e.support import await_ready_pods, until
-from tests.waiting import TIMEOUT_SECONDS
+from tests.waiting import TIMEOUT_SECONDS, expiring
 
 #: The page fills several packets. A pod keeps calling the addresses in /targets, and notes the results.
-_CALLERS = """\
+_CALLERS = f"""\
 kind: DaemonSet
 apiVersion: apps/v1
-metadata: {name: caller}
+metadata: {{name: caller}}
 spec:
-  selector: {matchLabels: {app: caller}}
+  selector: {{matchLabels: {{app: caller}}}}
   template:
-    metadata: {labels: {app: caller}}
+    metadata: {{labels: {{app: caller}}}}
     spec:
       terminationGracePeriodSeconds: 1
       containers:
@@ -35,16 +36,19 @@ spec:
           until [ -e /targets ]; do sleep 2; done
           while sleep 0.5; do
             for target in $(cat /targets); do
-              timeout 5 wget -qO- "http://$target/" | cmp -s - /www/index.html && echo ok || echo "$target"
+              timeout {scaled(5):.0f} wget -qO- "http://$target/" | cmp -s - /www/index.html &&
+                echo ok || echo "$target"
             done
           done >/calls
 ---
 kind: Service
 apiVersion: v1
-metadata: {name: caller}
-spec: {selector: {app: caller}, ports: [{port: 80}]}
+metadata: {{name: caller}}
+spec: {{selector: {{app: caller}}, ports: [{{port: 80}}]}}
 """
-_CALL = 'for to; do timeout 5 wget -qO- "http://$to/" | cmp -s - /www/index.html || echo "$to"; done'
+_CALL = f"""for to; do
+  timeout {expiring(5)} wget -qO- "http://$to/" | cmp -s - /www/index.html || echo "$to"
+done"""
 
 
 class Callers:
@@ -63,7 +67,7 @@ class Callers:
         service = await client.get(services_pb2.Service, "caller", "default")
         return cls(lab, pods, service.spec.cluster_ip)
 
-    async def await_all_paths(self, *, timeout: float = 30.0) -> None:
+    async def await_all_paths(self, *, timeout: float = TIMEOUT_SECONDS) -> None:
         """Wait until each pod reaches all pods, and the Service by its address and its name."""
 
         async def missing() -> str:
@@ -79,8 +83,19 @@ class Callers:
         """From now on, let each pod call all pods and the Service twice a second."""
         await self._in_each("sh", "-c", 'echo "$@" >/targets', "-", *self._addresses)
 
-    async def results(self) -> list[str]:
-        """Return "ok" for each such call that was answered in full, and who called whom for the others."""
+    async def results(self, *, at_least: int) -> list[str]:
+        """Wait for so many such calls. Return "ok" for each that was answered in full, and who called whom
+        for the others."""
+        found: list[str] = []
+
+        async def missing() -> str:
+            found[:] = await self._results()
+            return "" if len(found) >= at_least else f"{at_least} calls, not {found}"
+
+        await until(missing, "the callers", interval=0.5)
+        return found
+
+    async def _results(self) -> list[str]:
         calls = await self._in_each("cat", "/calls")
         return [
             line if line == "ok" else f"from {node} to {line}"
@@ -90,7 +105,9 @@ class Callers:
 
     async def _in_each(self, *command: str) -> dict[str, str]:
         def run(pod: core_pb2.Pod) -> str:
-            return self._lab.run("h1", "howbectl", "exec", pod.metadata.name, "--", *command, timeout=120)
+            return self._lab.run(
+                "h1", "howbectl", "exec", pod.metadata.name, "--", *command, timeout=TIMEOUT_SECONDS
+            )
 
         said = await asyncio.gather(*(asyncio.to_thread(run, pod) for pod in self.pods.values()))
         return dict(zip(self.pods, said, strict=True))
