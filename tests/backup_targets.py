@@ -13,6 +13,7 @@ from pathlib import Path
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.poly1305 import Poly1305
 
+from cluster.slowness import scaled
 from h9s._pb.cluster_backups_pb2 import ResticRepository
 from h9s.restic.repository import Repository
 
@@ -59,7 +60,7 @@ def _text(data: bytes) -> str:
 
 def repository_at(url, **fields):
     """As h9s opens it, with the user's password."""
-    access = ResticRepository(url=str(url), password=PASSWORD, timeout_seconds=100)
+    access = ResticRepository(url=str(url), password=PASSWORD, timeout_seconds=round(scaled(100)))
     access.MergeFrom(ResticRepository(**fields))
     return Repository(access)
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster.slowness import scaled
 from tests.kubernetes.tools import cached
 
 
@@ -19,7 +20,7 @@ def conda_forge_program(name: str, version: str) -> Path:
             pytest.skip(f"needs micromamba, to get {name} from conda-forge")
         options = ["--yes", "--quiet", "--no-deps", "--override-channels", "--channel=conda-forge"]
         command = ["micromamba", "create", *options, f"--prefix={scratch / 'prefix'}", f"{name}={version}"]
-        subprocess.run(command, check=True, stdin=subprocess.DEVNULL, timeout=600)
+        subprocess.run(command, check=True, stdin=subprocess.DEVNULL, timeout=scaled(600))
         shutil.copy(scratch / "prefix/bin" / name, folder)
 
     return cached(f"{name}-{version}", install) / name

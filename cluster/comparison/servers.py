@@ -17,9 +17,10 @@ import yaml
 
 from cluster.comparison.cases import Case
 from cluster.kubernetes_apiserver import open_session
+from cluster.slowness import scaled
 from h9s.errors import UnavailableError
 
-_TIMEOUT = aiohttp.ClientTimeout(60)
+_TIMEOUT = aiohttp.ClientTimeout(scaled(60))
 _AT_A_TIME = 32
 _NAMESPACE = "/api/v1/namespaces/$NAMESPACE"
 _CREATE = Case("create the namespace", "POST", "/api/v1/namespaces", '{"metadata": {"name": "$NAMESPACE"}}')

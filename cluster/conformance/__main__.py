@@ -17,6 +17,7 @@ from cluster.conformance.results import PASSED, is_unexpected
 from cluster.conformance.runner import RunOptions, run_tests
 from cluster.conformance.suite import CHECKOUT, prepare_suite
 from cluster.kubernetes_apiserver import kubernetes_folder
+from cluster.slowness import scaled
 from h9s import __version__
 from h9s.clock import SystemClock
 from h9s.errors import UsageError
@@ -24,6 +25,7 @@ from h9s.programs.command_line import run_command
 from h9s.programs.progress import Progress
 
 _PAGE = CHECKOUT / "docs/reference/conformance.md"
+_TEST_SECONDS = 600
 _FOLDER = click.Path(file_okay=False, path_type=Path)
 
 
@@ -38,10 +40,17 @@ _FOLDER = click.Path(file_okay=False, path_type=Path)
     help="The folder of the suite.",
 )
 @click.option("--parallel", type=click.IntRange(1), default=16, help="How many tests run at a time.")
-@click.option("--timeout", type=click.IntRange(1), default=600, help="Seconds after which a test is ended.")
+@click.option(
+    "--timeout",
+    type=click.IntRange(1),
+    show_default=f"{_TEST_SECONDS}, more on a slow machine",
+    help="Seconds after which a test is ended.",
+)
 @click.option("--logs", type=_FOLDER, show_default="a new temporary one", help="The folder for the logs.")
 @click.option("--no-page", is_flag=True, help="Leave docs/reference/conformance.md as it is.")
-def main(focus: str, source: Path, parallel: int, timeout: int, logs: Path | None, no_page: bool) -> int:
+def main(
+    focus: str, source: Path, parallel: int, timeout: int | None, logs: Path | None, no_page: bool
+) -> int:
     """Run Kubernetes' conformance tests on a new cluster, and update docs/reference/conformance.md.
 
     FOCUS is a regular expression for the names of the tests; without it all run. The exit code is 1 if a test
@@ -60,7 +69,8 @@ def main(focus: str, source: Path, parallel: int, timeout: int, logs: Path | Non
         tests = [test for test in suite.tests() if pattern.search(test)]
         if not tests:
             raise UsageError(f"no test matches {focus!r}; their names are in {suite.tests_file}")
-        options = RunOptions(logs or Path(tempfile.mkdtemp(prefix="h9s-conformance-")), parallel, timeout)
+        logs = logs or Path(tempfile.mkdtemp(prefix="h9s-conformance-"))
+        options = RunOptions(logs, parallel, timeout or scaled(_TEST_SECONDS))
         step.result = f"{len(tests)} of {len(suite.tests())} tests, logs in {options.logs}"
     begin = clock.monotonic()
     results = asyncio.run(run_tests(suite, tests, options, progress=progress))

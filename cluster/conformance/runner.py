@@ -14,6 +14,7 @@ from cluster.conformance.results import Result, result_of, result_without_runnin
 from cluster.conformance.suite import Suite
 from cluster.lab.laboratory import Laboratory
 from cluster.lab.lifecycle import LabOptions, temporary_laboratory
+from cluster.slowness import scaled
 from h9s.clock import SystemClock
 from h9s.programs.progress import Progress
 
@@ -29,7 +30,7 @@ class RunOptions:
 
     logs: Path
     parallel: int
-    timeout: int
+    timeout: float
 
     def log_file(self, test: str) -> Path:
         """Return the log of a test."""
@@ -80,7 +81,8 @@ async def _run_test(lab: Laboratory, suite: Suite, test: str, options: RunOption
         # Fewer garbage collections: each process first builds the whole suite.
         "GOGC=400",
         # On SIGINT a test deletes its namespace.
-        *("timeout", "--foreground", "--signal=INT", "--kill-after=30", str(options.timeout)),
+        *("timeout", "--foreground", "--signal=INT", f"--kill-after={scaled(30):.0f}"),
+        f"{options.timeout:.0f}",
         str(suite.programs / "e2e.test"),
         f"--ginkgo.focus={re.escape(test)}$",
         "--ginkgo.noColor",

@@ -11,6 +11,7 @@ import grpc
 import pytest
 
 from cluster.failover.writer import Writer
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import api_pb2, coordination_pb2, core_pb2, meta_pb2
 from h9s.api.objects import to_any
@@ -75,8 +76,13 @@ async def test_a_leader_that_slept_serves_no_stale_read_and_accepts_no_write(rep
         try:
             after = await client.update(lease("register", "after"))
             # These wait in the sleeper's sockets and are the first thing that it finds when it wakes.
-            reads = [asyncio.ensure_future(get(api_pb2.GetRequest(key=LEASE), timeout=20)) for _ in range(50)]
-            writes = [asyncio.ensure_future(commit(request(number), timeout=20)) for number in range(50)]
+            reads = [
+                asyncio.ensure_future(get(api_pb2.GetRequest(key=LEASE), timeout=scaled(20)))
+                for _ in range(50)
+            ]
+            writes = [
+                asyncio.ensure_future(commit(request(number), timeout=scaled(20))) for number in range(50)
+            ]
             await asyncio.sleep(begin + 10.0 - asyncio.get_running_loop().time())
         finally:
             replicas.signal(sleeper, signal.SIGCONT)
@@ -114,7 +120,7 @@ async def test_a_woken_leader_serves_fresh_reads_again(replicas: LocalCluster):
 
         async def missing() -> str:
             try:
-                answer = await get(api_pb2.GetRequest(key=LEASE), timeout=5)
+                answer = await get(api_pb2.GetRequest(key=LEASE), timeout=scaled(5))
             except grpc.aio.AioRpcError as error:
                 return f"an answer: {error.details()}"
             assert answer.object.mod_revision >= int(after.metadata.resource_version)

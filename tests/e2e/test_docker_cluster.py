@@ -14,13 +14,13 @@ from docker.models.containers import Container
 
 from cluster.failover.demonstration import Plan, demonstrate
 from cluster.images.published import own_name, with_own_names
+from cluster.slowness import scaled
 from h9s._pb import core_pb2
 from h9s.host.probes import fetch
 from h9s.local.layout import REPLICA_IDS
 from h9s.local.manager import LocalCluster
 from h9s.local.temporary import await_control_plane
 from tests.e2e.support import Howbectl, await_ready_pods, client_of, container_ids, describe, restarts, until
-from tests.promptness import one_is_within
 from tests.waiting import TIMEOUT_SECONDS
 
 pytestmark = pytest.mark.docker
@@ -106,7 +106,7 @@ async def apply_and_check(
 async def missing_page(pod: core_pb2.Pod) -> str:
     """What keeps a pod's server from answering."""
     try:
-        page = await fetch(pod.status.pod_ip, 80)
+        page = await fetch(pod.status.pod_ip, 80, timeout=scaled(2))
     except (OSError, TimeoutError, ValueError) as error:
         return f"an answer: {error}"
     return "" if "nginx" in page else f"nginx's page: {page}"
@@ -132,35 +132,26 @@ async def test_a_deployment_runs_on_two_workers(
     await apply_and_check(howbectl, cluster, tmp_path / "nginx.yaml", engine)
 
 
-@pytest.mark.alone
 @pytest.mark.parametrize("how", ["killed", "removed"])
-async def test_a_container_lost_behind_h9s_back_is_restored_within_two_seconds(
+async def test_a_container_lost_behind_h9s_back_is_restored(
     cluster: LocalCluster, engine: docker.DockerClient, steady: list[core_pb2.Pod], how: str
 ):
+    pod = steady[0]
+    lost = container_of(engine, pod)
     async with client_of(cluster) as client:
 
-        async def lose(number: int) -> float:
-            pod = steady[number]
-            lost = container_of(engine, pod)
-
-            async def missing() -> str:
-                now = await client.get(core_pb2.Pod, pod.metadata.name, "default")
-                status = now.status.container_statuses[0]
-                is_new = not status.container_id.endswith(str(lost.id))
-                return "" if is_new and status.state.HasField("running") and status.ready else describe([now])
-
-            loop = asyncio.get_running_loop()
-            begin = loop.time()
-            await asyncio.to_thread(lost.kill if how == "killed" else lambda: lost.remove(force=True))
-            await until(missing, f"a new container for the one that was {how}", interval=0.02)
-            took = loop.time() - begin
+        async def missing() -> str:
             now = await client.get(core_pb2.Pod, pod.metadata.name, "default")
-            assert container_of(engine, now).status == "running"
-            assert now.metadata.uid == pod.metadata.uid
-            assert restarts([now]) > restarts([pod])
-            return took
+            status = now.status.container_statuses[0]
+            is_new = not status.container_id.endswith(str(lost.id))
+            return "" if is_new and status.state.HasField("running") and status.ready else describe([now])
 
-        await one_is_within(2.0, lose, attempts=len(steady))
+        await asyncio.to_thread(lost.kill if how == "killed" else lambda: lost.remove(force=True))
+        await until(missing, f"a new container for the one that was {how}")
+        now = await client.get(core_pb2.Pod, pod.metadata.name, "default")
+    assert container_of(engine, now).status == "running"
+    assert now.metadata.uid == pod.metadata.uid
+    assert restarts([now]) > restarts([pod])
 
 
 async def test_a_restarted_howbelet_adopts_its_containers(

@@ -82,10 +82,13 @@ async def test_a_rolling_update_and_scaling_fail_no_request(tmp_path: Path):
                 recent = set(answers[-50:])
                 return "" if len(left) == 1 and recent == names else f"answers of {names}, not of {recent}"
 
+            async def too_few() -> str:
+                return "" if len(answers) > 500 else f"more than {len(answers)} answers"
+
             await until(others, "answers of the one pod that is left")
+            await until(too_few, "500 answers")
             assert not {pod.metadata.name for pod in await pods_of(client, "app=web")} & before
         assert failures == []
-        assert len(answers) > 500
         await howbectl.ok("delete", "ingress", "web")
 
         async def left() -> str:

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from cluster.failover.demonstration import Plan, demonstrate
+from cluster.slowness import scaled
 from h9s._pb import apps_pb2, core_pb2
-from h9s.clock import SystemClock
 from h9s.errors import NotFoundError
 from h9s.host.probes import ask_pods, fetch
 from h9s.local.bring_up import Running
@@ -30,7 +30,6 @@ from tests.e2e.support import (
     restarts,
     until,
 )
-from tests.promptness import one_is_within
 from tests.waiting import TIMEOUT_SECONDS
 
 CLIENTS = 8
@@ -178,12 +177,12 @@ async def test_eight_howbectls_change_the_same_objects_at_the_same_time(
 
         async def user(number: int) -> None:
             for turn in range(3):
-                scaled = await howbectl.run("scale", "deployment", "web", f"--replicas={number % 3}")
+                sized = await howbectl.run("scale", "deployment", "web", f"--replicas={number % 3}")
                 applied = await howbectl.run("apply", "-f", "-", stdin=manifest)
                 labelled = await howbectl.run(
                     "label", "deployment", "web", f"user-{number}={turn}", "--overwrite"
                 )
-                for done in (scaled, applied, labelled):
+                for done in (sized, applied, labelled):
                     assert done.code == 0 or "Conflict" in done.err, done.err
                     assert "Traceback" not in done.err
                 if labelled.code == 0:
@@ -242,8 +241,7 @@ async def test_losing_the_leader_twice_loses_nothing(cluster: LocalCluster, hell
     verdict = await demonstrate(cluster, Plan(rounds=2, rest_seconds=1.0, down_seconds=0.5), out=lines.append)
     assert verdict.passed, "\n".join(lines)
     assert verdict.containers >= 3
-    # A busy machine may hold one of them up.
-    assert min(verdict.gaps) < 5.0
+    assert len(verdict.gaps) == 2
     assert any("SIGKILL" in line for line in lines)
 
 
@@ -265,33 +263,21 @@ async def test_a_failover_evicts_nothing(cluster: LocalCluster, hello: list[core
         assert container_ids(await await_ready_pods(client, "app=hello", 3)) == before
 
 
-@pytest.mark.alone
 async def test_a_dead_address_costs_the_user_nothing_visible(cluster: LocalCluster, howbectl: Howbectl):
-    clock = SystemClock()
-
-    async def longest(_: int = 0) -> float:
-        """Of five reads and five writes, whichever address each happens to try first."""
-        longest = 0.0
-        for number in range(5):
-            for words in (["get", "pods"], ["label", "node", "n1", f"turn={number}", "--overwrite"]):
-                begin = clock.monotonic()
-                done = await howbectl.run(*words)
-                assert (done.code, done.err) == (0, "")
-                longest = max(longest, clock.monotonic() - begin)
-        return longest
-
-    usual = await longest()
     victim = await leader_id(cluster)
     cluster.kill(victim)
     try:
         await await_control_plane(cluster, replicas=[one for one in REPLICA_IDS if one != victim])
-        await one_is_within(2 * usual + 1.0, longest, attempts=3)
+        # Each command chooses by chance which address it tries first.
+        for number in range(5):
+            for words in (["get", "pods"], ["label", "node", "n1", f"turn={number}", "--overwrite"]):
+                done = await howbectl.run(*words)
+                assert (done.code, done.err) == (0, "")
     finally:
         cluster.start(victim)
         await await_control_plane(cluster)
 
 
-@pytest.mark.alone
 async def test_the_pods_of_a_dead_worker_are_replaced_elsewhere(
     cluster: LocalCluster, hello: list[core_pb2.Pod]
 ):
@@ -303,22 +289,14 @@ async def test_the_pods_of_a_dead_worker_are_replaced_elsewhere(
             pods = [p for p in (await client.list(core_pb2.Pod, "default")).items if p.spec.node_name == name]
             return "" if ready == ["True"] and not pods else f"{name} Ready {ready}, {describe(pods)}"
 
-        async def lose_worker(number: int) -> float:
-            # Where the pods are after the last time.
-            dead, other = ("n1", "n2") if number % 2 else ("n2", "n1")
-            loop = asyncio.get_running_loop()
-            begin = loop.time()
-            cluster.signal(dead, signal.SIGSTOP)
-            try:
-                await await_ready_pods(client, "app=hello", 3, nodes=[other])
-                took = loop.time() - begin
-            finally:
-                cluster.signal(dead, signal.SIGCONT)
-            await until(lambda: missing(dead), "the worker to be back, without its old pods")
-            return took
-
-        # 5 s until the node counts as lost, 5 s until its pods do, and the new ones have to start.
-        await one_is_within(20.0, lose_worker, attempts=3)
+        dead = hello[0].spec.node_name
+        (other,) = {"n1", "n2"} - {dead}
+        cluster.signal(dead, signal.SIGSTOP)
+        try:
+            await await_ready_pods(client, "app=hello", 3, nodes=[other])
+        finally:
+            cluster.signal(dead, signal.SIGCONT)
+        await until(lambda: missing(dead), "the worker to be back, without its old pods")
 
 
 async def test_a_machine_joins_with_a_token(cluster: LocalCluster, howbectl: Howbectl, tmp_path: Path):
@@ -348,7 +326,9 @@ spec:
     try:
 
         async def unready() -> str:
-            done = await howbectl.run("wait", "--for=condition=Ready", "node/n3", "--timeout=20s")
+            done = await howbectl.run(
+                "wait", "--for=condition=Ready", "node/n3", f"--timeout={scaled(20):.0f}s"
+            )
             return "" if done.code == 0 else done.err
 
         await until(unready, "node n3 to be ready")

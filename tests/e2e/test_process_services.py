@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb import services_pb2
 from h9s.host.probes import fetch
 from h9s.local.manager import LocalCluster
@@ -44,7 +45,7 @@ async def service(cluster: LocalCluster, howbectl: Howbectl) -> AsyncIterator[se
 
 async def missing_answers(address: str, count: int, port: int = PORT) -> str:
     try:
-        found = {await fetch(address, port) for _ in range(10 * count)}
+        found = {await fetch(address, port, timeout=scaled(2)) for _ in range(10 * count)}
     except (OSError, TimeoutError, ValueError) as error:
         return str(error) or type(error).__name__
     return "" if len(found) == count else f"answers of {len(found)} pods"

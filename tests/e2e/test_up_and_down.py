@@ -73,7 +73,9 @@ async def test_up_resumes_and_down_stops(state_dir: Path, kubeconfig: Path):
     scheduler = cluster.record("scheduler")
     assert scheduler is not None
     assert tuple(filter(None, scheduler.command())) == cluster.command("scheduler")
-    metrics = await fetch(HOST, cluster.layout.ports().metrics("scheduler"), "/metrics", timeout=30)
+    metrics = await fetch(
+        HOST, cluster.layout.ports().metrics("scheduler"), "/metrics", timeout=TIMEOUT_SECONDS
+    )
     assert "h9s_scheduler_" in metrics
     assert "h9s_raft_has_leader" not in metrics
     howbectl = Howbectl(cluster)

@@ -19,6 +19,7 @@ from kubernetes_asyncio import client as rest
 from kubernetes_asyncio import config, watch
 
 from cluster.images.published import own_name
+from cluster.slowness import scaled
 from h9s._pb import apps_pb2, config_pb2, core_pb2, meta_pb2
 from h9s.api import pods
 from h9s.client import operations
@@ -26,7 +27,7 @@ from h9s.concurrency.time_limit import time_limit
 from h9s.local.bring_up import open_client
 from h9s.local.layout import GATEWAYS
 from tests.kubernetes import tools
-from tests.waiting import until
+from tests.waiting import TIMEOUT_SECONDS, until
 
 HERE = Path(__file__).parent
 LIBRARIES = ("kubernetes", "kubernetes-asyncio", "kr8s", "lightkube", "client-node")
@@ -44,7 +45,7 @@ class Program:
     async def lines(self, count):
         assert self.process.stdout is not None
         try:
-            async with time_limit(120):
+            async with time_limit(TIMEOUT_SECONDS):
                 return [(await self.process.stdout.readuntil()).decode().strip() for _ in range(count)]
         except (TimeoutError, EOFError) as error:
             pytest.fail(f"{self.errors.stem}: {error!r}\n{self.errors.read_text()}", pytrace=False)
@@ -207,7 +208,11 @@ async def test_a_watch_may_take_each_event_from_another_gateway(cluster, client,
         expected = [await transaction(client, namespace, event) for event in ("ADDED", "MODIFIED", "DELETED")]
         seen = []
         for lister in itertools.islice(itertools.cycle(listers), 15):
-            options = {"label_selector": "watched", "resource_version": version, "timeout_seconds": 30}
+            options = {
+                "label_selector": "watched",
+                "resource_version": version,
+                "timeout_seconds": round(scaled(30)),
+            }
             async with watch.Watch().stream(lister, namespace, **options) as events:
                 event = await anext(events)
             version = event["object"].metadata.resource_version

@@ -10,6 +10,7 @@ from cluster.conformance.results import PASSED
 from cluster.conformance.runner import RunOptions, run_tests
 from cluster.conformance.suite import find_archive, prepare_suite
 from cluster.kubernetes_apiserver import kubernetes_folder
+from cluster.slowness import scaled
 from h9s.programs.progress import Progress
 
 #: Short tests of each area that wait with generous time limits, and do not race with a controller.
@@ -38,7 +39,7 @@ async def test_a_selection_of_the_conformance_suite_passes(tmp_path: Path):
     suite = prepare_suite(kubernetes_folder())
     tests = [test for test in suite.tests() if any(part in test for part in SELECTION)]
     assert len(tests) == len(SELECTION)
-    options = RunOptions(tmp_path, parallel=4, timeout=180)
+    options = RunOptions(tmp_path, parallel=4, timeout=scaled(180))
     results = await run_tests(suite, tests, options, progress=Progress())
     failed = [test for test in tests if results[test] != PASSED]
     assert not failed, "\n".join(options.log_file(test).read_text(errors="replace") for test in failed)

@@ -13,6 +13,7 @@ import pytest
 
 from h9s.local.manager import LocalCluster
 from tests.kubernetes import tools
+from tests.waiting import TIMEOUT_SECONDS
 
 Run = Callable[..., str]
 
@@ -46,7 +47,7 @@ def programs(cluster: LocalCluster, kubeconfig: Path, namespace: str, tmp_path: 
         command = [str(program), *line.split(), "-n", namespace]
         for _ in range(5):
             done = subprocess.run(
-                command, input=stdin, env=environment, capture_output=True, text=True, timeout=120
+                command, input=stdin, env=environment, capture_output=True, text=True, timeout=TIMEOUT_SECONDS
             )
             # kubectl reads before it replaces, and fails if a controller writes in between.
             if program.name != "kubectl" or "the object has been modified" not in done.stderr:

@@ -9,26 +9,28 @@ from pathlib import Path
 import pytest
 
 from cluster.images.published import own_name
+from cluster.slowness import scaled
 from h9s.config import ClientConfig
 from h9s.host.kubeconfigs.user_context import UserContext
 from h9s.local.manager import LocalCluster
 from tests.e2e.support import Howbectl
 from tests.kubernetes.faults import Faults
 from tests.kubernetes.tools import kubectl
+from tests.waiting import TIMEOUT_SECONDS
 
-#: Prints what the API answers at each of its names, which its certificate must have.
+#: Prints what the API answers at each of its names, which its certificate must have. Takes a time-out.
 ASK = """
-import os, ssl, urllib.request
+import os, ssl, sys, urllib.request
 tls = ssl.create_default_context(cadata=os.environ["CA"])
 for host in os.environ["KUBERNETES_SERVICE_HOST"], "kubernetes.default.svc":
     url = f"https://{host}:{os.environ['KUBERNETES_SERVICE_PORT']}/readyz"
-    print(urllib.request.urlopen(url, context=tls, timeout=30).read().decode())
+    print(urllib.request.urlopen(url, context=tls, timeout=float(sys.argv[1])).read().decode())
 """
 
 
 def run(kubeconfig: Path, *words: str) -> str:
     command = [str(kubectl()), f"--kubeconfig={kubeconfig}", f"--cache-dir={kubeconfig.parent}/cache", *words]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False)
     assert (done.returncode, done.stderr) == (0, "")
     return done.stdout
 
@@ -70,7 +72,7 @@ async def test_pods_reach_the_gateways(cluster: LocalCluster, namespace: str):
         f"--env=CA={ca}",
         "--command",
     ]
-    await howbectl.ok("run", "asker", "-n", namespace, *options, "--", "python3", "-c", ASK)
+    await howbectl.ok("run", "asker", "-n", namespace, *options, "--", "python3", "-c", ASK, str(scaled(30)))
     await howbectl.wait_for(
         "jsonpath={.status.containerStatuses[0].state.terminated.reason}", "pod/asker", "-n", namespace
     )

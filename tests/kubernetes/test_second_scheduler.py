@@ -5,6 +5,7 @@ import subprocess
 
 import yaml
 
+from cluster.slowness import scaled
 from tests.kubernetes import tools
 from tests.kubernetes.kubectl.manifests import pod
 from tests.kubernetes.programs import Kubectl
@@ -46,7 +47,7 @@ def test_kube_scheduler_binds_pods_and_reports(kubeconfig, namespace, tmp_path):
             assert scheduler.poll() is None, log.read_text()
             kubectl("wait pod waits --for=condition=PodScheduled=false")
             assert "didn't match Pod's node affinity" in kubectl.field("pod waits", ".status.conditions[*]")
-            kubectl("wait pod fits --for=condition=Ready --timeout=120s")
+            kubectl(f"wait pod fits --for=condition=Ready --timeout={scaled(120):.0f}s")
             assert kubectl.field("pod fits", ".spec.nodeName") == "n2"
             times = ("lease kube-scheduler", ".spec.renewTime")
             first = kubectl.field(*times)

@@ -8,6 +8,7 @@ import random
 import pytest
 
 from cluster.images.published import own_name
+from cluster.slowness import scaled
 from tests.integration.gateway.streams.clients import Kubectl
 from tests.kubernetes import tools
 
@@ -32,7 +33,7 @@ async def test_much_input_arrives_whole_or_may_be_left_unread(kubectl, tmp_path)
     data = random.Random(1).randbytes(20_000_000)
     (tmp_path / "sent").write_bytes(data)
     await kubectl("run", "box", IMAGE, "--", "sh", "-c", "trap exit TERM; sleep 600 & wait")
-    await kubectl("wait", "pod/box", "--for=condition=Ready", "--timeout=120s")
+    await kubectl("wait", "pod/box", "--for=condition=Ready", f"--timeout={scaled(120):.0f}s")
     await kubectl("cp", tmp_path / "sent", "box:/large")
     await kubectl("cp", "box:/large", tmp_path / "received")
     is_whole = (tmp_path / "received").read_bytes() == data

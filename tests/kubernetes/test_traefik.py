@@ -15,10 +15,11 @@ from string import Template
 import pytest
 
 from cluster.images.published import own_name
+from cluster.slowness import scaled
 from tests.conda_forge import conda_forge_program
 from tests.kubernetes import tools
 from tests.kubernetes.programs import Kubectl
-from tests.waiting import block_until
+from tests.waiting import block_until, expiring
 
 pytestmark = pytest.mark.slow
 
@@ -78,7 +79,7 @@ def kubectl(kubeconfig: Path, namespace: str, tmp_path: Path) -> Iterator[Kubect
 
 def ask(address: str, host: str) -> str:
     """The pod that answers, or else the status."""
-    with closing(HTTPConnection(address, 8000, timeout=10)) as connection:
+    with closing(HTTPConnection(address, 8000, timeout=scaled(10))) as connection:
         try:
             connection.request("GET", "/", headers={"Host": host})
             response = connection.getresponse()
@@ -88,7 +89,7 @@ def ask(address: str, host: str) -> str:
 
 
 def test_a_rolling_restart_behind_traefik_loses_no_request(kubectl: Kubectl):
-    kubectl("wait --for=condition=Ready pod/traefik --timeout=120s")
+    kubectl(f"wait --for=condition=Ready pod/traefik --timeout={scaled(120):.0f}s")
     kubectl("rollout status deployment/web")
     address, old = kubectl.field("pod traefik", ".status.podIP"), {*kubectl.names("pods -l app=web")}
 
@@ -105,7 +106,7 @@ def test_a_rolling_restart_behind_traefik_loses_no_request(kubectl: Kubectl):
 
     def keep_asking(host: str) -> Counter[str]:
         answers = Counter[str]()
-        while not done.wait(0.02):
+        while not done.wait(expiring(0.02)):
             answers[ask(address, host)] += 1
         return answers
 

@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from cluster.slowness import scaled
 from h9s.errors import H9sError, RefusedError, TimeoutExpiredError
 from h9s.raft.log import records
 from tests.robustness.replicas import CLUSTER_ID, TIMEOUT_SECONDS, Replica, ReplicaError, Replicas
@@ -374,7 +375,7 @@ class Faults:
             # It matters most where the leader's is wrong.
             async with self.replicas.client(self.rng) as client:
                 with suppress(H9sError, TimeoutError):
-                    async with asyncio.timeout(4.0):
+                    async with asyncio.timeout(scaled(4)):
                         await client.members.transfer_leadership(name)
         await self._last(2.0)
         await self.replicas.kill(name)

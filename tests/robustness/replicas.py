@@ -38,7 +38,7 @@ from tests.robustness.proxy import ProxiedNetwork
 CLUSTER_ID = "robustness"
 FOUNDERS = ("r1", "r2", "r3")
 _PORTS_EACH = 10
-_ASK_TIMEOUT = 2.0
+_ASK_TIMEOUT = scaled(2)
 #: How long replicas may take to agree or to catch up. On a busy machine everything takes its time.
 TIMEOUT_SECONDS = scaled(180)
 _SMALL_DISK_BYTES = 512 << 20
@@ -197,7 +197,7 @@ class Replicas:
         replica.data_dir.mkdir()
         options = ["-t", "tmpfs", "-o", f"size={_SMALL_DISK_BYTES}", "tmpfs", str(replica.data_dir)]
         try:
-            done = subprocess.run(["mount", *options], capture_output=True, timeout=30, check=False)
+            done = subprocess.run(["mount", *options], capture_output=True, timeout=scaled(30), check=False)
         except OSError:
             return False
         replica.has_small_disk = done.returncode == 0
@@ -297,10 +297,10 @@ class Replicas:
                 replica.record.signal(signal.SIGKILL)
         for replica in self.replicas.values():
             if replica.record is not None:
-                replica.record.wait(10.0)
+                replica.record.wait(scaled(10))
             if replica.has_small_disk:
                 replica.has_small_disk = False
-                subprocess.run(["umount", str(replica.data_dir)], timeout=30, check=True)
+                subprocess.run(["umount", str(replica.data_dir)], timeout=scaled(30), check=True)
 
     def unexpected_deaths(self) -> list[str]:
         """Who should run and does not, and what it said last."""

@@ -24,9 +24,11 @@ from tests.robustness.faults import Faults
 from tests.robustness.replicas import TIMEOUT_SECONDS, ReplicaError, Replicas, real_replicas
 from tests.robustness.traffic import Traffic
 from tests.robustness.watchers import Watcher
+from tests.waiting import until
 
 _CLOCK = SystemClock()
 _WATCHERS = 4
+_OPERATIONS_PER_FAULT = 10
 _OLD_READS_AT_THE_END = 12
 _AUDIT_SECONDS = TIMEOUT_SECONDS
 
@@ -93,8 +95,9 @@ class Round:
             watching = [tasks.create_task(watcher.run()) for watcher in watchers]
             working = [tasks.create_task(client()) for client in self._traffic.clients()]
             try:
-                for _ in range(faults):
+                for struck in range(1, faults + 1):
                     await self._errors.strike()
+                    await self._await_traffic(_OPERATIONS_PER_FAULT * struck)
                     if len(self._whole()) < 2:
                         # Somebody has to be able to tell the whole round's history.
                         break
@@ -106,6 +109,14 @@ class Round:
                 await asyncio.wait(working)
         await self._replicas.await_level()
         await self._judge(start, watchers, report)
+
+    async def _await_traffic(self, count: int) -> None:
+        """Wait for more than so many writes and reads, so that a slow machine has enough to check too."""
+        traffic = self._traffic
+        try:
+            await until(lambda: min(traffic.acknowledged, traffic.reads) > count, seconds=TIMEOUT_SECONDS)
+        except TimeoutError:
+            raise ReplicaError(f"stuck at {traffic.acknowledged} writes and {traffic.reads} reads") from None
 
     async def _create_namespace(self) -> int:
         """The revision after which the round begins."""

@@ -12,6 +12,7 @@ from h9s.clock import system_random
 from h9s.local.ports import find_base_port
 from tests.robustness.proxy import ProxiedNetwork, owner_of
 from tests.stream_server import StreamServer, held
+from tests.waiting import TIMEOUT_SECONDS, expiring
 
 
 @asynccontextmanager
@@ -38,7 +39,7 @@ def connection(port):
     return held(asyncio.open_connection("127.0.0.1", port))
 
 
-async def answers(reader, writer, text=b"hello", *, within=30.0):
+async def answers(reader, writer, text=b"hello", *, within=TIMEOUT_SECONDS):
     writer.write(text)
     try:
         async with asyncio.timeout(within):
@@ -58,9 +59,9 @@ async def test_a_paused_direction_continues_without_loss(direction):
     async with echo() as (network, port), connection(port) as (reader, writer):
         assert await answers(reader, writer)
         network.hold(*direction)
-        assert not await answers(reader, writer, b"wait", within=0.2)
+        assert not await answers(reader, writer, b"wait", within=expiring(0.2))
         network.heal()
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             assert await reader.readexactly(4) == b"wait"
 
 
@@ -70,7 +71,7 @@ async def test_a_reset_breaks_existing_connections_and_allows_new_ones():
             assert await answers(reader, writer)
             network.reset("r2", "r1")
             with pytest.raises((ConnectionError, asyncio.IncompleteReadError)):
-                async with asyncio.timeout(30):
+                async with asyncio.timeout(TIMEOUT_SECONDS):
                     await reader.readexactly(1)
         async with connection(port) as (reader, writer):
             assert await answers(reader, writer)
@@ -92,7 +93,7 @@ async def test_a_slow_connection_keeps_the_order():
         for number in range(10):
             writer.write(b"%d" % number)
             await asyncio.sleep(0)
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             assert await reader.readexactly(10) == b"0123456789"
         assert asyncio.get_running_loop().time() - begin >= 0.2
 

@@ -15,6 +15,7 @@ from typing import Any
 
 from cluster.sim.operations import OperationLog, OperationResult, Value
 from cluster.sim.revision_checks import OldRead
+from cluster.slowness import scaled
 from h9s._pb import api_pb2, coordination_pb2
 from h9s.api.objects import from_object
 from h9s.client import operations as ops
@@ -33,6 +34,7 @@ from h9s.errors import (
     OverloadedError,
     RequestExpiredError,
 )
+from tests.waiting import expiring
 
 _REFUSED = (AlreadyExistsError, ConflictError, NotFoundError)
 #: How old a request id may be before it is refused, in milliseconds (the store's rule).
@@ -142,7 +144,9 @@ class Traffic:
 
     def _client(self, cls: type[Client], name: str) -> Client:
         rng = random.Random(self._rng.getrandbits(64))
-        return cls(self._config, clock=self._clock, rng=rng, retry=RetryPolicy(deadline=30.0), name=name)
+        return cls(
+            self._config, clock=self._clock, rng=rng, retry=RetryPolicy(deadline=scaled(30)), name=name
+        )
 
     async def _pause(self) -> None:
         await asyncio.sleep(self._rng.uniform(0.0, 0.04))
@@ -229,7 +233,9 @@ class Traffic:
             return
         handle = self.log.begin(client.name, expected=expected, written=changed)
         try:
-            response = await client.commit(operations, timeout=self._rng.choice((0.3, 2.0, 10.0)))
+            response = await client.commit(
+                operations, timeout=self._rng.choice((expiring(0.3), scaled(2), scaled(10)))
+            )
         except _REFUSED:
             self.log.end(handle, OperationResult.REFUSED)
             await self._read(client, list(involved), known)
@@ -251,10 +257,10 @@ class Traffic:
                 blob = lease(BLOBS, f"blob-{self._rng.randrange(8)}", self._value())
                 blob.metadata.annotations["blob"] = self._rng.randbytes(_BLOB_BYTES // 2).hex()
                 try:
-                    await client.update(blob, timeout=2.0)
+                    await client.update(blob, timeout=scaled(2))
                 except NotFoundError:
                     with suppress(H9sError):
-                        await client.create(blob, timeout=2.0)
+                        await client.create(blob, timeout=scaled(2))
                 except H9sError:
                     continue
 
@@ -280,7 +286,7 @@ class Traffic:
         for _ in range(4):
             handle = self.log.begin("again", expected={name: None}, written={name: value}, request=nonce)
             try:
-                limit = self._rng.choice((0.05, 0.5, 2.0))
+                limit = self._rng.choice((expiring(0.05), expiring(0.5), scaled(2)))
                 response = await self._transport.unary(server, COMMIT, request, timeout=limit)
             except RequestExpiredError as error:
                 self.log.end(handle, OperationResult.EXPIRED)
@@ -325,7 +331,9 @@ class Traffic:
         found = {}
         try:
             while True:
-                response = await self._transport.unary(self._addresses[replica], LIST, request, timeout=2.0)
+                response = await self._transport.unary(
+                    self._addresses[replica], LIST, request, timeout=scaled(2)
+                )
                 for stored in response.objects:
                     one = from_object(stored)
                     assert isinstance(one, coordination_pb2.Lease)

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from contextlib import aclosing
 
 from cluster.sim.watch_checks import RecordedEvent, RecordedResponse, RecordedStream, RecordedWatch
+from cluster.slowness import scaled
 from h9s._pb import api_pb2, coordination_pb2
 from h9s.api.objects import from_object
 from h9s.client import operations as ops
@@ -103,7 +104,7 @@ class Watcher:
         key = ops.key_of(coordination_pb2.Lease, "", self._namespace)
         try:
             listing = await self._transport.unary(
-                self._addresses[replica], LIST, api_pb2.ListRequest(key=key, limit=1), timeout=2.0
+                self._addresses[replica], LIST, api_pb2.ListRequest(key=key, limit=1), timeout=scaled(2)
             )
         except H9sError:
             return

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb import core_pb2
 from h9s.api.fields import FieldSelector
 from h9s.api.kinds import kind_of
@@ -32,7 +33,7 @@ def quickly():
     """In processor time, and wide enough for a slow machine: it tells linear from quadratic."""
     began = time.thread_time()
     yield
-    assert time.thread_time() - began < 2
+    assert time.thread_time() - began < scaled(2)
 
 
 @contextmanager

@@ -15,6 +15,7 @@ from h9s import pki
 from h9s.client.worker_token import JoinToken
 from h9s.clock import SystemClock
 from h9s.errors import InvalidError, UsageError
+from tests.waiting import TIMEOUT_SECONDS
 
 DAY = 86_400
 
@@ -86,7 +87,7 @@ def handshake(tmp_path, *, server, server_ca, client, client_ca, name=pki.APISER
         seen["client"] = error
     finally:
         right.close()
-        thread.join(5)
+        thread.join(TIMEOUT_SECONDS)
     return seen["client"], seen["server"]
 
 

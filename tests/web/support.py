@@ -47,7 +47,7 @@ class Api:
     def request(self, method: str, path: str, body: Any = None, *, missing_ok: bool = False) -> Any:
         """The JSON of the answer; None for 404 if `missing_ok`. PATCH is a merge patch."""
         media_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        connection = HTTPSConnection(self._layout.local_api_address, context=self._tls, timeout=60)
+        connection = HTTPSConnection(self._layout.local_api_address, context=self._tls, timeout=scaled(60))
         try:
             content = None if body is None else json.dumps(body)
             connection.request(method, path, content, {"Content-Type": media_type})

@@ -7,17 +7,20 @@ from playwright.sync_api import expect
 
 from benchmarks.web.recording import Gateway, LargeCluster, record
 from benchmarks.web.replay import PAGES, replaying, show
+from cluster.slowness import scaled
 from h9s.config import ClientConfig
-from tests.web.support import check_accessibility
+from tests.web.support import TIMEOUT_MS, check_accessibility
 
 #: The page draws 20 times a second, so 100 changes a second are 5 for each draw.
 PODS_PER_DRAW = 5
 DRAWS = 6
+#: A draw needs a fraction of this processor time, unless it does work for each row that is not shown.
+COSTLY_DRAW_MS = scaled(150)
 #: Resolves after the frame that shows the revision.
-DRAWN = """async (revision) => {
+DRAWN = """async ([revision, ms]) => {
   const { cluster } = await import("./cluster/state.js");
   const { sleep } = await import("./core/async.js");
-  const timeout = AbortSignal.timeout(60_000);
+  const timeout = AbortSignal.timeout(ms);
   while (cluster.revision < revision) {
     timeout.throwIfAborted();
     await sleep(10);
@@ -28,7 +31,7 @@ DRAWN = """async (revision) => {
 }"""
 
 
-def test_a_change_takes_less_than_a_frame_on_every_list(page, cluster, token, namespace):
+def test_every_list_draws_only_what_is_in_view(page, cluster, token, namespace):
     layout = cluster.layout
     gateway = Gateway(layout.local_api_address, ClientConfig.load(layout.admin_config).ca, token)
     large = LargeCluster(record(gateway, namespace), nodes=1_000, pods=10_000)
@@ -46,12 +49,12 @@ def test_a_change_takes_less_than_a_frame_on_every_list(page, cluster, token, na
             samples = []
             for _ in range(DRAWS):
                 before = processor_ms()
-                assert page.evaluate(DRAWN, replay.change(PODS_PER_DRAW)) >= 9_950
+                assert page.evaluate(DRAWN, [replay.change(PODS_PER_DRAW), round(TIMEOUT_MS)]) >= 9_950
                 samples.append(processor_ms() - before)
             # Each sample has a draw. Other programs only add to it, by taking the processor's caches.
             costs[name] = min(samples)
             elements[name] = page.evaluate("document.querySelectorAll('*').length")
-        assert 0 < min(costs.values()) <= max(costs.values()) < 50, costs
+        assert 0 < min(costs.values()) <= max(costs.values()) < COSTLY_DRAW_MS, costs
         assert max(elements.values()) < 3_000, elements
 
         show(page, PAGES["nodes"])

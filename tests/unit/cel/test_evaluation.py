@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s import cel
 from h9s.cel import patterns
 from h9s.cel.library import FUNCTIONS, dispatcher
@@ -333,7 +334,7 @@ def test_a_pattern_that_is_too_large_is_not_tried_again_and_again(monkeypatch):
 def test_a_search_from_the_end_takes_linear_time():
     half, start = "a" * 50_000, time.thread_time()
     assert evaluate("text.lastIndexOf(part)", text=half * 6, part=f"{half}b{half}") == -1
-    assert time.thread_time() - start < 1
+    assert time.thread_time() - start < scaled(1)
 
 
 def test_one_expression_cannot_use_up_the_budget_of_the_others():

@@ -11,6 +11,7 @@ from h9s.client.client import Client
 from h9s.config import ClientConfig
 from h9s.errors import ForbiddenError, InvalidError, UnavailableError
 from tests.unit.cli.test_cluster_commands import _status
+from tests.waiting import TIMEOUT_SECONDS
 
 TOO_OLD = InvalidError("unknown kind 'BackupTarget.h9s.io'")
 
@@ -70,7 +71,7 @@ def test_status_works_without_the_targets(howbectl, answer, error):
 
 async def test_notify_has_a_subject_for_each_problem_and_bears_old_apiservers(cluster, clock, answer, target):
     config = ClientConfig(servers=cluster.servers, ca=b"", certificate=b"", key=b"")
-    async with cluster.open(config, clock=clock, rng=random.Random(1), deadline=10) as client:
+    async with cluster.open(config, clock=clock, rng=random.Random(1), deadline=TIMEOUT_SECONDS) as client:
         observer = Observer(client, namespace="", warn=pytest.fail)
         answer(target)
         found = (await observer.observe()).problems

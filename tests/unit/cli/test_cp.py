@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb import api_pb2
 from h9s.cli.archives import _extract, _SkippedError, _wait_for_both
 from h9s.cli.commands.cp import FileSpec, parse_file_spec
@@ -273,7 +274,7 @@ async def test_a_local_error_does_not_wait_for_the_container() -> None:
         raise ValueError("a fault of this program")
 
     far = asyncio.create_task(asyncio.sleep(1000, (0, "")))
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(scaled(5)):
         with pytest.raises(ValueError, match="a fault of this program"):
             await _wait_for_both(asyncio.create_task(ours()), far)
     assert far.cancelled()

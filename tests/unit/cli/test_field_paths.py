@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb import volumes_pb2
 from h9s.cli.commands.wait import JsonPathField
 from h9s.errors import UsageError
@@ -41,7 +42,7 @@ def test_waiting_for_a_field(cluster: FakeCluster, howbectl: Howbectl) -> None:
     claim.metadata.name, claim.metadata.namespace = "data", "default"
     claim.status.phase = "Bound"
     cluster.put(claim)
-    line = "wait --for=jsonpath={.status.phase}=%s pvc/data --timeout=1s"
+    line = f"wait --for=jsonpath={{.status.phase}}=%s pvc/data --timeout={scaled(1000):.0f}ms"
     assert howbectl(line % "Bound").lines == ["persistentvolumeclaim/data condition met"]
     result = howbectl(line % "Lost")
     assert (result.exit_code, "timed out" in result.stderr) == (1, True)

@@ -15,6 +15,7 @@ from pathlib import Path
 import click
 import pytest
 
+from cluster.slowness import scaled
 from h9s.cli.root import _SUMMARIES
 from h9s.cli.root import howbectl as root
 from h9s.cli.session import Session
@@ -153,7 +154,7 @@ def test_a_long_command_continues_with_other_apiservers(
     monkeypatch.setattr(session, "_REACHABILITY_CHECK_INTERVAL", 0.01)
     monkeypatch.setattr(reachability, "any_may_be_reachable", only_the_new_one)
     remember_members(tmp_path / "howbectl.yaml", ("d:1",))
-    result = howbectl("wait --for=create pod/web --timeout=200ms")
+    result = howbectl(f"wait --for=create pod/web --timeout={scaled(200):.0f}ms")
     assert result.stderr == "error: timed out waiting for pod/web to be created\n"
 
 
@@ -161,7 +162,7 @@ def test_a_timeout_of_a_write_says_that_it_may_have_succeeded(
     cluster: FakeCluster, howbectl: Howbectl
 ) -> None:
     cluster.lost_answers = 10_000
-    result = howbectl("run web --image=x --request-timeout=250ms")
+    result = howbectl(f"run web --image=x --request-timeout={scaled(250):.0f}ms")
     assert result.exit_code == 1
     assert "the change may have been made" in result.stderr
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb import cluster_pb2, core_pb2
 from h9s._pb.apps_pb2 import DaemonSet, Deployment
 from h9s._pb.batch_pb2 import Job
@@ -171,7 +172,7 @@ def test_a_global_service_is_up_without_a_lost_node(
 def test_removal_does_not_wait_for_a_lost_node(howbectl: Howbectl, cluster: FakeCluster) -> None:
     howbectl(f"{DEPLOY} -d", stdin=GLOBAL)
     put_lost_pod(cluster)
-    result = howbectl("stack rm shop --timeout=30s")
+    result = howbectl(f"stack rm shop --timeout={scaled(30):.0f}s")
     assert (result.exit_code, result.stderr) == (
         0,
         "Warning: pod/web-1 ends when node n1 is back or deleted\n",

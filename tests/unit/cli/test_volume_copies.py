@@ -28,6 +28,7 @@ from h9s.machine.checks.volumes import Volumes, read_volumes, volume_findings
 from h9s.monitoring.exposition import Exposition
 from tests.scrapes import Scrape
 from tests.unit.cli.fake_cluster import START, FakeCluster, FixedClock
+from tests.waiting import TIMEOUT_SECONDS
 
 EARLIER = Timestamp(seconds=START - 300)
 
@@ -113,7 +114,9 @@ def refuse(cluster: FakeCluster, error: Exception, *kinds: type[Any]) -> None:
 def with_client(cluster: FakeCluster, work: Any) -> Any:
     async def run() -> Any:
         config = ClientConfig(servers=cluster.servers, ca=b"", certificate=b"", key=b"")
-        async with cluster.open(config, clock=FixedClock(), rng=random.Random(1), deadline=30) as client:
+        async with cluster.open(
+            config, clock=FixedClock(), rng=random.Random(1), deadline=TIMEOUT_SECONDS
+        ) as client:
             return await work(client)
 
     return asyncio.run(run())

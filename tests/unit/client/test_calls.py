@@ -80,6 +80,21 @@ async def test_a_failover_only_causes_a_delay(cls):
 
 @BOTH
 @virtual
+async def test_a_dead_server_does_not_delay_a_new_client(cls):
+    api = FakeApi()
+    api.kill("a:1")
+    api.leader = "c:1"
+    # The seed decides which server a client tries first.
+    for seed in range(10):
+        async with new_client(api, cls=cls, seed=seed) as client:
+            started = now()
+            await client.list(core_pb2.Pod)
+            await client.create(pod(f"p{seed}"))
+            assert now() - started < 0.1
+
+
+@BOTH
+@virtual
 async def test_a_leader_that_hangs_is_left_after_one_attempt(cls):
     api = FakeApi()
     async with new_client(api, cls=cls, retry=RetryPolicy(attempt_timeout=1.0)) as client:
@@ -455,3 +470,47 @@ async def test_a_server_that_is_slow_to_begin_a_watch_gets_the_time(monkeypatch)
         async with aclosing(client.watch(core_pb2.Pod, after_revision=1)) as changes:
             assert [event.object.metadata.name for event in (await anext(changes)).events] == ["web"]
     assert len(begun) == 2
+
+
+@BOTH
+@virtual
+async def test_later_writes_do_not_wait_for_a_leader_that_was_left(cls):
+    api = FakeApi()
+    async with new_client(api, cls=cls) as client:
+        await client.create(pod("before"))
+        api.hang("a:1")
+        api.leader = "b:1"
+        await client.create(pod("after"))
+        started = now()
+        await client.create(pod("later"))
+        assert now() - started < 0.1
+
+
+@pytest.mark.parametrize("seed", range(6))
+@virtual
+async def test_dead_servers_do_not_delay_a_new_client(seed):
+    api = FakeApi()
+    api.objects.put(pod("web"))
+    api.kill("a:1")
+    api.kill("b:1")
+    api.leader = "c:1"
+    started = now()
+    async with new_client(api, seed=seed) as client:
+        await client.get(core_pb2.Pod, "web")
+        await client.create(pod("new"))
+    assert now() - started < 0.1
+
+
+@virtual
+async def test_after_a_long_outage_a_write_succeeds_soon_after_the_servers_are_back():
+    api = FakeApi()
+    async with new_client(api) as client:
+        for server in api.servers:
+            api.kill(server)
+        write = asyncio.create_task(client.create(pod("web")))
+        await asyncio.sleep(20.0)
+        for server in api.servers:
+            api.restart(server)
+        started = now()
+        await write
+        assert now() - started < 1.5

@@ -15,6 +15,7 @@ from h9s.config import ClientConfig
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Watch
 from h9s.controllers.decision import BATCH_SIZE, Decision
+from h9s.controllers.manager import Settings
 from h9s.controllers.node_lifecycle import NodeLifecycleController, ObservedNode, decide
 from h9s.testing.fake_api import FakeApi
 
@@ -174,7 +175,8 @@ class Harness:
         config = ClientConfig(servers=("a:1",), ca=b"", certificate=b"", key=b"")
         client = Client(config, clock=self.clock, rng=random.Random(1), transport=FakeApi())
         self.cluster = Cluster(client)
-        self.controller = NodeLifecycleController(self.cluster, eviction_timeout_seconds=5.0)
+        usual = Settings().pod_eviction_timeout
+        self.controller = NodeLifecycleController(self.cluster, eviction_timeout_seconds=usual)
         self.woken: list[str] = []
         for wake in self.controller.watches():
             wake.collection.add_handler(partial(self.note, wake))

@@ -8,6 +8,7 @@ import time
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb import api_pb2, apps_pb2, core_pb2, meta_pb2, volumes_pb2
 from h9s.api.objects import controller_of, from_any
 from h9s.apiserver.commit.transactions import MAX_OPERATIONS
@@ -65,7 +66,7 @@ def test_the_time_of_a_step_depends_on_existing_pods_not_on_desired_ones(paralle
         run_all(world)
         world.step()
     assert len(world.own()) >= (3 + 2 * BATCH_SIZE if parallel else 4)
-    assert time.process_time() - began < 3
+    assert time.process_time() - began < scaled(3)
 
 
 def test_a_pod_has_its_identity_and_belongs_to_the_stateful_set():

@@ -9,6 +9,7 @@ from prometheus_client import Counter
 
 from h9s.files import rotating_writer
 from h9s.files.rotating_writer import RotatingWriter
+from tests.waiting import TIMEOUT_SECONDS
 
 
 def writer_of(path, max_bytes=1000, max_files=4):
@@ -59,7 +60,7 @@ def test_a_disk_that_hangs_holds_up_nobody(tmp_path, monkeypatch):
 
     def slow_open(*arguments):
         hangs.set()
-        assert answers.wait(60)
+        assert answers.wait(TIMEOUT_SECONDS)
         return real_open(*arguments)
 
     monkeypatch.setattr(rotating_writer, "_MAX_QUEUED_BYTES", 3)
@@ -68,7 +69,7 @@ def test_a_disk_that_hangs_holds_up_nobody(tmp_path, monkeypatch):
     writer = writer_of(path)
     writer.append(b"a\n")
     writer.start()
-    assert hangs.wait(60)
+    assert hangs.wait(TIMEOUT_SECONDS)
     for line in (b"b\n", b"c\n", b"d\n"):
         writer.append(line)
     answers.set()

@@ -8,6 +8,7 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cluster.slowness import scaled
 from h9s.errors import UsageError
 from h9s.files.yaml_files import read_yaml
 
@@ -52,4 +53,4 @@ def test_a_long_line_takes_no_longer_than_its_length_explains(tmp_path: Path) ->
     began = time.process_time()
     read_yaml(path, what="the file")
     # It takes hundredths of a second; a minute where each letter begins a search through the rest.
-    assert time.process_time() - began < 5
+    assert time.process_time() - began < scaled(5)

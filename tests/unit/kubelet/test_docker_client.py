@@ -10,6 +10,7 @@ from typing import Any
 import h11
 import pytest
 
+from cluster.slowness import scaled
 from h9s.client.http.exchange import Exchange
 from h9s.clock import SystemClock
 from h9s.kubelet.docker.client import DockerClient, Response
@@ -180,7 +181,7 @@ async def test_the_usage_of_all_containers_is_asked_for_at_once_and_holds_up_no_
     runtime = DockerRuntime(client, owner=Owner("c1", "n1"), clock=SystemClock())
     calls = asyncio.gather(runtime.sample([f"c{number}" for number in range(30)]), inspect(client, 1))
     try:
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(scaled(30)):
             while len(engine.requests) < 31:
                 await asyncio.sleep(0.001)
     finally:

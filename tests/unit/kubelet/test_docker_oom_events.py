@@ -5,6 +5,7 @@ from contextlib import aclosing
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s.kubelet.docker import oom_events
 from h9s.kubelet.docker.oom_events import OomEvents
 from h9s.kubelet.runtime import ContainerConfig, SandboxConfig
@@ -30,7 +31,7 @@ async def killed(node, *, limit=16 << 20):
 
 
 async def reason(node):
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(scaled(30)):
         (container,) = (await node.runtime.observe(POD.uid)).containers
     return container.reason
 

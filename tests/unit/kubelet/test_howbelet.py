@@ -6,6 +6,7 @@ import asyncio
 from typing import Any
 from unittest.mock import patch
 
+import pytest
 from google.protobuf.message import Message
 
 from h9s._pb import api_pb2, core_pb2, placement_pb2
@@ -30,12 +31,16 @@ async def test_a_bound_pod_runs_and_its_status_flows_back(tmp_path):
         assert node.running() == {"main-uid-1-0"}
 
 
+@pytest.mark.parametrize("how", ["killed", "removed"])
 @virtual
-async def test_a_killed_container_restarts_soon_and_the_api_shows_it(tmp_path):
+async def test_a_lost_container_restarts_soon_and_the_api_shows_it(tmp_path, how):
     async with Node(tmp_path) as node:
         node.put(make_pod())
         await until(lambda: node.phase("web") == "Running", seconds=2)
-        node.runtime.exit("main-uid-1-0", 137)
+        if how == "killed":
+            node.runtime.exit("main-uid-1-0", 137)
+        else:
+            node.runtime.lose_container("main-uid-1-0")
 
         def restarted():
             pod = node.pod("web")

@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from cluster.slowness import scaled
 from h9s._pb import config_pb2, core_pb2, meta_pb2, services_pb2
 from h9s.api.pods import container_statuses
 from h9s.errors import UnsupportedError
@@ -310,7 +311,7 @@ class World:
         """Let the worker run by itself until something holds."""
 
         async def run() -> None:
-            async with asyncio.timeout(20), asyncio.TaskGroup() as group:
+            async with asyncio.timeout(scaled(20)), asyncio.TaskGroup() as group:
                 task = group.create_task(self.worker.run())
                 while not condition():
                     await asyncio.sleep(0.001)

@@ -32,6 +32,7 @@ from h9s.machine.supervisor.state import ComponentState, SupervisorState
 from h9s.pki import ROLE_NODE, create_ca, issue
 from tests.stream_server import StreamServer
 from tests.unit.machine.machine_facts import FakeEngine
+from tests.waiting import TIMEOUT_SECONDS, expiring
 
 DAY = 86_400.0
 DISK = DiskFacts(Path("/var/lib/h9s"), free_bytes=20 << 30, file_system="ext4", sync_seconds=0.002)
@@ -143,13 +144,16 @@ def test_a_port_that_cannot_be_reached(result, changes, remedy):
 async def test_connections_tell_an_open_port_from_a_closed_one():
     async with StreamServer(FakeEngine().serve) as server:
         port = server.listen()
-        assert (await try_port("127.0.0.1", port, "x", timeout=5.0)).result == OPEN
-        assert await tls_error("127.0.0.1", port, authorities=create_ca("a").certificate, timeout=0.2) == ""
+        assert (await try_port("127.0.0.1", port, "x", timeout=TIMEOUT_SECONDS)).result == OPEN
+        assert (
+            await tls_error("127.0.0.1", port, authorities=create_ca("a").certificate, timeout=expiring(0.2))
+            == ""
+        )
     with socket.socket() as closed:
         # Nobody listens at a port that is only bound.
         closed.bind(("127.0.0.1", 0))
         port = closed.getsockname()[1]
-        assert (await try_port("127.0.0.1", port, "x", timeout=5.0)).result == REFUSED
+        assert (await try_port("127.0.0.1", port, "x", timeout=TIMEOUT_SECONDS)).result == REFUSED
 
 
 # --- this machine ----------------------------------------------------------------------------

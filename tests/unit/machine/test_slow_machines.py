@@ -20,6 +20,7 @@ from h9s.machine.joining import first_server
 from tests.stream_server import StreamServer
 from tests.unit.client.virtual import virtual
 from tests.unit.machine.machine_facts import ENGINE
+from tests.waiting import expiring
 
 
 @pytest.fixture
@@ -40,7 +41,7 @@ def test_limits_follow_the_time_that_work_takes(monkeypatch, seconds, factor):
 async def test_nobody_is_told_to_install_an_engine_that_is_slow(tmp_path):
     async with StreamServer(lambda *_: asyncio.sleep(60)) as server:
         server.listen_at(tmp_path / "s")
-        engine = await ask_engine(f"unix://{tmp_path}/s", clock=SystemClock(), timeout=0.05)
+        engine = await ask_engine(f"unix://{tmp_path}/s", clock=SystemClock(), timeout=expiring(0.05))
     (finding,) = engine_findings(engine, connects_pods=True)
     assert "overloaded" in finding.remedy
     assert "install" not in finding.remedy

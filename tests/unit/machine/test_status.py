@@ -25,6 +25,7 @@ from h9s.machine.checks.processes import find_processes, find_supervised, runs_s
 from h9s.machine.commands.status import ask_through, describe
 from h9s.machine.identity import MachineIdentity
 from tests.unit.cli.fake_cluster import FakeCluster
+from tests.waiting import TIMEOUT_SECONDS, expiring
 
 CLUSTER = ClusterState(
     summary="3 of 3 replicas answer; m2 leads in term 1, revision 9",
@@ -189,7 +190,9 @@ async def test_the_cluster_is_asked_about_this_machine_only():
     ):
         cluster.put(each)
     config = ClientConfig(("m1:7400",), b"", b"", b"")
-    async with cluster.open(config, clock=SystemClock(), rng=random.Random(1), deadline=2.0) as client:
+    async with cluster.open(
+        config, clock=SystemClock(), rng=random.Random(1), deadline=TIMEOUT_SECONDS
+    ) as client:
         found = await ask_through(client, MachineIdentity("server", "m1", "c1"))
     assert found.replica == "leader"
     assert found.nodes == (NodeState("m1", "Ready", pods=2, running_pods=1),)
@@ -201,7 +204,9 @@ async def test_a_cluster_that_is_off_is_named():
     cluster = FakeCluster()
     cluster.down.add("m1:7400")
     config = ClientConfig(("m1:7400",), b"", b"", b"")
-    async with cluster.open(config, clock=SystemClock(), rng=random.Random(1), deadline=0.1) as client:
+    async with cluster.open(
+        config, clock=SystemClock(), rng=random.Random(1), deadline=expiring(0.1)
+    ) as client:
         found = await ask_through(client, None)
     assert found.error == "no server answers at m1:7400"
 

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from h9s.machine.systemd import units
+from tests.waiting import TIMEOUT_SECONDS
 
 
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="there is no systemd-analyze")
@@ -18,7 +19,10 @@ def test_systemd_accepts_the_units(tmp_path, command):
         (tmp_path / name).write_text(text)
         files.append(str(tmp_path / name))
     done = subprocess.run(
-        ["systemd-analyze", "verify", "--man=no", *files], capture_output=True, text=True, timeout=60
+        ["systemd-analyze", "verify", "--man=no", *files],
+        capture_output=True,
+        text=True,
+        timeout=TIMEOUT_SECONDS,
     )
     own = [line for line in done.stderr.splitlines() if str(tmp_path) in line]
     assert (done.returncode, own) == (0, []), done.stderr

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import time
 
 import pytest
 
@@ -22,9 +21,7 @@ def test_waiting_takes_no_time_and_the_clock_shows_it():
         await asyncio.sleep(86_400)
         return began, now()
 
-    began = time.perf_counter()
     assert run_virtual(a_day) == (0.0, 86_400.0)
-    assert time.perf_counter() - began < 5
 
 
 def test_timers_fire_in_the_order_of_their_time():

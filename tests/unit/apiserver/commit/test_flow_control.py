@@ -2,6 +2,7 @@
 
 import asyncio
 
+from cluster.slowness import scaled
 from h9s.apiserver.auth.user_info import SYSTEM
 from h9s.apiserver.commit.flow_control import FlowControl, Priority, priority_of
 from h9s.client.operations import create, update
@@ -39,7 +40,7 @@ class Leader:
         self.flow.run(priority, size, work)
 
     async def settle(self, count):
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(scaled(5)):
             while len(self.done) < count:
                 await asyncio.sleep(0)
 

@@ -1,11 +1,12 @@
 """Every error arrives at the client as what it was."""
 
 import logging
-import time
+from unittest.mock import patch
 
 import pytest
 
 from h9s.apiserver.errors import as_h9s_error
+from h9s.apiserver.rpc import error_mapping
 from h9s.apiserver.rpc.error_mapping import detail_of, within_headers
 from h9s.client.grpc_errors import to_error
 from h9s.errors import (
@@ -72,9 +73,10 @@ def test_of_many_errors_those_that_fit_are_told():
 def test_thousands_of_errors_do_not_hold_up_the_leader():
     field_errors = [FieldError(f"spec.containers[{index}].name", "is not valid") for index in range(12_000)]
     detail = detail_of(InvalidError("; ".join(map(str, field_errors)), field_errors=field_errors))
-    start = time.process_time()
-    short = within_headers(detail)
-    assert time.process_time() - start < 0.2
+    with patch.object(error_mapping, "_cut_inside", wraps=error_mapping._cut_inside) as cut:
+        short = within_headers(detail)
+    # Only about as many are looked at as fit.
+    assert 0 < cut.call_count < 300
     assert short.field_errors[0].path == "spec.containers[0].name"
 
 

@@ -8,6 +8,7 @@ import pytest
 from h9s.cli.commands.notify.alerts import Alert
 from h9s.cli.commands.notify.webhook import DeliveryError, Webhook, message
 from h9s.diagnosis.verdict import Subject
+from tests.waiting import TIMEOUT_SECONDS, expiring
 
 
 def test_a_cause_stays_text_in_a_chat():
@@ -49,7 +50,9 @@ async def answering(answer):
 async def test_a_failure_names_the_cause_but_not_the_secret_path(answer, said):
     async with answering(answer) as host:
         with pytest.raises(DeliveryError) as raised:
-            await Webhook(f"http://{host}/secret", timeout=0.5 if answer is None else 30).send({})
+            await Webhook(
+                f"http://{host}/secret", timeout=expiring(0.5) if answer is None else TIMEOUT_SECONDS
+            ).send({})
     assert raised.value.message == f"the webhook at {host} {said}"
 
 

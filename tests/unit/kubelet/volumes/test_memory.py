@@ -10,6 +10,7 @@ from h9s.kubelet.volumes import linux_mounts
 from h9s.kubelet.volumes.payload import File
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from tests.unit.kubelet.world import make_pod
+from tests.waiting import expiring
 
 VOLUME = volumes_pb2.Volume(name="v", secret=volumes_pb2.SecretVolumeSource(secret_name="s"))
 
@@ -33,7 +34,7 @@ def test_the_tmpfs_stays_for_a_pod_that_starts_while_the_last_one_is_removed(tmp
     def unmount(target: Path) -> None:
         comes.start()
         # It gets nowhere before this thread is through; without that it is done at once.
-        comes.join(0.3)
+        comes.join(expiring(0.3))
         mounted.remove(target)
         shutil.rmtree(target)
         target.mkdir()

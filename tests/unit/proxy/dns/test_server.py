@@ -4,6 +4,7 @@ import random
 import dns.message
 import dns.rcode
 
+from cluster.slowness import scaled
 from h9s.clock import SystemClock
 from h9s.proxy.dns.resolver import Resolver
 from h9s.proxy.dns.server import DnsServer
@@ -29,7 +30,7 @@ async def test_the_number_of_waiting_queries_is_limited(monkeypatch):
     # The two that find no room are not kept waiting.
     assert [dns.message.from_wire(each).rcode() for each in replies] == [dns.rcode.SERVFAIL] * 2
     is_away.set()
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(scaled(10)):
         while len(replies) < 5:
             await asyncio.sleep(0)
     await server.close()

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s.raft.log.disk_worker import DiskThread
 
 
@@ -20,7 +21,7 @@ class Steps:
 
     def advance(self):
         if self.threads:
-            assert self.sign.wait(timeout=20)
+            assert self.sign.wait(timeout=scaled(20))
         self.threads.append(threading.current_thread())
         return len(self.threads) < 2
 
@@ -49,7 +50,7 @@ async def test_work_runs_on_another_thread_and_is_reported_on_the_event_loop(thr
     work = Steps()
     done = await done_of(thread, work)
     work.sign.set()
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(scaled(20)):
         await done.wait()
     assert len(work.threads) == 2
     assert threading.main_thread() not in work.threads
@@ -61,7 +62,7 @@ async def test_the_event_loop_runs_during_the_work(thread):
     await asyncio.sleep(0)
     assert not done.is_set()
     work.sign.set()
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(scaled(20)):
         await done.wait()
 
 
@@ -71,7 +72,7 @@ async def test_join_waits_for_the_end(thread):
     threading.Thread(target=work.sign.set).start()
     thread.join()
     assert len(work.threads) == 2
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(scaled(20)):
         await done.wait()
 
 
@@ -82,7 +83,7 @@ async def test_one_piece_of_work_follows_another(thread):
         done = await done_of(thread, work)
         thread.join()
         assert len(work.threads) == 2
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(scaled(20)):
         await done.wait()
 
 
@@ -93,7 +94,7 @@ async def test_notify_after_the_end_calls_back_at_once(thread):
     thread.join()
     done = asyncio.Event()
     thread.notify(done.set)
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(scaled(20)):
         await done.wait()
 
 
