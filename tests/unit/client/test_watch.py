@@ -178,3 +178,17 @@ async def test_it_times_out_if_no_replica_serves_it():
         with pytest.raises(TimeoutExpiredError):
             await watcher
         assert 9.0 < asyncio.get_running_loop().time() - started < 13.0
+
+
+@virtual
+async def test_a_silent_stream_is_left_after_the_time_that_the_policy_gives():
+    api = FakeApi()
+    seen: list[tuple[int, EventType, str]] = []
+    async with new_client(api, retry=RetryPolicy(liveness=1.5)) as client:
+        watcher = asyncio.create_task(collect(client, seen, after_revision=0))
+        await asyncio.sleep(1.5)
+        api.hang(api.requests[-1][0])
+        api.objects.put(pod("while-silent"))
+        await until(lambda: bool(seen), seconds=2.0)
+        watcher.cancel()
+    assert seen == [(1, EventType.ADDED, "while-silent")]

@@ -196,3 +196,17 @@ def test_a_new_service_account_enqueues_the_workloads_that_lack_pods():
         controller = controller_class(cluster)
         assert len(woken(cluster, controller, None, account)) == 1
         assert not woken(cluster, controller, account, account)
+
+
+def test_a_raised_quota_enqueues_the_workloads_that_lack_pods():
+    agent = DaemonSetWorld(1).agent
+    agent.status.desired_number_scheduled = 1
+    cluster = seen_cluster(replica_set(replicas=1), agent, StatefulSetWorld(1).db)
+    quota = config_pb2.ResourceQuota(metadata=meta_pb2.ObjectMeta(name="few", namespace="default"))
+    quota.spec.hard["pods"] = "0"
+    wider = copy.deepcopy(quota)
+    wider.spec.hard["pods"] = "3"
+    for controller_class in (ReplicaSetController, DaemonSetController, StatefulSetController):
+        controller = controller_class(cluster)
+        assert len(woken(cluster, controller, quota, wider)) == 1
+        assert not woken(cluster, controller, quota, quota)
