@@ -13,6 +13,7 @@ from h9s import pki
 from h9s.client import control_loops
 from h9s.errors import H9sError
 from h9s.programs.daemon import _innermost
+from tests.waiting import TIMEOUT_SECONDS
 
 CA, OTHER = pki.create_ca("test"), pki.create_ca("other")
 REPLICA = pki.issue(
@@ -31,7 +32,7 @@ def told(monkeypatch):
 
         def run_daemon(main, **_):
             async def limited():
-                async with asyncio.timeout(60):
+                async with asyncio.timeout(TIMEOUT_SECONDS):
                     await main()
 
             try:

@@ -8,6 +8,8 @@ import textwrap
 
 import pytest
 
+from tests.waiting import TIMEOUT_SECONDS
+
 PRELUDE = """
 import asyncio, logging, os, signal
 from h9s.programs.daemon import run_daemon
@@ -35,7 +37,7 @@ def end(process, *signals):
         assert process.stdout.read(5) == "ready"
     for number in signals:
         process.send_signal(number)
-    _, errors = process.communicate(timeout=60)
+    _, errors = process.communicate(timeout=TIMEOUT_SECONDS)
     return process.returncode, errors
 
 
@@ -77,7 +79,7 @@ def test_a_second_signal_does_not_wait_for_main():
     process.send_signal(signal.SIGTERM)
     assert process.stdout.read(5) == "ready"
     process.send_signal(signal.SIGTERM)
-    process.communicate(timeout=60)
+    process.communicate(timeout=TIMEOUT_SECONDS)
     assert process.returncode == 130
 
 

@@ -14,6 +14,7 @@ from tempfile import TemporaryFile
 import grpc
 import yaml
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import cluster_pb2, cluster_pb2_grpc
 from h9s.apiserver.__main__ import main as howbe_apiserver
@@ -128,13 +129,13 @@ class Replicas:
 
     def client(self, *, servers=None):
         config = self.config if servers is None else ClientConfig(**{**vars(self.config), "servers": servers})
-        patient = RetryPolicy(deadline=120.0)
+        patient = RetryPolicy(deadline=scaled(120))
         return Client(config, clock=SystemClock(), rng=random.Random(), retry=patient, name="test")
 
     async def status(self, name):
         async with open_channel(self.addresses[name], self.config) as channel:
             return await cluster_pb2_grpc.ClusterStub(channel).Status(
-                cluster_pb2.ClusterStatusRequest(), timeout=30
+                cluster_pb2.ClusterStatusRequest(), timeout=scaled(30)
             )
 
     async def answer_of(self, name):
@@ -182,5 +183,5 @@ class Replicas:
 
 
 def read(url):
-    with urllib.request.urlopen(url, timeout=30) as answer:
+    with urllib.request.urlopen(url, timeout=scaled(30)) as answer:
         return answer.read().decode()

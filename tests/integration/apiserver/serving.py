@@ -12,6 +12,7 @@ from typing import Any
 
 import grpc.aio
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import access_pb2, network_pb2
 from h9s.apiserver.auth.server_certificate import Pki, ServerIdentity
@@ -30,12 +31,12 @@ from h9s.client.grpc_transport import open_channel
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.testing.memory_store import MemoryStore
-from tests.waiting import until
+from tests.waiting import TIMEOUT_SECONDS, until
 
 CA = pki.create_ca("test")
 CLOCK = SystemClock()
 #: Client and server share one process here, and that the machine with other tests.
-PATIENT = RetryPolicy(attempt_timeout=20.0, deadline=60.0)
+PATIENT = RetryPolicy(attempt_timeout=scaled(8), attempt_timeout_maximum=scaled(8), deadline=TIMEOUT_SECONDS)
 
 
 class Serving:

@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager, suppress
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import core_pb2
 from h9s.apiserver.auth.server_certificate import Pki, ServerIdentity
@@ -19,7 +20,7 @@ from h9s.monitoring.certificates import CertificateInfo, infos
 from tests.integration.apiserver.serving import CLOCK, PATIENT, serving
 from tests.waiting import until
 
-SOON = RenewalTimings(check=0.02, ca_check=0.05, retry=0.05, timeout=20.0)
+SOON = RenewalTimings(check=0.02, ca_check=0.05, retry=0.05, timeout=scaled(20))
 DAY = 86_400
 
 
@@ -211,7 +212,7 @@ async def test_an_administrator_sees_whose_certificates_end(files):
             issued = pki.issue(ca, common_name=name, organization=role)
             config = ClientConfig((api.address,), ca.certificate, issued.certificate, issued.key)
             async with Client(config, clock=CLOCK, rng=random.Random(), retry=PATIENT) as client:
-                answer = await client.certificates.known_by(api.address, timeout=20.0)
+                answer = await client.certificates.known_by(api.address, timeout=scaled(20))
             assert answer.trusted_ca_pem == ca.certificate
             return {each.holder for each in answer.certificates}
 

@@ -12,6 +12,7 @@ import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import api_pb2, api_pb2_grpc, cluster_pb2, cluster_pb2_grpc, core_pb2, log_pb2, meta_pb2
 from h9s.api import conditions
@@ -265,7 +266,7 @@ class TestJoining:
             config = ClientConfig(servers=(), ca=CA.certificate, certificate=b"", key=b"")
             async with open_channel(api.join_address, config) as channel:
                 with pytest.raises(grpc.aio.AioRpcError) as caught:
-                    await api_pb2_grpc.ObjectsStub(channel).Get(api_pb2.GetRequest(), timeout=30)
+                    await api_pb2_grpc.ObjectsStub(channel).Get(api_pb2.GetRequest(), timeout=scaled(30))
                 assert caught.value.code() is grpc.StatusCode.UNIMPLEMENTED
 
 

@@ -7,6 +7,7 @@ from collections import Counter
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb import api_pb2, config_pb2
 from h9s.api import validation
 from h9s.apiserver.admission.dynamic import webhooks
@@ -96,7 +97,7 @@ async def test_other_commits_do_not_wait_for_a_heavy_one(monkeypatch):
     def held(new):
         if new.metadata.finalizers:
             began.set()
-            assert may_end.wait(30)
+            assert may_end.wait(scaled(30))
         return validate(new)
 
     async with serving() as api, api.client() as client:

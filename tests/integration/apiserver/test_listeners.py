@@ -6,6 +6,7 @@ from typing import Any
 import grpc.aio
 import pytest
 
+from cluster.slowness import scaled
 from h9s.apiserver.rpc.listeners import Listeners
 from h9s.errors import UsageError
 
@@ -42,7 +43,7 @@ async def ask(port):
     credentials = grpc.local_channel_credentials()
     async with grpc.aio.secure_channel(f"127.0.0.1:{port}", credentials, options=options) as channel:
         call: Any = channel.unary_unary(METHOD)
-        return await call(b"", timeout=30)
+        return await call(b"", timeout=scaled(30))
 
 
 async def test_connections_reach_all_servers_of_the_port():

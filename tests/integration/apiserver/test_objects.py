@@ -7,6 +7,7 @@ import grpc
 import grpc.aio
 import pytest
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import api_pb2, api_pb2_grpc, cluster_pb2, cluster_pb2_grpc, core_pb2, log_pb2
 from h9s.apiserver.commit.object_metadata import SYSTEM_NAMESPACES
@@ -185,7 +186,7 @@ async def test_a_caller_is_who_its_certificate_says():
             options = [("grpc.ssl_target_name_override", pki.APISERVER_NAME)]
             async with grpc.aio.secure_channel(api.address, credentials, options=options) as channel:
                 with pytest.raises(grpc.aio.AioRpcError) as caught:
-                    await api_pb2_grpc.ObjectsStub(channel).Get(api_pb2.GetRequest(), timeout=30)
+                    await api_pb2_grpc.ObjectsStub(channel).Get(api_pb2.GetRequest(), timeout=scaled(30))
                 assert caught.value.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.UNAUTHENTICATED)
 
 
@@ -195,7 +196,7 @@ async def test_without_a_certificate_there_is_no_connection():
         options = [("grpc.ssl_target_name_override", pki.APISERVER_NAME)]
         async with grpc.aio.secure_channel(api.address, credentials, options=options) as channel:
             with pytest.raises(grpc.aio.AioRpcError) as caught:
-                await api_pb2_grpc.ObjectsStub(channel).Get(api_pb2.GetRequest(), timeout=30)
+                await api_pb2_grpc.ObjectsStub(channel).Get(api_pb2.GetRequest(), timeout=scaled(30))
             assert caught.value.code() is grpc.StatusCode.UNAVAILABLE
 
 

@@ -6,11 +6,12 @@ import asyncio
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import meta_pb2, services_pb2
 from h9s.errors import ForbiddenError, TimeoutExpiredError
 from tests.integration.apiserver.serving import serving
-from tests.waiting import until
+from tests.waiting import expiring, until
 
 
 def slice_of(uid: str, *, ready: bool) -> services_pb2.EndpointSlice:
@@ -30,14 +31,14 @@ async def test_a_pod_waits_until_every_proxy_has_let_it_go():
         reporter.applied(int(created.metadata.resource_version))
         reporting = asyncio.create_task(reporter.run())
         question = asyncio.create_task(
-            node.proxies.await_withdrawal("default", "web", "u1", timeout=30, away=5)
+            node.proxies.await_withdrawal("default", "web", "u1", timeout=scaled(30), away=5)
         )
         try:
             counting = server.server.proxies.active_proxies
             await until(lambda: counting() == {"n1": int(created.metadata.resource_version)})
             withdrawn = int((await admin.update(slice_of("u1", ready=False))).metadata.resource_version)
             with pytest.raises(TimeoutExpiredError):
-                await node.proxies.await_withdrawal("default", "web", "u1", timeout=0.2, away=5)
+                await node.proxies.await_withdrawal("default", "web", "u1", timeout=expiring(0.2), away=5)
             assert not question.done()
             reporter.applied(withdrawn)
             assert (await question).revision == withdrawn
@@ -52,4 +53,4 @@ async def test_a_replica_is_no_proxy():
         with pytest.raises(ForbiddenError):
             await replica.proxies.reporter("r2").run()
         with pytest.raises(ForbiddenError):
-            await replica.proxies.await_withdrawal("default", "web", "u1", timeout=5, away=5)
+            await replica.proxies.await_withdrawal("default", "web", "u1", timeout=scaled(5), away=5)

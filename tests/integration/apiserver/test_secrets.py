@@ -6,6 +6,7 @@ import random
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb import config_pb2, meta_pb2
 from h9s.apiserver.secret_encryption import add_key
 from h9s.client import Client, RetryPolicy
@@ -50,7 +51,7 @@ async def test_no_file_of_a_replica_holds_a_secret(replicas):
     await replicas.start("r1")
     await replicas.leader()
     # It asks again for a while: another replica may have the key.
-    timeout = RetryPolicy(deadline=10.0)
+    timeout = RetryPolicy(deadline=scaled(10))
     async with Client(replicas.config, clock=SystemClock(), rng=random.Random(), retry=timeout) as client:
         with pytest.raises(TimeoutExpiredError, match="which this replica does not have"):
             await client.get(config_pb2.Secret, "password", "default")

@@ -14,7 +14,7 @@ from h9s._pb import api_pb2, api_pb2_grpc, log_pb2, services_pb2, webhooks_pb2
 from h9s.api.kinds import kind_of
 from h9s.api.objects import encode, object_key
 from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels
-from h9s.apiserver.webhooks.client import WebhookClient
+from h9s.apiserver.webhooks.client import MAX_SECONDS, WebhookClient
 from h9s.apiserver.webhooks.envelope import CallError
 from h9s.client.http.streams import SocketConnection
 from h9s.testing.memory_store import MemoryStore
@@ -37,10 +37,10 @@ class Caller:
         self.channels = HowbeletChannels(ca=CA.certificate, credential=own)
         self.client = WebhookClient(self.store, channels=self.channels, clock=CLOCK, rng=random.Random(1))
 
-    async def post(self, config, *, seconds=30, name="test"):
+    async def post(self, config, *, seconds=MAX_SECONDS, name="test"):
         return await self.client.post(name, config, REVIEW, seconds=seconds)
 
-    async def failure(self, config, *, seconds=30):
+    async def failure(self, config, *, seconds=MAX_SECONDS):
         with pytest.raises(CallError) as raised:
             await self.post(config, seconds=seconds)
         return raised.value.message

@@ -19,6 +19,7 @@ from aiohttp import web
 from h9s import pki
 from h9s._pb import webhooks_pb2
 from h9s.api.manifests import codec
+from tests.waiting import expiring
 
 AUTHORITY = pki.create_ca("webhooks")
 #: The server's certificate is for 127.0.0.1, localhost, and this Service of the namespace `default`.
@@ -133,7 +134,7 @@ async def serving_webhooks() -> AsyncIterator[WebhookServer]:
     """Serve on loopback until the block ends."""
     server = WebhookServer()
     handler = web.Server(server.handle, access_log=None)
-    runner = web.ServerRunner(handler, shutdown_timeout=1)
+    runner = web.ServerRunner(handler, shutdown_timeout=expiring(1))
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=_server_context()).start()
     server.port = runner.addresses[0][1]

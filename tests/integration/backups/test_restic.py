@@ -17,6 +17,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb.cluster_backups_pb2 import BackupTarget, BackupTargetSpec
 from h9s.backups import target as targets
 from h9s.clock import SystemClock
@@ -24,7 +25,7 @@ from h9s.errors import DamagedError, NotFoundError, RefusedError, Unauthenticate
 from h9s.restic.repository import Repository
 from tests.backup_programs import conda_program, system_program
 from tests.backup_targets import PASSWORD, damage_largest_pack, quick_repository, quick_target, repository_at
-from tests.waiting import until
+from tests.waiting import expiring, until
 
 
 @pytest.fixture(autouse=True, params=[system_program, conda_program], ids=["debian", "today"])
@@ -83,7 +84,7 @@ async def test_a_target_that_hangs_is_given_up():
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"rest:http://127.0.0.1:{silent.getsockname()[1]}/"
         with pytest.raises(RefusedError, match="the target hangs: nothing has moved for 2 s"):
-            await repository_at(url, timeout_seconds=2).master_key()
+            await repository_at(url, timeout_seconds=round(expiring(2))).master_key()
 
 
 async def test_a_rest_server_gets_its_password_and_no_message_has_it():
@@ -127,7 +128,9 @@ async def test_a_full_target_says_so_and_takes_the_next_backup_that_fits(small_d
 
 
 def target_at(folder, **status):
-    record = BackupTarget(spec=BackupTargetSpec(url=str(folder), timeout_seconds=1), status=status)
+    record = BackupTarget(
+        spec=BackupTargetSpec(url=str(folder), timeout_seconds=round(expiring(1))), status=status
+    )
     return targets.Target(SimpleNamespace(clock=SystemClock()), record)
 
 
@@ -155,7 +158,7 @@ async def test_only_the_lock_of_a_job_that_is_known_to_be_dead_is_removed(place,
 
 async def test_the_password_of_nodes_does_not_open_objects_and_keys(tmp_path):
     target = target_at(quick_target(tmp_path))
-    target.record.spec.timeout_seconds, target._data = 100, {"password": PASSWORD.encode()}
+    target.record.spec.timeout_seconds, target._data = round(scaled(100)), {"password": PASSWORD.encode()}
     given = (await target.for_nodes("volumes")).access
     assert PASSWORD not in str(given)
     with pytest.raises(UnauthenticatedError):

@@ -14,11 +14,13 @@ from pathlib import Path
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s.client.worker_token import JoinToken
 from h9s.config import ClientConfig
 from tests.integration.cli.conftest import Howbectl
 from tests.integration.ports import free_ports
+from tests.waiting import TIMEOUT_SECONDS
 
 Start = Callable[..., "subprocess.Popen[str]"]
 
@@ -35,7 +37,7 @@ def test_many_at_once_lose_nothing(howbectl: Howbectl, start: Start, tmp_path: P
         lines += [f"apply -f {tmp_path}/{number}.yaml", f"label deploy web n{number}=x"]
     lines += [f"scale deploy web --replicas={number}" for number in (3, 5)]
     processes = [start(line) for line in lines]
-    outcomes = [(process.communicate(timeout=200), process.returncode) for process in processes]
+    outcomes = [(process.communicate(timeout=scaled(200)), process.returncode) for process in processes]
     for line, ((_, stderr), code) in zip(lines, outcomes, strict=True):
         assert (code, stderr) == (0, ""), line
     web = json.loads(howbectl("get deploy web -o json").stdout)
@@ -63,7 +65,7 @@ def test_a_watch_prints_at_once_and_ends_quietly_at_ctrl_c(howbectl: Howbectl, s
         howbectl("run second --image=x -n watched")
         assert watch.stdout.readline().startswith("second ")
         watch.send_signal(signal.SIGINT)
-        assert watch.wait(timeout=60) == 130
+        assert watch.wait(timeout=TIMEOUT_SECONDS) == 130
         assert watch.stderr.read() == ""
 
 
@@ -82,7 +84,7 @@ def test_a_reader_that_goes_away_ends_a_watch_quietly(howbectl: Howbectl, config
         assert piped.stderr is not None
         assert piped.stdout.readline().startswith("NAME ")
         howbectl("run second --image=x -n piped")
-        assert piped.wait(timeout=60) == 141
+        assert piped.wait(timeout=TIMEOUT_SECONDS) == 141
         assert piped.stderr.read() == ""
 
 
@@ -149,7 +151,7 @@ def test_a_configuration_of_another_cluster_is_told_apart(config: Path, tmp_path
     other = pki.create_ca("other")
     path = tmp_path / "other.yaml"
     replace(ClientConfig.load(config), ca=other.certificate).save(path)
-    done = _run_with(path, "get pods --request-timeout=30s")
+    done = _run_with(path, f"get pods --request-timeout={scaled(30):.0f}s")
     assert (done.returncode, done.stdout) == (1, "")
     assert "are not the cluster of this configuration" in done.stderr
     assert len(done.stderr.splitlines()) == 1

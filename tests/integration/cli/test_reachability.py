@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s.cli.reachability import any_may_be_reachable, first_reachable
 from tests.integration.ports import free_ports
 
@@ -21,11 +22,11 @@ def refusing() -> str:
 
 
 async def test_only_refusals_of_all_count_as_nobody(listening: str, refusing: str) -> None:
-    assert not await any_may_be_reachable([refusing, refusing], timeout=30)
-    assert await any_may_be_reachable([refusing, listening], timeout=30)
-    assert await any_may_be_reachable([refusing, "not an address"], timeout=30)
+    assert not await any_may_be_reachable([refusing, refusing], timeout=scaled(30))
+    assert await any_may_be_reachable([refusing, listening], timeout=scaled(30))
+    assert await any_may_be_reachable([refusing, "not an address"], timeout=scaled(30))
 
 
 async def test_the_first_that_listens_is_chosen(listening: str, refusing: str) -> None:
-    assert await first_reachable([refusing, listening], timeout=30) == listening
-    assert await first_reachable([refusing, "x:y"], timeout=30) == refusing
+    assert await first_reachable([refusing, listening], timeout=scaled(30)) == listening
+    assert await first_reachable([refusing, "x:y"], timeout=scaled(30)) == refusing

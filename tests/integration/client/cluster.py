@@ -27,6 +27,7 @@ from h9s.config import ClientConfig
 from h9s.errors import H9sError, NotLeaderError
 from h9s.testing.fake_api import FakeApi
 from tests.stream_server import StreamServer, held
+from tests.waiting import TIMEOUT_SECONDS
 
 
 class TwoYearsAgo(SystemClock):
@@ -63,7 +64,7 @@ class Servicer:
 
         async def unary(request: Any, context: Any) -> Any:
             try:
-                return await self.api.unary(self.address, method, request, timeout=60.0)
+                return await self.api.unary(self.address, method, request, timeout=TIMEOUT_SECONDS)
             except H9sError as error:
                 await abort(context, error)
 

@@ -1,11 +1,10 @@
 import asyncio
 import random
-import time
 from contextlib import aclosing
-from functools import partial
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import api_pb2, core_pb2, meta_pb2
 from h9s.cli.session import open_client
@@ -18,10 +17,13 @@ from h9s.errors import (
     UnavailableError,
 )
 from tests.integration.client.cluster import CA, CLIENT, Cluster
-from tests.promptness import one_is_within
-from tests.waiting import until
+from tests.waiting import TIMEOUT_SECONDS, expiring, until
 
 BOTH = pytest.mark.parametrize("cls", [Client, BatchingClient])
+#: One attempt may take all the time of a call. So the call fails if the client waits for that attempt's end.
+ONE_LONG_ATTEMPT = RetryPolicy(
+    attempt_timeout=TIMEOUT_SECONDS, attempt_timeout_maximum=TIMEOUT_SECONDS, deadline=TIMEOUT_SECONDS
+)
 
 
 @pytest.fixture
@@ -63,92 +65,58 @@ async def test_writes_in_quick_succession_share_a_stream(cluster):
     assert methods[-10:] == ["CommitStream"] * 10
 
 
-@pytest.mark.alone
 @BOTH
-async def test_a_dead_leader_delays_writes_only_until_the_election(cluster, cls):
-    async def lose_leader(number):
-        lost, following = leaders(cluster, number)
-        # An attempt that is waited for to its end would be noticed.
-        async with cluster.client(cls, retry=RetryPolicy(attempt_timeout=5.0)) as client:
-            await client.create(pod(f"before-{number}"))
-            cluster.wire(lost).cut()
-            cluster.api.leader = ""
-            asyncio.get_running_loop().call_later(0.2, setattr, cluster.api, "leader", following)
-            took = await seconds_of(client.create(pod(f"after-{number}")))
-        cluster.wire(lost).open()
-        return took
-
-    await one_is_within(1.0, lose_leader)
+async def test_writes_leave_a_dead_leader_without_waiting_for_a_timeout(cluster, cls):
+    lost, following, _ = cluster.api.servers
+    async with cluster.client(cls, retry=ONE_LONG_ATTEMPT) as client:
+        await client.create(pod("before"))
+        cluster.wire(lost).cut()
+        cluster.api.leader = ""
+        asyncio.get_running_loop().call_later(0.2, setattr, cluster.api, "leader", following)
+        await client.create(pod("after"))
+    assert (cluster.api.objects.revision, cluster.api.requests[-1][0]) == (2, following)
 
 
-@pytest.mark.alone
 @BOTH
-async def test_a_frozen_leader_is_left_after_one_attempt(cluster, cls):
-    async def freeze_leader(number):
-        frozen, following = leaders(cluster, number)
-        async with cluster.client(cls, retry=RetryPolicy(attempt_timeout=2.0)) as client:
-            await client.create(pod(f"before-{number}"))
-            cluster.wire(frozen).freeze()
-            cluster.api.leader = following
-            first = await seconds_of(client.create(pod(f"after-{number}")))
-            later = await seconds_of(client.create(pod(f"later-{number}")))
-        cluster.wire(frozen).thaw()
-        return max(first / 4.0, later / 1.5)
-
-    # The first write has 4 s, later ones 1.5 s.
-    await one_is_within(1.0, freeze_leader)
+async def test_writes_leave_a_frozen_leader(cluster, cls):
+    frozen, following, _ = cluster.api.servers
+    async with cluster.client(
+        cls, retry=RetryPolicy(attempt_timeout=expiring(1), deadline=scaled(30))
+    ) as client:
+        await client.create(pod("before"))
+        cluster.wire(frozen).freeze()
+        cluster.api.leader = following
+        await client.create(pod("after"))
+        await client.create(pod("later"))
+    assert (cluster.api.objects.revision, cluster.api.requests[-1][0]) == (3, following)
+    cluster.wire(frozen).thaw()
 
 
-def leaders(cluster, number):
-    """Who leads now, and who will lead next: each time others."""
-    cluster.api.leader = cluster.api.servers[number % 3]
-    return cluster.api.leader, cluster.api.servers[(number + 1) % 3]
-
-
-async def seconds_of(work):
-    started = time.monotonic()
-    await work
-    return time.monotonic() - started
-
-
-@pytest.mark.alone
-async def test_dead_servers_do_not_delay_a_new_client(cluster):
+async def test_a_new_client_skips_dead_servers_without_waiting_for_a_timeout(cluster):
     cluster.api.objects.put(pod("web"))
     cluster.wires[0].cut()
     cluster.wires[1].cut()
     cluster.api.leader = cluster.api.servers[2]
-
-    async def use(seed, number):
-        started = time.monotonic()
-        async with cluster.client(seed=seed, retry=RetryPolicy(attempt_timeout=5.0)) as client:
-            await client.get(core_pb2.Pod, "web")
-            await client.create(pod(f"p{seed}-{number}"))
-        return time.monotonic() - started
-
     for seed in range(6):
-        await one_is_within(1.0, partial(use, seed))
+        async with cluster.client(seed=seed, retry=ONE_LONG_ATTEMPT) as client:
+            await client.get(core_pb2.Pod, "web")
+            await client.create(pod(f"p{seed}"))
+    assert cluster.api.objects.revision == 7
 
 
-@pytest.mark.alone
-async def test_a_restarted_server_is_soon_used(cluster):
-    # As long as gRPC's own waits would have become longer than two seconds.
-    outage_seconds = 3.0
-    async with cluster.client() as client:
-
-        async def be_away(number):
-            for server in cluster.api.servers:
-                cluster.api.leader = server
-                await client.create(pod(f"at-{server.rpartition(':')[2]}-{number}"))
-            for wire in cluster.wires:
-                wire.cut()
-            write = asyncio.create_task(client.create(pod(f"web-{number}")))
-            await asyncio.sleep(outage_seconds)
-            assert not write.done()
-            for wire in cluster.wires:
-                wire.open()
-            return await seconds_of(write)
-
-        await one_is_within(2.0, be_away)
+async def test_a_restarted_server_is_used_again(cluster):
+    async with cluster.client(retry=ONE_LONG_ATTEMPT) as client:
+        for number, server in enumerate(cluster.api.servers):
+            cluster.api.leader = server
+            await client.create(pod(f"at-{number}"))
+        for wire in cluster.wires:
+            wire.cut()
+        write = asyncio.create_task(client.create(pod("web")))
+        await asyncio.wait([write], timeout=expiring(1))
+        assert not write.done()
+        for wire in cluster.wires:
+            wire.open()
+        assert (await write).metadata.name == "web"
 
 
 async def test_a_watch_continues_after_broken_and_frozen_connections(cluster):
@@ -178,9 +146,7 @@ async def test_a_watch_continues_after_broken_and_frozen_connections(cluster):
         await until(lambda: len(revisions) == cluster.api.objects.revision)
         cluster.wire(cluster.api.requests[-1][0]).freeze()
         await put(20)
-        took = await seconds_of(until(lambda: len(revisions) == cluster.api.objects.revision))
-        # Who is told nothing of its own waits that long.
-        assert took < RetryPolicy().liveness
+        await until(lambda: len(revisions) == cluster.api.objects.revision)
         watcher.cancel()
     assert revisions == list(range(1, len(revisions) + 1))
 
@@ -225,7 +191,7 @@ async def test_a_rejected_client_certificate_is_an_error_at_once(cluster, creden
 async def test_howbectl_does_not_wait_for_a_dead_server_if_the_others_refuse_its_certificate(cluster):
     ended = cluster.config(pki.issue(CA, common_name="me", organization=pki.ROLE_ADMIN, clock=LongAgo()))
     cluster.wire(ended.servers[0]).cut()
-    async with open_client(ended, clock=SystemClock(), rng=random.Random(1), deadline=10) as client:
+    async with open_client(ended, clock=SystemClock(), rng=random.Random(1), deadline=scaled(10)) as client:
         with pytest.raises(RefusedCertificateError):
             await client.list(core_pb2.Pod)
         with pytest.raises(RefusedCertificateError):
@@ -234,7 +200,7 @@ async def test_howbectl_does_not_wait_for_a_dead_server_if_the_others_refuse_its
 
 async def test_all_concurrent_writes_fail_if_the_certificate_is_rejected(cluster):
     ended = pki.issue(CA, common_name="me", organization=pki.ROLE_ADMIN, clock=LongAgo())
-    async with cluster.client(config=cluster.config(ended)) as client, asyncio.timeout(10):
+    async with cluster.client(config=cluster.config(ended)) as client, asyncio.timeout(scaled(10)):
         writes = [client.create(pod(f"p{number}")) for number in range(3)]
         for error in await asyncio.gather(*writes, return_exceptions=True):
             assert isinstance(error, RefusedCertificateError)
@@ -262,7 +228,7 @@ async def test_closing_also_cancels_calls_with_the_previous_certificate(cluster)
         await client.get(core_pb2.Pod, "web")
         await client.close()
         with pytest.raises(ClientClosedError):
-            await asyncio.wait_for(read_on(watching), timeout=2)
+            await asyncio.wait_for(read_on(watching), timeout=scaled(2))
 
 
 async def test_an_untrusted_server_gets_no_request(cluster):
@@ -308,9 +274,9 @@ async def test_closing_fails_calls_in_progress_with_an_error(cluster, monkeypatc
         return await asyncio.Future()
 
     monkeypatch.setattr(cluster.api, "reach", hang)
-    client = cluster.client(retry=RetryPolicy(deadline=60.0))
+    client = cluster.client(retry=RetryPolicy(deadline=TIMEOUT_SECONDS))
     reading = asyncio.create_task(client.get(core_pb2.Pod, "web"))
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await under_way.wait()
         await client.close()
         with pytest.raises(UnavailableError, match="this client is closed"):

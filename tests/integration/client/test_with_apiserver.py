@@ -30,7 +30,7 @@ from h9s.errors import (
     NotFoundError,
 )
 from tests.integration.apiserver.serving import serving
-from tests.waiting import until
+from tests.waiting import TIMEOUT_SECONDS, until
 
 BOTH = pytest.mark.parametrize("cls", [Client, BatchingClient])
 
@@ -126,7 +126,7 @@ async def test_a_watch_has_every_change_once_and_those_of_a_transaction_together
         await client.delete(coordination_pb2.Lease, "b")
         seen = []
         changes = client.watch(coordination_pb2.Lease, after_revision=start, previous=True)
-        async with asyncio.timeout(60), aclosing(changes):
+        async with asyncio.timeout(TIMEOUT_SECONDS), aclosing(changes):
             async for batch in changes:
                 seen += [
                     (
@@ -177,8 +177,10 @@ async def test_an_informer_follows_a_busy_collection(apiserver):
 
 async def test_a_standby_takes_over_when_the_leader_stops(apiserver):
     terms: list[str] = []
-    # Nobody waits for the lease to run out.
-    timings = LeaseTimings(duration=60.0, renew_deadline=40.0, renew_interval=0.2)
+    # The test would time out before the lease runs out.
+    timings = LeaseTimings(
+        duration=3 * TIMEOUT_SECONDS, renew_deadline=2 * TIMEOUT_SECONDS, renew_interval=0.2
+    )
 
     async def candidate(identity):
         async with apiserver.client(identity, pki.ROLE_COMPONENT) as client:
@@ -194,7 +196,7 @@ async def test_a_standby_takes_over_when_the_leader_stops(apiserver):
     second = asyncio.create_task(candidate("two"))
     await asyncio.sleep(0)
     first.cancel()
-    await until(lambda: terms == ["one", "two"], seconds=50.0)
+    await until(lambda: terms == ["one", "two"])
     second.cancel()
     await asyncio.gather(first, second, return_exceptions=True)
 

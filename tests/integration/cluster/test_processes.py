@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s.errors import UsageError
 from h9s.local.manager import check_ports
 from h9s.programs.processes import ProcessRecord, load_record, save_record, start_detached, tail
@@ -20,7 +21,7 @@ def sleeper(tmp_path: Path) -> Iterator[ProcessRecord]:
     record = start_detached(["/bin/sleep", "1000"], log=tmp_path / "sleeper.log")
     yield record
     record.signal(signal.SIGKILL)
-    record.wait(30.0)
+    record.wait(scaled(30))
 
 
 def test_a_started_process_is_alive_until_it_is_stopped(sleeper: ProcessRecord):
@@ -69,7 +70,7 @@ def test_output_is_appended_to_the_log_and_its_tail_read(tmp_path: Path):
     log = tmp_path / "chatty.log"
     for word in ("first", "second"):
         record = start_detached(["/bin/sh", "-c", f"echo {word}; echo {word} again >&2"], log=log)
-        assert record.wait(30.0)
+        assert record.wait(scaled(30))
     assert tail(log, 3) == "first again\nsecond\nsecond again"
 
 

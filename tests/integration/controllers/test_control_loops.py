@@ -11,7 +11,7 @@ from h9s.api import conditions
 from h9s.api.pods import is_active
 from h9s.controllers.manager import Settings
 from tests.integration.controllers.control_plane import DEPLOYMENT, control_plane
-from tests.waiting import TIMEOUT_SECONDS
+from tests.waiting import TIMEOUT_SECONDS, expiring
 
 
 async def test_a_deployment_becomes_running_pods_on_all_nodes():
@@ -108,7 +108,7 @@ async def test_a_deleted_pod_is_replaced_at_once():
 
 
 async def test_the_pods_of_a_silent_node_are_replaced_elsewhere():
-    settings = Settings(pod_eviction_timeout=0.5)
+    settings = Settings(pod_eviction_timeout=expiring(0.5))
     async with control_plane(settings=settings, node_grace_period_ms=500) as plane:
         await plane.apply(DEPLOYMENT % 4)
         await plane.until(lambda: len(plane.running()) == 4)

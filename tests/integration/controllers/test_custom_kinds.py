@@ -67,7 +67,7 @@ class Objects:
         return self.plane.server.store.view().get(key) is not None
 
     async def until_gone(self, *objects: ApiObject) -> None:
-        await self.plane.until(lambda: not any(map(self.exists, objects)), seconds=30)
+        await self.plane.until(lambda: not any(map(self.exists, objects)))
 
     async def delete(self, obj: ApiObject, policy: str = "") -> None:
         await self.admin.commit([operations.delete(obj, propagation_policy=policy)])
@@ -207,7 +207,5 @@ async def test_an_autoscaler_scales_a_custom_object(objects: Objects):
     wanted.api_version, wanted.kind, wanted.name = "example.com/v1", "Widget", "web"
     await objects.create(autoscaler, "web")
     found = objects.plane.cache.of(autoscaling_pb2.HorizontalPodAutoscaler)
-    await objects.plane.until(
-        lambda: any(each.status.desired_replicas == 4 for each in found.items()), seconds=30
-    )
+    await objects.plane.until(lambda: any(each.status.desired_replicas == 4 for each in found.items()))
     assert content_of(await objects.current(target)) == {"spec": {"replicas": 4, "pods": "app=web"}}

@@ -6,6 +6,7 @@ from __future__ import annotations
 from h9s._pb import apps_pb2, core_pb2
 from h9s.controllers.manager import Settings
 from tests.integration.controllers.control_plane import control_plane
+from tests.waiting import expiring
 
 BOTH = """
 apiVersion: apps/v1
@@ -33,7 +34,7 @@ spec:
 
 
 async def test_a_stateful_pod_comes_back_elsewhere_only_when_its_node_is_gone_for_good():
-    settings = Settings(pod_eviction_timeout=0.5)
+    settings = Settings(pod_eviction_timeout=expiring(0.5))
     async with control_plane(settings=settings, node_grace_period_ms=500) as plane:
         await plane.apply(BOTH)
         await plane.until(lambda: len(plane.running()) == 6)

@@ -21,7 +21,7 @@ from tests.integration.apiserver.serving import Serving, serving
 from tests.integration.controllers.control_plane import DEPLOYMENT, ControlPlane, Howbelet
 from tests.integration.ports import free_ports
 from tests.scrapes import Scrape
-from tests.waiting import until
+from tests.waiting import TIMEOUT_SECONDS, until
 
 
 @contextlib.asynccontextmanager
@@ -76,7 +76,7 @@ async def test_they_bring_a_deployment_to_life_and_end_on_sigterm(tmp_path):
         assert b'h9s_controller_commits_total{controller="replicaset",outcome="OK"}' in page
         for running in (scheduler, manager):
             running.send_signal(signal.SIGTERM)
-            assert await asyncio.wait_for(running.wait(), 60) == 0
+            assert await asyncio.wait_for(running.wait(), TIMEOUT_SECONDS) == 0
         assert await holder(plane, "howbe-controller-manager") == ""
 
 

@@ -19,6 +19,7 @@ from h9s.controllers.manager import Settings
 from h9s.conventions import volume_records as records
 from h9s.errors import ConflictError, InvalidError, NotFoundError
 from tests.integration.controllers.control_plane import ControlPlane, control_plane
+from tests.waiting import expiring
 
 Claim = volumes_pb2.PersistentVolumeClaim
 GI = 1 << 30
@@ -124,7 +125,7 @@ class Machines:
 
 @pytest.fixture
 async def machines() -> AsyncIterator[Machines]:
-    settings = Settings(pod_eviction_timeout=0.0)
+    settings = Settings(pod_eviction_timeout=expiring(0))
     async with control_plane(nodes=0, settings=settings, node_grace_period_ms=3000) as plane:
         made = Machines(plane)
         plane.start("copies", made.run())

@@ -8,6 +8,7 @@ from h9s._pb import core_pb2
 from h9s.api.pods import is_ready
 from h9s.controllers.manager import Settings
 from tests.integration.controllers.control_plane import ControlPlane, control_plane
+from tests.waiting import expiring
 
 DEPLOYMENT = """
 apiVersion: apps/v1
@@ -92,7 +93,9 @@ async def test_only_pods_that_tolerate_a_taint_go_to_its_node():
 
 async def test_the_pods_of_a_silent_node_are_not_ready_and_those_that_tolerate_it_stay():
     stay = "tolerations: [{key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute}]"
-    async with control_plane(settings=Settings(pod_eviction_timeout=0.5), node_grace_period_ms=500) as plane:
+    async with control_plane(
+        settings=Settings(pod_eviction_timeout=expiring(0.5)), node_grace_period_ms=500
+    ) as plane:
         await plane.apply(deployment("web", 2, ""))
         await plane.apply(deployment("sturdy", 2, stay))
         await plane.until(lambda: nodes_of(plane, "web") == nodes_of(plane, "sturdy") == ["n1", "n2"])

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from tests.integration.gateway.serving import Gateway, client_context
+from tests.waiting import TIMEOUT_SECONDS
 
 GET = b"GET / HTTP/1.1\r\nHost: h\r\n"
 MALFORMED = {
@@ -41,7 +42,7 @@ async def connected(
         "127.0.0.1", gateway.port, ssl=client_context() if tls else None
     )
     try:
-        async with asyncio.timeout(60):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             yield reader, writer
     finally:
         writer.transport.abort()

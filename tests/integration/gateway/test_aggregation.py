@@ -17,6 +17,7 @@ from h9s._pb.access_pb2 import User
 from h9s._pb.config_pb2 import ConfigMap
 from h9s.gateway.aggregation import availability, forwarding
 from tests.integration.apiserver.users import allow, create_user
+from tests.waiting import expiring
 
 SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 BASE = "/apis/wardle.example.com/v1"
@@ -78,7 +79,9 @@ async def extension(client, https, tmp_path, monkeypatch):
     context.load_verify_locations(cadata=settings["requestheader-client-ca-file"])
     context.verify_mode = ssl.CERT_REQUIRED
     made = Extension()
-    runner = web.ServerRunner(web.Server(made.handle, handler_cancellation=True), shutdown_timeout=0.01)
+    runner = web.ServerRunner(
+        web.Server(made.handle, handler_cancellation=True), shutdown_timeout=expiring(0.01)
+    )
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=context).start()
     made.port = runner.addresses[0][1]

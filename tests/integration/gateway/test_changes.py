@@ -14,6 +14,7 @@ from unittest.mock import AsyncMock
 import aiohttp
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb import config_pb2, meta_pb2
 from h9s.errors import InvalidError, UnavailableError
 from h9s.gateway.own_api.changes import lines
@@ -61,7 +62,7 @@ class Reader:
         return self.diagnoses[obj["metadata"]["uid"]]
 
     async def line(self, condition=lambda line: line["type"] != "BOOKMARK"):
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(scaled(30)):
             while not condition(line := json.loads(await self.response.content.readline())):
                 assert line["type"] == "BOOKMARK", line
         return line
@@ -389,7 +390,7 @@ async def test_a_client_that_does_not_read_is_cut_off(https, client, monkeypatch
             if "the client has read nothing" in caplog.text:
                 break
         with pytest.raises(aiohttp.ClientPayloadError):
-            await asyncio.wait_for(response.read(), 30)
+            await asyncio.wait_for(response.read(), scaled(30))
 
 
 async def test_diagnoses_need_no_leader(https, apiserver, monkeypatch):

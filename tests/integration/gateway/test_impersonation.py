@@ -9,6 +9,7 @@ import grpc
 import pytest
 from google.protobuf import descriptor_pool
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import config_pb2, meta_pb2
 from h9s.apiserver.auth import authentication
@@ -114,7 +115,7 @@ async def test_by_itself_a_gateway_may_call_only_what_it_needs(apiserver):
         for service in SERVICES:
             for method in descriptor_pool.Default().FindServiceByName(service).methods:
                 try:
-                    await channel.unary_unary(f"/{service}/{method.name}")(b"", timeout=30)
+                    await channel.unary_unary(f"/{service}/{method.name}")(b"", timeout=scaled(30))
                 except grpc.aio.AioRpcError as error:
                     if error.code() is grpc.StatusCode.PERMISSION_DENIED:
                         continue
@@ -165,10 +166,10 @@ async def test_an_apiserver_that_knows_no_gateways_counts_as_unreachable(apiserv
 async def test_only_gateways_announce_themselves_and_only_with_an_address(own, client):
     for other in (client, own.on_behalf_of(ALICE)):
         with pytest.raises(ForbiddenError, match="may not announce a gateway"):
-            await other.announce_gateway("127.0.0.1:6443", timeout=30)
+            await other.announce_gateway("127.0.0.1:6443", timeout=scaled(30))
     for address in ("", "127.0.0.1", "127.0.0.1:0", "127.0.0.1:65536", "0.0.0.0:6443"):
         with pytest.raises(InvalidError, match="is not HOST:PORT"):
-            await own.announce_gateway(address, timeout=30)
+            await own.announce_gateway(address, timeout=scaled(30))
 
 
 @pytest.mark.parametrize("name", [pki.APISERVER_NAME, pki.HOWBELET_NAME.upper()])

@@ -6,6 +6,7 @@ import asyncio
 import json
 import time
 
+from cluster.slowness import scaled
 from h9s._pb import config_pb2, meta_pb2
 from tests.integration.apiserver.serving import CLOCK, serving
 from tests.integration.gateway.objects import MAPS
@@ -13,7 +14,7 @@ from tests.integration.gateway.serving import serving_gateway
 
 
 async def test_a_gateway_stays_ready_and_its_watches_move_on(monkeypatch):
-    monkeypatch.setattr("h9s.gateway.health._TIMEOUT", 30)
+    monkeypatch.setattr("h9s.gateway.health._TIMEOUT", scaled(30))
     async with (
         serving(bookmark_ms=20) as one,
         serving(bookmark_ms=20) as other,
@@ -30,7 +31,7 @@ async def test_a_gateway_stays_ready_and_its_watches_move_on(monkeypatch):
             for _ in range(1 + max(0, isolated.store.revision - healthy.store.revision)):
                 metadata = meta_pb2.ObjectMeta(generate_name="a-", namespace="default")
                 await client.create(config_pb2.ConfigMap(metadata=metadata))
-        async with asyncio.timeout(15):
+        async with asyncio.timeout(scaled(15)):
             assert json.loads(await watch.content.readline())["type"] == "ADDED"
 
 
@@ -46,5 +47,5 @@ async def test_a_watch_that_no_apiserver_serves_ends_without_an_event(monkeypatc
         start = time.monotonic()
         with monkeypatch.context() as patch:
             patch.setattr(CLOCK, "monotonic", lambda: start + (time.monotonic() - start) * 1000)
-            async with asyncio.timeout(30):
+            async with asyncio.timeout(scaled(30)):
                 assert await watch.text() == ""

@@ -10,6 +10,7 @@ from h9s.gateway.server import Limits, Server
 from tests.integration.apiserver.serving import CLOCK
 from tests.integration.gateway.raw_http import connected
 from tests.integration.gateway.serving import gateway_config, running
+from tests.waiting import TIMEOUT_SECONDS
 
 
 async def test_a_grpc_client_reaches_an_apiserver_through_the_port_of_a_gateway(apiserver, gateway):
@@ -17,7 +18,9 @@ async def test_a_grpc_client_reaches_an_apiserver_through_the_port_of_a_gateway(
     config = apiserver.config("n1", pki.ROLE_NODE)
     async with open_channel(f"127.0.0.1:{gateway.port}", config) as channel:
         request = api_pb2.GetRequest(key=api_pb2.ObjectKey(kind="Namespace", name="default"))
-        answer = await api_pb2_grpc.ObjectsStub(channel).Get(request, wait_for_ready=True, timeout=60)
+        answer = await api_pb2_grpc.ObjectsStub(channel).Get(
+            request, wait_for_ready=True, timeout=TIMEOUT_SECONDS
+        )
     assert b"default" in answer.object.value.value
 
 
@@ -29,7 +32,7 @@ async def test_stalled_handshakes_do_not_end_its_connection(apiserver, client):
         AsyncExitStack() as stack,
     ):
         request = api_pb2.WatchRequest(key=api_pb2.ObjectKey(kind="Namespace"))
-        watch = api_pb2_grpc.ObjectsStub(channel).Watch(request, wait_for_ready=True, timeout=60)
+        watch = api_pb2_grpc.ObjectsStub(channel).Watch(request, wait_for_ready=True, timeout=TIMEOUT_SECONDS)
         await watch.read()
         stalled = [await stack.enter_async_context(connected(gateway, tls=False)) for _ in range(2)]
         assert await stalled[0][0].read() == b""

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import services_pb2
 from h9s.cli.cluster_status import Component
@@ -94,7 +95,9 @@ async def test_pods_wait_where_a_proxy_watches_endpoints(apiserver, client, tmp_
     ]
 
     async def lag(namespace):
-        return (await client.proxies.await_withdrawal(namespace, "web", "u1", timeout=30, away=5)).lag_ms
+        return (
+            await client.proxies.await_withdrawal(namespace, "web", "u1", timeout=scaled(30), away=5)
+        ).lag_ms
 
     async with AsyncExitStack() as stack:
         _, gateway = await stack.enter_async_context(
@@ -114,7 +117,7 @@ async def test_pods_wait_where_a_proxy_watches_endpoints(apiserver, client, tmp_
 async def test_it_renews_its_certificate_survives_a_lack_of_files_and_is_missed_when_killed(
     apiserver, client, tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("h9s.cli.commands.cluster._COMPONENTS_TIMEOUT", 60)
+    monkeypatch.setattr("h9s.cli.commands.cluster._COMPONENTS_TIMEOUT", scaled(60))
     # It is valid from ten minutes before the CA was made, so less than a third of its time is left.
     ending = pki.issue_gateway(CA, "g1", days=0, clock=InFourMinutes())
     config = replace(gateway_config(apiserver.address), certificate=ending.certificate, key=ending.key)
@@ -125,7 +128,7 @@ async def test_it_renews_its_certificate_survives_a_lack_of_files_and_is_missed_
             shown = ClientCertificate.of(writer.transport)
         renewed = CertificateInfo.of(ClientConfig.load(path).certificate)
         assert shown == ClientCertificate(pki.Identity("g1", pki.ROLE_GATEWAY), renewed)
-        known = await client.certificates.known_by(apiserver.address, timeout=30)
+        known = await client.certificates.known_by(apiserver.address, timeout=scaled(30))
         assert "gateway/g1" in [each.holder for each in known.certificates]
 
         limits = resource.prlimit(process.pid, resource.RLIMIT_NOFILE)

@@ -15,6 +15,7 @@ from urllib.parse import parse_qsl, urlsplit
 import pytest
 from aiohttp import web
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb.access_pb2 import AskProviderRequest
 from h9s._pb.config_pb2 import ConfigMap, Secret
@@ -41,7 +42,7 @@ from tests.integration.gateway.test_sessions import (  # noqa: F401
     later,
 )
 from tests.integration.ports import free_ports
-from tests.waiting import until
+from tests.waiting import expiring, until
 
 
 class Provider(Issuer):
@@ -163,7 +164,7 @@ async def test_writes_go_on_with_the_next_token_only(provider, login, later):
 
 
 async def test_a_provider_that_hangs_holds_up_only_its_own_users(https, browser, provider, monkeypatch):
-    monkeypatch.setattr(http, "TIMEOUT_SECONDS", 600)
+    monkeypatch.setattr(http, "TIMEOUT_SECONDS", scaled(600))
     provider.is_answering.clear()
     waiting = asyncio.create_task(browser.get(CONFIG_MAPS, **bearer(provider.sign(CLOCK.wall()))))
     await until(lambda: provider.requests)
@@ -174,7 +175,7 @@ async def test_a_provider_that_hangs_holds_up_only_its_own_users(https, browser,
 
 
 async def test_one_network_cannot_take_all_places_at_the_provider(apiserver, provider, monkeypatch):
-    monkeypatch.setattr(http, "TIMEOUT_SECONDS", 600)
+    monkeypatch.setattr(http, "TIMEOUT_SECONDS", scaled(600))
     async with client_of(gateway_config(apiserver.address)) as gateway:
 
         async def refresh(source: str) -> str:
@@ -215,7 +216,7 @@ async def test_a_trial_names_the_fault(apiserver, client, provider, monkeypatch)
     await refuses("more than")
     provider.override = None
     provider.is_answering.clear()
-    monkeypatch.setattr(http, "TIMEOUT_SECONDS", 0.05)
+    monkeypatch.setattr(http, "TIMEOUT_SECONDS", expiring(0.05))
     await refuses("has not answered")
     monkeypatch.setattr(apiserver.store, "cluster_level", lambda: OIDC_LEVEL - 1)
     await refuses("until all apiservers are upgraded", UnsupportedError)

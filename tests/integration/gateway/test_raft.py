@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb.cluster_pb2 import ClusterStatusResponse, Failover, RecentActivity
 from h9s.errors import UnavailableError
 from h9s.gateway.own_api import raft
@@ -28,7 +29,7 @@ KILL = {"apiVersion": "h9s.io/v1", "kind": "Failover", "spec": {"kill": "r1"}}
 @pytest.fixture(autouse=True)
 def patient(monkeypatch):
     for name in ("_ANSWER_SECONDS", "_STRAGGLER_SECONDS", "_CHECK_SECONDS"):
-        monkeypatch.setattr(raft, name, 60)
+        monkeypatch.setattr(raft, name, scaled(60))
 
 
 @dataclass
@@ -164,7 +165,7 @@ async def test_a_frozen_replica_is_not_waited_for(apiserver, https, monkeypatch)
         status.replicas.add(id="r1", api_address=apiserver.address, voter=True)
         status.replicas.add(id="r2", api_address=f"127.0.0.1:{silent.getsockname()[1]}", voter=True)
         monkeypatch.setattr(apiserver.store, "status", lambda: status)
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(scaled(30)):
             items = (await https.get(REPLICAS)).json["items"]
     assert [each["status"]["answers"] for each in items] == [True, False]
 

@@ -7,6 +7,7 @@ import aiohttp
 import pytest
 import yaml
 
+from cluster.slowness import scaled
 from h9s._pb import log_pb2
 from h9s.api.kubernetes.documents import item_text
 from h9s.errors import UnavailableError
@@ -197,7 +198,7 @@ async def test_versions_that_are_too_old_or_too_new(apiserver, https):
 
 
 async def test_without_a_certificate_there_are_only_health_and_version(apiserver, gateway, monkeypatch):
-    monkeypatch.setattr("h9s.gateway.health._TIMEOUT", 30)
+    monkeypatch.setattr("h9s.gateway.health._TIMEOUT", scaled(30))
     async with gateway.https(None) as nobody:
         assert [
             (await nobody.get(path)).status for path in ("/livez", "/healthz", "/readyz", "/version")

@@ -12,6 +12,7 @@ import aiohttp
 import pytest
 from aiohttp import web
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s.clock import SystemClock
 from h9s.gateway.server import Limits, Server
@@ -19,7 +20,7 @@ from h9s.monitoring.metrics import REGISTRY
 from tests.integration.apiserver.serving import CA, CLOCK
 from tests.integration.gateway.raw_http import GET, MALFORMED, connected, read_response
 from tests.integration.gateway.serving import gateway_config, running
-from tests.waiting import until
+from tests.waiting import expiring, until
 
 
 class Echo:
@@ -172,7 +173,7 @@ async def test_slow_headers_time_out_but_watches_and_idle_connections_do_not():
         answer = asyncio.create_task(read_response(reader))
         while not answer.done():
             writer.write(b"a")
-            await asyncio.wait([answer], timeout=0.05)
+            await asyncio.wait([answer], timeout=expiring(0.05))
         assert "headers did not arrive" in answer.result()[1]["message"]
         assert await reader.read() == b""
         assert echo.active == 1
@@ -189,7 +190,10 @@ async def test_a_stalled_handshake_is_ended(sent):
 
 
 async def test_stalled_handshakes_make_room_for_others():
-    async with running(server_of(handshakes=3, handshake_seconds=600)) as gateway, AsyncExitStack() as stack:
+    async with (
+        running(server_of(handshakes=3, handshake_seconds=scaled(600))) as gateway,
+        AsyncExitStack() as stack,
+    ):
         stalled = [await stack.enter_async_context(connected(gateway, tls=False)) for _ in range(3)]
         async with gateway.https() as https:
             assert (await https.get("/")).status == 200
@@ -219,7 +223,7 @@ async def test_a_failed_handler_is_logged_and_answered(caplog):
 
 async def test_a_stop_ends_watches_regularly_and_lets_other_requests_finish():
     echo, serving = Echo(), AsyncExitStack()
-    gateway = await serving.enter_async_context(running(server_of(echo, stop_seconds=600)))
+    gateway = await serving.enter_async_context(running(server_of(echo, stop_seconds=scaled(600))))
     async with (
         gateway.https() as https,
         https.session.get("/?watch=1") as watch,

@@ -8,6 +8,7 @@ from datetime import datetime
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb.access_pb2 import Delegation, RequestInfo, User, UserInfo
 from h9s._pb.coordination_pb2 import Lease
@@ -153,7 +154,7 @@ async def test_the_watches_of_an_administrator_end_with_the_session(client, brow
             lease.metadata.finalizers.append("example.com/keep")
             await client.update(lease)
             await client.delete(Lease, lease.metadata.name, SYSTEM)
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(scaled(30)):
             await watch.read()
     assert (await browser.get(f"{CONFIG_MAPS}?watch=1", **bearer(token))).status == 401
 
@@ -221,7 +222,7 @@ async def test_writing_leases_makes_no_link(apiserver, client, browser):
         with pytest.raises(ForbiddenError):
             await client.create(own)
         # Apiservers of the previous version let it be created.
-        await apiserver.server._sessions._committer.commit_own(operations.create(own), timeout=30)
+        await apiserver.server._sessions._committer.commit_own(operations.create(own), timeout=scaled(30))
         assert "no trusted CA has signed" in await refusal_of(browser, own_code)
     assert (await browser.post(SESSION, {"code": code})).status == 201
     link.metadata.ClearField("resource_version")
@@ -266,7 +267,9 @@ async def test_an_administrators_session_needs_no_majority(apiserver, client, br
     monkeypatch.setattr(apiserver.store, "read_barrier", no_leader)
     await asyncio.sleep(0.6)
     async with apiserver.client("g1", pki.ROLE_GATEWAY) as gateway:
-        assert (await gateway.delegated(Delegation(token=token)).cluster_status(timeout=10)).replica_id
+        assert (
+            await gateway.delegated(Delegation(token=token)).cluster_status(timeout=scaled(10))
+        ).replica_id
 
 
 async def test_sign_ins_are_audited_and_no_secret_is_kept(client, browser, tmp_path, caplog):

@@ -6,6 +6,7 @@ import random
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import api_pb2, config_pb2, meta_pb2
 from h9s.api.manifests import codec
@@ -141,7 +142,8 @@ async def test_a_repeated_commit_succeeds_and_shows_a_node_no_secret():
         request = api_pb2.CommitRequest(operations=[issued("made")], request_id=request_id)
         try:
             first, second = [
-                await calls.unary(cluster.address, transport.COMMIT, request, timeout=30) for _ in range(2)
+                await calls.unary(cluster.address, transport.COMMIT, request, timeout=scaled(30))
+                for _ in range(2)
             ]
         finally:
             await calls.close()

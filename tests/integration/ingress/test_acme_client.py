@@ -16,6 +16,7 @@ from h9s.ingress.acme.authority import AuthorityError
 from h9s.ingress.acme.settings import AcmeSettings
 from h9s.ingress.acme.tls_secrets import new_key
 from h9s.ingress.acme.transport import retry_after_seconds
+from tests.waiting import TIMEOUT_SECONDS
 
 CA = pki.create_ca("authority")
 OWN = pki.issue(CA, common_name="authority", organization="test", ip_addresses=["127.0.0.1"], server=True)
@@ -52,7 +53,7 @@ async def dripping(request):
 
 
 @asynccontextmanager
-async def session_with(folder, *, trust=CA.certificate, seconds=30.0, **handlers):
+async def session_with(folder, *, trust=CA.certificate, seconds=TIMEOUT_SECONDS, **handlers):
     """Gives a session, and the URL below which the handlers are."""
 
     async def handle(request):

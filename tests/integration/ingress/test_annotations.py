@@ -10,6 +10,7 @@ import aiohttp
 import pytest
 import pytest_asyncio
 
+from cluster.slowness import scaled
 from h9s.ingress.backends import slot_commands
 from h9s.ingress.htpasswd import PasswordSource
 from tests.integration.ingress.annotated import PODS, annotated, site
@@ -249,7 +250,7 @@ def websocket(world, name):
 
 
 async def test_the_read_timeout_ends_requests_and_idle_websockets(world):
-    async with asyncio.timeout(30), websocket(world, "hasty") as socket:
+    async with asyncio.timeout(scaled(30)), websocket(world, "hasty") as socket:
         assert await world.status("hasty", "/?hang") == 504
         assert (await socket.receive()).type is not aiohttp.WSMsgType.TEXT
 

@@ -23,7 +23,6 @@ pytestmark = pytest.mark.haproxy
 
 PROGRAM = shutil.which("haproxy", path=f"{os.environ['PATH']}:/usr/sbin") or "haproxy"
 WEB = Target("default", "web", 80)
-DEADLINE = 60.0
 
 
 def certificate(name):
@@ -169,7 +168,7 @@ async def test_no_request_fails_while_configurations_change(tmp_path, listening)
             other = await Upstream("other").start()
             slots = slots_of(of)[name]
             await haproxy.send_commands(slot_commands(name, slots, slots.with_addresses(at(other))))
-            async with asyncio.timeout(DEADLINE):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 while set(answers[-30:]) != {"other"}:
                     await answers.renew()
             await upstream.stop()
@@ -206,7 +205,7 @@ async def test_it_starts_with_the_last_configuration_and_is_restarted_after_a_cr
         assert await get(listening.http_port, "any") == (200, "web")
         master = int((tmp_path / "haproxy.pid").read_text())
         os.kill(master, signal.SIGKILL)
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             await again.wait()
         assert await get(listening.http_port, "any") == (200, "web")
     await upstream.stop()
@@ -242,5 +241,5 @@ async def test_stopping_during_a_takeover_leaves_no_process(tmp_path, listening)
         await asyncio.wait([starting])
     assert killed._process is not None
     assert killed._process.pid == left_over
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await killed._process.wait()

@@ -10,6 +10,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 import pytest_asyncio
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s.ingress.backends import Address, Backend
 from h9s.ingress.outside_hosts import trusted_authorities
@@ -239,7 +240,7 @@ async def test_the_method_and_the_headers_can_be_chosen(world, sso):
 )
 async def test_an_odd_or_silent_service_lets_nobody_through(world, sso, answer):
     sso.answer = answer
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(scaled(30)):
         assert await world.status("hasty") == 500
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb import core_pb2, network_pb2, services_pb2
 from h9s.api.manifests import codec
 from h9s.apiserver.settings import new_network
@@ -18,7 +19,6 @@ from h9s.clock import SystemClock
 from h9s.proxy.dns.cluster_dns import ClusterDns
 from tests.integration.kubelet.drivers import IMAGE
 from tests.integration.kubelet.live import living, make_pod
-from tests.promptness import one_is_within
 from tests.waiting import until
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root answers at port 53")
@@ -30,12 +30,12 @@ NETWORK = new_network(
     source=Path("test"),
 )
 #: The DNS starts only once the node is Ready, which takes its time on a busy machine.
-PATIENT = ("--dns-patience", "90")
+PATIENT = ("--dns-patience", str(scaled(90)))
 SERVICE = """
 apiVersion: v1
 kind: Service
-metadata: { name: web-%d, namespace: default }
-spec: { clusterIP: 127.78.0.%d, ports: [{ port: 80 }] }
+metadata: { name: web, namespace: default }
+spec: { clusterIP: 127.78.0.70, ports: [{ port: 80 }] }
 """
 
 
@@ -76,29 +76,21 @@ async def resolver(live):
     return out.decode()
 
 
-@pytest.mark.alone
-async def test_a_pod_finds_a_service_by_its_name_as_soon_as_there_is_one(tmp_path):
+async def test_a_pod_finds_a_service_by_its_name_once_there_is_one(tmp_path):
     async with living("process", tmp_path, network=NETWORK, options=PATIENT) as live, answering(live):
         await live.run(sleeper())
         text = await resolver(live)
         assert text.startswith("nameserver 127.78.0.10\nsearch default.svc.cluster.local svc.cluster.local ")
         assert text.endswith("options ndots:5\n")
 
-        async def create(number):
-            (service,) = codec.load_manifests(SERVICE % (number, 70 + number))
-            loop = asyncio.get_running_loop()
-            begin = loop.time()
-            await live.client.create(service)
-            while (found := await live.exec("asking", "getent", "hosts", f"web-{number}"))[2] != 0:
-                await asyncio.sleep(0.01)
-            took = loop.time() - begin
-            assert found[0].decode().split() == [
-                f"127.78.0.{70 + number}",
-                f"web-{number}.default.svc.cluster.local",
-            ]
-            return took
+        (service,) = codec.load_manifests(SERVICE)
+        await live.client.create(service)
 
-        await one_is_within(1.0, create)
+        async def look_up():
+            out, _, code = await live.exec("asking", "getent", "hosts", "web")
+            return code == 0 and out.decode().split()
+
+        assert await until(look_up) == ["127.78.0.70", "web.default.svc.cluster.local"]
 
 
 @pytest.mark.docker

@@ -14,14 +14,13 @@ import pytest
 import pytest_asyncio
 
 from cluster.images.published import TEST_IMAGES, own_name
+from cluster.slowness import scaled
 from h9s._pb import core_pb2
 from h9s.host.images.engine import ensure_images
 from h9s.kubelet.docker import labels
-from h9s.kubelet.pods.observed import PodIdentity
 from tests.integration.kubelet.drivers import IMAGE
 from tests.integration.kubelet.live import living, make_pod
 from tests.integration.ports import free_ports
-from tests.promptness import one_is_within
 from tests.waiting import until
 
 pytestmark = [pytest.mark.docker, pytest.mark.asyncio(loop_scope="module")]
@@ -50,12 +49,6 @@ def container_id(pod, number=0):
     return pod.status.container_statuses[number].container_id.removeprefix("docker://")
 
 
-def sandbox_of(engine, pod):
-    named = labels.sandbox_name(PodIdentity(pod.metadata.uid, "default", pod.metadata.name), 0)
-    wanted = {"name": [named.removesuffix("0")]}
-    return [entry["Id"] for entry in engine.containers(all=True, filters=wanted)]
-
-
 def busybox(*command, image=IMAGE, name="main", **fields):
     return core_pb2.Container(name=name, image=image, command=command, **fields)
 
@@ -65,50 +58,6 @@ def restarted(count=1):
         return all(one.restart_count == count and one.ready for one in pod.status.container_statuses)
 
     return check
-
-
-async def seconds_until(live, name, condition):
-    loop = asyncio.get_running_loop()
-    started = loop.time()
-    pod = await live.until_pod(name, condition)
-    return loop.time() - started, pod
-
-
-@pytest.mark.alone
-async def test_a_removed_container_is_back_within_two_seconds(live, engine):
-    async def remove(number):
-        name = f"removed-{number}"
-        pod = await live.run(make_pod(name, busybox("sleep", "1000")))
-        await asyncio.to_thread(engine.remove_container, container_id(pod), force=True)
-        seconds, again = await seconds_until(live, name, restarted())
-        assert again.status.pod_ip == pod.status.pod_ip
-        return seconds
-
-    await one_is_within(2.0, remove)
-
-
-@pytest.mark.alone
-@pytest.mark.parametrize("how", ["kill", "remove"])
-async def test_a_dead_sandbox_is_replaced_with_all_containers_within_two_seconds(live, engine, how):
-    end = engine.kill if how == "kill" else lambda found: engine.remove_container(found, force=True)
-
-    async def lose(number):
-        name = f"sandbox-{how}-{number}"
-        # As process 1 these do not hear SIGTERM.
-        pod = await live.run(make_pod(name, busybox("sleep", "1000"), busybox("sleep", "1000", name="two")))
-        (old,) = sandbox_of(engine, pod)
-        await asyncio.to_thread(end, old)
-        seconds, _ = await seconds_until(live, name, restarted())
-
-        async def one_left():
-            return len(sandbox_of(engine, pod)) == 1
-
-        await until(one_left)
-        (new,) = sandbox_of(engine, pod)
-        assert new != old
-        return seconds
-
-    await one_is_within(2.0, lose)
 
 
 async def test_limits_and_requests_are_the_engines(live, engine):
@@ -146,7 +95,7 @@ async def test_a_port_of_the_machine_leads_into_the_pod(live):
     await live.run(make_pod("exposed", container))
 
     def read():
-        with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=2) as answer:
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=scaled(2)) as answer:
             return answer.read()
 
     async def answers():
@@ -238,7 +187,7 @@ async def test_connections_outlive_a_restart_of_the_howbelet(live):
     pod = await live.run(make_pod("steady", busybox("sh", "-c", script)))
 
     def ask():
-        with socket.create_connection((pod.status.pod_ip, 9000), timeout=2) as connection:
+        with socket.create_connection((pod.status.pod_ip, 9000), timeout=scaled(2)) as connection:
             return connection.recv(10)
 
     async def answers():

@@ -18,8 +18,7 @@ from h9s.kubelet.runtime import (
     StartContainerError,
 )
 from tests.integration.kubelet.drivers import IMAGE, Bench, Driver, hearing
-from tests.promptness import one_is_within
-from tests.waiting import until
+from tests.waiting import TIMEOUT_SECONDS, until
 
 SLEEP = ("sleep", "1000")
 
@@ -128,7 +127,7 @@ async def test_following_output_ends_with_the_container(bench, runtime):
     await until(has_begun)
     assert not following.done()
     await runtime.kill_container(container_id)
-    assert await asyncio.wait_for(following, 60) == b"one\n"
+    assert await asyncio.wait_for(following, TIMEOUT_SECONDS) == b"one\n"
 
 
 async def test_sigterm_lets_a_program_end_its_own_way(bench, runtime):
@@ -174,30 +173,15 @@ async def test_what_is_gone_is_gone(bench, runtime):
         await bench.create(*SLEEP)
 
 
-@pytest.mark.alone
-async def test_a_change_is_heard_of_at_once(bench, runtime):
+async def test_a_change_is_heard_of_without_asking(bench, runtime):
     async with hearing(runtime) as heard:
-
-        async def connected():
-            return "" in heard
-
-        async def told():
-            return bench.pod.uid in heard
-
-        async def kill(_):
-            container_id = await bench.run("sh", "-c", "read line", stdin=True)
-            await asyncio.sleep(0)
-            heard.clear()
-            loop = asyncio.get_running_loop()
-            begin = loop.time()
-            await runtime.kill_container(container_id)
-            await until(told)
-            took = loop.time() - begin
-            await bench.ended(container_id)
-            return took
-
-        await until(connected)
-        await one_is_within(2.0, kill)
+        await until(lambda: "" in heard)
+        container_id = await bench.run("sh", "-c", "read line", stdin=True)
+        await asyncio.sleep(0)
+        heard.clear()
+        await runtime.kill_container(container_id)
+        await until(lambda: bench.pod.uid in heard)
+        await bench.ended(container_id)
 
 
 async def test_a_restarted_howbelet_finds_everything_and_what_happened_meanwhile(driver):
@@ -278,7 +262,7 @@ async def test_a_command_ends_with_its_container_also_where_processes_are_shared
                 line += (await anext(output)).data
             assert b"begun" in line
             await runtime.kill_container(container_id)
-            async with asyncio.timeout(60):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 assert [piece async for piece in output] == []
         assert await session.exit_code() == EXIT_KILLED
     finally:

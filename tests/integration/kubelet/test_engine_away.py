@@ -16,7 +16,7 @@ from h9s.kubelet.runtime import RuntimeUnavailableError
 from h9s.kubelet.runtime_choice import open_runtime
 from tests.integration.kubelet.drivers import CLOCK, Bench, Driver, hearing
 from tests.stream_server import StreamServer, held
-from tests.waiting import until
+from tests.waiting import TIMEOUT_SECONDS, until
 
 pytestmark = pytest.mark.docker
 
@@ -108,7 +108,7 @@ async def test_the_engine_of_a_node_may_start_later_than_its_howbelet(tmp_path, 
             data_dir=tmp_path,
             engine_address=relay.address,
             clock=CLOCK,
-            engine_timeout_seconds=60,
+            engine_timeout_seconds=TIMEOUT_SECONDS,
         )
     )
 

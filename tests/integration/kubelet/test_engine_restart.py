@@ -7,6 +7,7 @@ import socket
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb import core_pb2, probes_pb2
 from h9s.api.pods import is_ready
 from tests.integration.kubelet.drivers import IMAGE
@@ -22,7 +23,7 @@ def server() -> core_pb2.Container:
     script = "trap 'exit 0' TERM; while true; do echo here | nc -l -p 9000; done"
     container = core_pb2.Container(name="main", image=IMAGE, command=["sh", "-c", script])
     container.liveness_probe.CopyFrom(
-        probes_pb2.Probe(period_seconds=1, timeout_seconds=10, failure_threshold=1)
+        probes_pb2.Probe(period_seconds=1, timeout_seconds=round(scaled(10)), failure_threshold=1)
     )
     container.liveness_probe.exec.command.append("true")
     return container
@@ -34,7 +35,7 @@ def restarts(pod: core_pb2.Pod) -> int:
 
 def ask(address: str) -> bytes:
     try:
-        with socket.create_connection((address, 9000), timeout=2) as connection:
+        with socket.create_connection((address, 9000), timeout=scaled(2)) as connection:
             return connection.recv(10)
     except OSError:
         return b""

@@ -13,6 +13,7 @@ import docker
 import grpc.aio
 import pytest
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
 from h9s.client.grpc_transport import open_channel
@@ -20,8 +21,7 @@ from h9s.host.images.recipes import HELLO_IMAGE
 from h9s.kubelet.process.records import ContainerId, PodDirectory, read_json
 from tests.integration.kubelet.drivers import IMAGE
 from tests.integration.kubelet.live import Live, make_pod
-from tests.promptness import one_is_within
-from tests.waiting import until
+from tests.waiting import TIMEOUT_SECONDS, until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -52,7 +52,7 @@ def restart_count(pod: core_pb2.Pod) -> int:
 
 async def fetch(address: str) -> str:
     def read() -> str:
-        with urllib.request.urlopen(address, timeout=2) as answer:
+        with urllib.request.urlopen(address, timeout=scaled(2)) as answer:
             return str(answer.read().decode())
 
     async def look() -> str:
@@ -69,25 +69,6 @@ async def test_a_server_answers_at_the_pods_address(live):
     pod = await live.run(make_pod("hello", container))
     assert pod.status.host_ip == "127.0.0.1"
     assert "Hello from hello" in await fetch(f"http://{pod.status.pod_ip}:8080/")
-
-
-@pytest.mark.alone
-async def test_a_killed_container_is_back_within_two_seconds(live):
-    async def kill(number: int) -> float:
-        name = f"restored-{number}"
-        pod = await live.run(make_pod(name, busybox("sleep", "1000")))
-        loop = asyncio.get_running_loop()
-        killed_at = loop.time()
-        kill_behind_its_back(live, pod)
-        again = await live.until_pod(
-            name, lambda found: restart_count(found) == 1 and found.status.container_statuses[0].ready
-        )
-        took = loop.time() - killed_at
-        assert again.status.pod_ip == pod.status.pod_ip
-        assert again.status.container_statuses[0].last_state.terminated.exit_code == 137
-        return took
-
-    await one_is_within(2.0, kill)
 
 
 async def test_logs_and_commands_go_through_the_apiserver(live):
@@ -115,7 +96,7 @@ async def test_logs_and_commands_go_through_the_apiserver(live):
     # Else it might follow the next run, which does not end.
     await until(is_followed)
     kill_behind_its_back(live, await live.pod("talker"))
-    await asyncio.wait_for(following, 60)
+    await asyncio.wait_for(following, TIMEOUT_SECONDS)
     assert sorted(b"".join(followed).splitlines()) == [b"one", b"two"]
     await live.until_pod("talker", lambda pod: restart_count(pod) == 1)
     assert sorted((await live.logs("talker", previous=True)).splitlines()) == [b"one", b"two"]

@@ -5,6 +5,7 @@ import random
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s.client.retry import RetryPolicy
 from h9s.client.worker_token import JoinToken
@@ -15,7 +16,7 @@ from h9s.kubelet.node.join import config_path, join
 from tests.integration.apiserver.serving import CA, serving
 from tests.waiting import TIMEOUT_SECONDS
 
-PATIENT = RetryPolicy(attempt_timeout=20.0, deadline=60.0)
+PATIENT = RetryPolicy(attempt_timeout=scaled(8), attempt_timeout_maximum=scaled(8), deadline=TIMEOUT_SECONDS)
 
 
 async def join_as(address, token, folder, *, name="n7", clock=None):

@@ -14,6 +14,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import core_pb2
 from h9s._pb.images_pb2 import LoadedImage
@@ -34,7 +35,7 @@ from h9s.kubelet.server.server import serve
 from tests.image_archives import Image, MemoryEngine, docker_archive, sha256, tar
 from tests.integration.apiserver.serving import CA, CLOCK, PATIENT, Serving, serving
 from tests.integration.ports import free_ports
-from tests.waiting import until
+from tests.waiting import TIMEOUT_SECONDS, until
 
 ONE = Image(layers=[tar({"file": bytes(200_000)})])
 TWO = replace(ONE, command=["two"])
@@ -58,7 +59,7 @@ class Node:
         store = ArchiveStore(self.folder, clock=CLOCK, free_bytes=lambda _: self.free_bytes)
         engine = self.engine if has_engine else None
         self.images = LoadedImages(
-            self.client, store, engine, node_name=self.name, away_seconds=60, on_loaded=Mock()
+            self.client, store, engine, node_name=self.name, away_seconds=scaled(60), on_loaded=Mock()
         )
         service = images_server.ImagesServer(store, on_upload=self.images.uploaded, is_secure=True)
         port = free_ports(1)[0]
@@ -114,7 +115,7 @@ class Cluster:
                 await midway()
             yield archive[100_000:]
 
-        await load_and_wait(self.admin, read, source="shop.tar", **{"timeout": 60, **options})
+        await load_and_wait(self.admin, read, source="shop.tar", **{"timeout": TIMEOUT_SECONDS, **options})
 
 
 @pytest.fixture

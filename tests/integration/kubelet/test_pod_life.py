@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb import core_pb2
 from h9s.api import conditions, pods
 from h9s.errors import UnavailableError
 from tests.integration.kubelet.drivers import IMAGE
 from tests.integration.kubelet.live import http_server, make_pod
-from tests.waiting import until
+from tests.waiting import expiring, until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -35,7 +36,7 @@ def web_server(name="main", **fields):
 def ask(probe, *command, **numbers):
     """An exec probe, every second unless told otherwise, with time enough on a busy machine."""
     probe.exec.command.extend(command)
-    for name, value in {"period_seconds": 1, "timeout_seconds": 10, **numbers}.items():
+    for name, value in {"period_seconds": 1, "timeout_seconds": round(scaled(10)), **numbers}.items():
         setattr(probe, name, value)
 
 
@@ -152,7 +153,7 @@ async def test_readiness_comes_and_goes_with_its_probe(live):
 async def test_a_command_that_hangs_is_ended_before_the_next(live):
     container = shell("sleep 1000")
     # Only this container's commands are counted: by a number that no other test has.
-    ask(container.readiness_probe, "sleep", "86399", timeout_seconds=1)
+    ask(container.readiness_probe, "sleep", "86399", timeout_seconds=round(expiring(1)))
     await live.client.create(make_pod("hanging", container))
 
     async def told():

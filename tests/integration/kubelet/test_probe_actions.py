@@ -17,6 +17,7 @@ from h9s._pb import core_pb2, probes_pb2
 from h9s.kubelet.probes.handlers import Target, run_probe
 from h9s.kubelet.probes.http import ProbeError
 from tests.stream_server import StreamServer
+from tests.waiting import TIMEOUT_SECONDS, expiring
 
 ADDRESS = "127.0.0.1"
 
@@ -28,7 +29,9 @@ def target(**ports: int) -> Target:
     return Target(container, "id", ADDRESS)
 
 
-async def probe_of(target: Target, probe: probes_pb2.Probe, *, timeout_seconds: float = 30.0) -> None:
+async def probe_of(
+    target: Target, probe: probes_pb2.Probe, *, timeout_seconds: float = TIMEOUT_SECONDS
+) -> None:
     await run_probe(None, target, probe, timeout_seconds=timeout_seconds)  # type: ignore[arg-type]
 
 
@@ -170,7 +173,7 @@ async def test_who_does_not_answer_in_time_has_not_answered():
     async with StreamServer(serve) as server:
         port = server.listen(ADDRESS)
         with pytest.raises(ProbeError, match=r"no answer within 0.1s"):
-            await probe_of(target(), http(port), timeout_seconds=0.1)
+            await probe_of(target(), http(port), timeout_seconds=expiring(0.1))
         await left.wait()
 
 

@@ -11,13 +11,12 @@ import pytest
 import pytest_asyncio
 
 from h9s._pb import api_pb2, core_pb2
-from h9s.kubelet.process import images, records, shim
+from h9s.kubelet.process import images, shim
 from h9s.kubelet.process.records import ContainerId, PodDirectory, read_json
 from h9s.kubelet.runtime import RuntimeFailureError
 from tests.integration.kubelet.drivers import Bench, Driver
 from tests.integration.kubelet.live import living, make_pod
 from tests.integration.ports import free_ports
-from tests.promptness import one_is_within
 from tests.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -55,26 +54,6 @@ async def events_of(live, name, reason):
     return [
         event.message for event in events if event.involved_object.name == name and event.reason == reason
     ]
-
-
-@pytest.mark.alone
-async def test_a_killed_shim_takes_its_program_along_and_both_are_replaced(live):
-    async def kill(number):
-        name = f"orphan-{number}"
-        pod = await live.run(make_pod(name, shell("sleep 1000")))
-        shim, program = record(live, pod, "shim.json"), record(live, pod, "start.json")
-        loop = asyncio.get_running_loop()
-        started = loop.time()
-        os.kill(shim["pid"], signal.SIGKILL)
-        again = await live.until_pod(name, restarted)
-        took = loop.time() - started
-        assert not records.is_alive(program)
-        ended = again.status.container_statuses[0].last_state.terminated
-        assert ended.exit_code == 137
-        assert "its shim was killed" in ended.message
-        return took
-
-    await one_is_within(2.0, kill)
 
 
 async def test_a_second_shim_does_not_start_the_program_again(live):

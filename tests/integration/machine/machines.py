@@ -65,7 +65,9 @@ class Machines:
 
 
 def client_of(path):
-    return Client(ClientConfig.load(path), retry=RetryPolicy(deadline=60.0), name="test", **OUTSIDE)
+    return Client(
+        ClientConfig.load(path), retry=RetryPolicy(deadline=TIMEOUT_SECONDS), name="test", **OUTSIDE
+    )
 
 
 async def set_up(machine, tokens=TOKENS):

@@ -21,6 +21,7 @@ from h9s.machine.joining.worker import join_as_worker
 from h9s.network import wireguard
 from h9s.pki import ROLE_NODE, Identity
 from tests.integration.machine.machines import OUTSIDE, TOKENS, client_of, incarnations, set_up
+from tests.waiting import TIMEOUT_SECONDS
 
 
 async def test_equal_servers_become_one_cluster_and_one_replaces_its_lost_disk(machines):
@@ -123,7 +124,7 @@ async def test_a_machine_that_does_not_fit_the_clusters_network_is_refused(machi
         async def missing():
             return "" if await read_network(client) else "the network"
 
-        await wait_until(missing, what="the cluster", timeout=60)
+        await wait_until(missing, what="the cluster", timeout=TIMEOUT_SECONDS)
         settings, layout = machines.machine(2, join=(1,))
         with pytest.raises(RefusedError, match="transport is wireguard, not vxlan"):
             await set_up((replace(settings, network=ClusterNetworkSpec(transport="vxlan")), layout))

@@ -7,11 +7,12 @@ import sys
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s.machine.supervisor.state import SupervisorState
 from h9s.machine.supervisor.supervisor import restart_delay
 from tests.waiting import block_until
 
-TIMEOUT = 20.0
+TIMEOUT = scaled(20)
 
 
 class Supervised:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import os
-import time
 from collections.abc import Iterator
 from ipaddress import IPv4Address
 
@@ -13,6 +12,7 @@ from pyroute2 import IPRoute
 
 from h9s.network.links import LinkError, Links
 from h9s.testing.namespaces import NetworkNamespace
+from tests.waiting import block_until
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can make network namespaces")
 
@@ -64,10 +64,7 @@ def test_a_veth_pair_is_running_once_both_ends_are_up(hosts):
         with Links() as kernel, IPRoute() as route:
             kernel.set_up(route.link_lookup(ifname="bridge")[0])
             (index,) = route.link_lookup(ifname="cable")
-            deadline = time.monotonic() + 5
-            while kernel.running_veth_index("cable") != index:
-                assert time.monotonic() < deadline
-                time.sleep(0.001)
+            block_until(lambda: kernel.running_veth_index("cable") == index)
             (port,) = route.brport("dump", ifindex=index)
             assert port.get("IFLA_PROTINFO").get("IFLA_BRPORT_MODE") == 1
 

@@ -13,9 +13,11 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 
+from cluster.slowness import scaled
 from h9s._pb import core_pb2, network_pb2, services_pb2
 from h9s.testing.namespaces import NetworkNamespace
 from tests.integration.proxy import crowd
+from tests.waiting import TIMEOUT_SECONDS
 
 NODE_ADDRESS, OUTSIDE_ADDRESS = "192.168.50.1", "192.168.50.2"
 POD_RANGE, OWN_RANGE, SERVICE_RANGE = "10.244.0.0/16", "10.244.1.0/24", "10.96.0.0/16"
@@ -62,11 +64,15 @@ def pod_address(number: int) -> str:
     return f"10.244.1.{4 * number + 2}"
 
 
-def connect(namespace: NetworkNamespace, address: str, port: int, *, timeout: float = 30) -> Connection:
+def connect(
+    namespace: NetworkNamespace, address: str, port: int, *, timeout: float = TIMEOUT_SECONDS
+) -> Connection:
     return Connection(namespace.call(lambda: socket.create_connection((address, port), timeout)))
 
 
-def ask(namespace: NetworkNamespace, address: str, port: int, *, timeout: float = 30) -> tuple[int, str]:
+def ask(
+    namespace: NetworkNamespace, address: str, port: int, *, timeout: float = TIMEOUT_SECONDS
+) -> tuple[int, str]:
     """Which pod answers a new connection, and whom it believes to talk to."""
     connection = connect(namespace, address, port, timeout=timeout)
     try:
@@ -110,7 +116,7 @@ class Connection:
 def datagrams(namespace: NetworkNamespace, address: str, port: int) -> Connection:
     def make() -> socket.socket:
         sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        sock.settimeout(30)
+        sock.settimeout(scaled(30))
         sock.connect((address, port))
         return sock
 
@@ -193,4 +199,4 @@ def _stop(listener: socket.socket, thread: threading.Thread) -> None:
     with suppress(OSError):
         listener.shutdown(socket.SHUT_RDWR)
     listener.close()
-    thread.join(1)
+    thread.join(scaled(1))

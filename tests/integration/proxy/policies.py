@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Coroutine
 from typing import Any
 
+from cluster.slowness import scaled
 from h9s._pb import core_pb2, meta_pb2, networking_pb2
 from h9s.api.manifests.codec import load_manifests
 from h9s.network.managed_table import ManagedTable
@@ -21,11 +22,12 @@ from tests.integration.proxy.hosts import (
     pod_address,
 )
 from tests.unit.proxy.policy.worlds import NODE, World
+from tests.waiting import expiring
 
 TABLE = "h9s-policies-test"
-#: How long nothing has to come through for it to count as refused, and what an expected answer may take on a
-#: busy machine.
-REFUSED_SECONDS, TIMEOUT_SECONDS = 0.3, 20.0
+#: How long nothing has to come through for it to count as refused.
+REFUSED_SECONDS = expiring(0.3)
+ANSWER_SECONDS = scaled(20)
 
 
 class Policies:
@@ -107,7 +109,7 @@ def policy(spec: str, name: str = "p", namespace: str = "default") -> networking
 def reaches(source: NetworkNamespace, address: str, port: int = 8080, *, expected: bool = True) -> bool:
     """Whether an answer comes; none is waited for long where none is expected."""
     try:
-        ask(source, address, port, timeout=TIMEOUT_SECONDS if expected else REFUSED_SECONDS)
+        ask(source, address, port, timeout=ANSWER_SECONDS if expected else REFUSED_SECONDS)
     except TimeoutError:
         return False
     return True
@@ -121,7 +123,7 @@ def reaches_udp(source: NetworkNamespace, address: str, port: int = 8080, *, exp
     """The same for datagrams, which are sent again."""
 
     def attempt() -> bool:
-        deadline = time.monotonic() + (TIMEOUT_SECONDS if expected else REFUSED_SECONDS)
+        deadline = time.monotonic() + (ANSWER_SECONDS if expected else REFUSED_SECONDS)
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
             sock.settimeout(REFUSED_SECONDS)
             while True:

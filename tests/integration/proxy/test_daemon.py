@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb import core_pb2, meta_pb2, services_pb2
 from h9s.api.manifests.codec import load_manifests
 from h9s.local.bring_up import open_client
@@ -22,6 +23,7 @@ from tests.stream_server import StreamServer, held
 from tests.waiting import TIMEOUT_SECONDS
 
 ENDPOINTS = ("127.197.0.1", "127.197.0.2")
+ATTEMPT_SECONDS = scaled(2)
 PORT = 8080
 POLICY = """
 apiVersion: networking.k8s.io/v1
@@ -83,7 +85,7 @@ async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
     writer.write(str(writer.get_extra_info("sockname")[0]).encode())
 
 
-async def ask(address: str, *, seconds: float = 2.0) -> str:
+async def ask(address: str, *, seconds: float = ATTEMPT_SECONDS) -> str:
     async with asyncio.timeout(seconds):
         async with held(asyncio.open_connection(address, PORT)) as (reader, writer):
             writer.write(b"?")

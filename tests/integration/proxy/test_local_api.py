@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager, closing, suppress
 import pytest
 import uvloop
 
+from cluster.slowness import scaled
 from h9s.client.gateways import Address
 from h9s.local.ports import is_free
 from h9s.proxy.local_api import LocalApi, Timings
@@ -116,12 +117,13 @@ async def test_a_connection_ends_although_its_frozen_gateway_takes_no_more_data(
                     await asyncio.sleep(0.005)
                 (forwarding,) = (t for t in asyncio.all_tasks() if t.get_name() == "local-api-connection")
                 api.set_gateways([other])
-                await asyncio.wait_for(forwarding, 30)
+                await asyncio.wait_for(forwarding, scaled(30))
                 writer.transport.abort()
 
 
 @pytest.mark.parametrize(
-    ("sent", "seconds"), [(HELLO, 600.0), (b"GET / HTTP/1.1\r\n\r\n", 600.0), (HELLO[:7], 0.1), (b"", 0.1)]
+    ("sent", "seconds"),
+    [(HELLO, scaled(600)), (b"GET / HTTP/1.1\r\n\r\n", scaled(600)), (HELLO[:7], 0.1), (b"", 0.1)],
 )
 async def test_a_connection_that_leads_nowhere_is_closed(sent: bytes, seconds: float):
     async with running((HOST, free_ports(1)[0]), timings=Timings(handshake=seconds)) as (_, port):

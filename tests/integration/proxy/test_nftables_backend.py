@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb import services_pb2
 from h9s.clock import SystemClock
 from h9s.network.conntrack import TCP, Conntrack
@@ -37,7 +38,7 @@ from tests.integration.proxy.hosts import (
     pod_address,
     service,
 )
-from tests.waiting import block_until
+from tests.waiting import block_until, expiring
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 
@@ -207,7 +208,7 @@ def test_a_local_external_policy_without_local_endpoints_drops_external_packets_
     spec = {"type": "NodePort", "external_traffic_policy": "Local"}
     proxy.set(service(**spec), endpoint_slice([1], elsewhere=[1]))
     with pytest.raises(TimeoutError):
-        connect(machine.external, NODE_ADDRESS, 30080, timeout=0.3)
+        connect(machine.external, NODE_ADDRESS, 30080, timeout=expiring(0.3))
     assert ask(machine.host, NODE_ADDRESS, 30080)[0] == 1
 
 
@@ -233,7 +234,7 @@ def test_source_ranges_restrict_a_load_balancers_address(proxy, machine):
     balanced.spec.load_balancer_source_ranges.extend(["198.51.100.0/24", "198.51.100.7/32"])
     proxy.set(balanced, endpoint_slice([0]))
     with pytest.raises(TimeoutError):
-        connect(machine.external, "203.0.113.2", 80, timeout=0.3)
+        connect(machine.external, "203.0.113.2", 80, timeout=expiring(0.3))
     changed = services_pb2.Service.FromString(balanced.SerializeToString())
     changed.spec.load_balancer_source_ranges.append(f"{OUTSIDE_ADDRESS}/32")
     proxy.set(changed)
@@ -448,7 +449,7 @@ def test_no_connection_fails_while_the_proxy_restarts_and_changes(proxy, machine
 
 def test_many_concurrent_connections_succeed_while_endpoints_change(proxy, machine):
     proxy.set(service(type="ClusterIP"), endpoint_slice([0, 1, 2]))
-    with crowds(machine.pods[2], *WEB, seconds=30) as found:
+    with crowds(machine.pods[2], *WEB, seconds=scaled(30)) as found:
         deadline = time.monotonic() + 3
         while time.monotonic() < deadline:
             for left_out in range(3):
@@ -492,4 +493,4 @@ def test_loopback_addresses_stay_unreachable_from_outside_where_node_ports_answe
         proxy.state.node_changed(None, local)
         proxy.set(service(type="NodePort", external_traffic_policy="Cluster"), endpoint_slice([0, 1]))
         with pytest.raises(TimeoutError):
-            connect(machine.external, "127.0.0.1", 9999, timeout=0.3)
+            connect(machine.external, "127.0.0.1", 9999, timeout=expiring(0.3))

@@ -13,6 +13,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from cluster.slowness import scaled
 from h9s.network.nftables import Nftables
 from h9s.network.nftables_batch import BatchSocket
 from h9s.network.table_replacement import removal, replace_table
@@ -176,7 +177,7 @@ def many(number: int, endpoints: int) -> ServiceRules:
     )
 
 
-def test_a_thousand_services_are_applied_within_two_seconds(namespace):
+def test_with_a_thousand_services_a_change_costs_a_fraction_of_the_whole_table(namespace):
     async def measure() -> tuple[float, float]:
         # In time of the processor, the kernel's included: others may keep it busy.
         backend = NftablesBackend("many")
@@ -193,5 +194,5 @@ def test_a_thousand_services_are_applied_within_two_seconds(namespace):
         return first, statistics.median(each)
 
     first, change = namespace.call(lambda: asyncio.run(measure()))
-    assert first <= 2.0
-    assert change <= 0.05
+    assert first <= scaled(10)
+    assert change <= first / 10

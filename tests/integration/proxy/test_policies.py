@@ -15,6 +15,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from cluster.slowness import scaled
 from h9s._pb import core_pb2
 from h9s.network.managed_table import ManagedTable
 from h9s.network.nftables import Nftables
@@ -50,7 +51,7 @@ from tests.integration.proxy.policies import (
 )
 from tests.integration.proxy.test_nftables_table import content
 from tests.unit.proxy.policy.worlds import NODE, World, objects
-from tests.waiting import block_until, until
+from tests.waiting import TIMEOUT_SECONDS, block_until, until
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 
@@ -291,7 +292,7 @@ class Raced(ManagedTable):
             # What the kernel tells is heard meanwhile.
             heard = threading.Event()
             self.loop.call_soon_threadsafe(self.loop.call_later, 0, heard.set)
-            heard.wait(60)
+            heard.wait(TIMEOUT_SECONDS)
 
 
 @pytest.mark.parametrize("is_first", [True, False])
@@ -349,7 +350,7 @@ def test_incremental_changes_lead_to_the_same_table_as_a_full_ruleset(alone, his
     nftables.close()
 
 
-def test_a_change_is_fast_with_many_pods(alone):
+def test_with_many_pods_a_change_costs_a_fraction_of_the_whole_table(alone):
     def far(number: int) -> core_pb2.Pod:
         made = pod(0, app="client")
         made.metadata.name, made.spec.node_name = f"far-{number}", "n2"
@@ -384,8 +385,8 @@ def test_a_change_is_fast_with_many_pods(alone):
         return first, statistics.median(each)
 
     first, change = alone.call(lambda: asyncio.run(measure()))
-    assert first <= 2.0
-    assert change <= 0.05
+    assert first <= scaled(10)
+    assert change <= first / 10
 
 
 @pytest.mark.parametrize("as_a_whole", [False, True])

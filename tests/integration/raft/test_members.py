@@ -7,12 +7,13 @@ import random
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s.errors import H9sError
 from h9s.raft.errors import RemovedError
 from h9s.raft.members.configuration import Configuration
 from tests.integration.ports import free_ports
-from tests.integration.raft.test_replicas import DEADLINE_SECONDS, NAMES, commit, put, replicas  # noqa: F401
+from tests.integration.raft.test_replicas import NAMES, commit, put, replicas  # noqa: F401
 from tests.waiting import TIMEOUT_SECONDS, until
 
 
@@ -51,8 +52,8 @@ async def join(cluster, name):
     add_replica(cluster, name)
     await cluster.start(name, incarnation=random.getrandbits(62))
     address = cluster.addresses[name]
-    await ask(cluster, lambda a: a.add(name, api_address=address, peer_address=address, timeout=5))
-    await ask(cluster, lambda a: a.promote(name, timeout=5))
+    await ask(cluster, lambda a: a.add(name, api_address=address, peer_address=address, timeout=scaled(5)))
+    await ask(cluster, lambda a: a.promote(name, timeout=scaled(5)))
 
 
 @pytest.mark.parametrize("name", ["r0", "r4"])
@@ -61,7 +62,7 @@ async def test_a_new_replica_joins_and_either_side_may_connect(replicas, name): 
     await join(replicas, name)
     await becomes(replicas, name, lambda member: member.voter)
     store = replicas.stores[name]
-    await store.read_barrier(timeout=DEADLINE_SECONDS)
+    await store.read_barrier(timeout=TIMEOUT_SECONDS)
     assert store.view().get("/sim/Item//a") is not None
     await ask(replicas, lambda a: a.transfer(name))
     await until(lambda: store.leadership().role == "leader")
@@ -73,7 +74,7 @@ async def test_a_removed_replica_stops(replicas):  # noqa: F811
     name = next(name for name in NAMES if name != leader)
     removed = []
     replicas.stores[name]._on_removed = lambda: removed.append(name)
-    await ask(replicas, lambda a: a.remove(name, timeout=5))
+    await ask(replicas, lambda a: a.remove(name, timeout=scaled(5)))
     await until(lambda: replicas.fatal)
     assert isinstance(replicas.fatal.pop(), RemovedError)
     assert removed == [name]
@@ -89,7 +90,7 @@ async def test_a_replica_that_lost_its_data_rejoins(replicas):  # noqa: F811
     await replicas.start(name, incarnation=4711, folder="anew")
     await becomes(replicas, name, lambda member: member.voter and member.incarnation == 4711)
     store = replicas.stores[name]
-    await store.read_barrier(timeout=DEADLINE_SECONDS)
+    await store.read_barrier(timeout=TIMEOUT_SECONDS)
     assert store.view().get("/sim/Item//a") is not None
 
 
@@ -102,7 +103,7 @@ async def test_a_replica_gets_a_new_address(replicas):  # noqa: F811
         await replicas.start(name, moved_to=new)
         assert replicas.addresses[name] == old
         await becomes(replicas, name, lambda member, new=new: member.peer_address == new)
-        await replicas.stores[name].read_barrier(timeout=DEADLINE_SECONDS)
+        await replicas.stores[name].read_barrier(timeout=TIMEOUT_SECONDS)
 
 
 async def test_all_replicas_get_new_addresses_at_once(replicas):  # noqa: F811

@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack, suppress
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import api_pb2, log_pb2
 from h9s.clock import SystemClock, wall_ms
@@ -28,7 +29,6 @@ from tests.waiting import TIMEOUT_SECONDS, until
 
 NAMES = ("r1", "r2", "r3")
 #: It only ends what hangs.
-DEADLINE_SECONDS = 60
 
 
 class Replicas:
@@ -136,7 +136,7 @@ async def commit(cluster, transaction):
         while True:
             leader = await cluster.leader()
             try:
-                return await cluster.stores[leader].propose(transaction, timeout=1)
+                return await cluster.stores[leader].propose(transaction, timeout=scaled(1))
             except H9sError:
                 await asyncio.sleep(0.01)
 
@@ -144,7 +144,7 @@ async def commit(cluster, transaction):
 async def test_an_acknowledged_write_is_visible_on_every_replica(replicas):
     outcome = await commit(replicas, put("a"))
     for store in replicas.stores.values():
-        await store.read_barrier(timeout=DEADLINE_SECONDS)
+        await store.read_barrier(timeout=TIMEOUT_SECONDS)
         assert store.view().get("/sim/Item//a").mod_revision == outcome.revision
     await convergence(replicas)
 
@@ -154,7 +154,7 @@ async def test_a_follower_refuses_a_write_and_names_the_leader(replicas):
     follower = next(name for name in NAMES if name != leader)
     await until(lambda: replicas.stores[follower].leadership().leader_id == leader)
     with pytest.raises(NotLeaderError) as caught:
-        await replicas.stores[follower].propose(put("a"), timeout=1)
+        await replicas.stores[follower].propose(put("a"), timeout=scaled(1))
     assert caught.value.leader_address == replicas.addresses[leader]
 
 
@@ -169,7 +169,7 @@ async def test_a_lost_leader_loses_no_write_and_a_retry_is_not_executed_twice(re
     await commit(replicas, put("b"))
     await replicas.start(lost)
     store = replicas.stores[lost]
-    await store.read_barrier(timeout=DEADLINE_SECONDS)
+    await store.read_barrier(timeout=TIMEOUT_SECONDS)
     assert [kv.key for kv in store.view().scan("/sim/")] == ["/sim/Item//a", "/sim/Item//b"]
 
 
@@ -182,7 +182,7 @@ async def test_all_replicas_stopped_at_once_come_back_with_everything(replicas):
     for name in NAMES:
         await replicas.start(name)
     for store in replicas.stores.values():
-        await store.read_barrier(timeout=DEADLINE_SECONDS)
+        await store.read_barrier(timeout=TIMEOUT_SECONDS)
         assert store.revision == revision
         assert len(store.machine) == 50
 
@@ -190,7 +190,7 @@ async def test_all_replicas_stopped_at_once_come_back_with_everything(replicas):
 async def test_many_writers_share_log_entries(replicas):
     leader = replicas.stores[await replicas.leader()]
     before = leader.node.core.last_index
-    writing = (leader.propose(put(f"k{n}"), timeout=DEADLINE_SECONDS) for n in range(500))
+    writing = (leader.propose(put(f"k{n}"), timeout=TIMEOUT_SECONDS) for n in range(500))
     outcomes = await asyncio.gather(*writing)
     assert len({outcome.revision for outcome in outcomes}) == 500
     assert leader.node.core.last_index - before < 50
@@ -219,7 +219,7 @@ async def test_a_connection_that_sends_garbage_is_refused(replicas, caplog):
         host, int(port), ssl=context, server_hostname="h9s-apiserver"
     )
     writer.write(b"\x01\x00\x00\x00\xff")
-    async with asyncio.timeout(DEADLINE_SECONDS):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         with suppress(ConnectionError):
             while await reader.read(1000):
                 pass
@@ -237,7 +237,7 @@ async def test_a_replica_that_stops_closes_connections_without_a_hello(replicas)
         # It has introduced itself, and waits for us.
         assert await reader.read(1000)
         await replicas.stop("r1")
-        async with asyncio.timeout(DEADLINE_SECONDS):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             with suppress(ConnectionError):
                 assert await reader.read() == b""
 
@@ -261,7 +261,7 @@ async def test_a_replica_that_needs_compacted_entries_gets_a_snapshot(replicas):
         written += 1
     await replicas.start(behind)
     store = replicas.stores[behind]
-    await store.read_barrier(timeout=DEADLINE_SECONDS)
+    await store.read_barrier(timeout=TIMEOUT_SECONDS)
     assert len(store.machine) == written
     assert store.node.journal[0].index > 60
     await convergence(replicas)

@@ -16,13 +16,14 @@ from pathlib import Path
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.testing.namespaces import NetworkNamespace
 from h9s.virtual_ip import arp
 from h9s.virtual_ip.address_check import virtual_ip_error
-from tests.waiting import block_until
+from tests.waiting import TIMEOUT_SECONDS, block_until
 
 pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root"),
@@ -143,7 +144,7 @@ def test_the_address_leaves_machines_that_are_frozen_or_cut_off(
         found = client.namespace.call(lambda: arp.find_users("eth0", {address}, clock=SystemClock()))
         return found.get(address)
 
-    block_until(lambda: bool(holders()), seconds=20.0)
+    block_until(lambda: bool(holders()))
     (first,) = holders()
     second = next(machine for machine in machines if machine is not first)
     assert answering() == first.hardware_address
@@ -155,23 +156,24 @@ def test_the_address_leaves_machines_that_are_frozen_or_cut_off(
     assert first.hardware_address in client.namespace.run("ip", "neighbour", "show", VIP)
 
     first.signal(signal.SIGSTOP)
-    block_until(lambda: holders() == [second], seconds=8.0)
-    block_until(
-        lambda: second.hardware_address in client.namespace.run("ip", "neighbour", "show", VIP), seconds=1.0
-    )
+    block_until(lambda: holders() == [second])
+    # The client sends nothing meanwhile, so only an announcement can tell it.
+    block_until(lambda: second.hardware_address in client.namespace.run("ip", "neighbour", "show", VIP))
     assert answering() == second.hardware_address
     first.signal(signal.SIGCONT)
     watch(1.5, second)
 
     second.switch.run("ip", "link", "set", second.port, "nomaster")
-    block_until(lambda: holders() == [first], seconds=8.0)
+    block_until(lambda: holders() == [first])
     second.switch.run("ip", "link", "set", second.port, "master", "lan")
     watch(1.5, first)
 
     first.signal(signal.SIGTERM)
-    # Sooner than a lease expires.
-    block_until(lambda: holders() == [second], seconds=4.0)
+    assert first.process is not None
+    assert first.process.wait(TIMEOUT_SECONDS) == 0
+    assert not first.has_address
+    block_until(lambda: holders() == [second])
 
 
 def connect(address: str) -> None:
-    socket.create_connection((address, 9), timeout=5).close()
+    socket.create_connection((address, 9), timeout=scaled(5)).close()

@@ -21,6 +21,7 @@ from h9s.client import Client
 from h9s.client.grpc_errors import TRAILER, to_error
 from h9s.client.join_tokens import JoinTokens
 from tests.integration.gateway.access.objects import FIXED_NAMES, example_among
+from tests.waiting import TIMEOUT_SECONDS
 from tools.reference.access import page
 from tools.reference.access.cluster import NAME, NAMESPACE, NODE, definition
 from tools.reference.access.entries import methods_of
@@ -163,7 +164,7 @@ def _start(channel: Any, method: MethodDescriptor, message: Any) -> Any:
         type(message).SerializeToString,
         GetMessageClass(method.output_type).FromString,
     )
-    return call(iter([message]) if method.client_streaming else message, timeout=60)
+    return call(iter([message]) if method.client_streaming else message, timeout=TIMEOUT_SECONDS)
 
 
 async def _send(channel: grpc.aio.Channel, request: GrpcRequest, message: Any) -> _Answer:

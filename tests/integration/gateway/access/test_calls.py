@@ -17,6 +17,7 @@ import grpc
 import pytest
 from aiohttp import web
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import api_pb2, history_pb2, history_pb2_grpc
 from h9s._pb.access_pb2 import RequestInfo, User, UserInfo
@@ -87,7 +88,7 @@ async def callers(client, https, extension, monkeypatch):  # noqa: F811
     """The credential of each, in a cluster with an object of every kind."""
     await create_examples(https)
     # `extension` has the gateway check the service twenty times a second.
-    monkeypatch.setattr(availability, "_AVAILABLE_SECONDS", 600)
+    monkeypatch.setattr(availability, "_AVAILABLE_SECONDS", scaled(600))
     await register(https, api_service(port=extension.port))
     await client.create_join_token()
     users = {name: await create_user(client, name) for name in ("revoked", "viewer", "editor")}
@@ -195,8 +196,8 @@ async def test_every_rest_route(apiserver, gateway, https, extension, callers, m
     monkeypatch.setattr(watches, "_DEFAULT_SECONDS", (0, 0))
     extension.ends_watches = True
     # All requests share one event loop with the apiserver.
-    monkeypatch.setattr(raft, "_ANSWER_SECONDS", 60)
-    monkeypatch.setattr(raft, "_CHECK_SECONDS", 60)
+    monkeypatch.setattr(raft, "_ANSWER_SECONDS", scaled(60))
+    monkeypatch.setattr(raft, "_CHECK_SECONDS", scaled(60))
     for caller in page.CALLERS:
         send = partial(send_rest, gateway.port, client_context(callers[caller]))
         async with changing_nothing(apiserver):

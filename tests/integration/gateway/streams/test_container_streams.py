@@ -16,6 +16,7 @@ import aiohttp
 import pytest
 import pytest_asyncio
 
+from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import core_pb2
 from h9s.gateway.streams.spdy_frames import FrameParser, FrameType, data_frame
@@ -249,8 +250,8 @@ async def test_kubectl_attaches_while_an_empty_log_is_followed(kubectl, live, ht
 
 
 async def test_closing_delivers_the_input_and_ends_it(https, tmp_path, monkeypatch):
-    monkeypatch.setattr("h9s.gateway.streams.channels._FLUSH_SECONDS", 60)
-    patient = aiohttp.ClientWSTimeout(ws_close=60)
+    monkeypatch.setattr("h9s.gateway.streams.channels._FLUSH_SECONDS", scaled(60))
+    patient = aiohttp.ClientWSTimeout(ws_close=scaled(60))
     async with https.session.ws_connect(exec_path(f"wc -c > {tmp_path}/count"), timeout=patient) as socket:
         await socket.send_bytes(bytes(1 + 300_000))
     assert int((tmp_path / "count").read_text()) == 300_000

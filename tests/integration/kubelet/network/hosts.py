@@ -13,15 +13,18 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from cluster.slowness import scaled
 from h9s.network.namespaces import namespace_of, run_inside
-from tests.waiting import block_until
+from tests.waiting import TIMEOUT_SECONDS, block_until, expiring
 
 ECHO_PORT = 7777
-_ANSWER_SECONDS, _SILENCE_SECONDS = 20.0, 1.5
+_ANSWER_SECONDS, _SILENCE_SECONDS = scaled(20), expiring(1.5)
 
 
 def run(*words: str, text: str | None = None) -> str:
-    done = subprocess.run(words, capture_output=True, text=True, input=text, check=False, timeout=60)
+    done = subprocess.run(
+        words, capture_output=True, text=True, input=text, check=False, timeout=TIMEOUT_SECONDS
+    )
     assert done.returncode == 0, f"{' '.join(words)}: {done.stderr}"
     return done.stdout
 

@@ -10,6 +10,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s.kubelet.network import addresses
 from h9s.kubelet.network.peer_routes import Peer
 from h9s.network.namespaces import run_inside
@@ -129,7 +130,7 @@ async def listening_pod(node):
     await node.network.connect(sandbox.id, sandbox.process_id, address)
     listener = run_inside(sandbox.path, lambda: socket.socket(type=socket.SOCK_DGRAM))
     listener.bind(("", ECHO_PORT))
-    listener.settimeout(20)
+    listener.settimeout(scaled(20))
     return listener, str(address.ip)
 
 

@@ -14,7 +14,7 @@ from h9s.network.namespaces import run_inside
 from tests.integration.kubelet.network.conftest import NewNode
 from tests.integration.kubelet.network.hosts import Echo, Host, Sandbox, cable, hosts
 from tests.integration.kubelet.network.nodes import CLUSTER, Node
-from tests.waiting import until_in_thread
+from tests.waiting import TIMEOUT_SECONDS, until_in_thread
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 
@@ -200,9 +200,9 @@ async def test_long_messages_pass_the_overlay(apart: Pair, new_node: NewNode) ->
 def sent_bytes(a: Sandbox, b: Sandbox, address: str) -> int:
     """How many of a mebibyte arrive."""
     listener = run_inside(b.path, lambda: socket.create_server(("0.0.0.0", 9000)))
-    sender = run_inside(a.path, lambda: socket.create_connection((address, 9000), timeout=60))
+    sender = run_inside(a.path, lambda: socket.create_connection((address, 9000), timeout=TIMEOUT_SECONDS))
     with listener, sender, listener.accept()[0] as receiver, ThreadPoolExecutor(1) as thread:
-        receiver.settimeout(60)
+        receiver.settimeout(TIMEOUT_SECONDS)
         sending = thread.submit(send_all, sender, bytes(1 << 20))
         count = 0
         while piece := receiver.recv(1 << 16):

@@ -22,7 +22,7 @@ from h9s.kubelet.network.peer_routes import NodeRange, Peer
 from h9s.kubelet.network.tunnel_keys import TunnelKeys, public_key
 from h9s.kubelet.node.cluster_network import ClusterNetworkWatch
 from tests.integration.apiserver.serving import serving
-from tests.waiting import until
+from tests.waiting import TIMEOUT_SECONDS, until
 
 
 class FakeNetwork:
@@ -62,7 +62,7 @@ async def register(client: Client, name: str, address: str) -> core_pb2.Node:
 
 @asynccontextmanager
 async def following(
-    client: Client, folder: Path, *, away_seconds: float = 60.0
+    client: Client, folder: Path, *, away_seconds: float = TIMEOUT_SECONDS
 ) -> AsyncIterator[FakeNetwork]:
     """The follower of node n1."""
     network = FakeNetwork()
@@ -206,7 +206,7 @@ async def test_a_key_that_is_removed_while_the_node_decides_is_not_published_aga
     def follow_slowly(keys: TunnelKeys, published: str) -> str:
         if published:
             is_deciding.set()
-            may_go_on.wait(60)
+            may_go_on.wait(TIMEOUT_SECONDS)
         return follow(keys, published)
 
     async def decides() -> bool:

@@ -18,7 +18,7 @@ from h9s.network.namespaces import run_inside
 from tests.integration.kubelet.network.conftest import NewNode
 from tests.integration.kubelet.network.hosts import Host
 from tests.integration.kubelet.network.nodes import CLUSTER, RANGES
-from tests.waiting import TIMEOUT_SECONDS, block_until, until_in_thread
+from tests.waiting import TIMEOUT_SECONDS, block_until, expiring, until_in_thread
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 
@@ -186,7 +186,7 @@ async def test_a_client_that_keeps_asking_finds_the_next_pod_of_the_port(
     node = await new_node(host, 1).start()
     client = run_inside(host.path, lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
     with client:
-        client.settimeout(0.5)
+        client.settimeout(expiring(0.5))
         client.bind(("127.0.0.1", 0))
 
         def answered() -> bool:

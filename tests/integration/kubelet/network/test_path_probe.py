@@ -12,6 +12,7 @@ import dns.message
 import dns.rrset
 import pytest
 
+from cluster.slowness import scaled
 from h9s._pb import core_pb2, meta_pb2
 from h9s.client.informer import Collection
 from h9s.clock import SystemClock
@@ -22,11 +23,11 @@ from h9s.network.namespaces import run_inside
 from tests.integration.kubelet.network.conftest import NewNode
 from tests.integration.kubelet.network.hosts import Host, cable, hosts
 from tests.integration.kubelet.network.nodes import Node
-from tests.waiting import until_in_thread
+from tests.waiting import expiring, until_in_thread
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 
-FAST = ProbeTiming(interval=0.05, retry=0.05, answer=0.4, timeout=0.5)
+FAST = ProbeTiming(interval=0.05, retry=0.05, answer=0.4, timeout=expiring(0.5))
 DNS = "10.96.0.10"
 
 
@@ -220,7 +221,7 @@ async def test_a_node_whose_probe_is_gone_is_no_problem(
     first, second = await linked(three, new_node)
     await second.connect()
     probes.add(second, meta_pb2.Condition(type="PodNetworkReady", status="True"))
-    probes.start(first, timing=ProbeTiming(answer=20, timeout=0))
+    probes.start(first, timing=ProbeTiming(answer=scaled(20), timeout=expiring(0)))
     await probes.says(first, "PathsWork")
     assert [each.reason for each in probes.told[first.name]] == ["Probing", "PathsWork"]
 

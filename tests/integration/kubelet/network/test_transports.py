@@ -10,6 +10,7 @@ from ipaddress import IPv4Address
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s.kubelet.network import addresses, tunnel_peers
 from h9s.kubelet.network.tunnel_keys import new_key
 from h9s.network import wireguard
@@ -83,10 +84,12 @@ async def test_the_transport_changes_under_running_pods_and_nothing_else_is_on_t
         on_host = Echo(two.path)
         with (
             run_inside(b.path, lambda: socket.create_server(("", 9001))) as listener,
-            run_inside(a.path, lambda: socket.create_connection((b_address, 9001), timeout=30)) as client,
+            run_inside(
+                a.path, lambda: socket.create_connection((b_address, 9001), timeout=scaled(30))
+            ) as client,
             listener.accept()[0] as server,
         ):
-            server.settimeout(30)
+            server.settimeout(scaled(30))
             for transport, size, port in (("vxlan", 1450, 8472), ("wireguard", 1420, 8473)):
                 first.transport = second.transport = transport
                 first.configure(second.peer)

@@ -10,7 +10,7 @@ import pytest
 from h9s.kubelet.pods.observed import State
 from h9s.kubelet.runtime import ExecOptions, Mount, Runtime
 from tests.integration.kubelet.drivers import CLOCK, Bench, Driver
-from tests.waiting import until
+from tests.waiting import expiring, until
 
 COUNTER = "(while :; do echo >> {0}/count; done) & wait"
 
@@ -96,7 +96,7 @@ async def test_following_a_log_outlasts_a_pause(bench: Bench, runtime: Runtime):
     await runtime.pause_container(container_id)
     await bench.look(container_id)
     following = asyncio.create_task(bench.output(container_id, follow=True))
-    ended, _ = await asyncio.wait([following], timeout=0.5)
+    ended, _ = await asyncio.wait([following], timeout=expiring(0.5))
     await runtime.unpause_container(container_id)
     await runtime.terminate_container(container_id)
     assert (await following, ended) == (b"one\ntwo\n", set())

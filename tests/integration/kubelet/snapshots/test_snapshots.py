@@ -36,6 +36,7 @@ from h9s.testing.fake_runtime import FakeRuntime
 from tests.integration.apiserver.serving import CA
 from tests.integration.controllers.control_plane import ControlPlane, control_plane
 from tests.integration.ports import free_ports
+from tests.waiting import expiring
 
 Claim = volumes_pb2.PersistentVolumeClaim
 CLAIM = """
@@ -74,7 +75,7 @@ class Node:
             port=free_ports(1)[0],
             worker=WorkerSettings(host_ip="127.0.0.1"),
             local_path_directory=str(self.store.root),
-            dns_timeout_seconds=0,
+            dns_timeout_seconds=expiring(0),
         )
 
     async def open(self, stack: AsyncExitStack) -> None:

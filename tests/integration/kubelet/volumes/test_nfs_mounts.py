@@ -7,6 +7,7 @@ import os
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s.kubelet.containers.run_options import VolumeError
 from h9s.kubelet.docker import volume_filling
 from h9s.kubelet.process import mount_namespace
@@ -16,13 +17,13 @@ from h9s.kubelet.volumes.nfs import Export, NfsMounts, Use
 from h9s.local.layout import Layout
 from h9s.local.manager import wipe
 from tests.integration.kubelet.nfs_server import NfsServer, dead_mount
-from tests.waiting import until
+from tests.waiting import expiring, until
 
 pytestmark = pytest.mark.skipif(not linux_mounts.may_mount(), reason="this user cannot make mounts")
 
 WHOLE = (Use(0, "data", ""),)
 #: Longer than anything takes that does not hang.
-AMPLE = 60.0
+AMPLE = scaled(60)
 
 
 @pytest.fixture
@@ -74,7 +75,7 @@ async def test_a_failed_mount_names_volume_server_and_cause(server, tmp_path, so
 
 async def test_the_pod_is_woken_when_a_slow_server_has_answered(server, tmp_path):
     woken: list[str] = []
-    mounts = NfsMounts(tmp_path / "nfs", on_change=woken.append, timeout_seconds=0)
+    mounts = NfsMounts(tmp_path / "nfs", on_change=woken.append, timeout_seconds=expiring(0))
     for _ in range(2):
         with pytest.raises(VolumeError, match=r"waiting for the NFS server of volume 'data' \(silent:/\)"):
             await mounts.prepare("u", "a", data("silent:/"), WHOLE)
@@ -86,7 +87,7 @@ async def test_the_pod_is_woken_when_a_slow_server_has_answered(server, tmp_path
 
 @pytest.mark.parametrize("end", ["remove", "close"])
 async def test_a_mount_that_hangs_ends_with_its_pod_or_its_howbelet(server, tmp_path, end):
-    mounts = NfsMounts(tmp_path / "nfs", timeout_seconds=0, limit_seconds=3600)
+    mounts = NfsMounts(tmp_path / "nfs", timeout_seconds=expiring(0), limit_seconds=3600)
     with pytest.raises(VolumeError, match="waiting"):
         await mounts.prepare("u", "a", data("silent:/"), WHOLE)
     await holds(server.waiting)

@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import random
 import socket
-import statistics
 
 import dns.asyncquery
 import dns.flags
@@ -24,7 +23,6 @@ from tests.waiting import TIMEOUT_SECONDS
 
 HOST = "127.77.0.10"
 SVC = "default.svc.cluster.local"
-DEADLINE = 60.0
 
 
 def network(*upstream, dns_address=HOST):
@@ -109,7 +107,7 @@ async def ask(names, name, kind="A", *, tcp=False, **options):
     host, number = await listening(names)
     query = dns.message.make_query(name, kind, **options)
     how = dns.asyncquery.tcp if tcp else dns.asyncquery.udp
-    return await how(query, host, port=number, timeout=DEADLINE)
+    return await how(query, host, port=number, timeout=TIMEOUT_SECONDS)
 
 
 def shown(reply):
@@ -134,23 +132,23 @@ async def test_names_of_services_are_answered(tcp):
         assert missing.rcode() == dns.rcode.NXDOMAIN
 
 
-async def test_a_change_is_visible_within_a_second():
+async def test_a_change_is_in_the_next_answer():
     async with running() as names:
         of = service(ip="None")
         names.network_changed(None, network())
         names.service_changed(None, of)
         names.mark_ready()
         one = endpoint_slice(endpoint("10.244.0.1"))
-        loop, took = asyncio.get_running_loop(), []
+        names.slice_changed(None, one)
+        await until(names, f"web.{SVC}", [f"web.{SVC}. 5 IN A 10.244.0.1"])
         for number in range(2, 30):
             other = endpoint_slice(endpoint(f"10.244.0.{number}"))
-            begin = loop.time()
             names.slice_changed(one, other)
-            await until(names, f"web.{SVC}", [f"web.{SVC}. 5 IN A 10.244.0.{number}"])
-            took.append(loop.time() - begin)
+            # The records follow within a few turns of the loop, and wait for no timer.
+            for _ in range(5):
+                await asyncio.sleep(0)
+            assert shown(await ask(names, f"web.{SVC}")) == [f"web.{SVC}. 5 IN A 10.244.0.{number}"]
             one = other
-        # A busy machine may hold some up.
-        assert statistics.median(took) < 1.0
         names.service_changed(of, None)
         async with asyncio.timeout(TIMEOUT_SECONDS):
             while (await ask(names, f"web.{SVC}")).rcode() != dns.rcode.NXDOMAIN:
@@ -327,7 +325,7 @@ async def test_a_pods_own_servers_get_its_other_names_and_nobody_elses(tcp, tmp_
     async def address(name, source):
         host, number = await listening(names)
         how = dns.asyncquery.tcp if tcp else dns.asyncquery.udp
-        reply = await how(dns.message.make_query(name, "A"), host, DEADLINE, number, source)
+        reply = await how(dns.message.make_query(name, "A"), host, TIMEOUT_SECONDS, number, source)
         return reply.answer[0][0].address
 
     async with running(exchange=exchange) as names:

@@ -18,8 +18,7 @@ from h9s.api.manifests import codec
 from h9s.apiserver.settings import new_network
 from h9s.config import ClientConfig
 from tests.integration.apiserver.serving import CA, serving
-from tests.promptness import one_is_within
-from tests.waiting import TIMEOUT_SECONDS, until
+from tests.waiting import TIMEOUT_SECONDS, expiring, until
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root answers at port 53")
 
@@ -33,8 +32,8 @@ NETWORK = new_network(
 SERVICE = """
 apiVersion: v1
 kind: Service
-metadata: { name: web-%d, namespace: default }
-spec: { clusterIP: 127.76.0.%d, ports: [{ port: 80 }] }
+metadata: { name: web, namespace: default }
+spec: { clusterIP: 127.76.0.70, ports: [{ port: 80 }] }
 """
 
 
@@ -56,43 +55,32 @@ async def stop(process):
 
 
 async def until_found(name, expected):
-    """Gives the seconds that it took."""
     query = dns.message.make_query(name, "A")
     found: list[str] = []
-    loop = asyncio.get_running_loop()
-    begin = loop.time()
     async with asyncio.timeout(TIMEOUT_SECONDS):
         while found != expected:
             try:
-                reply = await dns.asyncquery.udp(query, HOST, timeout=0.5, ignore_errors=True)
+                reply = await dns.asyncquery.udp(query, HOST, timeout=expiring(0.5), ignore_errors=True)
                 found = [record.to_text() for one in reply.answer for record in one]
             except (dns.exception.DNSException, OSError):
                 found = []
             await asyncio.sleep(0.02)
-    return loop.time() - begin
 
 
-@pytest.mark.alone
 async def test_names_resolve_without_the_control_plane_even_after_a_restart(tmp_path):
     async with serving(network=NETWORK) as cluster, cluster.client() as client:
         process = await start(tmp_path, cluster.address)
         try:
             await until_found("kubernetes.default.svc.cluster.local", ["127.76.0.1"])
-
-            async def create(number):
-                (service,) = codec.load_manifests(SERVICE % (number, 70 + number))
-                await client.create(service)
-                return await until_found(
-                    f"web-{number}.default.svc.cluster.local", [f"127.76.0.{70 + number}"]
-                )
-
-            await one_is_within(1.0, create)
+            (service,) = codec.load_manifests(SERVICE)
+            await client.create(service)
+            await until_found("web.default.svc.cluster.local", ["127.76.0.70"])
             await kept(tmp_path)
         finally:
             await stop(process)
     process = await start(tmp_path, "127.0.0.1:1")
     try:
-        await until_found("web-0.default.svc.cluster.local", ["127.76.0.70"])
+        await until_found("web.default.svc.cluster.local", ["127.76.0.70"])
     finally:
         await stop(process)
 

@@ -7,6 +7,7 @@ import struct
 
 import dns.message
 
+from cluster.slowness import scaled
 from h9s.clock import SystemClock
 from h9s.proxy.dns.resolver import Resolver
 from h9s.proxy.dns.server import DnsServer
@@ -34,7 +35,7 @@ async def test_a_client_may_reset_its_connection_before_the_answer(monkeypatch):
     upstream = Upstream(lambda: [Server("192.0.2.1")], clock=clock, rng=random.Random(1), exchange=exchange)
     resolver = Resolver(Zone(domain="cluster.local", dns_address=""), upstream)
     server = await DnsServer.open(resolver, host="127.0.0.1", port=0, clock=clock)
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(scaled(10)):
         with socket.create_connection(server.address) as client:
             client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             client.sendall(dns.message.make_query("example.com", "A").to_wire(prepend_length=True))

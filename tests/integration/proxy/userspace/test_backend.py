@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 
+from cluster.slowness import scaled
 from h9s.clock import SystemClock
 from h9s.proxy.service_rules import (
     NO_RULES,
@@ -29,7 +30,7 @@ from h9s.proxy.service_rules import (
 )
 from h9s.proxy.userspace.backend import UserspaceBackend
 from h9s.testing.namespaces import NetworkNamespace
-from tests.waiting import until
+from tests.waiting import TIMEOUT_SECONDS, expiring, until
 
 WEB = ("default", "web")
 #: Of this test process alone.
@@ -127,7 +128,7 @@ async def test_data_before_an_immediate_close_arrives(backend, pods):
         assert await reader.read() == b" 1000"
         writer.close()
 
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await asyncio.gather(*(send() for _ in range(100)))
 
 
@@ -155,7 +156,7 @@ async def test_an_endpoint_may_send_first(backend):
         writer.close()
         return said
 
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         assert set(await asyncio.gather(*(greeted() for _ in range(300)))) == {b"welcome"}
     listener.shutdown(socket.SHUT_RDWR)
     listener.close()
@@ -175,7 +176,7 @@ async def test_every_connection_ends_without_an_unexpected_error(backend):
                         writer.write(b"x" * rng.choice([1, 1000, 1 << 20]))
                         await asyncio.sleep(0)
                     case 2:
-                        async with asyncio.timeout(0.01):
+                        async with asyncio.timeout(expiring(0.01)):
                             await reader.read(rng.choice([1, 1 << 16]))
                     case 3:
                         writer.write_eof()
@@ -264,7 +265,7 @@ async def test_dead_peers_are_detected_on_both_sides(backend, pods):
     reader, writer = await asyncio.open_connection(ADDRESS, PORT)
     writer.write(b"?")
     assert await reader.read(1) == b"0"
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(scaled(5)):
         # Until what was sent last is acknowledged, that has the timer.
         while not probes(1, (ADDRESS, PORT)) == probes(2, Pods.target(0)) == {"02"}:
             await asyncio.sleep(0.01)
@@ -297,7 +298,7 @@ async def test_a_slow_receiver_slows_its_sender_down(backend, pods):
     _, writer = await asyncio.open_connection(ADDRESS, PORT)
     writer.write(b"x" * (64 << 20))
     with pytest.raises(TimeoutError):
-        async with asyncio.timeout(0.5):
+        async with asyncio.timeout(expiring(0.5)):
             await writer.drain()
     taken.set()
     writer.transport.abort()
@@ -375,7 +376,7 @@ class Datagrams:
         self._socket.setblocking(False)
         self._socket.connect((ADDRESS, PORT))
 
-    async def ask(self, *, seconds: float = 30.0) -> str:
+    async def ask(self, *, seconds: float = TIMEOUT_SECONDS) -> str:
         loop = asyncio.get_running_loop()
         async with asyncio.timeout(seconds):
             await loop.sock_sendall(self._socket, b"?")
@@ -401,7 +402,7 @@ async def test_datagrams_go_to_another_endpoint_if_one_does_not_listen(backend, 
     await backend.apply(changed(rules(0, 7, protocol="UDP")))
     clients = [Datagrams() for _ in range(10)]
     for client in clients:
-        await until(partial(succeeds, partial(client.ask, seconds=0.3)))
+        await until(partial(succeeds, partial(client.ask, seconds=expiring(0.3))))
         client.close()
 
 
