@@ -1,19 +1,37 @@
 """Benchmark startup: how long many replicas take to start, update and end, compared with plain Docker and
-Swarm."""
+Swarm.
+
+All three use the same engine and image. Swarm needs an engine with a setting of its own, so with peers the
+whole measurement runs on a host of a laboratory, which runs nothing else.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+import os
+import sys
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass
 from pathlib import Path
 
 import docker
+import uvloop
 
-from benchmarks.docker_and_swarm import COMMAND, Timings, plain_docker, swarm
+from benchmarks.docker_and_swarm import COMMAND, OFFLINE_SWARM, Timings, plain_docker, swarm
 from benchmarks.report import Result, at_most_times, median, ratio
 from cluster.images.published import TEST_IMAGES, own_name
+from cluster.lab.configuration import write_lab_configuration
+from cluster.lab.engines import copy_images
+from cluster.lab.laboratory import ENGINE, Laboratory
+from cluster.lab.lifecycle import (
+    LabOptions,
+    claim_laboratory,
+    lock_laboratories,
+    remove_abandoned_laboratories,
+    remove_laboratory,
+)
 from h9s._pb import apps_pb2, core_pb2
 from h9s.api.pods import is_ready
 from h9s.client.client import Client
@@ -28,10 +46,13 @@ from h9s.local.bring_up import open_client
 from h9s.local.manager import LocalCluster
 from h9s.local.temporary import temporary_cluster
 
-IMAGE = own_name("busybox:1.28")
+_PUBLIC_IMAGE = "busybox:1.28"
+IMAGE = own_name(_PUBLIC_IMAGE)
 _CLOCK = SystemClock()
 _TIMEOUT = 300.0
 _NAME = "startup"
+_HOST = "h1"
+_ROOT = Path(__file__).resolve().parents[1]
 
 
 @dataclass(frozen=True)
@@ -45,12 +66,48 @@ class StartupSettings:
 
 
 async def run_startup(folder: Path, settings: StartupSettings, *, peer: bool) -> list[Result]:
-    """Measure h9s on Docker and, if `peer`, also plain Docker and Swarm. Raises EngineError if there is no
-    engine."""
+    """Measure h9s on this machine's engine or, if `peer`, beside plain Docker and Swarm on a new engine,
+    which needs root. Raises H9sError."""
     await asyncio.to_thread(ensure_images, {IMAGE: TEST_IMAGES[IMAGE]})
+    if not peer:
+        return await _measure(folder, settings, peer=False)
+    with _host_with_engine() as lab:
+        program = [sys.executable, "-P", "-m", "benchmarks.startup", str(Path.cwd() / folder)]
+        process = await asyncio.create_subprocess_exec(
+            *lab.machine(_HOST).inside(program),
+            stdin=asyncio.subprocess.PIPE,
+            stdout=asyncio.subprocess.PIPE,
+            env=os.environ | {"PYTHONPATH": str(_ROOT), "DOCKER_HOST": "unix:///run/docker.sock"},
+        )
+        output, _ = await process.communicate(json.dumps(asdict(settings)).encode())
+    if process.returncode != 0:
+        raise UnavailableError(f"the measurement on {_HOST} ended with exit code {process.returncode}")
+    return [Result(**result) for result in json.loads(output)]
+
+
+@contextmanager
+def _host_with_engine() -> Iterator[Laboratory]:
+    """Yield a new laboratory in which only an engine with the image runs, on one host."""
+    remove_abandoned_laboratories()
+    with lock_laboratories():
+        lab = Laboratory(*claim_laboratory(LabOptions(), None))
+    try:
+        write_lab_configuration(lab.layout, lab.settings)
+        lab.environment.update(OFFLINE_SWARM)
+        lab.start_network()
+        lab.start_machine(_HOST)
+        lab.start(_HOST, ENGINE)
+        lab.await_engine(_HOST)
+        copy_images(lab.engine_address(_HOST), {_PUBLIC_IMAGE: TEST_IMAGES[IMAGE]})
+        yield lab
+    finally:
+        remove_laboratory(lab.layout)
+
+
+async def _measure(folder: Path, settings: StartupSettings, *, peer: bool) -> list[Result]:
     results: list[Result] = []
     for count in settings.replicas:
-        ours, plain, at_once = [], [], []
+        ours, plain, swarmed = [], [], []
         # Alternate, because the speed of a machine changes over time.
         for number in range(settings.rounds):
             ours.append(await _h9s(folder / f"h9s-{count}-{number}", count, settings))
@@ -58,53 +115,38 @@ async def run_startup(folder: Path, settings: StartupSettings, *, peer: bool) ->
                 plain.append(
                     await asyncio.to_thread(plain_docker, IMAGE, count, at_a_time=settings.docker_at_a_time)
                 )
-                at_once.append(await asyncio.to_thread(swarm, IMAGE, count, at_once=True))
-        # Updating one replica at a time takes minutes, and always the same time, so measure it only once.
-        by_default = await asyncio.to_thread(swarm, IMAGE, count, at_once=False) if peer else None
-        docker_alone, swarmed = (_median(rounds) if rounds else None for rounds in (plain, at_once))
-        results += _results(count, _median(ours), docker_alone, swarmed, by_default)
+                swarmed.append(await asyncio.to_thread(swarm, IMAGE, count))
+        docker_alone, in_swarm = (_median(rounds) if rounds else None for rounds in (plain, swarmed))
+        results += _results(count, _median(ours), docker_alone, in_swarm)
     return results
 
 
-def _results(
-    count: int, ours: Timings, plain: Timings | None, at_once: Timings | None, one_by_one: Timings | None
-) -> Sequence[Result]:
+def _results(count: int, ours: Timings, plain: Timings | None, swarmed: Timings | None) -> Sequence[Result]:
     what = f"{count} replica{'s' if count > 1 else ''}"
     assert ours.update is not None
-    found = [
-        at_most_times(
-            f"{what}: apply to all Ready",
-            ours.start,
-            "s",
-            1.0,
-            plain.start if plain else None,
-            "plain Docker",
-        )
-    ]
-    if at_once is None or one_by_one is None or plain is None:
+    start = at_most_times(
+        f"{what}: apply to all Ready", ours.start, "s", 1.0, plain.start if plain else None, "plain Docker"
+    )
+    if plain is None or swarmed is None:
         return [
-            *found,
+            start,
             Result(f"{what}: rolling update", ours.update, "s"),
             Result(f"{what}: delete", ours.delete, "s"),
         ]
-    assert one_by_one.update is not None
-    assert at_once.update is not None
     return [
-        *found,
+        start,
         at_most_times(
-            f"{what}: apply to all Ready, beside Swarm", ours.start, "s", 1, at_once.start, "Swarm"
+            f"{what}: apply to all Ready, beside Swarm", ours.start, "s", 1, swarmed.start, "Swarm"
         ),
         at_most_times(
-            f"{what}: rolling update, beside Swarm's default", ours.update, "s", 1, one_by_one.update, "Swarm"
-        ),
-        Result(
             f"{what}: rolling update, beside Swarm's all at once",
             ours.update,
             "s",
-            at_once.update,
-            ratio(ours.update, at_once.update),
+            1,
+            swarmed.update,
+            "Swarm",
         ),
-        at_most_times(f"{what}: delete, beside Swarm", ours.delete, "s", 1, at_once.delete, "Swarm"),
+        at_most_times(f"{what}: delete, beside Swarm", ours.delete, "s", 1, swarmed.delete, "Swarm"),
         Result(
             f"{what}: delete, beside plain Docker",
             ours.delete,
@@ -245,3 +287,15 @@ async def _containers_left() -> str:
 
 async def _until(check: Callable[[], Awaitable[str]], what: str) -> None:
     await wait_until(check, what=what, timeout=_TIMEOUT, interval=0.02)
+
+
+def main() -> None:
+    """Measure with peers on the host. Reads the settings and prints the results, both as JSON."""
+    settings = StartupSettings(**json.load(sys.stdin))
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        results = runner.run(_measure(Path(sys.argv[1]), settings, peer=True))
+    print(json.dumps([asdict(result) for result in results]))
+
+
+if __name__ == "__main__":
+    main()
