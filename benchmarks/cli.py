@@ -25,8 +25,7 @@ _HOWBECTL = str(Path(sys.executable).with_name("howbectl"))
 
 @dataclass(frozen=True)
 class CliSettings:
-    """How often each command line runs. The fastest run counts, because the others were slowed down by
-    other processes."""
+    """How often each command line runs. The median counts."""
 
     rounds: int = 20
     #: With one of each: measure `why` and `plan` on such a cluster instead.
@@ -55,8 +54,8 @@ async def run_cli(folder: Path, settings: CliSettings) -> list[Result]:
         results = []
         for name, limit, command, variables in lines:
             seconds = [await _processor_seconds(command, variables) for _ in range(settings.rounds)]
-            best = min(seconds)
-            results.append(Result(name, best, "s") if limit is None else at_most(name, best, "s", limit))
+            usual = median(seconds)
+            results.append(Result(name, usual, "s") if limit is None else at_most(name, usual, "s", limit))
         return results
 
 

@@ -1,11 +1,16 @@
-"""Benchmark failover: how long writes fail after the leader is killed, and whether there are elections
-without a fault."""
+"""Benchmark failover: how long writes fail after the leader is lost, and whether there are elections
+without a fault.
+
+A leader that is killed closes its connections, and h9s' followers vote at once. That is the best case. A
+machine that loses its power falls silent instead, and so does a leader that is stopped with SIGSTOP.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import itertools
 import signal
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -28,12 +33,14 @@ from h9s.local.temporary import await_control_plane, leader_id, temporary_contro
 
 _CLOCK = SystemClock()
 _RECOVERY_TIMEOUT = 60.0
+#: Each write creates an object, so no name may be used twice.
+_NUMBERS = itertools.count()
 
 
 @dataclass(frozen=True)
 class FailoverSettings:
-    """The number of kills and the pause between them; the duration and the load of the test without
-    faults."""
+    """The number of losses of each kind and the pause between them; the duration and the load of the test
+    without faults."""
 
     rounds: int = 20
     rest_seconds: float = 1.5
@@ -45,12 +52,12 @@ class FailoverSettings:
 class Target(Protocol):
     """A cluster whose leader can be killed."""
 
-    async def kill_leader(self) -> None:
-        """Kill the leader's process."""
+    async def signal_leader(self, number: signal.Signals) -> None:
+        """Kill or stop the leader's process."""
         ...
 
     async def restore(self) -> None:
-        """Start the killed member again, and wait until all members are healthy."""
+        """End the lost member and start it again, and wait until all members are healthy."""
         ...
 
     async def write(self, writer: int, number: int) -> bool:
@@ -62,39 +69,43 @@ async def run_failover(folder: Path, settings: FailoverSettings, *, peer: bool) 
     """Measure h9s and, if `peer`, etcd."""
     soak: list[Result] = []
     async with temporary_control_plane(folder / "h9s") as cluster, _h9s_target(cluster) as target:
-        gaps = await _gaps(target, settings)
+        gaps = await _gaps(target, settings, signal.SIGKILL)
+        silent = await _gaps(target, settings, signal.SIGSTOP)
         if settings.soak_minutes > 0:
             load = SoakLoad(settings.soak_minutes, settings.soak_writes_per_second, settings.soak_objects)
             soak += await run_soak(cluster, load)
     etcd_gaps: list[float] = []
+    etcd_silent: list[float] = []
     if peer:
         async with temporary_etcd(folder / "etcd") as etcd, _etcd_target(etcd) as etcd_target:
-            etcd_gaps = await _gaps(etcd_target, settings)
+            etcd_gaps = await _gaps(etcd_target, settings, signal.SIGKILL)
+            etcd_silent = await _gaps(etcd_target, settings, signal.SIGSTOP)
     return [
         at_most("median gap", median(gaps), "s", 0.05, peer=median(etcd_gaps) if peer else None),
         at_most("worst gap", max(gaps), "s", 0.2, peer=max(etcd_gaps) if peer else None),
-        Result(
-            "best gap",
-            min(gaps),
-            "s",
-            peer=min(etcd_gaps) if peer else None,
-            ratio=ratio(min(gaps), min(etcd_gaps)) if peer else None,
-        ),
+        _beside("best gap", min, gaps, etcd_gaps),
+        _beside("a silent leader: median gap", median, silent, etcd_silent),
+        _beside("a silent leader: worst gap", max, silent, etcd_silent),
         *soak,
     ]
 
 
-async def _gaps(target: Target, settings: FailoverSettings) -> list[float]:
-    """Return for each round the seconds from SIGKILL to the first acknowledgement of a write that began
+def _beside(
+    name: str, choose: Callable[[list[float]], float], gaps: list[float], peers: list[float]
+) -> Result:
+    peer = choose(peers) if peers else None
+    return Result(name, choose(gaps), "s", peer, ratio(choose(gaps), peer))
+
+
+async def _gaps(target: Target, settings: FailoverSettings, loss: signal.Signals) -> list[float]:
+    """Return for each round the seconds from the signal to the first acknowledgement of a write that began
     later."""
     acknowledged: list[tuple[float, float]] = []
 
     async def keep_writing(writer: int) -> None:
-        number = 0
         while True:
-            number += 1
             started = _CLOCK.monotonic()
-            if await target.write(writer, number):
+            if await target.write(writer, next(_NUMBERS)):
                 acknowledged.append((started, _CLOCK.monotonic()))
             await asyncio.sleep(0.002)
 
@@ -104,7 +115,7 @@ async def _gaps(target: Target, settings: FailoverSettings) -> list[float]:
         for _ in range(settings.rounds):
             await asyncio.sleep(settings.rest_seconds)
             acknowledged.clear()
-            await target.kill_leader()
+            await target.signal_leader(loss)
             killed = _CLOCK.monotonic()
             gaps.append(await _first_after(killed, acknowledged) - killed)
             await target.restore()
@@ -128,11 +139,12 @@ class _H9sTarget:
         self._prefix = f"failover-{system_random().getrandbits(32):08x}"
         self._killed = ""
 
-    async def kill_leader(self) -> None:
+    async def signal_leader(self, number: signal.Signals) -> None:
         self._killed = await leader_id(self._cluster)
-        self._cluster.signal(self._killed, signal.SIGKILL)
+        self._cluster.signal(self._killed, number)
 
     async def restore(self) -> None:
+        self._cluster.kill(self._killed)
         self._cluster.start(self._killed)
         await await_control_plane(self._cluster)
 
@@ -164,11 +176,12 @@ class _EtcdTarget:
         self._writers = writers
         self._killed = ""
 
-    async def kill_leader(self) -> None:
+    async def signal_leader(self, number: signal.Signals) -> None:
         self._killed = await self._cluster.leader()
-        self._cluster.kill(self._killed)
+        self._cluster.processes[self._killed].signal(number)
 
     async def restore(self) -> None:
+        self._cluster.kill(self._killed)
         self._cluster.start(self._killed)
         await wait_until(
             self._cluster.missing_health,

@@ -1,7 +1,8 @@
 """Benchmark gateway: the REST API of one gateway, beside Kubernetes' apiserver and the same calls over gRPC.
 
 Both REST servers get the same requests, one server after the other. Times end with the last byte of the
-answer: the client parses nothing.
+answer: the client parses nothing. A list is the median of repeated lists of pods that do not change, which is
+the best case for the gateway's cache. The first list of a new gateway is the worst case.
 """
 
 from __future__ import annotations

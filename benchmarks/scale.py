@@ -108,7 +108,8 @@ async def run_scale(folder: Path, settings: ScaleSettings, *, peer: bool = False
     results: list[Result] = []
     for turn, run in enumerate(runs):
         timed, *others = await _measure(folder / f"h9s-{turn}", run, settings, heartbeats=run is largest)
-        if peer:
+        # The time after which a run was given up cannot be compared with that of a whole run.
+        if peer and timed.name.endswith(_TIME):
             seconds = await scale_peer.seconds_until_all_run(
                 folder / f"kubernetes-{turn}", [*_objects(run)], nodes=run.nodes, pods=run.pods
             )

@@ -28,7 +28,8 @@ _CLOCK = SystemClock()
 _QPS = 5000
 SETUP = (
     "Kubernetes 1.34 with one apiserver and one etcd without fsync (h9s: three replicas with fsync); "
-    f"scheduler and controller manager with QPS and burst {_QPS} and without leader election"
+    f"scheduler and controller manager with QPS and burst {_QPS} and without leader election; "
+    "its nodes report each pod in a request of JSON (h9s' nodes: in batches on one gRPC stream)"
 )
 _LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 _PODS = "/api/v1/namespaces/default/pods"

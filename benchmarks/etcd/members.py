@@ -45,8 +45,8 @@ class EtcdCluster:
         self.processes[address] = start_detached(self.commands[address], log=self.logs[address])
 
     def kill(self, address: str) -> None:
-        """Kill a member."""
-        self.processes[address].signal(signal.SIGKILL)
+        """Kill a member, and wait until it has ended."""
+        self.processes[address].kill(5.0)
 
     def stop(self) -> None:
         """Kill all members; their data is not needed any more."""

@@ -9,13 +9,16 @@ from typing import Any
 
 import pytest
 
+from cluster.slowness import scaled
 from tests.backup_programs import system_program
 from tests.conftest import ROOT
 
 pytestmark = pytest.mark.alone
 
+BENCH_TIMEOUT = scaled(240)
 
-async def bench(*arguments: str, data_dir: Path, timeout: float = 240.0) -> Any:
+
+async def bench(*arguments: str, data_dir: Path, timeout: float = BENCH_TIMEOUT) -> Any:
     process = await asyncio.create_subprocess_exec(
         str(ROOT / "scripts" / "bench"),
         *arguments,
@@ -78,23 +81,28 @@ async def test_the_gateway_is_measured_without_a_peer(tmp_path: Path, monkeypatc
 async def test_failover_is_measured(tmp_path: Path):
     results = check_form(await bench("failover", "--rounds=2", data_dir=tmp_path), "failover")
     assert results["best gap"]["value"] <= results["median gap"]["value"] <= results["worst gap"]["value"]
+    assert results["a silent leader: median gap"]["value"] <= results["a silent leader: worst gap"]["value"]
 
 
 @pytest.mark.docker
-async def test_startup_is_measured_beside_plain_docker(tmp_path: Path):
+@pytest.mark.lab
+async def test_startup_is_measured_beside_plain_docker_and_swarm(tmp_path: Path):
     results = check_form(
         await bench("startup", "--rounds=1", "--replicas=4", "--peer", data_dir=tmp_path), "startup"
     )
     startup = results["4 replicas: apply to all Ready"]
     assert startup["peer"] > 0
     assert startup["ratio"] == pytest.approx(startup["value"] / startup["peer"])
+    assert [result["peer"] > 0 for name, result in results.items() if "Swarm" in name] == [True] * 3
 
 
 @pytest.mark.docker
 @pytest.mark.lab
 @pytest.mark.timeout(600)
 async def test_services_are_measured_in_a_laboratory(tmp_path: Path):
-    document = await bench("services", "--rounds=1", "--seconds=1", "--peer", data_dir=tmp_path, timeout=540)
+    document = await bench(
+        "services", "--rounds=1", "--seconds=1", "--peer", data_dir=tmp_path, timeout=scaled(540)
+    )
     results = check_form(document, "services")
     through = results["other host: requests through a ClusterIP, beside the pod's own address"]
     assert through["ratio"] == pytest.approx(through["value"] / through["peer"])
