@@ -18,6 +18,7 @@ from typing import Any
 
 import aiohttp
 
+from cluster.shared import shared_folder
 from h9s.clock import system_random
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import UnavailableError, UsageError
@@ -31,8 +32,7 @@ APISERVER_PACKAGES = {"etcd": "etcd-server", "curl": "curl", "openssl": "openssl
 
 def kubernetes_folder() -> Path:
     """Return the folder in which Kubernetes' own programs and their scripts are expected."""
-    beside_checkout = Path(__file__).resolve().parents[2] / "shared" / "kubernetes"
-    return Path(os.environ.get("H9S_CONFORMANCE") or beside_checkout)
+    return Path(os.environ.get("H9S_CONFORMANCE") or shared_folder() / "kubernetes")
 
 
 def missing_for_apiserver() -> str:

@@ -13,6 +13,8 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from cluster.shared import shared_folder
+from cluster.slowness import scaled, slowness
 from h9s.host.images.engine import EngineError, engine_version
 from h9s.local.ports import PORTS, PORTS_VARIABLE
 
@@ -24,12 +26,17 @@ settings.load_profile("any machine")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add --slow."""
+    """Add --slow and --qemu."""
     parser.addoption("--slow", action="store_true", help="also run the tests that are marked as slow")
+    parser.addoption("--qemu", action="store_true", help="give all guests Debian's kernel, in QEMU")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out slow tests, unless they are asked for."""
+    """Leave out slow tests, unless they are asked for, and give each test more time on a slow machine."""
+    for item in items:
+        own = item.get_closest_marker("timeout")
+        seconds = own.args[0] if own else config.getoption("timeout") or config.getini("timeout")
+        item.add_marker(pytest.mark.timeout(scaled(float(seconds))), append=False)
     slow = [item for item in items if item.get_closest_marker("slow")]
     if slow and not config.getoption("slow"):
         config.hook.pytest_deselected(items=slow)
@@ -38,6 +45,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def pytest_configure() -> None:
     """Prepare what the processes that tests start inherit."""
+    # Measured before any test runs, and only once for all workers.
+    slowness()
     # A shell starts its background jobs deaf to SIGINT, and so would be all that the tests start.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     # Howbelets link logs in their data directories, not in this machine's /var/log.
@@ -142,7 +151,7 @@ def _own_kubeconfig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 @pytest.fixture(scope="session")
 def shared_manifests() -> Path:
     """Kubernetes' own example manifests, which are not part of this repository."""
-    folder = Path(os.environ.get("H9S_SHARED", ROOT.parent / "shared")) / "manifests"
+    folder = shared_folder() / "manifests"
     if not folder.is_dir():
         pytest.skip(
             f"needs the manifests in {folder}, which is absent; cluster/examples covers the same ground"

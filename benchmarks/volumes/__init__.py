@@ -1,6 +1,7 @@
 """Benchmark volumes: replicated volumes under faults, their speed, and their cost while nothing happens.
 
-Only guests have DRBD, and their processor is emulated. The part `share` shows h9s' decisions at full speed.
+Only guests have DRBD, and they are slower than real machines. Faults hit three guests that are servers and
+workers. The part `share` shows h9s' decisions at full speed.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from benchmarks.report import Result
 from benchmarks.volumes.costs import measure_idle, measure_speed
 from benchmarks.volumes.faults import TRIALS, measure_faults
 from benchmarks.volumes.share import measure_share
-from cluster.lab.bare.volume_cluster import VolumeCluster, volume_cluster
+from cluster.lab.bare.volume_cluster import volume_cluster
 
 PARTS = ("idle", "speed", *TRIALS, "share")
 
@@ -21,7 +22,7 @@ class VolumesSettings:
     """`rounds`: of each fault. `seconds`: of each measurement of the idle cost."""
 
     parts: tuple[str, ...] = PARTS
-    rounds: int = 2
+    rounds: int = 3
     speed_rounds: int = 9
     seconds: float = 30.0
     idle_volumes: int = 20
@@ -30,20 +31,14 @@ class VolumesSettings:
 async def run_volumes(settings: VolumesSettings) -> list[Result]:
     """Measure in new laboratories. Raises H9sError."""
     results = await measure_share(settings.rounds) if "share" in settings.parts else []
-    if set(settings.parts) - {"share"}:
+    if {"idle", "speed"} & set(settings.parts):
         with volume_cluster() as cluster:
-            results += await measure_in_guests(cluster, settings)
-    return results
-
-
-async def measure_in_guests(cluster: VolumeCluster, settings: VolumesSettings) -> list[Result]:
-    """The chosen parts that need DRBD. Each removes what it has made."""
-    results = []
-    # First, since a howbelet keeps memory that earlier volumes have needed.
-    if "idle" in settings.parts:
-        results += await measure_idle(cluster, settings.idle_volumes, settings.seconds)
-    if "speed" in settings.parts:
-        results += await measure_speed(cluster, settings.speed_rounds)
+            # First, since a howbelet keeps memory that earlier volumes have needed.
+            if "idle" in settings.parts:
+                results += await measure_idle(cluster, settings.idle_volumes, settings.seconds)
+            if "speed" in settings.parts:
+                results += await measure_speed(cluster, settings.speed_rounds)
     if trials := [name for name in TRIALS if name in settings.parts]:
-        results += await measure_faults(cluster, trials, settings.rounds)
+        with volume_cluster(3, guests_are_servers=True) as cluster:
+            results += await measure_faults(cluster, trials, settings.rounds)
     return results

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from cluster.lab.bare.volume_cluster import VolumeCluster
 from cluster.lab.machines import MachineError
+from cluster.slowness import scaled
 from h9s.concurrency.waiting import becomes_true
 from h9s.kubelet.replication.drbd import parse_devices
 from h9s.kubelet.replication.observed import Device
@@ -20,7 +21,7 @@ FOLDER = f"/srv/{RESOURCE}"
 DEVICE = f"/dev/drbd{MINOR}"
 _CONFIGURATION = f"/etc/drbd.d/{RESOURCE}.res"
 _END = "exit code of the script: "
-_SECONDS = 40.0
+_SECONDS = scaled(40)
 
 
 @dataclass(frozen=True)

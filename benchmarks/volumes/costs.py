@@ -85,7 +85,7 @@ def _compare_folders(guest: Side, folders: dict[str, str], rounds: int) -> list[
             order.append(order.pop(0))
             for place in order:
                 said = guest.run(f"LC_ALL=C dd {operands.format(f'{folders[place]}/file')}")
-                # The first round allocates the blocks, and lets the emulator translate the code.
+                # The first round allocates the blocks.
                 if number:
                     rates[place].append(amount / float(re.findall(r"copied, (\S+) s", said)[0]))
         (other,) = {_LOCAL, _BY_HAND} - {base}

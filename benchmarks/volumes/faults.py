@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import subprocess
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -10,7 +11,7 @@ from dataclasses import dataclass
 from benchmarks.report import Result, at_most, median
 from benchmarks.volumes.records import NAME, applied, await_objects, is_whole, mounted_on
 from cluster.lab.bare.postgres import CommitRecorder, postgres_manifest, recording_commits
-from cluster.lab.bare.volume_cluster import TIMEOUT, VolumeCluster
+from cluster.lab.bare.volume_cluster import TIMEOUT, VolumeCluster, make_leader
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import conditions
@@ -21,10 +22,13 @@ from h9s.clock import SystemClock
 _CLOCK = SystemClock()
 _POD = f"{NAME}-0"
 _COMMITS = 20
-_POWER = "power cut, until the container starts elsewhere"
+#: A new leader gives all nodes extra time, which one that has led for long does not.
+REST_SECONDS = 10.0
+_POWER = "power cut of {}, until {}"
+_LEADER, _FOLLOWER, _COMMIT = "Raft's leader", "a follower", "the next commit"
 _PAUSE = "pause of writes when the second copy is lost"
 _DRAIN = "drain, from the old container's end to the new one's start"
-_AIMS = {_POWER: 20.0, _PAUSE: 6.0, _DRAIN: 3.0}
+_AIMS = {_PAUSE: 6.0, _DRAIN: 3.0} | {_POWER.format(role, _COMMIT): 30.0 for role in (_LEADER, _FOLLOWER)}
 
 
 @dataclass(frozen=True)
@@ -62,6 +66,14 @@ class _Trial:
         }
 
     async def power(self) -> dict[str, float]:
+        return await self._power(_FOLLOWER, leader=self.peer)
+
+    async def power_of_leader(self) -> dict[str, float]:
+        return await self._power(_LEADER, leader=self.primary)
+
+    async def _power(self, role: str, *, leader: str) -> dict[str, float]:
+        await make_leader(self.client, leader)
+        await asyncio.sleep(REST_SECONDS)
         begin = _CLOCK.monotonic()
         self.cluster.cut_power(self.primary)
         try:
@@ -70,9 +82,9 @@ class _Trial:
             new = await self._running(_POD, self.peer)
             self.recorder.await_commits(_COMMITS)
             return {
-                "power cut, until the mount is reported": mounted - begin,
-                "power cut, until the next commit": self.recorder.longest_pause(begin),
-                _POWER: self._moment_of("start", new) - begin,
+                _POWER.format(role, _COMMIT): self.recorder.longest_pause(begin),
+                _POWER.format(role, "the mount is reported"): mounted - begin,
+                _POWER.format(role, "the container starts"): self._moment_of("start", new) - begin,
             }
         finally:
             self.cluster.power_on(self.primary)
@@ -108,7 +120,12 @@ class _Trial:
             return nanoseconds / 1e9 + min(_CLOCK.monotonic() - float(line) for line in clock.stdout or ())
 
 
-TRIALS = {"pause": _Trial.pause, "drain": _Trial.drain, "power": _Trial.power}
+TRIALS = {
+    "pause": _Trial.pause,
+    "drain": _Trial.drain,
+    "power": _Trial.power,
+    "leader": _Trial.power_of_leader,
+}
 
 
 async def measure_faults(cluster: VolumeCluster, trials: Sequence[str], rounds: int) -> list[Result]:

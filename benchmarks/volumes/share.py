@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 from benchmarks.report import Result
-from benchmarks.volumes.faults import results_of
+from benchmarks.volumes.faults import REST_SECONDS, results_of
 from benchmarks.volumes.records import await_objects
 from cluster.lab.laboratory import Laboratory
 from cluster.lab.layout import PORTS, api_addresses
@@ -41,8 +41,6 @@ _CLOCK = SystemClock()
 _TIMEOUT = 90.0
 #: After so long DRBD calls the handler.
 _NOTICED_SECONDS = 3.0
-#: A new leader gives all nodes extra time.
-_REST_SECONDS = 10.0
 _FROZEN = Device("WFConnection", is_primary=True, disk=replication.UP_TO_DATE, is_frozen=True)
 
 
@@ -63,14 +61,12 @@ async def measure_share(rounds: int) -> list[Result]:
                 _client_of(lab, survivor, survivor) as observer,
                 _client_of(lab, survivor, lost) as own,
             ):
-                await asyncio.sleep(_REST_SECONDS)
+                await asyncio.sleep(REST_SECONDS)
                 async with open_lab_client(lab) as client:
                     if await _leaders(lab, client) != (leader, leader):
                         print("a leader has changed without a fault: the round begins again", file=sys.stderr)
                         continue
                 waiting.pop()
-                # Or the kernel would close the connections of the killed processes, which is a warning.
-                lab.cut(lost)
                 ordered, fenced, _ = await asyncio.gather(
                     _until_successor(observer, moved),
                     _fence(own, frozen),
@@ -79,7 +75,6 @@ async def measure_share(rounds: int) -> list[Result]:
             case = f"full speed, the host leads {'Raft and controllers' if leads else 'nothing'}"
             seconds[f"{case}, until the order to promote"].append(ordered)
             seconds[f"{case}, the handler's commit"].append(fenced)
-            lab.mend(lost)
             lab.start_host(lost)
     return results_of(seconds, {})
 

@@ -12,6 +12,7 @@ import click
 from cluster.lab.bare.installation import install
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.lifecycle import start_bare_laboratory, start_guests
+from cluster.lab.guests.uml_kernel import build_kernel
 from cluster.lab.hosts import Hosts
 from cluster.lab.laboratory import Laboratory
 from cluster.lab.layout import LabLayout
@@ -58,13 +59,21 @@ def main() -> None:
 @click.option(
     "--guests", type=int, default=0, help="With --bare: the number of hosts with a kernel of their own."
 )
+@click.option(
+    "--qemu", is_flag=True, help="With --guests: run Debian's kernel in QEMU instead of User Mode Linux."
+)
 @click.option("--install", "installed", is_flag=True, help="With --bare: install this checkout on all hosts.")
 @_number
-def up(*, hosts: int, far: int, bare: bool, nat: bool, guests: int, installed: bool, number: int) -> None:
+def up(
+    *, hosts: int, far: int, bare: bool, nat: bool, guests: int, qemu: bool, installed: bool, number: int
+) -> None:
     """Start the laboratory, or what does not run of it, and wait until everything answers."""
     if installed and not bare:
         raise click.UsageError("--install needs --bare: other hosts run this checkout anyway")
-    options, progress = LabOptions(near=hosts, far=far, bare=bare, nat=nat, guests=guests), Progress()
+    if qemu and not guests:
+        raise click.UsageError("--qemu needs --guests: other hosts have this machine's kernel")
+    options = LabOptions(near=hosts, far=far, bare=bare, nat=nat, guests=guests, qemu=qemu)
+    progress = Progress()
     require_root()
     remove_abandoned_laboratories()
     if bare:
@@ -81,6 +90,14 @@ def up(*, hosts: int, far: int, bare: bool, nat: bool, guests: int, installed: b
         return
     lab = asyncio.run(start_laboratory(options, progress=progress, number=number))
     click.echo(_summary(lab, number))
+
+
+@main.command()
+def kernel() -> None:
+    """Build the guests' User Mode Linux from Debian's source package, unless that is cached, and print its
+    path. A build takes 23 minutes of processor time."""
+    require_root()
+    click.echo(build_kernel())
 
 
 @main.command()
@@ -130,7 +147,7 @@ def execute(host: str, command: tuple[str, ...], number: int) -> int:
 @click.argument("host")
 @_number
 def stop(host: str, number: int) -> None:
-    """Stop everything on HOST at once, as a power loss does."""
+    """Stop everything on HOST at once, as a power loss does. The other hosts are not told."""
     _load(number).stop_host(host)
 
 

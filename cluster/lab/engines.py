@@ -20,12 +20,14 @@ import docker
 from cluster.images.published import own_name
 from cluster.lab.layout import LabLayout
 from cluster.lab.machines import Machine, remove_control_groups, run_here
+from cluster.slowness import scaled
 from h9s.concurrency.waiting import becomes_true
 from h9s.host.images.engine import EngineError, ensure_images, open_engine
 from h9s.host.images.recipes import Recipe
 from h9s.programs.processes import ProcessRecord, tail
 
-_TIMEOUT_SECONDS = 60.0
+_TIMEOUT_SECONDS = scaled(60)
+_COPY_SECONDS = round(scaled(300))
 #: The parts of an engine's data that belong to images.
 _LAYERS_DIR, _IMAGES_DIR = "overlay2", "image"
 _SOCKET = "/run/docker.sock"
@@ -69,7 +71,7 @@ def await_engine(machine: Machine, process: ProcessRecord, log: Path) -> None:
 
 def _listens(path: Path) -> bool:
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
-        probe.settimeout(1.0)
+        probe.settimeout(scaled(1))
         try:
             probe.connect(str(path))
         except OSError:
@@ -133,7 +135,7 @@ def new_image_cache(template: Path) -> Iterator[str]:
         process = builder.start_process(command, log=log, environment={})
         await_engine(builder, process, log)
         yield engine_address(builder)
-        process.stop(grace=20.0)
+        process.stop(grace=scaled(20))
     finally:
         builder.stop()
         remove_control_groups(cgroup)
@@ -147,9 +149,9 @@ def new_image_cache(template: Path) -> Iterator[str]:
 
 def copy_images(address: str, images: Mapping[str, Recipe]) -> None:
     """Copy images from this machine's engine to another one. Only there they have their public names."""
-    target: Any = docker.DockerClient(base_url=address, timeout=300)
+    target: Any = docker.DockerClient(base_url=address, timeout=_COPY_SECONDS)
     try:
-        with open_engine(timeout=300) as source:
+        with open_engine(timeout=_COPY_SECONDS) as source:
             names: dict[str, list[str]] = {}
             for name in images:
                 names.setdefault(str(source.images.get(own_name(name)).id), []).append(name)

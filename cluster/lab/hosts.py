@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from cluster.lab import links
 from cluster.lab.engines import engine_address
 from cluster.lab.layout import LabLayout
-from cluster.lab.machines import Machine, remove_control_groups
+from cluster.lab.machines import COMMAND_SECONDS, Machine, remove_control_groups
 from cluster.lab.settings import LabSettings
 from cluster.lab.topology import ROUTER, SWITCH, Topology
 
@@ -74,10 +74,15 @@ class Hosts(ABC):
             list(pool.map(self.start_host, names))
 
     def stop_host(self, name: str) -> bool:
-        """Stop everything on a host at once, as a power loss does; return whether it ran. Its disk stays."""
+        """Stop everything on a host at once, as a power loss does; return whether it ran. Its peers hear
+        nothing of it. Its disk stays."""
+        host, has_switch = self.topology.host(name), self.switch.record() is not None
+        if has_switch:
+            # The kernel closes the connections of processes that end, and would tell their peers.
+            links.silence_host(host, self.switch)
         ran = self.machine(name).stop()
-        if self.switch.record() is not None:
-            links.disconnect_host(self.topology.host(name), self.switch)
+        if has_switch:
+            links.disconnect_host(host, self.switch)
         remove_control_groups(f"{self.topology.cgroup}/{name}")
         return ran
 
@@ -94,7 +99,7 @@ class Hosts(ABC):
         environment."""
         return self.machine(name).inside(self._with_environment(words))
 
-    def run(self, name: str, *words: str, text: str = "", timeout: float = 60.0) -> str:
+    def run(self, name: str, *words: str, text: str = "", timeout: float = COMMAND_SECONDS) -> str:
         """Run a command on a host and return its output. Raises MachineError if it fails."""
         return self.machine(name).run(self._with_environment(words), text=text, timeout=timeout)
 

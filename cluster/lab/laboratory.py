@@ -15,6 +15,7 @@ from cluster.lab.hosts import Hosts
 from cluster.lab.layout import LabLayout
 from cluster.lab.machines import MachineError
 from cluster.lab.settings import LabSettings
+from cluster.slowness import scaled
 from h9s.host.layout import APISERVER, PROXY
 from h9s.programs.processes import ProcessRecord, running_process, save_record, tail
 
@@ -22,7 +23,7 @@ ENGINE = "dockerd"
 #: All hosts share this machine's cores. A leader that is short of CPU time reads heartbeats so late that it
 #: marks healthy nodes as not ready.
 _APISERVER_NICE = -10
-_STOP_GRACE_SECONDS = 10.0
+_STOP_GRACE_SECONDS = scaled(10)
 
 
 class Laboratory(Hosts):

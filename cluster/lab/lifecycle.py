@@ -26,6 +26,7 @@ from cluster.lab.layout import PORTS, LabLayout, api_addresses
 from cluster.lab.machines import kill_marked_processes
 from cluster.lab.settings import GUEST_MEMORY_MIB, LabSettings, load_lab_settings, save_lab_settings
 from cluster.lab.topology import MAX_LABORATORIES, Topology
+from cluster.slowness import scaled
 from h9s.client.client import Client
 from h9s.clock import SystemClock, system_random
 from h9s.concurrency.waiting import wait_until
@@ -40,7 +41,7 @@ from h9s.host.probes import (
 from h9s.programs.processes import ProcessRecord, record_of
 from h9s.programs.progress import Progress
 
-_TIMEOUT = 90.0
+_TIMEOUT = scaled(90)
 _NAMES = (
     HELLO_IMAGE,
     "busybox:latest",
@@ -66,7 +67,7 @@ DEFAULT_NUMBER = 0
 @dataclass(frozen=True)
 class LabOptions:
     """The hosts and images of a new laboratory. `bare`: nothing is installed on the hosts. `image_cache`: one
-    from `new_image_cache`, instead of `images`."""
+    from `new_image_cache`, instead of `images`. `qemu`: the guests have Debian's kernel."""
 
     near: int = 3
     far: int = 0
@@ -76,6 +77,7 @@ class LabOptions:
     nat: bool = False
     guests: int = 0
     guest_memory_mib: int = GUEST_MEMORY_MIB
+    qemu: bool = False
 
     def topology(self, number: int | None) -> Topology:
         """Return the hosts. Raises UsageError if there can be no such laboratory."""
@@ -218,12 +220,12 @@ def claim_laboratory(options: LabOptions, number: int | None) -> tuple[LabLayout
     Without a number, it gets a free one and belongs to this process. Raises UsageError if it has other hosts.
     """
     if number is not None and (settings := load_lab_settings(LabLayout(number))) is not None:
-        if settings.topology(number) != options.topology(number):
+        if (settings.topology(number), settings.qemu) != (options.topology(number), options.qemu):
             kind = "bare hosts" if settings.bare else "hosts"
             raise UsageError(
                 f"the laboratory has {settings.near} {kind} and {settings.far} behind the router"
-                f"{' with NAT' * settings.nat}{f', and {settings.guests} guests' * bool(settings.guests)}; "
-                "scripts/lab down removes it before it changes"
+                f"{' with NAT' * settings.nat}{f', and {settings.guests} guests' * bool(settings.guests)}"
+                f"{' in QEMU' * settings.qemu}; scripts/lab down removes it before it changes"
             )
         return LabLayout(number), settings
     owner: ProcessRecord | None = None
@@ -241,6 +243,7 @@ def claim_laboratory(options: LabOptions, number: int | None) -> tuple[LabLayout
         options.nat,
         options.guests,
         options.guest_memory_mib,
+        options.qemu,
     )
     # Write the settings first: a laboratory's directory must never be without them.
     scratch = layout.root / f"new-{number}"

@@ -91,6 +91,12 @@ def connect_host(host: Host, switch: Machine, machine: Machine) -> None:
     )
 
 
+def silence_host(host: Host, switch: Machine) -> None:
+    """Take a host off its bridge, if it is there. Nothing passes any more, but its link stays up."""
+    if switch.path(f"/sys/class/net/{host.name}").exists():
+        switch.run(["ip", "link", "set", host.name, "nomaster"])
+
+
 def disconnect_host(host: Host, switch: Machine) -> None:
     """Disconnect a host. The kernel does it too, but later."""
     _remove_port(switch, host.name)

@@ -16,6 +16,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from cluster.slowness import scaled
 from h9s.clock import SystemClock
 from h9s.concurrency.waiting import becomes_true
 from h9s.errors import H9sError
@@ -31,7 +32,7 @@ from h9s.programs.processes import (
 
 #: This variable is in the environment of every process of a laboratory. Its value is the state directory.
 MARK = "H9S_LAB"
-_TIMEOUT_SECONDS = 20.0
+_TIMEOUT_SECONDS = scaled(20)
 _CLOCK = SystemClock()
 
 # The outer process finds the machine's first process in /proc when the script prints `ready`. The cgroup
@@ -60,7 +61,9 @@ exec env --ignore-signal=CHLD sleep infinity >/dev/null 2>&1
 """
 _MOUNT = Path("/sys/fs/cgroup")
 #: How long the kernel may take to notice that the processes of a control group have ended, in seconds.
-_CGROUP_TIMEOUT = 30.0
+_CGROUP_TIMEOUT = scaled(30)
+#: How long a command may take on a machine, unless its caller says otherwise.
+COMMAND_SECONDS = scaled(60)
 
 
 class MachineError(H9sError):
@@ -149,7 +152,12 @@ class Machine:
         return ["nsenter", f"--target={self.pid}", *namespaces, "--", *command]
 
     def run(
-        self, command: Sequence[str], *, text: str = "", network_only: bool = False, timeout: float = 60.0
+        self,
+        command: Sequence[str],
+        *,
+        text: str = "",
+        network_only: bool = False,
+        timeout: float = COMMAND_SECONDS,
     ) -> str:
         """Run a command in the machine, with `text` on its standard input; return its output.
 

@@ -20,7 +20,7 @@ GUEST_MEMORY_MIB = 1536
 @dataclass(frozen=True)
 class LabSettings:
     """One laboratory. `owner` is the process that created it, or None if a person did; `bare`: nothing is
-    installed on its hosts. `Topology` describes the rest."""
+    installed on its hosts; `qemu`: its guests have Debian's kernel. `Topology` describes the rest."""
 
     cluster_id: str
     near: int
@@ -30,6 +30,7 @@ class LabSettings:
     nat: bool = False
     guests: int = 0
     guest_memory_mib: int = GUEST_MEMORY_MIB
+    qemu: bool = False
 
     def topology(self, number: int) -> Topology:
         """Return its hosts."""

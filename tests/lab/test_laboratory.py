@@ -4,6 +4,7 @@ of it."""
 from __future__ import annotations
 
 import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -17,9 +18,11 @@ from cluster.lab.links import Cut
 from cluster.lab.machines import MARK, MachineError
 from h9s.client.client import Client
 from h9s.host.probes import missing_nodes
+from h9s.network.namespaces import namespace_of, run_inside
 from tests.conftest import ROOT
 from tests.e2e.support import until
 from tests.lab.support import FAR
+from tests.waiting import TIMEOUT_SECONDS, expiring
 
 #: Claims a laboratory, makes its network and a host, and is then killed.
 CRASHES = """
@@ -112,6 +115,20 @@ async def test_a_stopped_host_is_gone_at_once_and_comes_back(lab: Laboratory, cl
     finally:
         lab.start_host("h3")
     await until(lambda: missing_nodes(client, ["h3"]), "h3 to be ready")
+
+
+async def test_a_host_that_loses_its_power_closes_no_connection(lab: Laboratory, client: Client):
+    with run_inside(namespace_of(lab.machine("h1").pid), socket.socket) as connection:
+        connection.settimeout(TIMEOUT_SECONDS)
+        connection.connect((lab.topology.host(FAR).address, PORTS.howbelet))
+        lab.stop_host(FAR)
+        try:
+            connection.settimeout(expiring(1))
+            with pytest.raises(TimeoutError):
+                connection.recv(1)
+        finally:
+            lab.start_host(FAR)
+    await until(lambda: missing_nodes(client, [FAR]), f"{FAR} to be ready")
 
 
 async def _noticed(client: Client) -> str:

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.wheels import HOSTS_WHEELS, SOURCE
 from cluster.lab.machines import pipe_through
+from cluster.slowness import scaled
 
 _CHECKOUT = "/tmp/h9s"
 #: Where `scripts/install` writes.
@@ -33,7 +34,7 @@ def install(lab: BareLaboratory, names: Iterable[str], wheel: str = "") -> bytes
         (own,) = lab.layout.wheels_dir.glob("h9s-*.whl")
         wheel = str(HOSTS_WHEELS / own.name)
     _copy_checkout(lab, first)
-    lab.run(first, f"{_CHECKOUT}/scripts/install", wheel, timeout=300)
+    lab.run(first, f"{_CHECKOUT}/scripts/install", wheel, timeout=scaled(300))
     archive = pipe_through(lab.command(first, ["tar", "--create", "--directory=/", *_INSTALLED]))
     copy_installation(lab, others, archive)
     return archive

@@ -10,22 +10,25 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.lab import links
-from cluster.lab.bare.guests import Guest
 from cluster.lab.bare.root import DISK_IMAGE, new_files
 from cluster.lab.bare.system import provide_system
+from cluster.lab.guests.guest import Guest
+from cluster.lab.guests.qemu import QemuGuest
+from cluster.lab.guests.uml import UmlGuest
 from cluster.lab.hosts import Hosts
 from cluster.lab.machines import Machine, MachineError, create_control_groups, limit_control_group
 from cluster.lab.topology import NEIGHBOUR
+from cluster.slowness import scaled
 from h9s.clock import SystemClock
 from h9s.programs.processes import ProcessRecord, tail
 
 _CLOCK = SystemClock()
-_BOOT_SECONDS = 60.0
-_GUEST_BOOT_SECONDS = 600.0
+_BOOT_SECONDS = scaled(60)
+_GUEST_BOOT_SECONDS = scaled(300)
 #: The only name that the laboratory's name server knows beside those of the hosts, and its address.
 OUTSIDE_NAME, OUTSIDE_ADDRESS = "outside.test", "192.0.2.1"
 #: systemd gives a service 90 s to stop.
-_POWER_OFF_SECONDS = 120.0
+_POWER_OFF_SECONDS = scaled(120)
 _ENVIRONMENT = {
     "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "HOME": "/root",
@@ -54,6 +57,11 @@ class BareMachine(Machine):
         script = Path(__file__).with_name("boot.sh")
         folders = (self.disk, f"{self.base}:{provide_system()}", self.wheels)
         return ["sh", str(script), self.name, *map(str, folders), self.cgroup]
+
+
+def guest_kind(*, qemu: bool) -> type[Guest]:
+    """Return the class of a laboratory's guests."""
+    return QemuGuest if qemu else UmlGuest
 
 
 class BareLaboratory(Hosts):
@@ -89,7 +97,7 @@ class BareLaboratory(Hosts):
                     has_journal = self.is_running(name) and not is_guest
                     said = self.journal(name) if has_journal else tail(self.layout.log_file(name))
                     raise MachineError(f"{name} does not start: {error.message}\n{said}") from error
-            time.sleep(1 if is_guest else 0.05)
+            time.sleep(0.3 if is_guest else 0.05)
 
     def await_boot(self, name: str) -> None:
         """Wait until all enabled services of a host have started. Raises MachineError if one has failed."""
@@ -107,7 +115,7 @@ class BareLaboratory(Hosts):
         return (self.layout.host_dir(name) / DISK_IMAGE).exists()
 
     def lose_power(self, name: str) -> None:
-        """Stop everything on a host at once. Its disk stays."""
+        """Stop everything on a host at once, and silently. Its disk stays."""
         self.stop_host(name)
 
     def power_off(self, name: str) -> None:
@@ -115,9 +123,12 @@ class BareLaboratory(Hosts):
         record = self.machine(name).record()
         if record is None:
             raise MachineError(f"{name} does not run")
-        # The command may end with the host.
-        subprocess.run(self.command(name, ["systemctl", "poweroff"]), capture_output=True)
-        if not record.wait(_POWER_OFF_SECONDS):
+        # The command may end with the host, or never hear of it again.
+        command, nothing = self.command(name, ["systemctl", "poweroff"]), subprocess.DEVNULL
+        with subprocess.Popen(command, stdin=nothing, stdout=nothing, stderr=nothing) as asking:
+            is_off = record.wait(_POWER_OFF_SECONDS)
+            asking.kill()
+        if not is_off:
             raise MachineError(f"{name} does not shut down:\n{self.journal(name)}")
         self.stop_host(name)
 
@@ -177,7 +188,7 @@ class BareLaboratory(Hosts):
 
     def _host_machine(self, name: str) -> Machine:
         if (host := self.topology.host(name)).guest:
-            return Guest(
+            return guest_kind(qemu=self.settings.qemu)(
                 **vars(self._network_machine(name)),
                 host=host,
                 disk=self.layout.host_dir(name),

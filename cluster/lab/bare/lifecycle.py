@@ -7,8 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from cluster.images.published import own_name
-from cluster.lab.bare.guests import provide_guest_system
-from cluster.lab.bare.laboratory import BareLaboratory
+from cluster.lab.bare.laboratory import BareLaboratory, guest_kind
 from cluster.lab.bare.root import create_base, create_disk, pack_disk
 from cluster.lab.bare.system import provide_system
 from cluster.lab.bare.wheels import provide_wheels
@@ -48,7 +47,8 @@ def start_bare_laboratory(
     options.topology(number)
     require_root()
     with progress.step("system") as step:
-        step.result = f"in {provide_guest_system() if options.guests else provide_system()}"
+        provide = guest_kind(qemu=options.qemu).provide_system if options.guests else provide_system
+        step.result = f"in {provide()}"
     with lock_laboratories():
         with progress.step("images") as step:
             template = options.image_cache or create_image_cache(LabLayout(0), options.images)
@@ -76,7 +76,7 @@ def start_bare_laboratory(
 
 def start_guests(lab: BareLaboratory) -> None:
     """Start the guests side by side, and wait until Docker answers. Install h9s before: in a guest that runs,
-    it takes minutes. Raises H9sError."""
+    that takes much longer. Raises H9sError."""
     _start(lab, [name for name, host in lab.topology.hosts.items() if host.guest])
 
 
@@ -87,11 +87,12 @@ def temporary_bare_laboratory(
     far: int = 0,
     nat: bool = False,
     guests: int = 0,
+    qemu: bool = False,
     disks: Mapping[str, int] | None = None,
 ) -> Iterator[BareLaboratory]:
     """Yield new bare hosts for tests; remove them at the end. First removes abandoned laboratories."""
     remove_abandoned_laboratories()
-    options = LabOptions(near=hosts, far=far, bare=True, nat=nat, guests=guests)
+    options = LabOptions(near=hosts, far=far, bare=True, nat=nat, guests=guests, qemu=qemu)
     lab = start_bare_laboratory(options, progress=NoProgress(), disks=disks)
     try:
         yield lab

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import NamedTuple
 
-from cluster.lab.bare.volume_cluster import SERVER, TIMEOUT, VolumeCluster
+from cluster.lab.bare.volume_cluster import CLIENT, TIMEOUT, VolumeCluster
 from h9s.clock import SystemClock
 from h9s.concurrency.waiting import becomes_true
 from h9s.errors import H9sError, TimeoutExpiredError
@@ -87,13 +87,13 @@ class Commit(NamedTuple):
 
 
 class CommitRecorder:
-    """Inserts rows into a table of its own, each in one transaction, from the server's network."""
+    """Inserts rows into a table of its own, each in one transaction, from the network of `CLIENT`."""
 
     def __init__(self, cluster: VolumeCluster, address: str) -> None:
         self.commits: list[Commit] = []
         #: Why the latest attempt failed, if one has.
         self.last_failure = ""
-        self._server = cluster.lab.machine(SERVER)
+        self._client = cluster.lab.machine(CLIENT)
         self._address = address
         self._table = f"commits_{int(_CLOCK.monotonic() * 1e6)}"
 
@@ -133,7 +133,7 @@ class CommitRecorder:
 
     @contextmanager
     def _connect(self, connect_seconds: float, answer_seconds: float) -> Iterator[_Session]:
-        with run_inside(namespace_of(self._server.pid), socket.socket) as connection:
+        with run_inside(namespace_of(self._client.pid), socket.socket) as connection:
             connection.settimeout(connect_seconds)
             connection.connect((self._address, _PORT))
             connection.settimeout(answer_seconds)

@@ -56,8 +56,7 @@ def provide_system() -> Path:
 def cached(name: str, recipe: tuple[str, ...], build: Callable[[Path], None]) -> Path:
     """Return the folder that `build` has filled for this recipe, now or earlier. Waits for another process
     that builds it."""
-    digest = hashlib.sha256("\n".join(recipe).encode()).hexdigest()[:16]
-    ready, scratch = CACHE / f"{name}-{digest}", CACHE / f"{name}.new"
+    ready, scratch = _folder_of(name, recipe), CACHE / f"{name}.new"
     if ready.exists():
         return ready
     CACHE.mkdir(parents=True, exist_ok=True)
@@ -72,10 +71,20 @@ def cached(name: str, recipe: tuple[str, ...], build: Callable[[Path], None]) ->
     return ready
 
 
-def bootstrap(target: Path, *options: str) -> None:
+def is_cached(name: str, recipe: tuple[str, ...]) -> bool:
+    """Return whether `cached` would return at once."""
+    return _folder_of(name, recipe).exists()
+
+
+def _folder_of(name: str, recipe: tuple[str, ...]) -> Path:
+    digest = hashlib.sha256("\n".join(recipe).encode()).hexdigest()[:16]
+    return CACHE / f"{name}-{digest}"
+
+
+def bootstrap(target: Path, *options: str, suite: str = SUITE) -> None:
     """Run mmdebstrap. Raises MachineError."""
     # Its mounts end with it, however it ends.
-    run_here(["unshare", "--mount", "mmdebstrap", *options, SUITE, str(target), *_own_mirror()])
+    run_here(["unshare", "--mount", "mmdebstrap", *options, suite, str(target), *_own_mirror()])
 
 
 def _build(root: Path) -> None:

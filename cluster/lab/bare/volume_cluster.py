@@ -1,12 +1,14 @@
-"""A cluster for replicated volumes: one server at full speed, and guests, which have DRBD, as its workers.
+"""A cluster for replicated volumes, whose guests have DRBD.
 
-`python -m cluster.lab.bare.volume_cluster` builds its systems and images ahead of time.
+Either its one server runs at full speed and the guests are its workers, or the guests are servers and workers
+at once, as the manual recommends for three machines. `python -m cluster.lab.bare.volume_cluster` builds the
+systems and images ahead of time.
 """
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -14,24 +16,28 @@ from pathlib import Path
 
 from cluster.images.published import BUSYBOX, own_name
 from cluster.images.self_hosted import POSTGRES
-from cluster.lab.bare.guests import provide_guest_system
 from cluster.lab.bare.installation import install_everywhere
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.lifecycle import start_bare_laboratory
 from cluster.lab.bare.system import cached
 from cluster.lab.engines import copy_images, create_engine_data, new_image_cache
+from cluster.lab.guests.uml import UmlGuest
 from cluster.lab.lifecycle import LabOptions, remove_abandoned_laboratories, remove_laboratory
-from cluster.lab.settings import GUEST_MEMORY_MIB
+from cluster.lab.machines import MachineError
+from cluster.slowness import scaled
 from h9s.client.client import Client
 from h9s.clock import SystemClock, system_random
+from h9s.concurrency.waiting import becomes_true, wait_until
 from h9s.config import ClientConfig
 from h9s.errors import H9sError
 from h9s.host.images.engine import ensure_images
-from h9s.programs.progress import NoProgress, Progress
+from h9s.programs.progress import NoProgress
 
-SERVER = "h1"
+#: The only host that is no guest. Commands and clients run there. Unless the guests are, it is the server.
+CLIENT = SERVER = "h1"
 #: How long anything may take in a guest, in seconds.
-TIMEOUT = 600.0
+TIMEOUT = scaled(300)
+_ADMIN_CONFIG = "/etc/h9s/howbectl.yaml"
 _IMAGES = {"busybox:latest": BUSYBOX, "postgres:latest": POSTGRES}
 
 
@@ -43,7 +49,7 @@ class VolumeCluster:
 
     @property
     def guests(self) -> list[str]:
-        """The names of the workers."""
+        """The names of the machines that can have copies."""
         return [name for name, host in self.lab.topology.hosts.items() if host.guest]
 
     def open_client(self) -> Client:
@@ -52,8 +58,8 @@ class VolumeCluster:
         return Client(config, clock=SystemClock(), rng=system_random(), name="lab")
 
     def howbectl(self, *words: str, text: str = "") -> str:
-        """Run howbectl on the server, with `text` on its standard input; return its output."""
-        return self.lab.run(SERVER, "howbectl", *words, text=text, timeout=TIMEOUT)
+        """Run howbectl on `CLIENT`, with `text` on its standard input; return its output."""
+        return self.lab.run(CLIENT, "howbectl", *words, text=text, timeout=TIMEOUT)
 
     def shell(self, name: str, script: str, *, text: str = "") -> str:
         """Run a script on a machine, even while its link is cut; return its output."""
@@ -70,48 +76,83 @@ class VolumeCluster:
 
 @contextmanager
 def volume_cluster(
-    guests: int = 2, *, memory_mib: int = GUEST_MEMORY_MIB, server_options: Sequence[str] = ()
+    guests: int = 2, *, guests_are_servers: bool = False, qemu: bool = False
 ) -> Iterator[VolumeCluster]:
     """Yield a new cluster whose nodes are ready and have the images `postgres` and `busybox`; remove it at
-    the end. `memory_mib`: of each guest. `server_options`: for `h9s server`. Raises H9sError."""
+    the end. If the guests are its servers, `CLIENT` is a worker that takes no pods, and new volumes are
+    replicated by default. `qemu`: the guests have Debian's kernel. Raises H9sError."""
     remove_abandoned_laboratories()
-    lab = start_bare_laboratory(volume_lab_options(guests, memory_mib), progress=NoProgress())
+    options = LabOptions(near=1, bare=True, guests=guests, qemu=qemu, image_cache=_provide_images())
+    lab = start_bare_laboratory(options, progress=NoProgress())
     try:
-        yield install_cluster(lab, server_options, progress=NoProgress())
+        cluster = VolumeCluster(lab)
+        install_everywhere(lab)
+        for name in cluster.guests:
+            create_engine_data(_provide_images(), lab.layout.engine_dir(name))
+        (_install_servers if guests_are_servers else _install_workers)(cluster)
+        lab.layout.admin_config.write_text(lab.run(CLIENT, "cat", _ADMIN_CONFIG))
+        yield cluster
     finally:
         remove_laboratory(lab.layout, wait=False)
 
 
-def volume_lab_options(guests: int, memory_mib: int) -> LabOptions:
-    """Describe a laboratory for `install_cluster`. Builds its images if needed. Raises H9sError."""
-    images = _provide_images()
-    return LabOptions(near=1, bare=True, guests=guests, guest_memory_mib=memory_mib, image_cache=images)
+async def make_leader(client: Client, name: str) -> None:
+    """Wait until all servers vote and have caught up, and let this one lead Raft. Raises H9sError."""
+
+    async def missing() -> str:
+        status = await client.cluster_status()
+        if behind := [each.id for each in status.replicas if not each.voter or each.lag_entries]:
+            return f"{', '.join(behind)} to catch up"
+        if status.leader_id == name:
+            return ""
+        await client.members.transfer_leadership(name)
+        return f"{name} to follow {status.leader_id}"
+
+    await wait_until(missing, what=f"{name} as the leader", timeout=TIMEOUT)
 
 
-def install_cluster(
-    lab: BareLaboratory, server_options: Sequence[str], *, progress: Progress
-) -> VolumeCluster:
-    """Make a cluster of a laboratory whose guests have never run. Raises H9sError."""
-    cluster = VolumeCluster(lab)
-    with progress.step("installation"):
-        install_everywhere(lab)
-        for name in cluster.guests:
-            create_engine_data(_provide_images(), lab.layout.engine_dir(name))
+def _install_workers(cluster: VolumeCluster) -> None:
     with ThreadPoolExecutor() as pool:
-        with progress.step("server and guests"):
-            booted = pool.submit(lab.start_hosts, cluster.guests)
-            said = lab.run(SERVER, "h9s", "server", "--install", *server_options, timeout=TIMEOUT)
-            lab.layout.admin_config.write_text(lab.run(SERVER, "cat", "/etc/h9s/howbectl.yaml"))
-            booted.result()
-        with progress.step("workers"):
-            _, join = (line.strip() for line in said.splitlines() if line.startswith("  echo "))
-            # The power may be cut right after this.
-            list(pool.map(lambda name: cluster.shell(name, f"{join}; sync"), cluster.guests))
-    return cluster
+        booted = pool.submit(cluster.lab.start_hosts, cluster.guests)
+        _, as_worker = _found(cluster, SERVER)
+        booted.result()
+    _join(cluster, dict.fromkeys(cluster.guests, as_worker))
+
+
+def _install_servers(cluster: VolumeCluster) -> None:
+    first, *others = cluster.guests
+    cluster.lab.start_hosts(cluster.guests)
+    as_server, as_worker = _found(cluster, first, "--default-storage replicated")
+    _join(cluster, dict.fromkeys(others, as_server) | {CLIENT: f"{as_worker} --node-taint client:NoSchedule"})
+
+    def complete_config() -> str:
+        text = cluster.shell(first, f"cat {_ADMIN_CONFIG}")
+        return text if all(cluster.lab.address(name) in text for name in others) else ""
+
+    if not becomes_true(lambda: bool(complete_config()), timeout=TIMEOUT, interval=0.3):
+        raise MachineError(f"{_ADMIN_CONFIG} on {first} does not name all servers")
+    cluster.shell(CLIENT, f"cat >{_ADMIN_CONFIG}", text=complete_config())
+
+
+def _found(cluster: VolumeCluster, name: str, options: str = "") -> tuple[str, str]:
+    """Make a machine the first server; return the commands with which servers and workers join."""
+    said = _run_and_sync(cluster, name, f"h9s server --install {options}")
+    as_server, as_worker = (line.strip() for line in said.splitlines() if line.startswith("  echo "))
+    return as_server, as_worker
+
+
+def _join(cluster: VolumeCluster, commands: Mapping[str, str]) -> None:
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda name: _run_and_sync(cluster, name, commands[name]), commands))
+
+
+def _run_and_sync(cluster: VolumeCluster, name: str, command: str) -> str:
+    """The power may be cut right after an installation. Only guests lose what is not on their disks."""
+    return cluster.shell(name, f"{command}; sync" if name in cluster.guests else command)
 
 
 def _provide_images() -> Path:
-    """Return the data of an engine that has the images: a guest would take minutes to load them."""
+    """Return the data of an engine that has the images: a guest would be slow to load them."""
 
     def build(folder: Path) -> None:
         ensure_images({own_name(name): recipe for name, recipe in _IMAGES.items()})
@@ -124,6 +165,6 @@ def _provide_images() -> Path:
 
 if __name__ == "__main__":
     try:
-        print(provide_guest_system(), _provide_images(), sep="\n")
+        print(UmlGuest.provide_system(), _provide_images(), sep="\n")
     except H9sError as error:
         sys.exit(f"error: {error.message}")

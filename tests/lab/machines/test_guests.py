@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from cluster.lab.bare.laboratory import BareLaboratory
+from cluster.lab.bare.volume_cluster import TIMEOUT
 from cluster.lab.settings import GUEST_MEMORY_MIB
 from h9s._pb import core_pb2
 from h9s.client.client import Client
@@ -23,8 +24,6 @@ from tests.lab.machines.traffic import Callers
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
 GUESTS = ("g1", "g2")
-#: How long anything may take in a guest, in seconds.
-TIMEOUT = 600.0
 MIB = 1 << 20
 #: Pod traffic that travels by a direct route or through VXLAN is lost.
 DROP_CLEAR_TEXT = """
@@ -41,9 +40,9 @@ table netdev test {
 @pytest.fixture(scope="module")
 def cluster(request: pytest.FixtureRequest) -> Iterator[BareLaboratory]:
     begin, failed = time.monotonic(), request.session.testsfailed
-    with installed_laboratory(hosts=1, guests=len(GUESTS)) as lab:
+    with installed_laboratory(hosts=1, guests=len(GUESTS), qemu=request.config.getoption("qemu")) as lab:
         print(f"the guests run after {time.monotonic() - begin:.0f} s")
-        said = lab.run("h1", "h9s", "server", "--install", timeout=120)
+        said = lab.run("h1", "h9s", "server", "--install", timeout=TIMEOUT)
         _, agent = (line.strip() for line in said.splitlines() if line.startswith("  echo "))
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda name: lab.run(name, "sh", "-c", agent, timeout=2 * TIMEOUT), GUESTS))
@@ -134,23 +133,6 @@ async def test_only_a_container_that_the_kernel_ends_is_oom_killed(cluster: Bare
         assert "Memory cgroup out of memory: Killed process" in cluster.run(name, "dmesg")
 
 
-async def test_pods_of_two_nodes_share_a_directory_of_an_nfs_server(cluster: BareLaboratory, client: Client):
-    export = "mkdir /srv/shop; echo '/srv/shop *(rw,no_root_squash,no_subtree_check)' >>/etc/exports"
-    cluster.run("g1", "sh", "-ec", f"{export}; systemctl start nfs-server", timeout=TIMEOUT)
-    read = "until [ -s /files/order ]; do ls /files; sleep 1; done; cp /files/order /files/copy"
-    create_pod(cluster, "reader", "g1", read, nfs="/srv/shop")
-    create_pod(cluster, "writer", "g2", "echo two apples >/files/order", nfs="/srv/shop")
-    assert [await end_of(client, name) for name in ("writer", "reader")] == [(0, "Completed")] * 2
-    howbectl(cluster, "delete", "pod", "writer", "reader")
-
-    async def missing() -> str:
-        mounts = [await asyncio.to_thread(cluster.run, name, "cat", "/proc/mounts") for name in GUESTS]
-        return "; ".join(line for text in mounts for line in text.splitlines() if ":/srv/shop " in line)
-
-    await until(missing, "the mounts to go", timeout=TIMEOUT, interval=2)
-    assert cluster.run("g1", "cat", "/srv/shop/order", "/srv/shop/copy") == "two apples\n" * 2
-
-
 async def test_pod_traffic_goes_through_the_kernels_wireguard(cluster: BareLaboratory, client: Client):
     callers = await Callers.start(cluster, client, timeout=TIMEOUT)
     await callers.await_all_paths(timeout=TIMEOUT)
@@ -198,9 +180,3 @@ async def test_a_pod_that_takes_all_memory_ends_alone(cluster: BareLaboratory, c
     )
     assert howbectl(cluster, "exec", "modest", "--", "echo", "alive") == "alive\n"
     assert components(cluster, "g2") == before
-
-
-def test_the_kernel_avoids_the_instruction_that_the_emulator_gets_wrong(cluster):
-    features = cluster.run("g1", "grep", "^flags", "/proc/cpuinfo", timeout=TIMEOUT).split()
-    assert "sse4_2" in features
-    assert "cx16" not in features

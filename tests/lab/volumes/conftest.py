@@ -1,4 +1,5 @@
-"""A server and two guests for each file of tests, unless the file sets GUESTS."""
+"""A cluster for each file of tests: a server and two guests, unless the file's CLUSTER has other arguments
+for `volume_cluster`."""
 
 from __future__ import annotations
 
@@ -6,15 +7,20 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from cluster.lab.bare.volume_cluster import VolumeCluster, volume_cluster
+from cluster.lab.bare.volume_cluster import SERVER, VolumeCluster, volume_cluster
 from h9s.client.client import Client
+from tests.backup_programs import conda_program
+from tests.backup_targets import PASSWORD, quick_target
 from tests.lab.machines.support import print_journals
+from tests.lab.volumes.support import Howbectl
+from tests.waiting import block_until
 
 
 @pytest.fixture(scope="module")
 def cluster(request: pytest.FixtureRequest) -> Iterator[VolumeCluster]:
     failed = request.session.testsfailed
-    with volume_cluster(getattr(request.module, "GUESTS", 2)) as made:
+    arguments = {"qemu": request.config.getoption("qemu"), **getattr(request.module, "CLUSTER", {})}
+    with volume_cluster(**arguments) as made:
         yield made
         if request.session.testsfailed > failed:
             print_journals(made.lab)
@@ -26,3 +32,24 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[VolumeCluster]:
 async def client(cluster: VolumeCluster) -> AsyncIterator[Client]:
     async with cluster.open_client() as made:
         yield made
+
+
+@pytest.fixture
+def howbectl(cluster: VolumeCluster) -> Iterator[Howbectl]:
+    """In a namespace whose deletion frees all copies."""
+    cluster.howbectl("create", "namespace", "moves")
+    yield lambda line, *words, text="": cluster.howbectl("-n", "moves", *line.split(), *words, text=text)
+    cluster.howbectl("delete", "namespace", "moves")
+    cluster.shell(SERVER, "rm -rf /tmp/moves")
+    block_until(lambda: '"moves"' not in cluster.howbectl("get", "replicatedvolumes", "-o", "json"))
+
+
+@pytest.fixture(scope="module")
+def rest_target(cluster, tmp_path_factory):
+    folder, address = tmp_path_factory.mktemp("rest"), f"{cluster.lab.topology.neighbour_address}:8000"
+    target = quick_target(folder / "target")
+    server = [str(conda_program("rclone")), "serve", "restic", str(target), "--config=", "--addr", address]
+    cluster.lab.neighbour.start_process(server, log=folder / "log", environment={})
+    block_until(lambda: "up" in cluster.shell(SERVER, f"curl -sI http://{address}/config && echo up || true"))
+    adding = "backup target add --password-file /dev/stdin --trial-days 0 --schedule never away"
+    cluster.howbectl(*adding.split(), f"rest:http://{address}/", text=PASSWORD)

@@ -7,9 +7,10 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TypeVar
+from typing import TypeAlias, TypeVar
 
 from cluster.lab.bare.volume_cluster import VolumeCluster
+from cluster.slowness import scaled
 from h9s._pb import core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import conditions, replication
@@ -19,9 +20,12 @@ from h9s.kubelet.replication.observed import Device
 from tests.waiting import block_until
 
 T = TypeVar("T")
+Howbectl: TypeAlias = Callable[..., str]
 
 #: How long one step may take in guests, in seconds.
-TIMEOUT = 300.0
+TIMEOUT = scaled(150)
+#: The same for `howbectl wait`.
+WAIT_LIMIT = f"--timeout={TIMEOUT:.0f}s"
 FOLDER = "/var/lib/h9s/howbelet/replicated"
 
 

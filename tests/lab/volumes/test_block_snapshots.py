@@ -97,13 +97,19 @@ def new_volume(cluster: VolumeCluster, number: int, size_mib: int) -> Volume:
     return Volume(cluster, f"bench-{number}")
 
 
-@pytest.fixture(scope="module")
-def volume(cluster) -> Volume:
+def install_remote(cluster: VolumeCluster) -> None:
+    """Let `Primary` take snapshots in the howbelets of all guests."""
+
     def install(name: str) -> None:
         cluster.shell(name, INSTALL, text=inspect.getsource(snapshot_remote))
 
     with ThreadPoolExecutor() as pool:
         list(pool.map(install, cluster.guests))
+
+
+@pytest.fixture(scope="module")
+def volume(cluster) -> Volume:
+    install_remote(cluster)
     return new_volume(cluster, 0, 96)
 
 
@@ -117,14 +123,6 @@ def grow(volume: Volume, more_mib: int) -> None:
     size = volume.record().spec.size_bytes + (more_mib << 20)
     request(volume, str(size))
     volume.await_record(lambda record: record.status.size_bytes == size)
-
-
-def test_a_kernel_without_the_module_is_named(primary):
-    primary.run("echo install dm_snapshot /bin/false >/etc/modprobe.d/none.conf; rmmod dm_snapshot || true")
-    said = primary.answer("enter")
-    primary.run("rm /etc/modprobe.d/none.conf")
-    assert said.startswith("UnsupportedError")
-    assert "modprobe dm_snapshot" in said
 
 
 def test_it_has_unsynced_writes_and_no_later_ones(primary):

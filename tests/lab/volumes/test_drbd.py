@@ -31,7 +31,7 @@ from h9s.kubelet.replication.drbd import DISK_OPTIONS, NET_OPTIONS, RESOURCE_OPT
 from h9s.kubelet.replication.handler import DENIED, GRANTED
 from tests import waiting
 from tests.lab.volumes.support import FOLDER as REPLICATED
-from tests.lab.volumes.support import ask
+from tests.lab.volumes.support import WAIT_LIMIT, ask
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -139,7 +139,7 @@ class Copy(Side):
 def copies(cluster: VolumeCluster) -> Iterator[list[Copy]]:
     volume = f"{CLASS_MANIFEST}---\n{claim_manifest(0, 32)}"
     cluster.howbectl("apply", "-f", "-", text=volume)
-    cluster.howbectl("wait", "--for=condition=Replicated", "--timeout=4m", "pvc/bench-0")
+    cluster.howbectl("wait", "--for=condition=Replicated", WAIT_LIMIT, "pvc/bench-0")
     with resource_by_hand(cluster, cluster.guests, OPTIONS) as sides:
         for side in sides:
             assert side.run("cat /sys/module/drbd/parameters/usermode_helper").endswith("/drbd-helper")
@@ -408,4 +408,4 @@ def test_a_sync_on_a_volume_of_h9s_ends_though_the_disk_answers_while_it_is_froz
         printf $earlier >{helper}
     """)
     block_until(lambda: a.run("find . -name synced"))
-    a.run(f"echo more >>{file}; timeout 60 sync {file}")
+    a.run(f"echo more >>{file}; timeout {scaled(60):.0f} sync {file}")

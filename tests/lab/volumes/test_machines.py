@@ -17,7 +17,7 @@ from tests.lab.volumes.support import FOLDER, Volume, cut_off, eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
-GUESTS = 3
+CLUSTER = {"guests": 3}
 MANIFEST = """
 apiVersion: apps/v1
 kind: StatefulSet
@@ -80,7 +80,7 @@ def test_a_machine_that_stays_away_is_replaced_but_not_in_place_of_a_foreign_res
 def test_an_upgrade_stops_no_pod_and_renews_the_handler(cluster, volume, nodes):
     first, second = nodes
     cluster.shell(SERVER, f"h9s upgrade {provide_version(cluster.lab.layout.wheels_dir, NEW_VERSION)}")
-    # pip would take a guest many minutes.
+    # pip would take a guest minutes.
     new = f"opt/h9s/{NEW_VERSION}"
     own = f"{new}/bin {new}/h9s* {new}/lib/*/site-packages/h9s*"
     cluster.shell(first, f"cd /; cp -al opt/h9s/{__version__} {new}; rm -r {own}")

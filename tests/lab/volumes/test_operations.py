@@ -8,7 +8,7 @@ from cluster.lab.bare.firewalls import Firewall, disable_firewall, enable_firewa
 from cluster.lab.bare.volume_cluster import SERVER, VolumeCluster
 from cluster.lab.machines import MachineError
 from h9s.api import replication
-from tests.lab.volumes.support import FOLDER, Volume, cut_off, eventually, is_ready
+from tests.lab.volumes.support import FOLDER, WAIT_LIMIT, Volume, cut_off, eventually, is_ready
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
 
@@ -66,7 +66,7 @@ def volume(cluster) -> Volume:
 def nodes(cluster, volume) -> tuple[str, str]:
     """The primary, on which the pod runs, and its peer."""
     volume.await_replicated()
-    cluster.howbectl("wait", "pvc/more-writer-0", "--for=condition=Replicated", "--timeout=300s")
+    cluster.howbectl("wait", "pvc/more-writer-0", "--for=condition=Replicated", WAIT_LIMIT)
     first, second = volume.await_replicated()
     volume.await_pod_on(first)
     return first, second

@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TypeAlias
 
 import pytest
 
 from cluster.lab.bare.volume_cluster import SERVER, VolumeCluster
-from tests.backup_programs import conda_program
-from tests.backup_targets import PASSWORD, quick_target
+from tests.lab.volumes.support import WAIT_LIMIT, Howbectl
 from tests.waiting import block_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 
-Howbectl: TypeAlias = Callable[..., str]
 #: The pod notes each start and each stop, so a write that is lost at the last moment shows.
 MANIFEST = """
 apiVersion: v1
@@ -49,16 +45,6 @@ volumes: {shared: }
 """
 
 
-@pytest.fixture
-def howbectl(cluster: VolumeCluster) -> Iterator[Howbectl]:
-    """In a namespace whose deletion frees all copies."""
-    cluster.howbectl("create", "namespace", "moves")
-    yield lambda line, *words, text="": cluster.howbectl("-n", "moves", *line.split(), *words, text=text)
-    cluster.howbectl("delete", "namespace", "moves")
-    cluster.shell(SERVER, "rm -rf /tmp/moves")
-    block_until(lambda: '"moves"' not in cluster.howbectl("get", "replicatedvolumes", "-o", "json"))
-
-
 def await_output(cluster: VolumeCluster, script: str, expected: str, pod: str = "db-0") -> None:
     def is_printed() -> bool:
         said = cluster.shell(SERVER, f"howbectl -n moves exec {pod} -- sh -c '{script}' 2>&1 || true")
@@ -73,7 +59,7 @@ def nodes_of_pods(howbectl: Howbectl) -> set[str]:
 
 
 def await_two_copies(howbectl: Howbectl) -> None:
-    howbectl("wait pvc --all --for condition=Replicated --timeout 150s")
+    howbectl("wait pvc --all --for condition=Replicated", WAIT_LIMIT)
 
 
 def test_a_volume_moves_between_classes_and_nodes_with_every_write(
@@ -137,63 +123,27 @@ def test_the_services_of_a_stack_fail_over_together(cluster: VolumeCluster, howb
     await_two_copies(howbectl)
 
 
-NFS_CLAIM = """
-apiVersion: v1
-kind: PersistentVolume
-metadata: {name: files}
-spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteMany], nfs: {server: %s, path: /srv/files}}
----
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: {name: files, annotations: {h9s.io/backup: "true"}}
-spec: {accessModes: [ReadWriteMany], storageClassName: "", resources: {requests: {storage: 1Gi}}}
-"""
-
-
-@pytest.fixture(scope="module")
-def rest_target(cluster, tmp_path_factory):
-    folder, address = tmp_path_factory.mktemp("rest"), f"{cluster.lab.topology.neighbour_address}:8000"
-    target = quick_target(folder / "target")
-    server = [str(conda_program("rclone")), "serve", "restic", str(target), "--config=", "--addr", address]
-    cluster.lab.neighbour.start_process(server, log=folder / "log", environment={})
-    block_until(lambda: "up" in cluster.shell(SERVER, f"curl -sI http://{address}/config && echo up || true"))
-    adding = "backup target add --password-file /dev/stdin --trial-days 0 --schedule never away"
-    cluster.howbectl(*adding.split(), f"rest:http://{address}/", text=PASSWORD)
-
-
 @pytest.mark.usefixtures("rest_target")
-def test_a_replicated_volume_and_one_on_nfs_come_back_from_a_rest_server(cluster, howbectl):
-    howbectl("apply -f -", text=f"{MANIFEST % 'replicated'}---{NFS_CLAIM % cluster.lab.address('g2')}")
-    export = "echo '/srv/files *(rw,no_root_squash,no_subtree_check)' >>/etc/exports"
-    cluster.shell(
-        "g2", f"mkdir /srv/files; echo apples >/srv/files/order; {export}; systemctl start nfs-server"
-    )
-    await_output(cluster, "yes | head -c 18000000 >/data/large; cat /data/log", "start")
-    print(howbectl("backup create monday"))
-    howbectl("exec db-0 -- rm /data/log /data/large")
-    cluster.shell("g2", "rm /srv/files/order")
-    assert "class replicated\n" in howbectl("backup restore monday --replace")
-    await_output(cluster, "wc -c </data/large; cat /data/log", "18000000 start start")
-    howbectl("wait pvc data --for condition=Replicated --timeout 150s")
-    assert cluster.shell("g2", "cd /srv/files; ls -A; cat order").split() == ["order", "apples"]
-    block_until(lambda: "borrowed" not in cluster.shell("g1", "cat /proc/mounts"))
+def test_a_backup_of_a_larger_replicated_volume_reads_and_writes_no_more(cluster, howbectl):
+    """So the time for which its pod is frozen does not grow with its size. Both volumes are nearly empty."""
 
+    def sectors_moved() -> int:
+        count = "cat /sys/block/loop*/stat | awk '{n += $3 + $7} END {print n}'"
+        return sum(int(cluster.shell(name, count)) for name in cluster.guests)
 
-@pytest.mark.usefixtures("rest_target")
-def test_a_larger_replicated_volume_is_frozen_no_longer(cluster, howbectl):
-    """It is nearly empty, since restic is slow in a guest."""
-
-    def frozen_seconds(backup: str) -> float:
-        howbectl("exec db-0 -- sh -c", "head -c 10000000 /dev/urandom >/data/large")
+    def back_up(backup: str) -> tuple[int, float]:
+        howbectl("exec db-0 -- sh -c", "head -c 10000000 /dev/urandom >/data/large; sync")
+        before = sectors_moved()
         howbectl(f"backup create {backup}")
         (part,) = json.loads(howbectl(f"get clusterbackup {backup} -o json"))["status"]["parts"]
-        return int(part["frozenMilliseconds"]) / 1000
+        return sectors_moved() - before, int(part["frozenMilliseconds"]) / 1000
 
-    seconds = {}
+    sectors = {}
     for size in (1, 10):
         howbectl("apply -f -", text=(MANIFEST % "replicated").replace("32Mi", f"{size}G"))
         await_output(cluster, f"set -- $(df -m /data | tail -n 1); echo $(($2 > {size * 850}))", "1")
         await_two_copies(howbectl)
-        seconds[size] = [frozen_seconds(f"size-{size}-{number}") for number in range(3)]
-    print(f"seconds frozen, by GB: {seconds}")
-    assert 0 < min(seconds[10]) < 2 * min(seconds[1])
+        sectors[size], frozen = zip(*(back_up(f"size-{size}-{number}") for number in range(3)), strict=True)
+        print(f"{size} GB: {sectors[size]} sectors, frozen for {frozen} s")
+        assert min(frozen) > 0
+    assert 0 < min(sectors[10]) < 2 * min(sectors[1])

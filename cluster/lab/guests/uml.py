@@ -1,0 +1,65 @@
+"""Guests in User Mode Linux, a kernel that runs as a process of this machine.
+
+Programs compute at full speed there. Their system calls and page faults are slower, and a guest has one
+processor.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from cluster.lab.bare.root import DISK_IMAGE
+from cluster.lab.bare.system import cached, provide_system
+from cluster.lab.guests.guest import INIT, INITRD, Guest, copy_system, pack_system
+from cluster.lab.guests.uml_kernel import provide_kernel
+from cluster.lab.machines import run_here
+
+#: The kernel has no modules. `modprobe` succeeds for these, as it does wherever they are built in.
+_BUILT_IN = (
+    *("drbd", "loop", "dm-mod", "dm-snapshot", "overlay"),
+    *("bridge", "br_netfilter", "veth", "vxlan", "wireguard", "nf_tables", "nf_conntrack", "nf_nat"),
+)
+_KERNEL_OPTIONS = (
+    # Without it, each system call goes through ptrace.
+    "seccomp=on",
+    *("con=null", "con0=null,fd:2", "noreboot", "uml_dir=/dev/shm", "lab_disks=ubd", "lab_links=vec"),
+    # Its rings are memory that this kernel maps wrongly: it reports "Bad page map" for the howbelet.
+    "sysctl.kernel.io_uring_disabled=2",
+)
+
+
+class UmlGuest(Guest):
+    """A guest in User Mode Linux. A flush of its disk is a flush of this machine's."""
+
+    @staticmethod
+    def provide_system() -> Path:
+        """The kernel has a folder of its own."""
+        recipe = (provide_system().name, str(provide_kernel()), *_BUILT_IN, INIT.read_text())
+        return cached("uml", recipe, _build)
+
+    def _command(self, kernel_options: Sequence[str], mac: str) -> list[str]:
+        system = self.provide_system()
+        # A system call takes half the time if the kernel and its processes share one core.
+        cores = sorted(os.sched_getaffinity(0))
+        core = cores[int(self.name.removeprefix("g")) % len(cores)]
+        return [
+            *("taskset", "--cpu-list", str(core), str(provide_kernel())),
+            *(f"mem={self.memory_mib}M", f"initrd={system}/{INITRD}"),
+            *(f"ubd0r={system}/{DISK_IMAGE}", f"ubd1={self.disk}/{DISK_IMAGE}"),
+            # A tap hands over packets that are larger than the MTU, for which only `gro` makes room.
+            *(f"vec0:transport=tap,ifname=tap0,gro=1,mac={mac}", "vec1:transport=tap,ifname=tap1,gro=1"),
+            *_KERNEL_OPTIONS,
+            *kernel_options,
+        ]
+
+
+def _build(folder: Path) -> None:
+    root, version = folder / "root", run_here([str(provide_kernel()), "--version"]).strip()
+    modules = copy_system(root, version)
+    (modules / "modules.builtin").write_text("".join(f"kernel/{name}.ko\n" for name in _BUILT_IN))
+    for name in ("modules.order", "modules.builtin.modinfo"):
+        (modules / name).touch()
+    run_here(["chroot", str(root), "depmod", version])
+    pack_system(root, folder)

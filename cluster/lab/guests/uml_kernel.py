@@ -1,0 +1,80 @@
+"""The kernel of the usual guests: User Mode Linux, built from Debian's source package and then cached."""
+
+from __future__ import annotations
+
+import hashlib
+import lzma
+import os
+import shutil
+from pathlib import Path
+
+from cluster.lab.bare.system import bootstrap, cached, is_cached
+from cluster.lab.machines import MachineError, run_here
+from cluster.shared import shared_folder
+
+_CONFIGURATION = Path(__file__).with_name("uml.config")
+#: `seccomp=on` needs Linux 6.16, which is newer than that of Debian 13.
+_SUITE = "sid"
+_KERNEL = "linux"
+#: Most of the source is for hardware that this kernel cannot have.
+_UNUSED = ("*/drivers/gpu/*.[ch]", "*/drivers/net/ethernet/*.[ch]", "*/arch/*/boot/dts/*.dts*")
+
+
+def provide_kernel() -> Path:
+    """Return the kernel's program. It is the one that `build_kernel` has cached, or else `uml/linux.xz` of
+    the shared folder if that has all options, or else a new build. Raises MachineError."""
+    packed = shared_folder() / "uml/linux.xz"
+    if packed.exists() and not is_cached("uml-kernel", _options()):
+        kernel = _unpacked(packed)
+        if not missing_options(run_here([str(kernel), "--showconfig"])):
+            return kernel
+    return build_kernel()
+
+
+def build_kernel() -> Path:
+    """Return a kernel that was built on this machine, now or earlier. A build takes 23 minutes of processor
+    time. Raises MachineError."""
+    return cached("uml-kernel", _options(), _build) / _KERNEL
+
+
+def missing_options(configuration: str) -> list[str]:
+    """Return the options that guests need and that a kernel with this `.config` lacks."""
+    present = set(configuration.splitlines())
+    return [option for option in _options() if option not in present]
+
+
+def _options() -> tuple[str, ...]:
+    return tuple(line for line in _CONFIGURATION.read_text().splitlines() if line.startswith("CONFIG_"))
+
+
+def _unpacked(packed: Path) -> Path:
+    content = packed.read_bytes()
+
+    def unpack(folder: Path) -> None:
+        try:
+            (folder / _KERNEL).write_bytes(lzma.decompress(content))
+        except lzma.LZMAError as error:
+            raise MachineError(f"cannot unpack {packed}: {error}") from error
+        (folder / _KERNEL).chmod(0o755)
+
+    return cached("uml-unpacked", (hashlib.sha256(content).hexdigest(),), unpack) / _KERNEL
+
+
+def _build(folder: Path) -> None:
+    package, source = folder / "package", folder / "source"
+    bootstrap(package, "--variant=extract", "--include=linux-source", suite=_SUITE)
+    (archive,) = package.glob("usr/src/linux-source-*.tar.xz")
+    source.mkdir()
+    unused = (f"--exclude={pattern}" for pattern in _UNUSED)
+    run_here(
+        ["tar", "--extract", f"--file={archive}", f"--directory={source}", "--strip-components=1", *unused]
+    )
+    make = ["make", "--silent", f"--directory={source}", "ARCH=um"]
+    run_here([*make, f"KCONFIG_ALLCONFIG={_CONFIGURATION}", "allnoconfig"])
+    # Kconfig drops an option without a word if it is unknown, or if one that it depends on is off.
+    if missing := missing_options((source / ".config").read_text()):
+        raise MachineError(f"{archive.name} does not take {', '.join(missing)} of {_CONFIGURATION}")
+    run_here([*make, f"--jobs={len(os.sched_getaffinity(0))}", _KERNEL])
+    run_here(["strip", "-o", str(folder / _KERNEL), str(source / _KERNEL)])
+    for scratch in (package, source):
+        shutil.rmtree(scratch)
