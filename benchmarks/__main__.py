@@ -21,6 +21,7 @@ from benchmarks.gateway import GatewaySettings, run_gateway
 from benchmarks.growth import GrowthSettings, run_growth
 from benchmarks.idle import IdleSettings, run_idle
 from benchmarks.machine import describe_machine
+from benchmarks.machines import MachinesSettings, run_machines
 from benchmarks.report import Report, Result, to_json, to_table
 from benchmarks.scale import ScaleSettings, run_scale
 from benchmarks.scale_peer import SETUP as PEER_SETUP
@@ -39,6 +40,7 @@ S = TypeVar(
     FailoverSettings,
     StartupSettings,
     IdleSettings,
+    MachinesSettings,
     ServicesSettings,
     ScaleSettings,
     CliSettings,
@@ -54,6 +56,7 @@ NAMES = (
     "failover",
     "startup",
     "idle",
+    "machines",
     "services",
     "scale",
     "cli",
@@ -76,7 +79,7 @@ NAMES = (
 @click.option(
     "--rounds",
     type=click.IntRange(min=1),
-    help="store, failover, startup, services, cli, gateway, web, volumes: how often.",
+    help="store, failover, startup, machines, services, cli, gateway, web, volumes: how often.",
 )
 @click.option(
     "--objects",
@@ -153,6 +156,7 @@ def main(
     backup, as root: backups and restores beside plain restic; with reflinks if --data-dir is on XFS or Btrfs.
 
     In a laboratory of hosts, as root: idle: what h9s and Docker take of one of three idle servers.
+    machines: how soon four machines are a cluster, and its pauses at power cuts and in an upgrade.
     services: requests through services, and how quickly changes take effect. volumes: replicated volumes
     under faults, their speed and their idle cost, mostly in emulated guests.
     """
@@ -211,6 +215,9 @@ def _choose(
         case "startup":
             startup = _changed(StartupSettings(), requested)
             return startup, run_startup(folder, startup, peer=peer)
+        case "machines":
+            machines = _changed(MachinesSettings(), requested)
+            return machines, run_machines(machines)
         case "services":
             services = _changed(ServicesSettings(), requested)
             return services, run_services(services, peer=peer)
