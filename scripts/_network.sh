@@ -7,8 +7,9 @@ network_missing=''
 # program:package, as Debian and Ubuntu have them
 network_programs='nft:nftables ip:iproute2 iptables:iptables conntrack:conntrack haproxy:haproxy wrk:wrk systemctl:systemd pebble:pebble'
 network_programs+=' mmdebstrap:mmdebstrap mkfs.ext4:e2fsprogs curl:curl wireguard-go:wireguard-go named:bind9'
-# Whoever needs guests adds these.
-guest_programs='qemu-system-x86_64:qemu-system-x86 ssh:openssh-client'
+# Whoever needs guests adds these. All but the first build their kernel.
+guest_programs='ssh:openssh-client gcc:build-essential make:make flex:flex bison:bison bc:bc xz:xz-utils'
+qemu_programs='qemu-system-x86_64:qemu-system-x86'
 
 missing_network_packages() {
   local entry

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import functools
 import gc
+import heapq
+import itertools
 import os
 import shutil
 import signal
+from collections import defaultdict
 from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
 
@@ -26,9 +29,10 @@ settings.load_profile("any machine")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add --slow and --qemu."""
+    """Add the project's own options."""
     parser.addoption("--slow", action="store_true", help="also run the tests that are marked as slow")
     parser.addoption("--qemu", action="store_true", help="give all guests Debian's kernel, in QEMU")
+    parser.addoption("--slowest-files", type=int, default=0, metavar="N", help="show the N slowest files")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -75,12 +79,14 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.enable()
 
 
-def pytest_ignore_collect(collection_path: Path) -> bool | None:
-    """With `scripts/test --changed`, leave out the test files that the change cannot touch."""
-    chosen = os.environ.get("H9S_TEST_FILES")
-    if chosen is None or not collection_path.match("test_*.py"):
-        return None
-    return str(collection_path.relative_to(ROOT)) not in chosen.split() or None
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    """Say in which files the time went, their fixtures included."""
+    seconds: defaultdict[str, float] = defaultdict(float)
+    for report in itertools.chain.from_iterable(terminalreporter.stats.values()):
+        if isinstance(report, pytest.TestReport):
+            seconds[report.nodeid.partition("::")[0]] += report.duration
+    for file in heapq.nlargest(config.getoption("slowest_files"), seconds, key=seconds.__getitem__):
+        terminalreporter.write_line(f"{seconds[file]:6.0f} s  {file}")
 
 
 @functools.cache
@@ -103,7 +109,7 @@ def _lab_problem() -> str:
     if os.geteuid() != 0:
         return "only root may make hosts, links and rules"
     missing = [one for one in ("dockerd", "nft", "ip", "nsenter", "unshare") if shutil.which(one) is None]
-    return f"{', '.join(missing)} not found; scripts/test lab installs what it can" if missing else ""
+    return f"{', '.join(missing)} not found; scripts/test network installs what it can" if missing else ""
 
 
 def _pebble_problem() -> str:
@@ -119,7 +125,7 @@ def _haproxy_problem() -> str:
     """Why requests cannot be taken from outside here; "" if they can."""
     if shutil.which("haproxy", path=f"{os.environ.get('PATH', '')}:/usr/sbin"):
         return ""
-    return os.environ.get("H9S_NETWORK_MISSING") or "it is not installed; scripts/test --all installs it"
+    return os.environ.get("H9S_NETWORK_MISSING") or "it is not installed; scripts/test ingress installs it"
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

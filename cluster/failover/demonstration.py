@@ -13,6 +13,7 @@ from cluster.failover.timeline import Timeline
 from cluster.failover.verdict import Verdict, describe, gap, judge
 from cluster.failover.watcher import Watcher
 from cluster.failover.writer import Writer
+from cluster.slowness import scaled
 from h9s._pb import coordination_pb2, core_pb2, meta_pb2
 from h9s.client.client import Client
 from h9s.clock import Clock, SystemClock, system_random
@@ -22,7 +23,7 @@ from h9s.local.bring_up import open_client
 from h9s.local.layout import REPLICA_IDS
 from h9s.local.manager import LocalCluster
 
-_RECOVERY_TIMEOUT = 60.0
+_RECOVERY_TIMEOUT = scaled(60)
 
 
 @dataclass(frozen=True)

@@ -13,8 +13,6 @@ from cluster.slowness import scaled
 from tests.backup_programs import system_program
 from tests.conftest import ROOT
 
-pytestmark = pytest.mark.alone
-
 BENCH_TIMEOUT = scaled(240)
 
 

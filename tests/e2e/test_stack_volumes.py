@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import uuid
 from pathlib import Path
 
 import docker
@@ -53,10 +54,8 @@ class Project:
 
 
 @pytest.fixture
-async def project(docker_cluster, tmp_path, request):
-    found = Project(
-        ForkedHowbectl(docker_cluster), tmp_path, request.node.name.replace("_", "-")[5:25].strip("-")
-    )
+async def project(docker_cluster, tmp_path):
+    found = Project(ForkedHowbectl(docker_cluster), tmp_path, f"stack-{uuid.uuid4().hex[:8]}")
     yield found
     await found.howbectl.run("stack", "rm", "--volumes", "--detach", found.name)
 
@@ -111,14 +110,16 @@ async def test_folders_are_shared_pushed_and_pulled(project, tmp_path):
     assert "service app would lose the volume folder-data" in refused.err
 
 
-async def test_unnamed_volumes_are_carried_over_kept_and_lent(project, image_with_volume):
+@pytest.mark.parametrize("options", [(), ("--unmount-volumes",)], ids=["usual", "unmounting"])
+async def test_unnamed_volumes_are_carried_over_kept_and_lent(options, project, image_with_volume):
+    """Leave to unmount volumes is no leave to drop what can be kept."""
     db = f"image: {image_with_volume}, volumes: [/anonymous]"
     # With a key of Swarm, its pod is as earlier versions made all of them.
     await project.up(db=f"{db}, deploy: {{replicas: 1}}")
     await project.shell("db", "echo 1 > /kept/rows; echo 2 > /anonymous/rows")
 
     others = {"backup": f"image: {BUSYBOX}, volumes_from: ['db:ro']", "fresh": f"image: {image_with_volume}"}
-    assert "fresh: its image keeps data in /kept" in await project.up(db=db, **others)
+    assert "fresh: its image keeps data in /kept" in await project.up(*options, db=db, **others)
     for service in ("db", "backup"):
         assert (await project.shell(service, "cat /kept/rows /anonymous/rows")).split() == ["1", "2"]
     await project.shell("fresh", "echo 3 > /kept/rows")

@@ -1,7 +1,4 @@
-"""kubectl, Helm and libraries for tests, fetched once into a cache. Nothing is installed.
-
-`python -m tests.fetch_tools` fetches them and prints their paths.
-"""
+"""kubectl, Helm and libraries for tests, fetched once into a cache. Nothing is installed."""
 
 from __future__ import annotations
 

@@ -22,9 +22,8 @@ from h9s.errors import RefusedError
 from h9s.raft.members.feature_levels import FEATURE_LEVEL
 from tests.integration.apiserver.replicas import Replicas
 from tests.kubernetes.tools import cached, digest
+from tests.releases import RELEASES, unpack_release
 from tests.unit.apiserver.support import lease, meta
-
-pytestmark = pytest.mark.alone
 
 (WHEEL,) = (Path(__file__).parent / "previous").glob("*.whl")
 #: From the wheel itself, each start would compile all modules anew.
@@ -194,6 +193,19 @@ def test_two_versions_read_each_others_data(tmp_path, writer):
         found.append(json.loads(run(reader, "read", copied)))
     assert found[0] == found[1]
     assert (found[0]["last"], found[0]["segments"] > 2, found[0]["revision"] > 40) == (60, True, True)
+
+
+@pytest.mark.parametrize("commit", RELEASES)
+def test_this_version_reads_what_a_release_has_stored(tmp_path, commit):
+    unpack_release(commit, tmp_path)
+    released = ("env", f"PYTHONPATH={tmp_path}", "PYTHONSAFEPATH=1", sys.executable)
+    where = subprocess.check_output([*released, "-c", "import h9s; print(h9s.__file__)"], text=True)
+    assert Path(where.strip()).is_relative_to(tmp_path)
+    run(released, "write", tmp_path / "data")
+    shutil.copytree(tmp_path / "data", tmp_path / "copy")
+    found = json.loads(run(THIS, "read", tmp_path / "copy"))
+    assert found == json.loads(run(released, "read", tmp_path / "data"))
+    assert found["last"] == 60
 
 
 def run(python, command, folder):

@@ -14,8 +14,6 @@ import pytest
 from tests.robustness.every_mutation import MUTATIONS, Mutation, first_finding, first_findings
 from tests.robustness.mutations import require_fitting_patch
 
-pytestmark = pytest.mark.simulated
-
 QUICK = [one for one in MUTATIONS if not one.is_slow]
 BY_UNIT_TEST = [one for one in MUTATIONS if one.unit_test]
 

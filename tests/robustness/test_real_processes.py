@@ -12,8 +12,6 @@ import pytest
 
 from tests.robustness.rounds import Report, run_rounds
 
-pytestmark = pytest.mark.alone
-
 FAULTS = int(os.environ.get("H9S_ROBUSTNESS_FAULTS", "20"))
 SEED = int(os.environ.get("H9S_ROBUSTNESS_SEED", "1"))
 

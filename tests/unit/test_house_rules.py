@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import ast
+import functools
 import re
 from collections.abc import Iterator
 from pathlib import Path
+
+import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 MODULES = sorted(path for path in (ROOT / "h9s").rglob("*.py") if "_pb" not in path.parts)
@@ -34,6 +37,17 @@ FORBIDDEN_CALLS = {
 OWNERS = {ROOT / "h9s" / "clock.py", ROOT / "h9s" / "kubelet" / "process" / "shim.py"}
 
 
+@functools.cache
+def tree_of(path: Path) -> ast.AST:
+    return ast.parse(path.read_text())
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _forget_trees() -> Iterator[None]:
+    yield
+    tree_of.cache_clear()
+
+
 def forbidden_calls(tree: ast.AST) -> Iterator[str]:
     imported = {
         alias.asname or alias.name: alias.name
@@ -58,7 +72,7 @@ def forbidden_calls(tree: ast.AST) -> Iterator[str]:
 
 def test_time_and_chance_come_from_outside():
     found = {
-        str(path.relative_to(ROOT)): list(forbidden_calls(ast.parse(path.read_text())))
+        str(path.relative_to(ROOT)): list(forbidden_calls(tree_of(path)))
         for path in MODULES
         if path not in OWNERS
     }
@@ -83,7 +97,7 @@ def imported_modules(tree: ast.AST) -> Iterator[str]:
 def test_the_product_does_not_know_its_tools():
     assert len(MODULES) > 100
     for path in MODULES:
-        tops = {name.split(".")[0] for name in imported_modules(ast.parse(path.read_text()))}
+        tops = {name.split(".")[0] for name in imported_modules(tree_of(path))}
         assert not tops & {"cluster", "benchmarks", "tests"}, path
 
 
@@ -126,14 +140,56 @@ def replaces_or_syncs(tree: ast.AST) -> Iterator[int]:
 
 
 def test_files_are_replaced_and_synced_in_one_place():
-    found = {
-        str(path.relative_to(ROOT / "h9s"))
-        for path in MODULES
-        if any(replaces_or_syncs(ast.parse(path.read_text())))
-    }
+    found = {str(path.relative_to(ROOT / "h9s")) for path in MODULES if any(replaces_or_syncs(tree_of(path)))}
     assert found - OWN_FILE_HANDLING.keys() == set(), "use h9s.files.durable"
 
 
 def test_the_rule_for_files_finds_what_it_forbids():
     source = "new.replace(path)\nos.fsync(3)\ntext.replace('a', 'b')\n"
     assert list(replaces_or_syncs(ast.parse(source))) == [1, 2]
+
+
+#: Calls whose last argument is a time-out.
+_WAITS = {"timeout", "time_limit", "wait_for", "settimeout", "wait", "join", "result"}
+_TIME_OUT = re.compile(r"(\w*_)?timeout(_\w*)?", re.IGNORECASE)
+
+
+def literal_time_outs(tree: ast.AST) -> Iterator[int]:
+    """The lines with a number where a time-out belongs. Those of `pytest.mark.timeout` grow in conftest."""
+    for node in ast.walk(tree):
+        given: list[ast.expr | None] = []
+        if isinstance(node, ast.Call):
+            called = ast.unparse(node.func)
+            name = called.rpartition(".")[2]
+            given += node.args[-1:] if name in _WAITS and called != "pytest.mark.timeout" else []
+            for each in node.keywords:
+                if each.arg == "timeout" or (each.arg == "seconds" and name.endswith("until")):
+                    given.append(each.value)
+        elif isinstance(node, ast.arguments):
+            defaults = zip(reversed(node.args), reversed(node.defaults), strict=False)
+            pairs = (*defaults, *zip(node.kwonlyargs, node.kw_defaults, strict=True))
+            given += (default for parameter, default in pairs if _TIME_OUT.fullmatch(parameter.arg))
+        elif isinstance(node, ast.Assign) and (target := ast.unparse(node.targets[0])).isupper():
+            given += [node.value] if _TIME_OUT.fullmatch(target) else []
+        for value in given:
+            if isinstance(value, ast.Constant) and isinstance(value.value, int | float) and value.value:
+                yield value.lineno
+
+
+def test_time_outs_of_tests_grow_on_a_slow_machine():
+    """Most unit tests and all simulations have a virtual clock, so they are left out."""
+    found = [
+        f"{path.relative_to(ROOT)}:{line}"
+        for path in sorted((*(ROOT / "tests").rglob("*.py"), *(ROOT / "cluster/lab").rglob("*.py")))
+        if not path.is_relative_to(ROOT / "tests/unit") and not path.is_relative_to(ROOT / "tests/sim")
+        for line in literal_time_outs(ast.parse(path.read_text()))
+    ]
+    assert found == [], "use TIMEOUT_SECONDS, scaled() or expiring(): see tests/waiting.py"
+
+
+def test_the_rule_for_time_outs_finds_what_it_forbids():
+    forbidden = ["run(timeout=5)", "asyncio.timeout(2.5)", "until(x, seconds=3)", "def f(timeout=1): pass"]
+    forbidden += ["_TIMEOUT_SECONDS = 9", "wait_for(x, 1)"]
+    allowed = ["run(timeout=scaled(5))", "pytest.mark.timeout(900)", "wait(expiring(1))", "get(timeout=0)"]
+    found = literal_time_outs(ast.parse("\n".join(forbidden + allowed)))
+    assert sorted(found) == [1, 2, 3, 4, 5, 6]

@@ -1,16 +1,18 @@
-"""The scripts refuse unknown arguments, and show their help on any machine; tox runs the same steps."""
+"""The scripts refuse unknown arguments, and show their help on any machine. `scripts/test` follows its
+plan."""
 
 from __future__ import annotations
 
-import configparser
 import re
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from tests.conftest import ROOT
+from tests.steps.table import BASIC, GATE, STEPS
 
 #: In place of the scripts' own: an environment that needs no installation, and a machine without a network.
 _ENVIRONMENT = """
@@ -47,22 +49,22 @@ def test_help_needs_no_network(command: str, tmp_path: Path):
     assert run(*arguments[:-1]).returncode == 1
 
 
-def test_tox_runs_every_step_of_the_test_script():
-    tox = configparser.ConfigParser()
-    tox.read(ROOT / "tox.ini")
-    steps = re.search(r"^all_steps=\((.*)\)$", (ROOT / "scripts/test").read_text(), re.MULTILINE)
-    assert steps is not None
-    assert tox["tox"]["env_list"].split(", ") == steps[1].split()
-
-
-#: In place of Python and the checkers: notes who was called, and how.
-_SPY = """#!/bin/sh
-echo "$(id -u) $HOME ${DOCKER_HOST:-engine} ${0##*/} $*" >>"${0%/*}/calls"
+#: In place of Python and the checkers: notes who was called, and how. Only the plan is real.
+_SPY = f"""#!/bin/sh
+case "$*" in
+  "-m tests.steps"*) cd {ROOT} && exec {sys.executable} "$@" ;;
+  "-m cluster.slowness") echo 2 && exit ;;
+esac
+echo "$(id -u) $HOME ${{DOCKER_HOST:-engine}} ${{0##*/}} $*" >>"${{0%/*}}/calls"
+case "${{0##*/}} $*" in *"$FAILING"*) exit 1 ;; esac
 """
 
 
-def run_test_script(folder: Path, *arguments: str) -> tuple[list[str], list[str]]:
-    """Run a copy of scripts/test whose tools do nothing; return its steps, and the calls of the tools."""
+def run_test_script(
+    folder: Path, *arguments: str, failing: str = "nothing"
+) -> tuple[dict[str, str], list[str]]:
+    """Run a copy of scripts/test whose tools do nothing, or fail if their command line has `failing`. Return
+    the verdict on each step, and the calls of the tools."""
     scripts, tools = folder / "scripts", folder / ".venv/bin"
     shutil.copytree(ROOT / "scripts", scripts)
     tools.mkdir(parents=True)
@@ -74,15 +76,22 @@ def run_test_script(folder: Path, *arguments: str) -> tuple[list[str], list[str]
             file.write(f"provide_{what}() {{ echo provide_{what} >>{tools}/calls; }}\n")
     environment = {"PATH": "/usr/bin:/bin", "HOME": "/home/user", "H9S_PYTHON": str(tools / "python")}
     done = subprocess.run(
-        [scripts / "test", *arguments], env=environment, capture_output=True, text=True, check=True
+        [scripts / "test", *arguments],
+        env=environment | {"FAILING": failing},
+        capture_output=True,
+        text=True,
+        check=False,
     )
-    steps = re.findall(r"^(\w+) +ok ", done.stdout.partition("=== summary")[2], re.MULTILINE)
-    return sorted(steps), (tools / "calls").read_text().splitlines()
+    assert (done.returncode, done.stderr) == (int(failing != "nothing"), "")
+    summary = done.stdout.partition("=== summary")[2]
+    rows = re.findall(r"^(\S+) +(ok|FAILED|not run)(?: +\d+ s)?$", summary, re.MULTILINE)
+    verdicts = {step: verdict for step, verdict in rows if step != "environment"}
+    return verdicts, (tools / "calls").read_text().splitlines()
 
 
 def test_without_arguments_tests_have_no_root_no_engine_and_another_home(tmp_path: Path):
-    steps, calls = run_test_script(tmp_path)
-    assert steps == ["cluster", "contracts", "lint", "sim", "types", "unit"]
+    verdicts, calls = run_test_script(tmp_path)
+    assert list(verdicts) == [step.name for step in BASIC]
     assert not [call for call in calls if "provide_" in call or " -m cluster." in call]
     tests = [call.split() for call in calls if " -m pytest " in call]
     assert len(tests) == 3
@@ -93,28 +102,21 @@ def test_without_arguments_tests_have_no_root_no_engine_and_another_home(tmp_pat
         assert not Path(home).exists()
 
 
-def test_only_a_run_with_the_properties_in_its_background_leaves_them_out(tmp_path: Path):
-    def selections(*arguments: str) -> list[str]:
-        _, calls = run_test_script(tmp_path / arguments[0], *arguments)
-        return sorted(call.partition(" -q ")[2] for call in calls if " tests/unit " in call)
-
-    assert selections("unit") == ["tests/unit -m not slow -n auto"]
-    assert selections("--all") == [
-        "tests/unit -m not (hypothesis or simulated) -n auto",
-        "tests/unit tests/robustness -m (hypothesis or simulated) -n auto",
-    ]
+def test_the_first_step_that_fails_ends_the_gate_before_anything_is_installed(tmp_path: Path):
+    verdicts, calls = run_test_script(tmp_path, "--ci", failing="lint-imports")
+    assert list(verdicts) == [step.name for step in (*BASIC, *GATE)]
+    assert list(verdicts.values()) == ["ok", "FAILED", *["not run"] * (len(verdicts) - 2)]
+    assert calls[-1].split()[-1] == "lint-imports"
 
 
-@pytest.mark.parametrize(
-    ("arguments", "expected"),
-    [
-        ("--all", "lint types contracts unit sim robustness integration e2e kubernetes lab web properties"),
-        ("--quick", "lint types contracts unit sim robustness integration"),
-        ("--slow", "slow soak"),
-        ("--all lab", "lab"),
-    ],
-)
-def test_arguments_choose_the_steps(arguments: str, expected: str, tmp_path: Path):
-    steps, calls = run_test_script(tmp_path, *arguments.split())
-    assert steps == sorted(expected.split())
-    assert ("provide_docker" in calls) is (arguments != "--quick")
+def test_other_runs_go_on_after_a_failure(tmp_path: Path):
+    verdicts, _ = run_test_script(tmp_path, "compose", "web", failing="test_compose_parity")
+    assert verdicts == {"compose": "FAILED", "web": "ok"}
+
+
+def test_every_step_runs_and_each_need_is_provided_once(tmp_path: Path):
+    verdicts, calls = run_test_script(tmp_path, "--ci", "--all", "--slow")
+    assert verdicts == dict.fromkeys(STEPS, "ok")
+    assert [calls.count(f"provide_{what}") for what in ("backups", "browser", "compose", "docker")] == [1] * 4
+    (power_cut,) = (call for call in calls if "test_power_cut.py" in call)
+    assert power_cut.split()[1:3] == ["/home/user", "engine"]

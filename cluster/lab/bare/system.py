@@ -84,12 +84,30 @@ def _folder_of(name: str, recipe: tuple[str, ...]) -> Path:
 def bootstrap(target: Path, *options: str, suite: str = SUITE) -> None:
     """Run mmdebstrap. Raises MachineError."""
     # Its mounts end with it, however it ends.
-    run_here(["unshare", "--mount", "mmdebstrap", *options, suite, str(target), *_own_mirror()])
+    run_here(
+        [
+            "unshare",
+            "--mount",
+            "mmdebstrap",
+            *_own_date_checks(),
+            *options,
+            suite,
+            str(target),
+            *_own_mirror(),
+        ]
+    )
 
 
 def _build(root: Path) -> None:
     bootstrap(root, *_OPTIONS)
     run_here(["chroot", str(root), "systemctl", "disable", *_DISABLED])
+
+
+def _own_date_checks() -> list[str]:
+    """Return how this machine's apt checks the dates of its mirror, which mmdebstrap would not know. Those
+    who use a snapshot of Debian have changed that."""
+    settings = run_here(["apt-config", "dump", "Acquire::Check-Valid-Until", "Acquire::Check-Date"])
+    return [f"--aptopt={line}" for line in settings.splitlines()]
 
 
 def _own_mirror() -> list[str]:

@@ -27,8 +27,6 @@ from tests.waiting import TIMEOUT_SECONDS, block_until
 
 pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root"),
-    # A machine that gets no processor time loses the address.
-    pytest.mark.alone,
 ]
 
 VIP = "192.168.77.240"

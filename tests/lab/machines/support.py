@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from itertools import pairwise
 
 from cluster.failover.evidence import Evidence, StoredObject
 from cluster.failover.verdict import judge
@@ -13,15 +11,8 @@ from cluster.failover.writer import Writer
 from cluster.lab.bare.installation import install_everywhere
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.lifecycle import start_guests, temporary_bare_laboratory
-from h9s._pb import coordination_pb2, core_pb2
-from h9s.api import conditions
-from h9s.api.components import READY
+from h9s._pb import coordination_pb2
 from h9s.client.client import Client
-from h9s.clock import SystemClock, system_random
-from h9s.config import ClientConfig
-
-SERVERS = ("h1", "h2", "h3")
-WORKER = "h4"
 
 
 @contextmanager
@@ -61,29 +52,6 @@ def print_journals(lab: BareLaboratory) -> None:
             )
 
 
-def open_client(lab: BareLaboratory) -> Client:
-    """Open one on this machine, with the administrator's configuration from the first server."""
-    path = lab.layout.state_dir / "laptop.yaml"
-    path.write_text(lab.run("h1", "cat", "/etc/h9s/howbectl.yaml"))
-    return Client(ClientConfig.load(path), clock=SystemClock(), rng=system_random(), name="laptop")
-
-
-async def missing_machines(client: Client) -> str:
-    """What of the four machines does not take part, as `wait_until` asks."""
-    status = await client.cluster_status()
-    voters = sorted(replica.id for replica in status.replicas if replica.voter and replica.lag_entries == 0)
-    nodes = (await client.list(core_pb2.Node)).items
-    ready = sorted(one.metadata.name for one in nodes if conditions.is_true(one.status.conditions, READY))
-    if (voters, ready) == ([*SERVERS], [*SERVERS, WORKER]):
-        return ""
-    return f"three voters without lag and four nodes, not {voters} and {ready}"
-
-
-def new_writer(client: Client) -> Writer:
-    """A writer for `require_all_stored`. Run it, and stop it."""
-    return Writer(client, name="write", namespace="default", interval=0.02, clock=SystemClock())
-
-
 async def require_all_stored(client: Client, writer: Writer) -> None:
     """Assert that every write was acknowledged, and is stored once."""
     leases = (await client.list(coordination_pb2.Lease, "default")).items
@@ -91,14 +59,3 @@ async def require_all_stored(client: Client, writer: Writer) -> None:
     verdict = judge(Evidence(acknowledged=tuple(writer.acknowledged), stored=stored))
     assert verdict.writes > 100
     assert (verdict.lost, verdict.done_twice, writer.unanswered) == (0, 0, [])
-
-
-def longest_pause(begin: float, answered: Sequence[float]) -> float:
-    """The longest time without an answer from `begin` until now."""
-    moments = [begin, *(moment for moment in answered if moment > begin), time.monotonic()]
-    return max(later - earlier for earlier, later in pairwise(moments))
-
-
-def longest_write_pause(begin: float, writer: Writer) -> float:
-    """The same for acknowledged writes."""
-    return longest_pause(begin, [each.acknowledged for each in writer.acknowledged])

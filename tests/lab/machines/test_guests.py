@@ -12,13 +12,14 @@ from typing import Any
 
 import pytest
 
+from cluster.lab.bare.four_machines import open_client
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.volume_cluster import TIMEOUT
 from cluster.lab.settings import GUEST_MEMORY_MIB
 from h9s._pb import core_pb2
 from h9s.client.client import Client
 from tests.e2e.support import await_ready_pods, until
-from tests.lab.machines.support import installed_laboratory, open_client, print_journals
+from tests.lab.machines.support import installed_laboratory, print_journals
 from tests.lab.machines.traffic import Callers
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -26,12 +25,12 @@ from cluster.lab.bare.wheels import provide_wheels
 from cluster.lab.lifecycle import lock_laboratories
 from cluster.lab.machines import MachineError
 from cluster.slowness import scaled
-from tests.conftest import ROOT
 from tests.lab.machines.support import print_journals, require_all_stored
 from tests.lab.machines.traffic import Callers
+from tests.releases import RELEASES, unpack_release
 from tests.waiting import TIMEOUT_SECONDS
 
-LAST_RELEASE, OLDER_RELEASE = "aa39fdc8", "9821862a"
+LAST_RELEASE, OLDER_RELEASE = RELEASES[:2]
 NEW_VERSION, BROKEN_VERSION = "99.0", "99.1"
 
 
@@ -47,13 +46,7 @@ def lab(request: pytest.FixtureRequest) -> Iterator[BareLaboratory]:
 
 def install_release(lab: BareLaboratory, release: str, scratch: Path) -> None:
     """Install a release, from the project's history, on all hosts."""
-    files = ["h9s", "pyproject.toml", "README.md", "LICENSE"]
-    if release != OLDER_RELEASE:
-        files.append("setup.py")
-    archive = subprocess.run(["git", "archive", release, *files], cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode != 0:
-        pytest.skip(f"this copy has no commit {release}: {archive.stderr.decode().strip()}")
-    subprocess.run(["tar", "--extract", f"--directory={scratch}"], input=archive.stdout, check=True)
+    unpack_release(release, scratch)
     if release == OLDER_RELEASE:
         # It now and then empties the list of servers of one that joins, which ends `--install` before there
         # is anything to upgrade. It gets the one condition that mends this.
@@ -75,7 +68,7 @@ def running_versions(lab: BareLaboratory) -> list[str]:
     return [lab.run(name, "python3", "-c", script).strip() for name in lab.topology.hosts]
 
 
-@pytest.mark.parametrize("release", [LAST_RELEASE, OLDER_RELEASE])
+@pytest.mark.parametrize("release", [LAST_RELEASE, OLDER_RELEASE], ids=["last_release", "older_release"])
 async def test_all_machines_are_upgraded_while_the_cluster_serves(
     lab: BareLaboratory, release: str, tmp_path: Path
 ):

@@ -7,12 +7,13 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
+from cluster.lab.bare.postgres import CommitRecorder, postgres_manifest, recording_commits
 from cluster.lab.bare.volume_cluster import SERVER, VolumeCluster, volume_cluster
 from h9s.client.client import Client
 from tests.backup_programs import conda_program
 from tests.backup_targets import PASSWORD, quick_target
 from tests.lab.machines.support import print_journals
-from tests.lab.volumes.support import Howbectl
+from tests.lab.volumes.support import Database, Howbectl, Volume
 from tests.waiting import block_until
 
 
@@ -53,3 +54,23 @@ def rest_target(cluster, tmp_path_factory):
     block_until(lambda: "up" in cluster.shell(SERVER, f"curl -sI http://{address}/config && echo up || true"))
     adding = "backup target add --password-file /dev/stdin --trial-days 0 --schedule never away"
     cluster.howbectl(*adding.split(), f"rest:http://{address}/", text=PASSWORD)
+
+
+@pytest.fixture(scope="module")
+def recorder(cluster) -> Iterator[CommitRecorder]:
+    cluster.howbectl("apply", "-f", "-", text=postgres_manifest("replicated"))
+    with recording_commits(cluster, interval=0.2) as made:
+        made.await_commits()
+        yield made
+
+
+@pytest.fixture
+def db(cluster, recorder) -> Iterator[Database]:
+    """After the test, PostgreSQL has two copies again, and every confirmed row."""
+    volume = Volume(cluster, "postgres-0")
+    made = Database(cluster, volume, recorder, *volume.await_replicated())
+    yield made
+    cluster.lab.start_hosts([name for name in cluster.guests if not cluster.lab.is_running(name)])
+    made.await_writes()
+    volume.await_replicated()
+    assert recorder.missing_rows() == []

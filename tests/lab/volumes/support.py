@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TypeAlias, TypeVar
 
+from cluster.lab.bare.postgres import CommitRecorder
 from cluster.lab.bare.volume_cluster import VolumeCluster
 from cluster.slowness import scaled
 from h9s._pb import core_pb2, volumes_pb2
@@ -156,3 +157,27 @@ class Volume:
         """All reads and writes of the copy fail from now on."""
         name = drbd.PREFIX + self.record().metadata.name
         self.cluster.shell(node, f"dmsetup wipe_table --force --noudevsync --nolockfs {name}")
+
+
+@dataclass(frozen=True)
+class Database:
+    """`first` has the primary at the start of a test."""
+
+    cluster: VolumeCluster
+    volume: Volume
+    recorder: CommitRecorder
+    first: str
+    second: str
+
+    def await_writes(self) -> None:
+        self.recorder.await_commits(5, timeout=TIMEOUT)
+
+    def apart(self, listener: str):
+        """Meanwhile this guest does not hear the other."""
+        (other,) = {self.first, self.second} - {listener}
+        return deaf(self.cluster, listener, f"ip saddr {self.cluster.lab.address(other)}")
+
+    def assert_equal_copies(self) -> None:
+        self.cluster.howbectl("volume", "compare", self.volume.claim)
+        comparison = self.volume.record().status.comparison
+        assert (comparison.HasField("time"), comparison.differing_bytes) == (True, 0)

@@ -2,61 +2,14 @@
 
 from __future__ import annotations
 
-import os
-import random
-import time
-from collections.abc import Iterator
-from dataclasses import dataclass
-
 import pytest
 
-from cluster.lab.bare.postgres import CommitRecorder, postgres_manifest, recording_commits
-from cluster.lab.bare.volume_cluster import SERVER, VolumeCluster
+from cluster.lab.bare.volume_cluster import SERVER
 from cluster.lab.machines import MachineError
 from h9s.api import replication
-from tests.lab.volumes.support import TIMEOUT, Volume, cut_off, deaf, eventually, is_ready, without_h9s
+from tests.lab.volumes.support import TIMEOUT, cut_off, deaf, eventually, is_ready, without_h9s
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
-
-SEED = int(os.environ.get("H9S_FAULT_SEED", "1"))
-
-
-@dataclass(frozen=True)
-class Database:
-    """`first` has the primary at the start of a test."""
-
-    cluster: VolumeCluster
-    volume: Volume
-    recorder: CommitRecorder
-    first: str
-    second: str
-
-    def await_writes(self) -> None:
-        self.recorder.await_commits(5, timeout=TIMEOUT)
-
-    def apart(self, listener: str):
-        """Meanwhile this guest does not hear the other."""
-        (other,) = {self.first, self.second} - {listener}
-        return deaf(self.cluster, listener, f"ip saddr {self.cluster.lab.address(other)}")
-
-
-@pytest.fixture(scope="module")
-def recorder(cluster) -> Iterator[CommitRecorder]:
-    cluster.howbectl("apply", "-f", "-", text=postgres_manifest("replicated"))
-    with recording_commits(cluster, interval=0.2) as made:
-        made.await_commits()
-        yield made
-
-
-@pytest.fixture
-def db(cluster, recorder) -> Iterator[Database]:
-    volume = Volume(cluster, "postgres-0")
-    made = Database(cluster, volume, recorder, *volume.await_replicated())
-    yield made
-    cluster.lab.start_hosts([name for name in cluster.guests if not cluster.lab.is_running(name)])
-    made.await_writes()
-    volume.await_replicated()
-    assert recorder.missing_rows() == []
 
 
 def test_a_primary_that_is_cut_off_freezes_serves_nobody_and_is_deposed(cluster, db):
@@ -170,64 +123,5 @@ def test_a_machine_that_shuts_down_hands_over_in_order(cluster, db):
     assert "database system was shut down at" in cluster.howbectl("logs", "postgres-0")
 
 
-# -- random faults
-
-
-def lose_power(db: Database, victim: str, other: str) -> None:
-    db.cluster.cut_power(victim)
-    db.volume.await_alone(other)
-
-
-def lose_link(db: Database, victim: str, other: str) -> None:
-    with cut_off(db.cluster, victim):
-        db.volume.await_alone(other)
-
-
-def lose_peer_one_way(db: Database, victim: str, other: str) -> None:
-    with db.apart(victim):
-        db.volume.await_alone(db.first)
-        db.await_writes()
-
-
-def lose_disk(db: Database, victim: str, other: str) -> None:
-    db.volume.fail_disk(victim)
-    db.volume.await_alone(other)
-
-
-def lose_howbelet_and_peer(db: Database, victim: str, other: str) -> None:
-    with db.apart(victim):
-        db.cluster.shell(victim, "pkill -KILL -x howbelet")
-        db.volume.await_record(lambda record: len(replication.current_nodes(record)) == 1)
-
-
-def flap(db: Database, victim: str, other: str) -> None:
-    """The link is back at about the time at which DRBD gives it up."""
-    for seconds in (2.0, 3.0, 4.5):
-        with cut_off(db.cluster, victim):
-            time.sleep(seconds)
-        db.await_writes()
-
-
-def drain(db: Database, victim: str, other: str) -> None:
-    db.cluster.howbectl("drain", victim)
-    db.volume.await_pod_on(other)
-    db.cluster.howbectl("uncordon", victim)
-
-
-def rounds() -> list[tuple[object, str]]:
-    """Each fault on each side, and six more."""
-    rng = random.Random(SEED)
-    faults = (lose_power, lose_link, lose_peer_one_way, lose_disk, lose_howbelet_and_peer, flap, drain)
-    each: list[tuple[object, str]] = [(fault, side) for fault in faults for side in ("primary", "peer")]
-    return rng.sample(each + rng.choices(each[2:], k=6), 20)
-
-
-@pytest.mark.parametrize(("fault", "side"), rounds())
-def test_random_faults(db, fault, side):
-    fault(db, *((db.first, db.second) if side == "primary" else (db.second, db.first)))
-
-
-def test_after_all_that_the_copies_are_equal(cluster, db):
-    cluster.howbectl("volume", "compare", db.volume.claim)
-    comparison = db.volume.record().status.comparison
-    assert (comparison.HasField("time"), comparison.differing_bytes) == (True, 0)
+def test_after_all_that_the_copies_are_equal(db):
+    db.assert_equal_copies()

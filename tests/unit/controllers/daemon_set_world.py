@@ -61,9 +61,9 @@ class DaemonSetWorld(World):
     def active_on(self, node: str) -> list[core_pb2.Pod]:
         return [pod for pod in self.on(node) if pods.is_active(pod)]
 
-    def wanted(self) -> list[str]:
-        template = self.agent.spec.template.spec
-        return [n.metadata.name for n in self.all(core_pb2.Node) if suitability(template, n).should_run]
+    def wanted(self, *, at: int = -1) -> list[str]:
+        template, nodes = self.agent.spec.template.spec, self.all(core_pb2.Node, at=at)
+        return [node.metadata.name for node in nodes if suitability(template, node).should_run]
 
     def images(self) -> dict[str, list[str]]:
         found: dict[str, list[str]] = {}

@@ -115,11 +115,14 @@ class Play:
 
     def decide(self, age: int) -> None:
         world = self.world
-        decision = world.decision(at=max(self.first, world.revision - age))
+        seen = max(self.first, world.revision - age)
+        decision = world.decision(at=seen)
         nodes = [node.metadata.name for node in world.all(core_pb2.Node)]
         before = {node: len(world.on(node)) for node in nodes}
         serving = [node for node in world.wanted() if world.serves(node)]
-        unavailable = world.unavailable()
+        # A node that the decision could not know of might as well have come just after its commit.
+        known = set(world.wanted()) & set(world.wanted(at=seen))
+        unavailable = len(known - set(serving))
         if not try_commit(world, decision):
             return
         assert world.get(core_pb2.Pod, "theirs") is not None
@@ -174,6 +177,14 @@ def test_an_update_stays_within_its_limits_whatever_happens_meanwhile(world, eve
     world.settle()
     world.set_image("v2")
     play.play(events)
+
+
+def test_a_node_that_joins_during_a_decision_does_not_hold_it_up_but_the_next():
+    world = DaemonSetWorld(2)
+    play = Play(world)
+    world.settle()
+    play.play([("image", "v2"), ("node", True), ("decide", 1), ("decide", 0), ("decide", 0)])
+    assert [node for node in world.wanted() if world.serves(node)] == ["n1"]
 
 
 @settings(max_examples=100, deadline=None)

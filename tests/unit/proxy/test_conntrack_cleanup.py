@@ -2,8 +2,15 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 from h9s.network.conntrack import TCP, Flow
-from h9s.proxy.nftables.conntrack_cleanup import StaleFlows, find_stale_flows, unanswered_connections
+from h9s.proxy.nftables.conntrack_cleanup import (
+    StaleFlows,
+    delete_unanswered,
+    find_stale_flows,
+    unanswered_connections,
+)
 from h9s.proxy.service_rules import (
     NO_RULES,
     AddressKind,
@@ -71,3 +78,20 @@ def test_only_unanswered_connections_to_removed_endpoints_begin_anew():
     conntrack = FakeConntrack(stuck, flow(2, A, is_answered=True), flow(3, B, is_answered=False))
     removed = [StaleFlows("10.96.0.1", 53, frozenset({B}), TCP)]
     assert unanswered_connections(conntrack, removed, Machine()) == [stuck]  # type: ignore[arg-type]
+
+
+def test_a_connection_that_is_answered_while_others_are_deleted_keeps_its_entry():
+    waiting = [Flow(TCP, "10.244.0.9", port, "10.96.0.1", 80, "10.244.1.2", 80, False) for port in (1, 2)]
+    table = set(waiting)
+
+    def delete_and_answer_the_other(flow: Flow) -> bool:
+        table.difference_update({flow, flow._replace(is_answered=True)})
+        others = [each._replace(is_answered=True) for each in table]
+        table.clear()
+        table.update(others)
+        return True
+
+    kernel = Mock(flows=lambda *_, **__: list(table), is_unchanged=table.__contains__)
+    kernel.delete = delete_and_answer_the_other
+    delete_unanswered(kernel, waiting)
+    assert [flow.is_answered for flow in table] == [True]

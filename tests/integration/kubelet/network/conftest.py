@@ -4,10 +4,17 @@ from typing import TypeAlias
 
 import pytest
 
+from h9s.kubelet.network import pod_network
 from tests.integration.kubelet.network.hosts import Host, hosts
 from tests.integration.kubelet.network.nodes import Node
 
 NewNode: TypeAlias = Callable[..., "Node"]
+
+
+@pytest.fixture(autouse=True)
+def _no_periodic_check(monkeypatch: pytest.MonkeyPatch) -> None:
+    """What a node puts back here, it puts back because the kernel has reported the change."""
+    monkeypatch.setattr(pod_network, "_LOOK_SECONDS", 3600.0)
 
 
 @pytest.fixture

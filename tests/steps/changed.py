@@ -1,0 +1,167 @@
+"""Which areas a change touches. The basic steps always run, so they are not named here.
+
+Imports cannot tell: every test with a cluster reaches nearly every module. So each part of the project names
+the areas that are about it. The gate covers what a change does to the others.
+"""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Collection, Mapping
+from pathlib import Path, PurePosixPath
+
+from tests.steps.table import AREAS, SLOW_AREAS, SOAK, Step, is_within, runs_file
+
+ROOT = Path(__file__).resolve().parents[2]
+_ALL = (*AREAS, *SLOW_AREAS, *SOAK)
+_EVERYTHING = " ".join(step.name for step in _ALL)
+_SOAK = " ".join(step.name for step in SOAK)
+_VOLUMES = "power-cut drbd volume-faults volume-chaos volume-operations volume-moves qemu"
+_INSTALLED = "machines hosts upgrade firewalls restore"
+_COMMON = "properties store api controllers nodes network machines"
+
+#: The areas for each file or folder. The longest path that fits a file counts.
+AREAS_OF: Mapping[str, str] = {
+    "h9s/__init__.py": "local upgrade",
+    "h9s/_pb": f"{_COMMON} access formats kubernetes upgrade",
+    "h9s/api": "properties api access controllers kubernetes comparison fuzzing",
+    "h9s/apiserver": "properties sim api access formats controllers kubernetes long-waits",
+    "h9s/apiserver/commit": f"properties sim store api access formats controllers kubernetes {_SOAK}",
+    "h9s/apiserver/data": "store api formats upgrade restore",
+    "h9s/apiserver/nodes": "sim api controllers network machines power-cut",
+    "h9s/backups": "properties backups hosts restore volume-moves qemu",
+    "h9s/cel": "properties api fuzzing",
+    "h9s/cli": "properties controllers local",
+    "h9s/cli/commands": "controllers local compose backups long-waits volume-operations volume-moves",
+    "h9s/cli/login": "controllers web",
+    "h9s/cli/stacks": "controllers compose volume-moves",
+    "h9s/client": f"{_COMMON} sim power-cut",
+    "h9s/clock.py": f"{_COMMON} sim",
+    "h9s/compose": "properties controllers compose fuzzing",
+    "h9s/concurrency": _COMMON,
+    "h9s/config.py": "store controllers local machines upgrade",
+    "h9s/constraints.txt": _EVERYTHING,
+    "h9s/controllers": "properties sim controllers kubernetes soak-clusters",
+    "h9s/controllers/endpoint_slice": "properties controllers network",
+    "h9s/controllers/replication": f"properties sim controllers soak-seeds {_VOLUMES}",
+    "h9s/controllers/storage": "properties controllers backups power-cut volume-operations volume-moves",
+    "h9s/conventions": "properties sim controllers nodes compose backups power-cut",
+    "h9s/conventions/volume_records.py": f"sim controllers soak-seeds {_VOLUMES}",
+    "h9s/diagnosis": "properties sim controllers ingress web",
+    "h9s/errors.py": "store api controllers",
+    "h9s/files": "properties store formats nodes machines",
+    "h9s/gateway": "properties api access kubernetes web comparison fuzzing long-waits",
+    "h9s/gateway/web": "api web",
+    "h9s/git_commit.py": "local upgrade",
+    "h9s/host": f"local {_INSTALLED}",
+    "h9s/ingress": "properties ingress network hosts long-waits",
+    "h9s/kubelet": "properties sim nodes formats kubernetes hosts",
+    "h9s/kubelet/backups": "backups restore volume-moves",
+    "h9s/kubelet/containers": "properties nodes formats compose hosts guests",
+    "h9s/kubelet/docker": "nodes formats kubernetes compose hosts guests",
+    "h9s/kubelet/eviction": "properties nodes hosts guests",
+    "h9s/kubelet/network": "properties network machines firewalls guests",
+    "h9s/kubelet/replication": f"sim soak-seeds {_VOLUMES}",
+    "h9s/kubelet/stats": "nodes hosts guests",
+    "h9s/kubelet/volume_snapshots": "backups long-waits volume-moves",
+    "h9s/kubelet/volumes": "properties nodes compose backups qemu",
+    "h9s/local": "local upgrade",
+    "h9s/machine": f"local long-waits {_INSTALLED}",
+    "h9s/monitoring": "api network",
+    "h9s/network": "network machines firewalls guests",
+    "h9s/pki.py": "api access machines",
+    "h9s/placement": "properties sim controllers soak-clusters",
+    "h9s/planning": "sim controllers web",
+    "h9s/presentation": "properties controllers kubernetes web",
+    "h9s/programs": "api local machines",
+    "h9s/proxy": "properties network machines fuzzing",
+    "h9s/py.typed": "local",
+    "h9s/raft": f"properties sim store api formats upgrade power-cut {_SOAK}",
+    "h9s/restic": "backups restore",
+    "h9s/scheduler": "properties sim controllers soak-clusters",
+    "h9s/server_names.py": "api machines",
+    "h9s/stacks": "api controllers compose web",
+    "h9s/store": f"properties sim store api formats {_SOAK}",
+    "h9s/syntax": "properties api fuzzing",
+    "h9s/testing": "properties sim store controllers",
+    "h9s/virtual_ip": "network machines",
+    "proto": f"{_COMMON} access formats kubernetes upgrade",
+    "benchmarks": "benchmarks",
+    "benchmarks/volumes": "drbd",
+    "benchmarks/web": "web",
+    "cluster/__init__.py": "",
+    "cluster/browser.py": "web",
+    "cluster/comparison": "kubernetes comparison",
+    "cluster/compose.yaml": "machines",
+    "cluster/conformance": "kubernetes",
+    "cluster/examples": "controllers nodes local network",
+    "cluster/failover": "local machines upgrade",
+    "cluster/images": "nodes kubernetes compose network power-cut",
+    "cluster/kubernetes_apiserver.py": "kubernetes comparison",
+    "cluster/lab": f"network benchmarks power-cut {_INSTALLED}",
+    "cluster/lab/bare": f"guests {_INSTALLED} {_VOLUMES}",
+    "cluster/lab/guests": f"guests {_VOLUMES}",
+    "cluster/monitoring": "network",
+    "cluster/shared.py": "nodes kubernetes power-cut",
+    "cluster/sim": f"sim store {_SOAK}",
+    "cluster/slowness.py": "",
+    "docs": "",
+    "docs/reference/access.md": "access",
+    "docs/reference/kubectl.md": "kubernetes",
+    "docs/tour.md": "local",
+    "scripts": "local",
+    "scripts/_backups.sh": "backups",
+    "scripts/_browser.sh": "web",
+    "scripts/_compose.sh": "compose",
+    "scripts/_docker.sh": "nodes",
+    "scripts/_network.sh": "network power-cut",
+    "scripts/conformance": "kubernetes",
+    "scripts/install": "machines upgrade",
+    "tests/steps": "",
+    "tools": "",
+    "tools/reference/access": "access",
+    "pyproject.toml": _EVERYTHING,
+    "requirements-lowest.txt": "local",
+    "setup.py": "local machines upgrade",
+    ".prettierrc": "web",
+    **dict.fromkeys((".ci", ".gitattributes", ".gitignore", "tox.ini"), ""),
+    **dict.fromkeys(("CHANGELOG.md", "LICENSE", "README.md"), ""),
+}
+
+
+def areas_of(path: str, tests: Collection[str]) -> set[str] | None:
+    """Return the names of the areas that a file touches; None if nothing says so. `tests`: all test files."""
+    if places := [place for place in AREAS_OF if is_within(path, place)]:
+        return set(AREAS_OF[max(places, key=len)].split())
+    if not is_within(path, "tests"):
+        return None
+    # A file that is no test serves the tests in its folder, or in the nearest one above that has any.
+    for place in (path, *map(str, PurePosixPath(path).parents)):
+        if files := [test.removeprefix("tests/") for test in tests if is_within(test, place)]:
+            return {step.name for step in _ALL if any(runs_file(step, file) for file in files)}
+    return None
+
+
+def touched_areas(changed: Collection[str], tests: Collection[str]) -> list[Step]:
+    """Return the areas that a change of these files touches, slow ones too. An unknown file touches all."""
+    found = [areas_of(path, tests) for path in changed]
+    return [step for step in _ALL if any(names is None or step.name in names for names in found)]
+
+
+def changed_files(base: str) -> list[str]:
+    """Return what differs from the merge base with `base`, in the working tree too. Raises
+    CalledProcessError."""
+    (since,) = _git("merge-base", base, "HEAD")
+    return _git("diff", "--name-only", "--no-renames", since) + _git(
+        "ls-files", "--others", "--exclude-standard"
+    )
+
+
+def all_test_files() -> list[str]:
+    """Return their paths from the root of the checkout."""
+    return sorted(str(path.relative_to(ROOT)) for path in (ROOT / "tests").rglob("test_*.py"))
+
+
+def _git(*words: str) -> list[str]:
+    command = ["git", "-c", "core.quotePath=false", *words]
+    return subprocess.check_output(command, cwd=ROOT, text=True).splitlines()

@@ -1,0 +1,352 @@
+"""The steps of `scripts/test`, each kind in the order in which it runs: the cheapest first.
+
+Every test is in `BASIC`, in one of `AREAS`, or in one of `SLOW_AREAS`. Split an area before it takes more
+than 20 minutes on two cores of a 2 GHz Xeon.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True)
+class Tests:
+    """One run of pytest. `paths` are below `tests/`, with spaces between them; `without` are left out of
+    those. Tests of one file share a cluster, so they stay in one of the `processes` unless they are
+    `independent`."""
+
+    paths: str
+    without: str = ""
+    select: tuple[str, ...] = ()
+    processes: int = 1
+    independent: bool = False
+    environment: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Step:
+    """`commands` are for the shell, and run before `tests`. `needs`: what `scripts/test` provides first."""
+
+    name: str
+    summary: str
+    tests: tuple[Tests, ...] = ()
+    needs: tuple[str, ...] = ()
+    commands: tuple[str, ...] = ()
+
+
+_CORES = os.cpu_count() or 1
+#: For tests that wait much of their time.
+_WAITING = (3 * _CORES + 1) // 2
+_DOCKER = ("docker", "network")
+_BACKUPS = (*_DOCKER, "backups")
+_HOSTS = (*_BACKUPS, "hosts")
+_GUESTS = (*_HOSTS, "guests")
+
+
+def _spread(paths: str, *select: str, without: str = "", **environment: str) -> Tests:
+    return Tests(paths, without, select, _CORES, independent=True, environment=environment)
+
+
+def _machines(names: str) -> Tests:
+    """In one process, h9s is built and installed once for all of them."""
+    return Tests(" ".join(f"lab/machines/test_{name}.py" for name in names.split()))
+
+
+def _volumes(names: str, *select: str) -> Tests:
+    return Tests(" ".join(f"lab/volumes/test_{name}.py" for name in names.split()), select=select)
+
+
+def _cases(file: str, *names: str) -> str:
+    return " ".join(f"{file}::test_{name}" for name in names)
+
+
+#: These need neither root nor Docker.
+BASIC = (
+    Step("lint", "ruff's rules and format", commands=("ruff check .", "ruff format --check .")),
+    Step("contracts", "layers, and generated code", commands=("lint-imports", "scripts/proto --check")),
+    Step("types", "mypy --strict", commands=("mypy --strict --num-workers auto",)),
+    Step("unit", "unit tests", (_spread("unit", "-m", "not hypothesis"),)),
+    Step(
+        "sim-sample",
+        "a tenth of the simulated seeds, and whole clusters on a virtual clock",
+        (_spread("sim", without="sim/test_plans_come_true.py", H9S_SIM_SEEDS="30"),),
+    ),
+    Step(
+        "cluster",
+        "clusters of plain processes, which lose their leader",
+        (
+            Tests(
+                "e2e/test_process_cluster.py e2e/test_control_plane.py e2e/test_process_services.py",
+                processes=2,
+            ),
+        ),
+    ),
+)
+
+_STORED_STATE = (
+    "robustness/test_mixed_versions.py integration/kubelet/test_checkpoint.py"
+    " integration/kubelet/test_legacy_sandboxes.py"
+)
+_ACCESS = Step("access", "every call as every kind of caller", (_spread("integration/gateway/access"),))
+_FORMATS = Step(
+    "formats", "what released versions have stored", (Tests(_STORED_STATE, processes=2),), _DOCKER
+)
+_POWER_CUT = Step(
+    "power-cut",
+    "PostgreSQL through a power cut, on three guests",
+    (_volumes("write_through power_cut"),),
+    _GUESTS,
+)
+
+#: What CI runs after `BASIC`. A journey is a few tests of one or two areas, which share a cluster.
+GATE = (
+    _ACCESS,
+    _FORMATS,
+    Step(
+        "journey-page",
+        "sign in, run and change workloads, and lose the leader",
+        (
+            Tests(
+                " ".join(
+                    (
+                        "web/test_overview.py web/test_failover.py",
+                        _cases("web/test_run.py", "the_form_runs_an_image_and_never_overwrites_a_workload"),
+                        _cases(
+                            "web/test_actions.py",
+                            "a_deployment_is_changed_restarted_paused_rolled_back_and_scaled",
+                        ),
+                    )
+                )
+            ),
+        ),
+        ("browser",),
+    ),
+    Step(
+        "journey-backup",
+        "back up a namespace, and restore it",
+        (Tests(_cases("e2e/test_backups.py", "a_namespace_is_copied_replaced_and_brought_back")),),
+        _BACKUPS,
+    ),
+    Step(
+        "journey-kubectl",
+        "kubectl and Helm",
+        (
+            Tests(
+                " ".join(
+                    (
+                        _cases("kubernetes/kubectl/test_objects.py", "apply"),
+                        _cases("kubernetes/kubectl/test_running_pods.py", "logs", "exec", "port_forward"),
+                        _cases("kubernetes/test_helm.py", "install_upgrade_rollback_test_and_uninstall"),
+                    )
+                )
+            ),
+        ),
+        _DOCKER,
+    ),
+    Step(
+        "journey-docker",
+        "pods and Compose stacks on Docker",
+        (Tests("e2e/test_docker_cluster.py e2e/test_stack_volumes.py"),),
+        _DOCKER,
+    ),
+    Step(
+        "journey-network",
+        "Services, policies and an Ingress across four hosts",
+        (
+            Tests(
+                " ".join(
+                    (
+                        "lab/test_ingress.py lab/test_policies.py",
+                        _cases(
+                            "lab/test_reaching.py",
+                            "pods_behind_a_router_are_reached_by_address",
+                            "a_service_is_reached_by_name_from_every_pod",
+                            "a_service_is_reached_by_node_port_of_every_host",
+                        ),
+                    )
+                )
+            ),
+        ),
+        _DOCKER,
+    ),
+    Step(
+        "journey-upgrade",
+        "four installed machines, from the last release to this checkout",
+        (Tests("lab/machines/test_upgrade.py", select=("-k", "last_release")),),
+        _HOSTS,
+    ),
+    _POWER_CUT,
+)
+
+_POD_NETWORK = "integration/kubelet/network"
+_SNAPSHOTS = "integration/kubelet/snapshots"
+AREAS = (
+    _ACCESS,
+    _FORMATS,
+    Step("properties", "unit tests on generated examples", (_spread("unit", "-m", "hypothesis"),)),
+    Step("sim", "replicas, volumes and whole clusters on a virtual clock", (_spread("sim"),)),
+    Step(
+        "store",
+        "Raft, the store and its client, under faults",
+        (
+            _spread(
+                "robustness", without="robustness/test_mixed_versions.py robustness/test_real_processes.py"
+            ),
+            Tests("robustness/test_real_processes.py integration/raft integration/client", processes=2),
+        ),
+    ),
+    Step(
+        "api",
+        "apiserver and gateway",
+        (
+            Tests(
+                "integration/apiserver integration/gateway integration/test_bad_settings.py"
+                " integration/test_daemon.py integration/test_stream_server.py",
+                without="integration/gateway/access",
+                processes=_WAITING,
+            ),
+        ),
+    ),
+    Step(
+        "controllers",
+        "scheduler, controllers and howbectl",
+        (Tests("integration/controllers integration/cli e2e/test_process_jobs.py", processes=_WAITING),),
+    ),
+    Step(
+        "nodes",
+        "the howbelet, on Docker and on plain processes",
+        (
+            Tests("integration/kubelet", f"{_POD_NETWORK} {_SNAPSHOTS} {_STORED_STATE}", processes=_WAITING),
+            Tests("e2e/test_docker_cluster.py e2e/manifests", processes=2),
+        ),
+        _DOCKER,
+    ),
+    Step(
+        "local",
+        "clusters of `h9s up`, and the tour",
+        (
+            Tests(
+                "e2e/test_tour.py e2e/test_up_and_down.py e2e/test_installed.py integration/cluster",
+                processes=2,
+            ),
+        ),
+        _DOCKER,
+    ),
+    Step(
+        "kubernetes",
+        "kubectl, Helm, client libraries and operators",
+        (Tests("kubernetes", processes=2),),
+        _DOCKER,
+    ),
+    Step(
+        "compose",
+        "stacks, beside Docker Compose",
+        (Tests("e2e/test_compose_parity.py e2e/test_stack_volumes.py", processes=2),),
+        (*_DOCKER, "compose"),
+    ),
+    Step(
+        "ingress",
+        "Ingresses and their certificates",
+        (Tests("integration/ingress e2e/test_ingress.py", processes=_WAITING),),
+        _DOCKER,
+    ),
+    Step(
+        "network",
+        "pods, Services, DNS and policies across hosts",
+        (
+            Tests(f"integration/network integration/proxy {_POD_NETWORK}", processes=_WAITING),
+            Tests("integration/virtual_ip"),
+            Tests("lab", without="lab/machines lab/volumes"),
+        ),
+        _DOCKER,
+    ),
+    Step(
+        "backups",
+        "backups and volume snapshots",
+        (Tests(f"e2e/test_backups.py integration/backups {_SNAPSHOTS}", processes=2),),
+        _BACKUPS,
+    ),
+    Step("web", "the web page in Chromium", (Tests("web"),), ("browser",)),
+    Step(
+        "machines",
+        "installing and joining, and clusters of installed machines",
+        (Tests("integration/machine", processes=_WAITING), _machines("three_machines ways_in containers")),
+        _HOSTS,
+    ),
+    Step(
+        "hosts",
+        "one installed machine: pressure, and the programs around h9s",
+        (_machines("hosts pressure todays_programs"),),
+        _HOSTS,
+    ),
+    Step("upgrade", "upgrades from released versions", (_machines("upgrade adoption"),), _HOSTS),
+    _POWER_CUT,
+    Step("benchmarks", "the benchmarks run and report", (_spread("e2e/test_benchmarks.py"),), _DOCKER),
+)
+
+#: Of their files, these run only the tests that are marked as slow.
+SLOW_AREAS = (
+    Step(
+        "drbd", "what h9s assumes of DRBD, and block snapshots", (_volumes("drbd block_snapshots"),), _GUESTS
+    ),
+    Step("volume-faults", "PostgreSQL under one fault at a time", (_volumes("faults"),), _GUESTS),
+    Step("volume-chaos", "PostgreSQL under twenty faults in a row", (_volumes("random_faults"),), _GUESTS),
+    Step("volume-operations", "what people do to replicated volumes", (_volumes("operations"),), _GUESTS),
+    Step(
+        "volume-moves", "moves, snapshots and replaced machines", (_volumes("snapshots machines"),), _GUESTS
+    ),
+    Step(
+        "guests", "control groups v2 and the kernel's WireGuard", (_machines("guests pod_slices"),), _GUESTS
+    ),
+    Step("qemu", "NFS, modules and DRBD of Debian's kernel", (_volumes("debian_kernel"),), (*_HOSTS, "qemu")),
+    Step("firewalls", "ufw, firewalld and machines at other sites", (_machines("firewalls sites"),), _HOSTS),
+    Step(
+        "restore",
+        "whole clusters come back on other machines",
+        (_machines("backups replaced_server"),),
+        _HOSTS,
+    ),
+    Step(
+        "long-waits",
+        "single tests that wait for minutes, or need more programs",
+        (Tests("integration e2e", processes=2),),
+        _BACKUPS,
+    ),
+    Step(
+        "comparison", "all cases beside Kubernetes, and Traefik", (Tests("kubernetes", processes=2),), _DOCKER
+    ),
+    Step("fuzzing", "a minute for each parser", (_spread("robustness/fuzzing"),)),
+)
+
+#: The tests of `sim` and `store` with other seeds, for longer.
+SOAK = (
+    Step(
+        "soak-seeds",
+        "a thousand other seeds",
+        (_spread("sim/test_seeds.py sim/test_volumes.py", H9S_SIM_SEEDS="300..1299"),),
+    ),
+    Step(
+        "soak-clusters",
+        "two hundred other simulated clusters",
+        (_spread("sim/test_cluster_seeds.py", H9S_SIM_CLUSTER_SEEDS="5..204"),),
+    ),
+    Step(
+        "soak-faults",
+        "a hundred faults among real processes",
+        (Tests("robustness/test_real_processes.py", environment={"H9S_ROBUSTNESS_FAULTS": "100"}),),
+    ),
+)
+
+STEPS = {step.name: step for step in (*BASIC, *GATE, *AREAS, *SLOW_AREAS, *SOAK)}
+
+
+def is_within(path: str, places: str) -> bool:
+    """Return whether a path is one of these, or is below one."""
+    return any(f"{path}/".startswith(f"{place}/") for place in places.split())
+
+
+def runs_file(step: Step, file: str) -> bool:
+    """Return whether a step has tests of this file, which is below `tests/`."""
+    return any(is_within(file, each.paths) and not is_within(file, each.without) for each in step.tests)

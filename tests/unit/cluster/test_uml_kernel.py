@@ -1,0 +1,45 @@
+"""Which kernel the guests get."""
+
+import lzma
+from pathlib import Path
+
+import pytest
+
+from cluster.lab.bare import system
+from cluster.lab.guests import uml_kernel
+from cluster.lab.machines import MachineError
+
+OPTIONS = Path(uml_kernel.__file__).with_name("uml.config").read_text()
+
+
+@pytest.fixture
+def packed(tmp_path, monkeypatch) -> Path:
+    """Where the shared folder may have a kernel. A build only writes the word `built`."""
+    monkeypatch.setattr(system, "CACHE", tmp_path / "cache")
+    monkeypatch.setattr(uml_kernel, "_build", lambda folder: (folder / "linux").write_text("built"))
+    monkeypatch.setenv("H9S_SHARED", str(tmp_path))
+    (tmp_path / "uml").mkdir()
+    return tmp_path / "uml/linux.xz"
+
+
+def kernel_with(options: str) -> bytes:
+    return lzma.compress(f"#!/bin/sh\ncat <<'END'\n{options}END\n".encode())
+
+
+def test_a_shared_kernel_saves_the_build_until_somebody_asks_for_one(packed):
+    packed.write_bytes(kernel_with(OPTIONS))
+    assert uml_kernel.provide_kernel().read_text().startswith("#!")
+    assert uml_kernel.build_kernel() == uml_kernel.provide_kernel()
+
+
+@pytest.mark.parametrize("is_there", [False, True])
+def test_it_is_built_if_the_shared_one_is_absent_or_lacks_an_option(packed, is_there):
+    if is_there:
+        packed.write_bytes(kernel_with(OPTIONS.replace("CONFIG_BLK_DEV_DRBD=y\n", "")))
+    assert uml_kernel.provide_kernel().read_text() == "built"
+
+
+def test_a_damaged_shared_kernel_is_named(packed):
+    packed.write_bytes(kernel_with(OPTIONS)[:-20])
+    with pytest.raises(MachineError, match=r"cannot unpack .*linux\.xz"):
+        uml_kernel.provide_kernel()

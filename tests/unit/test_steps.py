@@ -1,0 +1,130 @@
+"""Every test has a step, and every file names the areas that `scripts/test --changed` runs for it."""
+
+from __future__ import annotations
+
+import configparser
+import re
+import subprocess
+
+import pytest
+
+from tests.conftest import ROOT
+from tests.steps.__main__ import UsageError, choose, command_of
+from tests.steps.changed import AREAS_OF, all_test_files, areas_of, touched_areas
+from tests.steps.table import AREAS, BASIC, GATE, SLOW_AREAS, SOAK, STEPS, is_within, runs_file
+
+TESTS = all_test_files()
+
+
+def names(steps) -> list[str]:
+    return [step.name for step in steps]
+
+
+@pytest.fixture(scope="module")
+def files() -> list[str]:
+    listing = ["git", "ls-files", "--cached", "--others", "--exclude-standard"]
+    done = subprocess.run(listing, cwd=ROOT, capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        pytest.skip(f"this copy is no checkout: {done.stderr}")
+    return [path for path in done.stdout.splitlines() if (ROOT / path).is_file()]
+
+
+def test_every_test_is_in_one_area_and_every_slow_test_in_one_slow_area():
+    # These share a folder with an area: they run other tests of it, or some of the same.
+    shared = {"unit", "sim-sample"}
+    usual = [step for step in (*BASIC, *AREAS) if step.name not in shared]
+    wrong = {}
+    for path in TESTS:
+        text, file = (ROOT / path).read_text(), path.removeprefix("tests/")
+        has_slow = path != "tests/unit/test_steps.py" and "mark.slow" in text
+        is_all_slow = re.search(r"^pytestmark = [^=]*?mark\.slow", text, re.MULTILINE)
+        for steps, is_needed in ((usual, not is_all_slow), (SLOW_AREAS, has_slow)):
+            found = names(step for step in steps if runs_file(step, file))
+            if is_needed and len(found) != 1:
+                wrong[path] = found
+    assert wrong == {}, "give each one step in tests/steps/table.py"
+
+
+def test_unit_and_properties_leave_out_no_unit_test():
+    selections = [STEPS[name].tests[0].select for name in ("unit", "properties")]
+    assert selections == [("-m", "not hypothesis"), ("-m", "hypothesis")]
+
+
+@pytest.mark.parametrize("name", STEPS)
+def test_a_step_names_only_tests_that_exist(name):
+    for each in STEPS[name].tests:
+        for path in (*each.paths.split(), *each.without.split()):
+            file, _, function = path.partition("::")
+            assert (ROOT / "tests" / file).exists()
+            assert not function or f"def {function}(" in (ROOT / "tests" / file).read_text()
+
+
+def test_every_file_names_its_areas(files):
+    unknown = [path for path in files if not path.startswith("tests/") and areas_of(path, TESTS) is None]
+    assert unknown == [], "add them to AREAS_OF in tests/steps/changed.py"
+
+
+def test_the_table_of_paths_names_only_what_exists_and_every_area(files):
+    assert [place for place in AREAS_OF if not any(is_within(path, place) for path in files)] == []
+    specific = [areas for place, areas in AREAS_OF.items() if areas != AREAS_OF["pyproject.toml"]]
+    assert set(" ".join(specific).split()) == set(names((*AREAS, *SLOW_AREAS, *SOAK)))
+
+
+@pytest.mark.parametrize(
+    ("path", "expected"),
+    [
+        ("docs/storage.md", ""),
+        ("h9s/gateway/web/main.js", "api web"),
+        ("h9s/restic/deleted_module.py", "backups restore"),
+        ("scripts/install", "machines upgrade"),
+        ("tests/lab/volumes/test_drbd.py", "drbd"),
+        ("tests/web/support.py", "web"),
+        ("tests/kubernetes/chart/values.yaml", "kubernetes comparison"),
+    ],
+)
+def test_a_change_touches_only_its_areas(path, expected):
+    assert names(touched_areas([path], TESTS)) == expected.split()
+
+
+@pytest.mark.parametrize("path", ["h9s/new_package/module.py", "tests/waiting.py", "pyproject.toml"])
+def test_what_is_unknown_or_serves_all_touches_all(path):
+    assert touched_areas([path], TESTS) == [*AREAS, *SLOW_AREAS, *SOAK]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        ("", BASIC),
+        ("--ci", (*BASIC, *GATE)),
+        ("--all", (*BASIC, *AREAS)),
+        ("--slow", (*SLOW_AREAS, *SOAK)),
+        ("slow soak", (*SLOW_AREAS, *SOAK)),
+        ("--all web lint web", (STEPS["web"], STEPS["lint"])),
+        ("robustness", (STEPS["formats"], STEPS["store"])),
+    ],
+)
+def test_arguments_choose_the_steps(arguments, expected):
+    assert names(choose(arguments.split())) == names(expected)
+
+
+@pytest.mark.parametrize("slow", [[], ["--slow"]])
+def test_slow_areas_of_a_change_run_if_asked_for_and_are_named_otherwise(slow, monkeypatch, capsys):
+    monkeypatch.setattr("tests.steps.__main__.changed_files", {"old": ["h9s/restic/program.py"]}.get)
+    assert names(choose(["--changed", "old", *slow])) == [*names(BASIC), "backups", *["restore"] * len(slow)]
+    assert capsys.readouterr().err == ("" if slow else "--slow would add these areas: restore\n")
+
+
+@pytest.mark.parametrize("arguments", ["--cl", "untis", "--changed no-such-branch", "--changed main web"])
+def test_wrong_arguments_are_refused(arguments):
+    with pytest.raises(UsageError):
+        choose(arguments.split())
+
+
+def test_only_slow_areas_run_slow_tests():
+    assert names(step for step in STEPS.values() if "--slow" in command_of(step)) == names(SLOW_AREAS)
+
+
+def test_tox_has_the_steps_of_all():
+    tox = configparser.ConfigParser()
+    tox.read(ROOT / "tox.ini")
+    assert tox["tox"]["env_list"].split() == names(choose(["--all"]))
