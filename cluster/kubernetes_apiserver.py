@@ -19,13 +19,14 @@ from typing import Any
 import aiohttp
 
 from cluster.shared import shared_folder
+from cluster.slowness import scaled
 from h9s.clock import system_random
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import UnavailableError, UsageError
 from h9s.files.yaml_files import read_yaml
 from h9s.local.ports import find_base_port
 
-_START_SECONDS = 180.0
+_START_SECONDS = scaled(180)
 _START_SCRIPT = "start-apiserver-1.34"
 APISERVER_PACKAGES = {"etcd": "etcd-server", "curl": "curl", "openssl": "openssl"}
 

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from cluster.images.published import BUSYBOX, own_name
 from cluster.images.self_hosted import POSTGRES
+from cluster.lab.bare.four_machines import join_commands
 from cluster.lab.bare.installation import install_everywhere
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.lifecycle import start_bare_laboratory
@@ -136,9 +137,7 @@ def _install_servers(cluster: VolumeCluster) -> None:
 
 def _found(cluster: VolumeCluster, name: str, options: str = "") -> tuple[str, str]:
     """Make a machine the first server; return the commands with which servers and workers join."""
-    said = _run_and_sync(cluster, name, f"h9s server --install {options}")
-    as_server, as_worker = (line.strip() for line in said.splitlines() if line.startswith("  echo "))
-    return as_server, as_worker
+    return join_commands(_run_and_sync(cluster, name, f"h9s server --install {options}"))
 
 
 def _join(cluster: VolumeCluster, commands: Mapping[str, str]) -> None:

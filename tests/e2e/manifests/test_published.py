@@ -14,6 +14,7 @@ import pytest
 import pytest_asyncio
 
 from cluster.images.published import TEST_IMAGES, with_own_names
+from cluster.slowness import scaled
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.core_pb2 import Namespace
 from h9s._pb.meta_pb2 import ObjectMeta
@@ -36,7 +37,7 @@ pytestmark = [
 ]
 
 #: Three pods one after the other, each ready for ten seconds first, on a busy machine.
-TIMEOUT = 240.0
+TIMEOUT = scaled(240)
 _AT_A_TIME = 4
 
 

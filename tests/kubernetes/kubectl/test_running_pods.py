@@ -9,7 +9,7 @@ import pytest
 
 from tests.kubernetes.kubectl.cases import case
 from tests.kubernetes.kubectl.manifests import RUNNING, pod
-from tests.waiting import block_until
+from tests.waiting import TIMEOUT_SECONDS, block_until
 
 pytestmark = pytest.mark.usefixtures("running")
 
@@ -24,7 +24,7 @@ def running_pod(kubectl):
 def fetch(output, path):
     """GET from the local port that kubectl says it listens on."""
     port = block_until(lambda: re.search(r"127\.0\.0\.1:(\d+)\s", output()))[1]
-    with closing(http.client.HTTPConnection("127.0.0.1", int(port), timeout=60)) as connection:
+    with closing(http.client.HTTPConnection("127.0.0.1", int(port), timeout=TIMEOUT_SECONDS)) as connection:
         connection.request("GET", path)
         return connection.getresponse().read().decode()
 

@@ -15,6 +15,7 @@ from pathlib import Path
 import docker
 
 from cluster.images.published import own_name
+from cluster.slowness import scaled
 from h9s.host.images.archive import write_root_archive
 from h9s.host.images.busybox import find_busybox
 from h9s.host.images.debian import debian_packages
@@ -64,7 +65,7 @@ _LABEL = "h9s.packages"
 def ensure_image() -> None:
     """Build the image if it is missing, or was built from something else."""
     label = f"{_LABEL}={tools.digest(Path(__file__), Path(tools.__file__), PYTHON_PINS, NODE_PINS)}"
-    with open_engine(timeout=300) as engine:
+    with open_engine(timeout=round(scaled(300))) as engine:
         if engine.images.list(IMAGE, filters={"label": label}):
             return
         repository = own_name("operators-base")

@@ -24,7 +24,7 @@ from tests.kubernetes import tools
 from tests.lab.machines import notes
 from tests.lab.machines.extensions import use_custom_kind_with_a_pods_token
 from tests.lab.machines.support import installed_laboratory, print_journals
-from tests.waiting import TIMEOUT_SECONDS, block_until
+from tests.waiting import TIMEOUT_SECONDS, block_until, expiring
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
@@ -208,7 +208,7 @@ class Site:
         is_over = threading.Event()
 
         def note():
-            while not is_over.wait(0.3):
+            while not is_over.wait(expiring(0.3)):
                 for host in (*OLD, *NEW):
                     # Processes and hosts end at any moment.
                     with suppress(OSError, MachineError):
