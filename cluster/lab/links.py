@@ -93,8 +93,12 @@ def connect_host(host: Host, switch: Machine, machine: Machine) -> None:
 
 def silence_host(host: Host, switch: Machine) -> None:
     """Take a host off its bridge, if it is there. Nothing passes any more, but its link stays up."""
-    if switch.path(f"/sys/class/net/{host.name}").exists():
+    try:
         switch.run(["ip", "link", "set", host.name, "nomaster"])
+    except MachineError:
+        # The port goes with its host, which may be shutting down just now.
+        if f" {host.name}@" in switch.run(["ip", "-oneline", "link"]):
+            raise
 
 
 def disconnect_host(host: Host, switch: Machine) -> None:
