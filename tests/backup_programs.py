@@ -25,7 +25,7 @@ def system_program(name: str) -> Path:
 def _find(name: str, folders: str, origin: str) -> Path:
     if found := shutil.which(name, path=folders):
         return Path(found)
-    reason = f"needs {name} from {origin}: scripts/test --all installs it"
+    reason = f"needs {name} from {origin}: scripts/test backups installs it"
     if os.environ.get("CI") == "true":
         pytest.fail(reason, pytrace=False)
     pytest.skip(reason)
