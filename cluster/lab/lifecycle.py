@@ -28,6 +28,7 @@ from cluster.lab.settings import GUEST_MEMORY_MIB, LabSettings, load_lab_setting
 from cluster.lab.topology import MAX_LABORATORIES, Topology
 from cluster.slowness import scaled
 from h9s.client.client import Client
+from h9s.client.retry import DEFAULT_POLICY, RetryPolicy
 from h9s.clock import SystemClock, system_random
 from h9s.concurrency.waiting import wait_until
 from h9s.config import ClientConfig
@@ -87,8 +88,13 @@ class LabOptions:
 
 def open_lab_client(lab: Laboratory, *, name: str = "lab") -> Client:
     """Open a client with the administrator's certificate, on this machine."""
-    config = ClientConfig.load(lab.layout.admin_config)
-    return Client(config, clock=SystemClock(), rng=system_random(), name=name)
+    return open_patient_client(lab.layout.admin_config, name=name)
+
+
+def open_patient_client(config: Path, *, name: str) -> Client:
+    """Open a client that tries a call for longer on a slow machine. Its other timers are the usual."""
+    retry = RetryPolicy(deadline=scaled(DEFAULT_POLICY.deadline))
+    return Client(ClientConfig.load(config), clock=SystemClock(), rng=system_random(), name=name, retry=retry)
 
 
 async def start_laboratory(

@@ -11,15 +11,15 @@ from zipfile import ZIP_DEFLATED, ZipFile
 from cluster.failover.writer import Writer
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.wheels import HOSTS_WHEELS
+from cluster.lab.lifecycle import open_patient_client
 from cluster.slowness import scaled
 from h9s import __version__
 from h9s._pb import core_pb2
 from h9s.api import conditions
 from h9s.api.components import READY
 from h9s.client.client import Client
-from h9s.clock import SystemClock, system_random
+from h9s.clock import SystemClock
 from h9s.concurrency.waiting import wait_until
-from h9s.config import ClientConfig
 
 SERVERS = ("h1", "h2", "h3")
 WORKER = "h4"
@@ -54,7 +54,7 @@ def open_client(lab: BareLaboratory) -> Client:
     """Open one on this machine, with the administrator's configuration from the first server."""
     path = lab.layout.state_dir / "laptop.yaml"
     path.write_text(lab.run(SERVERS[0], "cat", "/etc/h9s/howbectl.yaml"))
-    return Client(ClientConfig.load(path), clock=SystemClock(), rng=system_random(), name="laptop")
+    return open_patient_client(path, name="laptop")
 
 
 def new_writer(client: Client) -> Writer:

@@ -23,13 +23,16 @@ from cluster.lab.bare.lifecycle import start_bare_laboratory
 from cluster.lab.bare.system import cached
 from cluster.lab.engines import copy_images, create_engine_data, new_image_cache
 from cluster.lab.guests.uml import UmlGuest
-from cluster.lab.lifecycle import LabOptions, remove_abandoned_laboratories, remove_laboratory
+from cluster.lab.lifecycle import (
+    LabOptions,
+    open_patient_client,
+    remove_abandoned_laboratories,
+    remove_laboratory,
+)
 from cluster.lab.machines import MachineError
 from cluster.slowness import scaled
 from h9s.client.client import Client
-from h9s.clock import SystemClock, system_random
 from h9s.concurrency.waiting import becomes_true, wait_until
-from h9s.config import ClientConfig
 from h9s.errors import H9sError
 from h9s.host.images.engine import ensure_images
 from h9s.programs.progress import NoProgress
@@ -55,8 +58,7 @@ class VolumeCluster:
 
     def open_client(self) -> Client:
         """Open a client with the administrator's certificate, on this machine."""
-        config = ClientConfig.load(self.lab.layout.admin_config)
-        return Client(config, clock=SystemClock(), rng=system_random(), name="lab")
+        return open_patient_client(self.lab.layout.admin_config, name="lab")
 
     def howbectl(self, *words: str, text: str = "") -> str:
         """Run howbectl on `CLIENT`, with `text` on its standard input; return its output."""

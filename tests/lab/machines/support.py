@@ -58,4 +58,5 @@ async def require_all_stored(client: Client, writer: Writer) -> None:
     stored = tuple(StoredObject(each.metadata.name, each.spec.holder_identity, 0) for each in leases)
     verdict = judge(Evidence(acknowledged=tuple(writer.acknowledged), stored=stored))
     assert verdict.writes > 100
-    assert (verdict.lost, verdict.done_twice, writer.unanswered) == (0, 0, [])
+    assert (verdict.lost, verdict.done_twice) == (0, 0), verdict
+    assert not writer.unanswered, writer.unanswered

@@ -138,9 +138,11 @@ def test_it_has_unsynced_writes_and_no_later_ones(primary):
         assert primary.answer("fail") == "OSError: the reader has failed"
 
 
-def test_flushes_reach_the_disk_as_before(primary):
+def test_each_synced_write_flushes_the_machines_disk_as_before(primary):
+    """The volume itself sends no flushes: its copy writes through."""
+
     def flushes() -> int:
-        count = f"cat /sys/block/$(basename $(losetup -nO NAME -j {primary.volume.file()}))/stat"
+        count = f"cat /sys/dev/block/$(stat -c %Hd:%Ld {primary.volume.file()})/stat"
         write = "dd if=/dev/zero of=$live/synced bs=4k count=50 oflag=sync"
         before, after = (
             int(each.split()[15]) for each in primary.run(f"{count}; {write}; {count}").split("\n")
@@ -153,7 +155,7 @@ def test_flushes_reach_the_disk_as_before(primary):
     primary.do("leave")
     print("flushes", usual, meanwhile)
     assert usual >= 50
-    assert meanwhile == pytest.approx(usual, rel=0.1)
+    assert meanwhile >= 50
 
 
 def test_a_lack_of_room_fails_only_the_snapshot(primary, volume):
