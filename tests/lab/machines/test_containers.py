@@ -13,6 +13,7 @@ from cluster.failover.verdict import Verdict, judge
 from cluster.failover.writer import Writer
 from cluster.lab.bare.four_machines import await_writes
 from cluster.lab.bare.laboratory import BareLaboratory
+from cluster.lab.lifecycle import open_patient_client
 from cluster.lab.machines import MachineError
 from cluster.slowness import scaled
 from h9s import __version__
@@ -20,8 +21,7 @@ from h9s._pb import coordination_pb2, core_pb2
 from h9s.api import conditions
 from h9s.api.components import READY
 from h9s.client.client import Client
-from h9s.clock import SystemClock, system_random
-from h9s.config import ClientConfig
+from h9s.clock import SystemClock
 from tests.conftest import ROOT
 from tests.e2e.support import until
 from tests.lab.machines.rest_api import nodes_seen_on
@@ -62,7 +62,7 @@ async def open_client(lab: BareLaboratory) -> Client:
         return ""
 
     await until(missing, "the first server")
-    return Client(ClientConfig.load(path), clock=SystemClock(), rng=system_random(), name="test")
+    return open_patient_client(path, name="test")
 
 
 async def missing_machines(client: Client) -> str:
