@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Literal
 
 import docker
 from docker.errors import APIError
@@ -17,6 +17,8 @@ from docker.types import RestartPolicy, ServiceMode, UpdateConfig
 
 from h9s.clock import SystemClock, system_random
 from h9s.errors import UnavailableError, UsageError
+
+_Order = Literal["stop-first", "start-first"]
 
 COMMAND = ["sleep", "100000"]
 #: The variables of a dockerd that runs Swarm's tasks. Without this one, each task first tries to pull its
@@ -82,7 +84,7 @@ def swarm(image: str, count: int) -> Timings:
         client.close()
 
 
-def _run_service(client: docker.DockerClient, image: str, count: int, *, orders: Sequence[str]) -> Timings:
+def _run_service(client: docker.DockerClient, image: str, count: int, *, orders: Sequence[_Order]) -> Timings:
     """Create a service, update it once in each of the orders, and remove it."""
     name = f"h9s-benchmark-{system_random().getrandbits(32):08x}"
     label = f"com.docker.swarm.service.name={name}"
@@ -115,7 +117,7 @@ def _run_service(client: docker.DockerClient, image: str, count: int, *, orders:
     return Timings(start, min(updates, default=None), _CLOCK.monotonic() - begin)
 
 
-def _update(client: docker.DockerClient, service: Service, label: str, order: str) -> float:
+def _update(client: docker.DockerClient, service: Service, label: str, order: _Order) -> float:
     """Return the seconds until the new containers run and the old ones have ended, as it is for h9s."""
     old = _running(service)
     begin = _CLOCK.monotonic()

@@ -7,12 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from cluster.lab.bare.four_machines import provide_version
 from cluster.lab.bare.installation import copy_installation
 from cluster.lab.bare.volume_cluster import SERVER
 from cluster.lab.machines import MachineError, pipe_through
 from h9s import __version__
 from h9s.api import replication
-from tests.lab.machines.test_upgrade import NEW_VERSION, provide_version
+from tests.lab.machines.test_upgrade import NEW_VERSION
 from tests.lab.volumes.support import FOLDER, Volume, cut_off, eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]

@@ -13,7 +13,7 @@ OPTIONS = Path(uml_kernel.__file__).with_name("uml.config").read_text()
 
 
 @pytest.fixture
-def packed(tmp_path, monkeypatch) -> Path:
+def packed(tmp_path: Path, monkeypatch) -> Path:
     """Where the shared folder may have a kernel. A build only writes the word `built`."""
     monkeypatch.setattr(system, "CACHE", tmp_path / "cache")
     monkeypatch.setattr(uml_kernel, "_build", lambda folder: (folder / "linux").write_text("built"))
