@@ -16,7 +16,7 @@ from h9s.errors import UsageError
 
 #: If it is set, nothing is measured. Otherwise the result goes there, for the processes that this one starts.
 VARIABLE = "H9S_TEST_SLOWNESS"
-#: How long `_work` takes on a machine for which the time-outs are written. A Xeon at 2 GHz needs twice that.
+#: How long `_work` takes on a machine for which the time-outs are written.
 _USUAL_SECONDS = 0.028
 _ROUNDS = 5
 

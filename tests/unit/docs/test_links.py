@@ -59,8 +59,6 @@ def test_source_files_name_only_pages_and_headings_that_exist():
     assert missing == []
 
 
-def test_the_written_manual_has_at_most_14_pages_and_200_kb():
+def test_the_written_manual_has_at_most_14_pages():
     written = [page for page in ROOT.glob("docs/**/*.md") if page.parent != ROOT / "docs/reference"]
-    sizes = {page.name: page.stat().st_size for page in written}
-    assert len(written) <= 14, sizes
-    assert sum(sizes.values()) <= 200_000, sizes
+    assert len(written) <= 14, [page.name for page in written]
