@@ -77,7 +77,7 @@ def run_test_script(
     environment = {"PATH": "/usr/bin:/bin", "HOME": "/home/user", "H9S_PYTHON": str(tools / "python")}
     done = subprocess.run(
         [scripts / "test", *arguments],
-        env=environment | {"FAILING": failing},
+        env=environment | {"FAILING": failing, "TMPDIR": str(folder)},
         capture_output=True,
         text=True,
         check=False,
