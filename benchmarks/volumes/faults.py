@@ -114,7 +114,10 @@ class _Trial:
         """When Docker saw this of the container, by this machine's clock. A status has only whole seconds."""
         node, container = pod.spec.node_name, pod.status.container_statuses[0].container_id.split("/")[-1]
         options = f"-f container={container} -f event={event} --format '{{{{.TimeNano}}}}'"
-        nanoseconds = int(self.cluster.shell(node, f"docker events --since 1 --until 0s {options}"))
+        # Docker would round `--until 0s` down to a whole second, and miss the latest events.
+        nanoseconds = int(
+            self.cluster.shell(node, f"docker events --since 1 --until $(date +%s.%N) {options}")
+        )
         ask = self.cluster.lab.command(node, ["sh", "-c", "date +%s.%N;" * 5])
         with subprocess.Popen(ask, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as clock:
             return nanoseconds / 1e9 + min(_CLOCK.monotonic() - float(line) for line in clock.stdout or ())
