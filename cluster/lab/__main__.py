@@ -95,7 +95,7 @@ def up(
 @main.command()
 def kernel() -> None:
     """Build the guests' User Mode Linux from Debian's source package, unless that is cached, and print its
-    path. A build takes 23 minutes of processor time."""
+    path. A build takes 25 minutes of processor time."""
     require_root()
     click.echo(build_kernel())
 

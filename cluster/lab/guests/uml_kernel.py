@@ -32,7 +32,7 @@ def provide_kernel() -> Path:
 
 
 def build_kernel() -> Path:
-    """Return a kernel that was built on this machine, now or earlier. A build takes 23 minutes of processor
+    """Return a kernel that was built on this machine, now or earlier. A build takes 25 minutes of processor
     time. Raises MachineError."""
     return cached("uml-kernel", _options(), _build) / _KERNEL
 
