@@ -40,7 +40,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         own = item.get_closest_marker("timeout")
         seconds = own.args[0] if own else config.getoption("timeout") or config.getini("timeout")
-        item.add_marker(pytest.mark.timeout(scaled(float(seconds))), append=False)
+        options = own.kwargs if own else {}
+        item.add_marker(pytest.mark.timeout(scaled(float(seconds)), **options), append=False)
     slow = [item for item in items if item.get_closest_marker("slow")]
     if slow and not config.getoption("slow"):
         config.hook.pytest_deselected(items=slow)

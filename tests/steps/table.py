@@ -77,10 +77,9 @@ BASIC = (
         "cluster",
         "clusters of plain processes, which lose their leader",
         (
-            Tests(
-                "e2e/test_process_cluster.py e2e/test_control_plane.py e2e/test_process_services.py",
-                processes=2,
-            ),
+            # It shows that a failover makes no node NotReady, so no other cluster may starve it.
+            Tests("e2e/test_process_cluster.py"),
+            Tests("e2e/test_control_plane.py e2e/test_process_services.py", processes=2),
         ),
     ),
 )

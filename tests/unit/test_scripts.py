@@ -94,7 +94,7 @@ def test_without_arguments_tests_have_no_root_no_engine_and_another_home(tmp_pat
     assert list(verdicts) == [step.name for step in BASIC]
     assert not [call for call in calls if "provide_" in call or " -m cluster." in call]
     tests = [call.split() for call in calls if " -m pytest " in call]
-    assert len(tests) == 3
+    assert len(tests) == 4
     for user, home, engine, *_ in tests:
         assert user != "0"
         assert home != "/home/user"

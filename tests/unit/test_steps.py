@@ -30,7 +30,7 @@ def files() -> list[str]:
 
 
 def test_every_test_is_in_one_area_and_every_slow_test_in_one_slow_area():
-    # These share a folder with an area: they run other tests of it, or some of the same.
+    # `unit` has the files of the area `properties`, and `sim-sample` those of `sim`.
     shared = {"unit", "sim-sample"}
     usual = [step for step in (*BASIC, *AREAS) if step.name not in shared]
     wrong = {}

@@ -15,7 +15,7 @@ from tests.web.support import TIMEOUT_MS, check_accessibility
 PODS_PER_DRAW = 5
 DRAWS = 6
 #: A draw needs a fraction of this processor time, unless it does work for each row that is not shown.
-COSTLY_DRAW_MS = scaled(150)
+COSTLY_DRAW_MS = scaled(50)
 #: Resolves after the frame that shows the revision.
 DRAWN = """async ([revision, ms]) => {
   const { cluster } = await import("./cluster/state.js");

@@ -26,7 +26,7 @@ WORKER = "h4"
 #: The node port of the application.
 PORT = 30080
 _TIMEOUT_SECONDS = scaled(150)
-#: If one of two pods is lost and still gets requests, so many succeed in a row once in 1,000 times.
+#: While half of the requests still go to a lost pod, the chance of this many answers in a row is 1 in 1,000.
 _ANSWERS_IN_A_ROW = 10
 
 

@@ -37,7 +37,8 @@ from h9s.errors import H9sError
 from h9s.host.images.engine import ensure_images
 from h9s.programs.progress import NoProgress
 
-#: The only host that is no guest. Commands and clients run there. Unless the guests are, it is the server.
+#: The only host that is no guest. Commands and clients run there. It is also the server of a cluster
+#: whose guests are only workers.
 CLIENT = SERVER = "h1"
 #: How long anything may take in a guest, in seconds.
 TIMEOUT = scaled(300)

@@ -25,7 +25,7 @@ _KERNEL_OPTIONS = (
     # Without it, each system call goes through ptrace.
     "seccomp=on",
     *("con=null", "con0=null,fd:2", "noreboot", "uml_dir=/dev/shm", "lab_disks=ubd", "lab_links=vec"),
-    # Its rings are memory that this kernel maps wrongly: it reports "Bad page map" for the howbelet.
+    # With io_uring, this kernel reports "Bad page map" for the howbelet.
     "sysctl.kernel.io_uring_disabled=2",
 )
 
@@ -35,7 +35,7 @@ class UmlGuest(Guest):
 
     @staticmethod
     def provide_system() -> Path:
-        """The kernel has a folder of its own."""
+        """The kernel is not in this folder: `provide_kernel` returns it."""
         recipe = (provide_system().name, str(provide_kernel()), *_BUILT_IN, INIT.read_text())
         return cached("uml", recipe, _build)
 

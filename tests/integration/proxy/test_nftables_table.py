@@ -195,4 +195,4 @@ def test_with_a_thousand_services_a_change_costs_a_fraction_of_the_whole_table(n
 
     first, change = namespace.call(lambda: asyncio.run(measure()))
     assert first <= scaled(10)
-    assert change <= first / 10
+    assert change <= min(first / 10, scaled(0.05))

@@ -386,7 +386,7 @@ def test_with_many_pods_a_change_costs_a_fraction_of_the_whole_table(alone):
 
     first, change = alone.call(lambda: asyncio.run(measure()))
     assert first <= scaled(10)
-    assert change <= first / 10
+    assert change <= min(first / 10, scaled(0.05))
 
 
 @pytest.mark.parametrize("as_a_whole", [False, True])

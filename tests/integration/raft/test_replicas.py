@@ -28,7 +28,6 @@ from tests.stream_server import held
 from tests.waiting import TIMEOUT_SECONDS, until
 
 NAMES = ("r1", "r2", "r3")
-#: It only ends what hangs.
 
 
 class Replicas:

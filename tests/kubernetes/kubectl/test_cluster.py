@@ -10,7 +10,7 @@ from h9s import pki
 from h9s.api.certificate_requests import CLIENT_SIGNER
 from tests.kubernetes.kubectl.cases import case
 from tests.kubernetes.kubectl.manifests import config_map, manifest, pod
-from tests.waiting import block_until
+from tests.waiting import TIMEOUT_SECONDS, block_until
 
 
 @contextmanager
@@ -42,7 +42,7 @@ def test_uncordon(kubectl):
 def test_drain(kubectl):
     kubectl("create -f -", pod())
     kubectl(f"label pod web drained={kubectl.namespace}")
-    kubectl("wait pod web --for=condition=Ready --timeout=120s")
+    kubectl(f"wait pod web --for=condition=Ready --timeout={TIMEOUT_SECONDS:.0f}s")
     kubectl("create pdb web --selector=app=web --min-available=1")
     node = kubectl.field("pod web", ".spec.nodeName")
     drain = (
@@ -53,7 +53,9 @@ def test_drain(kubectl):
         with kubectl.background(f"{drain} --force") as output:
             block_until(lambda: "disruption budget" in output())
         kubectl("delete pdb web")
-        assert "pod/web evicted" in kubectl(f"{drain} --force --grace-period=1 --timeout=120s")
+        assert "pod/web evicted" in kubectl(
+            f"{drain} --force --grace-period=1 --timeout={TIMEOUT_SECONDS:.0f}s"
+        )
         assert (kubectl.names("pods"), kubectl.field(f"node {node}", ".spec.unschedulable")) == ([], "true")
 
 

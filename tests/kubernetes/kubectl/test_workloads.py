@@ -4,7 +4,7 @@ import re
 
 from tests.kubernetes.kubectl.cases import case
 from tests.kubernetes.kubectl.manifests import IMAGE, config_map, deployment, manifest, pod, template
-from tests.waiting import block_until
+from tests.waiting import TIMEOUT_SECONDS, block_until
 
 
 @case("run")
@@ -52,7 +52,7 @@ def test_rollout(kubectl):
     for target in ("daemonset/web", "statefulset/web", "deployment/web"):
         kubectl(f"rollout status {target}")
         kubectl(f"set image {target} main=other:2")
-        kubectl(f"rollout status {target} --timeout=120s")
+        kubectl(f"rollout status {target} --timeout={TIMEOUT_SECONDS:.0f}s")
         assert "other:2" in kubectl(f"rollout history {target} --revision=2")
         kubectl(f"rollout undo {target} --to-revision=1")
         kubectl(f"rollout status {target}")
@@ -101,20 +101,20 @@ def test_expose(kubectl):
 @case("wait")
 def test_wait(kubectl):
     kubectl("create -f -", pod())
-    kubectl("wait pod -l app=web --for=condition=Ready --timeout=120s")
+    kubectl(f"wait pod -l app=web --for=condition=Ready --timeout={TIMEOUT_SECONDS:.0f}s")
     assert kubectl.field("pod web", ".status.phase") == "Running"
     assert re.search("timed out|deadline", kubectl.fails("wait pod web --for=condition=Never --timeout=1s"))
     if kubectl.is_new:
         kubectl("wait pod web --for=jsonpath={.status.phase}=Running")
         kubectl("delete pod web --wait=false")
-        kubectl("wait pod web --for=delete --timeout=120s")
+        kubectl(f"wait pod web --for=delete --timeout={TIMEOUT_SECONDS:.0f}s")
         assert kubectl.names("pods") == []
 
 
 @case("attach")
 def test_attach(kubectl):
     kubectl("create -f -", pod(command=["sh", "-c", "read a; echo got $a"], stdin=True, stdinOnce=True))
-    kubectl("wait pod web --for=condition=Ready --timeout=120s")
+    kubectl(f"wait pod web --for=condition=Ready --timeout={TIMEOUT_SECONDS:.0f}s")
     assert "got this" in kubectl("attach web -c main -i", "this\n")
 
 
@@ -126,7 +126,7 @@ def test_debug(kubectl):
     kubectl(f"debug web --copy-to=copy --image={IMAGE} -c look -- echo copied")
     block_until(lambda: "copied" in kubectl.run("logs copy -c look").stdout)
     if kubectl.is_new:
-        kubectl("wait pod web --for=condition=Ready --timeout=120s")
+        kubectl(f"wait pod web --for=condition=Ready --timeout={TIMEOUT_SECONDS:.0f}s")
         kubectl(f"debug web -i -c shell --image={IMAGE} --target=main --profile=baseline -- sh", "ps; exit\n")
         # Without stdinOnce, the end of the input detaches kubectl, perhaps before the output comes.
         block_until(lambda: "httpd" in kubectl("logs web -c shell"))

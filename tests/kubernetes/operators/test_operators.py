@@ -17,7 +17,7 @@ from tests.kubernetes.faults import Faults
 from tests.kubernetes.operators.charts import dask_chart, pepr_chart
 from tests.kubernetes.operators.image import IMAGE, ensure_image
 from tests.kubernetes.programs import Kubectl, Program
-from tests.waiting import block_until
+from tests.waiting import TIMEOUT_SECONDS, block_until
 
 # Pods have DNS names and Services on low ports only if root starts the cluster.
 pytestmark = pytest.mark.lab
@@ -173,7 +173,10 @@ def print_state(kubectl):
 
 def wait(kubectl, target, *conditions):
     """Watches. Starting kubectl again and again would take the processors from the pods."""
-    kubectl(f"wait {target} --timeout=140s " + shlex.join(f"--for={each}" for each in conditions))
+    kubectl(
+        f"wait {target} --timeout={TIMEOUT_SECONDS:.0f}s "
+        + shlex.join(f"--for={each}" for each in conditions)
+    )
 
 
 def password(name, **spec):

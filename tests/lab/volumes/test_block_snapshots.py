@@ -138,7 +138,7 @@ def test_it_has_unsynced_writes_and_no_later_ones(primary):
         assert primary.answer("fail") == "OSError: the reader has failed"
 
 
-def test_each_synced_write_flushes_the_machines_disk_as_before(primary):
+def test_each_synced_write_flushes_the_machines_disk_also_during_a_snapshot(primary):
     """The volume itself sends no flushes: its copy writes through."""
 
     def flushes() -> int:
