@@ -18,10 +18,6 @@ class Firewall(Enum):
 def enable_firewall(lab: BareLaboratory, name: str, firewall: Firewall, *, ports: Iterable[str] = ()) -> None:
     """Let only these ports in, such as "7400/tcp", also after a restart. Raises MachineError."""
     if firewall is Firewall.UFW:
-        if lab.topology.host(name).guest and not lab.settings.qemu:
-            # User Mode Linux lacks what ufw's rules for logging and for IPv6 need.
-            lab.run(name, "sed", "-i", "s/^IPV6=.*/IPV6=no/", "/etc/default/ufw")
-            lab.run(name, "ufw", "logging", "off")
         for port in ports:
             lab.run(name, "ufw", "allow", port)
         lab.run(name, "ufw", "--force", "enable")

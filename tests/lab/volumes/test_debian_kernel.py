@@ -1,4 +1,4 @@
-"""What needs Debian's own kernel: NFS and modules. And a power cut on its DRBD, with very slow machines."""
+"""What needs Debian's own kernel: NFS, modules and ufw. And a power cut on its DRBD, with slow machines."""
 
 from __future__ import annotations
 
@@ -6,11 +6,13 @@ import asyncio
 
 import pytest
 
+from cluster.lab.bare.firewalls import Firewall, enable_firewall
 from cluster.lab.bare.volume_cluster import TIMEOUT
 from tests.e2e.support import until
 from tests.lab.machines.test_guests import create_pod, end_of
 from tests.lab.volumes.support import WAIT_LIMIT
 from tests.lab.volumes.test_block_snapshots import Primary, install_remote, new_volume
+from tests.lab.volumes.test_operations import connect_through_wireguard_and_back
 from tests.lab.volumes.test_power_cut import cut_the_power_of_postgres
 from tests.lab.volumes.test_snapshots import MANIFEST, await_output
 from tests.waiting import block_until
@@ -86,3 +88,11 @@ def test_a_kernel_without_the_module_is_named(cluster):
 
 def test_postgres_moves_with_all_its_commits_and_its_machine_catches_up(cluster):
     cut_the_power_of_postgres(cluster, as_leader=False)
+
+
+def test_copies_connect_through_a_firewall_and_through_wireguard(cluster):
+    """It stands last, because the firewall stays on."""
+    volume = new_volume(cluster, 1, 32)
+    for name in cluster.guests:
+        enable_firewall(cluster.lab, name, Firewall.UFW, ports=["22/tcp"])
+    connect_through_wireguard_and_back(cluster, volume)

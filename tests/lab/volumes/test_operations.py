@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.lab.bare.firewalls import Firewall, disable_firewall, enable_firewall
 from cluster.lab.bare.volume_cluster import SERVER, VolumeCluster
 from cluster.lab.machines import MachineError
 from h9s.api import replication
@@ -228,7 +227,9 @@ def test_a_stale_copy_starts_only_when_a_person_promotes_it(cluster, volume, nod
     assert volume.await_replicated() == (second, first)
 
 
-def test_copies_connect_through_a_firewall_and_through_wireguard(cluster, volume, nodes):
+def connect_through_wireguard_and_back(cluster: VolumeCluster, volume: Volume) -> None:
+    nodes = volume.await_replicated()
+
     def choose(transport: str) -> None:
         before = {each.address for each in volume.record().status.copies}
         patch = f'{{"spec": {{"transport": "{transport}"}}}}'
@@ -243,17 +244,16 @@ def test_copies_connect_through_a_firewall_and_through_wireguard(cluster, volume
         )
         volume.await_replicated()
 
-    for name in nodes:
-        enable_firewall(cluster.lab, name, Firewall.UFW, ports=["22/tcp"])
-    try:
-        choose("wireguard")
-        peer = replication.peer_of(volume.record(), nodes[0])
-        assert peer is not None
-        assert " dev h9w-" in cluster.shell(nodes[0], f"ip route get {peer.address}")
-        choose("direct")
-    finally:
-        for name in nodes:
-            disable_firewall(cluster.lab, name, Firewall.UFW)
+    choose("wireguard")
+    peer = replication.peer_of(volume.record(), nodes[0])
+    assert peer is not None
+    assert " dev h9w-" in cluster.shell(nodes[0], f"ip route get {peer.address}")
+    choose("direct")
+
+
+@pytest.mark.usefixtures("nodes")
+def test_copies_connect_through_wireguard(cluster, volume):
+    connect_through_wireguard_and_back(cluster, volume)
 
 
 def test_deleting_a_claim_frees_both_copies_even_if_it_asks_for_too_much(cluster, volume, nodes):
