@@ -140,3 +140,22 @@ async def test_backups_are_measured_beside_restic(tmp_path: Path):
     assert all(result["value"] > 0 for name, result in results.items() if "memory" in name)
     assert list(tmp_path.iterdir()) == []
     assert [command for command in running_commands() if f"{tmp_path}/bench-" in command] == []
+
+
+@pytest.mark.slow
+@pytest.mark.docker
+@pytest.mark.lab
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        ("machines", "power cuts: longest pause of writes"),
+        ("volumes --part=leader --rounds=1", "next commit"),
+    ],
+    ids=["machines", "volumes"],
+)
+async def test_installed_machines_are_measured(arguments: str, expected: str, tmp_path: Path):
+    document = await bench(*arguments.split(), data_dir=tmp_path, timeout=scaled(840))
+    values = [result["value"] for result in document["results"] if expected in result["name"]]
+    assert values, document
+    assert min(values) > 0

@@ -1,12 +1,16 @@
 """Which areas a change touches. The basic steps always run, so they are not named here.
 
 Imports cannot tell: every test with a cluster reaches nearly every module. So each part of the project names
-the areas that are about it. The gate covers what a change does to the others.
+the areas that are about it. The gate covers what a change does to the others. Only among the tests themselves
+do imports count: a helper touches the areas of the tests that use it.
 """
 
 from __future__ import annotations
 
+import functools
+import re
 import subprocess
+from collections import defaultdict
 from collections.abc import Collection, Mapping
 from pathlib import Path, PurePosixPath
 
@@ -86,8 +90,8 @@ AREAS_OF: Mapping[str, str] = {
     "h9s/testing": "properties sim store controllers",
     "h9s/virtual_ip": "network machines",
     "proto": f"{_COMMON} access formats kubernetes upgrade",
-    "benchmarks": "benchmarks",
-    "benchmarks/volumes": "drbd",
+    "benchmarks": "benchmarks long-benchmarks",
+    "benchmarks/volumes": "drbd long-benchmarks",
     "benchmarks/web": "web",
     "cluster/__init__.py": "",
     "cluster/browser.py": "web",
@@ -99,7 +103,7 @@ AREAS_OF: Mapping[str, str] = {
     "cluster/images": "nodes kubernetes compose network power-cut",
     "cluster/kubernetes_apiserver.py": "kubernetes comparison",
     "cluster/lab": f"network benchmarks power-cut {_INSTALLED}",
-    "cluster/lab/bare": f"benchmarks guests {_INSTALLED} {_VOLUMES}",
+    "cluster/lab/bare": f"benchmarks long-benchmarks guests {_INSTALLED} {_VOLUMES}",
     "cluster/lab/guests": f"guests {_VOLUMES}",
     "cluster/monitoring": "network",
     "cluster/shared.py": "nodes kubernetes power-cut",
@@ -118,11 +122,6 @@ AREAS_OF: Mapping[str, str] = {
     "scripts/conformance": "kubernetes",
     "scripts/install": "machines upgrade",
     "tests/steps": "",
-    # These also serve tests outside their folders.
-    "tests/e2e/support.py": _EVERYTHING,
-    "tests/kubernetes/faults.py": "kubernetes comparison web",
-    "tests/kubernetes/tools.py": "formats ingress kubernetes comparison web",
-    "tests/lab/machines/support.py": f"guests {_INSTALLED} {_VOLUMES}",
     "tools": "",
     "tools/reference/access": "access",
     "pyproject.toml": _EVERYTHING,
@@ -140,11 +139,31 @@ def areas_of(path: str, tests: Collection[str]) -> set[str] | None:
         return set(AREAS_OF[max(places, key=len)].split())
     if not is_within(path, "tests"):
         return None
-    # A file that is no test serves the tests in its folder, or in the nearest one above that has any.
+    users, waiting = {path}, [path]
+    while waiting:
+        waiting += (new := _importers().get(waiting.pop(), set()) - users)
+        users |= new
+    files = {test.removeprefix("tests/") for user in users for test in _served_by(user, tests)}
+    return {step.name for step in _ALL if any(runs_file(step, file) for file in files)}
+
+
+def _served_by(path: str, tests: Collection[str]) -> list[str]:
+    """A file that is no test serves the tests in its folder, or in the nearest one above that has any."""
     for place in (path, *map(str, PurePosixPath(path).parents)):
-        if files := [test.removeprefix("tests/") for test in tests if is_within(test, place)]:
-            return {step.name for step in _ALL if any(runs_file(step, file) for file in files)}
-    return None
+        if served := [test for test in tests if is_within(test, place)]:
+            return served
+    return []
+
+
+@functools.cache
+def _importers() -> Mapping[str, set[str]]:
+    """Return for each module below `tests` the files there that import it, or start it by its name."""
+    found = defaultdict(set)
+    for file in (ROOT / "tests").rglob("*.py"):
+        for package, names in re.findall(r"\b(tests(?:\.\w+)*)(?: import (\([^)]*|.*))?", file.read_text()):
+            for module in (package, *(f"{package}.{name}" for name in re.findall(r"\w+", names))):
+                found[f"{module.replace('.', '/')}.py"].add(str(file.relative_to(ROOT)))
+    return found
 
 
 def touched_areas(changed: Collection[str], tests: Collection[str]) -> list[Step]:

@@ -193,7 +193,8 @@ AREAS = (
             _spread(
                 "robustness", without="robustness/test_mixed_versions.py robustness/test_real_processes.py"
             ),
-            Tests("robustness/test_real_processes.py integration/raft integration/client", processes=2),
+            Tests("integration/raft integration/client", processes=2),
+            Tests("robustness/test_real_processes.py"),
         ),
     ),
     Step(
@@ -282,7 +283,7 @@ AREAS = (
     ),
     Step("upgrade", "upgrades from released versions", (_machines("upgrade adoption"),), _HOSTS),
     _POWER_CUT,
-    Step("benchmarks", "the benchmarks run and report", (_spread("e2e/test_benchmarks.py"),), _DOCKER),
+    Step("benchmarks", "the benchmarks run and report", (Tests("e2e/test_benchmarks.py"),), _DOCKER),
 )
 
 #: Of their files, these run only the tests that are marked as slow.
@@ -310,8 +311,14 @@ SLOW_AREAS = (
     Step(
         "long-waits",
         "single tests that wait for minutes, or need more programs",
-        (Tests("integration e2e", processes=2),),
+        (Tests("integration", processes=2),),
         _BACKUPS,
+    ),
+    Step(
+        "long-benchmarks",
+        "the benchmarks of backups, machines and volumes run and report",
+        (Tests("e2e/test_benchmarks.py"),),
+        _GUESTS,
     ),
     Step(
         "comparison", "all cases beside Kubernetes, and Traefik", (Tests("kubernetes", processes=2),), _DOCKER

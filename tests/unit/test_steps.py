@@ -86,6 +86,19 @@ def test_a_change_touches_only_its_areas(path, expected):
     assert names(touched_areas([path], TESTS)) == expected.split()
 
 
+@pytest.mark.parametrize(
+    ("path", "user"),
+    [
+        ("tests/integration/apiserver/serving.py", "ingress"),
+        ("tests/integration/cli/memory_apiserver.py", "network"),
+        ("tests/kubernetes/tools.py", "fuzzing"),
+        ("tests/lab/volumes/test_power_cut.py", "qemu"),
+    ],
+)
+def test_a_helper_touches_the_areas_of_its_users_in_other_folders(path, user):
+    assert user in names(touched_areas([path], TESTS))
+
+
 @pytest.mark.parametrize("path", ["h9s/new_package/module.py", "tests/waiting.py", "pyproject.toml"])
 def test_what_is_unknown_or_serves_all_touches_all(path):
     assert touched_areas([path], TESTS) == [*AREAS, *SLOW_AREAS, *SOAK]
