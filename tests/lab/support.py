@@ -26,7 +26,7 @@ FAR = "h4"
 #: How long a question waits where there may be no answer.
 _ATTEMPT_SECONDS = expiring(2)
 #: Constant load goes on until so many requests are answered, unless one fails.
-LEAST_REQUESTS = 200
+_LEAST_REQUESTS = 200
 
 
 @dataclass(frozen=True)
@@ -160,24 +160,14 @@ class Load:
     answered: dict[str, int] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
 
-    @property
-    def requests(self) -> int:
-        """How many were answered."""
-        return sum(self.answered.values())
-
 
 @asynccontextmanager
 async def constant_load(
     lab: Laboratory, pod: core_pb2.Pod, address: str, port: int, *, threads: int = 8, pause: float = 0.02
 ) -> AsyncIterator[Load]:
     """Ask from a pod's network, a new connection each time, at least as long as the block runs."""
-    words = [
-        sys.executable,
-        "-c",
-        LOAD,
-        address,
-        *map(str, (port, threads, pause, scaled(10), LEAST_REQUESTS)),
-    ]
+    numbers = (port, threads, pause, scaled(10), _LEAST_REQUESTS)
+    words = [sys.executable, "-c", LOAD, address, *map(str, numbers)]
     process = await asyncio.create_subprocess_exec(
         *in_pod_network(lab, pod, words), stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE
     )

@@ -16,6 +16,7 @@ from cluster.lab.layout import PORTS, LabLayout
 from cluster.lab.lifecycle import remove_abandoned_laboratories
 from cluster.lab.links import Cut
 from cluster.lab.machines import MARK, MachineError
+from cluster.slowness import scaled
 from h9s.client.client import Client
 from h9s.host.probes import missing_nodes
 from h9s.network.namespaces import namespace_of, run_inside
@@ -45,7 +46,7 @@ def reaches(lab: Laboratory, source: str, target: str) -> bool:
     """Whether one host's connection to another's howbelet comes about, at once."""
     address = f"/dev/tcp/{lab.topology.host(target).address}/{PORTS.howbelet}"
     try:
-        lab.run(source, "timeout", "1", "bash", "-c", f"<{address}")
+        lab.run(source, "timeout", str(scaled(1)), "bash", "-c", f"<{address}")
     except MachineError:
         return False
     return True
@@ -102,7 +103,7 @@ def test_hosts_do_not_see_the_machine_they_are_on(lab: Laboratory):
     assert lab.run("h1", "hostname").strip() == "h1"
     assert "default via 198.18." in lab.run("h1", "ip", "route")
     with pytest.raises(MachineError):
-        lab.run("h1", "timeout", "2", "bash", "-c", "</dev/tcp/192.0.2.1/80")
+        lab.run("h1", "timeout", str(expiring(2)), "bash", "-c", "</dev/tcp/192.0.2.1/80")
 
 
 async def test_a_stopped_host_is_gone_at_once_and_comes_back(lab: Laboratory, client: Client):

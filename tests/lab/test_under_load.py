@@ -15,7 +15,7 @@ from h9s.host.layout import APISERVER
 from h9s.host.probes import await_leader, missing_from_control_plane
 from tests.e2e.support import Howbectl, await_ready_pods, until
 from tests.lab.manifests import web
-from tests.lab.support import LEAST_REQUESTS, Expected, Load, await_talk, constant_load, container_of
+from tests.lab.support import Expected, await_talk, constant_load, container_of
 
 REPLICAS = 4
 
@@ -31,11 +31,6 @@ async def address(howbectl: Howbectl, client: Client) -> AsyncIterator[str]:
     await await_ready_pods(client, "app=web", 0)
 
 
-def check(load: Load) -> None:
-    assert load.problems == []
-    assert load.requests >= LEAST_REQUESTS
-
-
 async def test_a_rolling_update_fails_no_request(
     lab: Laboratory, howbectl: Howbectl, client: Client, talkers: dict[str, core_pb2.Pod], address: str
 ):
@@ -46,7 +41,7 @@ async def test_a_rolling_update_fails_no_request(
         after = {pod.metadata.name for pod in await await_ready_pods(client, "app=web", REPLICAS)}
         await await_talk(lab, [talkers["h1"]], Expected({f"tcp:{address}:80/32": frozenset(after)}))
     assert not before & after
-    check(load)
+    assert load.problems == []
     assert before & load.answered.keys()
 
 
@@ -57,7 +52,7 @@ async def test_scaling_down_fails_no_request(
         await howbectl.ok("scale", "deployment/web", "--replicas=1")
         await await_ready_pods(client, "app=web", 1)
         await until(lambda: _gone(client, 1), "the other pods to be gone")
-    check(load)
+    assert load.problems == []
 
 
 async def test_a_drained_node_fails_no_request(
@@ -73,7 +68,7 @@ async def test_a_drained_node_fails_no_request(
             await await_ready_pods(client, "app=web", REPLICAS, nodes=others)
     finally:
         await howbectl.ok("uncordon", node)
-    check(load)
+    assert load.problems == []
 
 
 async def test_the_leaders_end_fails_no_request(
@@ -91,7 +86,7 @@ async def test_the_leaders_end_fails_no_request(
     finally:
         lab.start(host, APISERVER)
     await until(lambda: missing_from_control_plane(client, servers), "three replicas")
-    check(load)
+    assert load.problems == []
     assert len(load.answered) >= REPLICAS
 
 

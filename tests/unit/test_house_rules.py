@@ -163,7 +163,7 @@ def literal_time_outs(tree: ast.AST) -> Iterator[int]:
             name = called.rpartition(".")[2]
             given += node.args[-1:] if name in _WAITS and called != "pytest.mark.timeout" else []
             for each in node.keywords:
-                if each.arg == "timeout" or (each.arg == "seconds" and name.endswith("until")):
+                if each.arg in ("timeout", "grace") or (each.arg == "seconds" and name.endswith("until")):
                     given.append(each.value)
         elif isinstance(node, ast.arguments):
             defaults = zip(reversed(node.args), reversed(node.defaults), strict=False)

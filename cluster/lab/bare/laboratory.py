@@ -24,7 +24,7 @@ from h9s.programs.processes import ProcessRecord, tail
 
 _CLOCK = SystemClock()
 _BOOT_SECONDS = scaled(60)
-_GUEST_BOOT_SECONDS = scaled(300)
+_GUEST_BOOT_SECONDS = scaled(600)
 #: The only name that the laboratory's name server knows beside those of the hosts, and its address.
 OUTSIDE_NAME, OUTSIDE_ADDRESS = "outside.test", "192.0.2.1"
 #: systemd gives a service 90 s to stop.

@@ -2,7 +2,7 @@
 
 Either its one server runs at full speed and the guests are its workers, or the guests are servers and workers
 at once, as the manual recommends for three machines. `python -m cluster.lab.bare.volume_cluster` builds the
-systems and images ahead of time.
+systems and images ahead of time, and with `--qemu` those for QEMU.
 """
 
 from __future__ import annotations
@@ -18,11 +18,10 @@ from cluster.images.published import BUSYBOX, own_name
 from cluster.images.self_hosted import POSTGRES
 from cluster.lab.bare.four_machines import join_commands
 from cluster.lab.bare.installation import install_everywhere
-from cluster.lab.bare.laboratory import BareLaboratory
+from cluster.lab.bare.laboratory import BareLaboratory, guest_kind
 from cluster.lab.bare.lifecycle import start_bare_laboratory
 from cluster.lab.bare.system import cached
 from cluster.lab.engines import copy_images, create_engine_data, new_image_cache
-from cluster.lab.guests.uml import UmlGuest
 from cluster.lab.lifecycle import (
     LabOptions,
     open_patient_client,
@@ -40,8 +39,8 @@ from h9s.programs.progress import NoProgress
 #: The only host that is no guest. Commands and clients run there. It is also the server of a cluster
 #: whose guests are only workers.
 CLIENT = SERVER = "h1"
-#: How long anything may take in a guest, in seconds.
-TIMEOUT = scaled(300)
+#: How long anything may take in a guest, also in one of QEMU.
+TIMEOUT = scaled(600)
 _ADMIN_CONFIG = "/etc/h9s/howbectl.yaml"
 _IMAGES = {"busybox:latest": BUSYBOX, "postgres:latest": POSTGRES}
 
@@ -167,6 +166,6 @@ def _provide_images() -> Path:
 
 if __name__ == "__main__":
     try:
-        print(UmlGuest.provide_system(), _provide_images(), sep="\n")
+        print(guest_kind(qemu="--qemu" in sys.argv).provide_system(), _provide_images(), sep="\n")
     except H9sError as error:
         sys.exit(f"error: {error.message}")

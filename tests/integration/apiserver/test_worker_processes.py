@@ -111,9 +111,9 @@ import asyncio, os, re
 from h9s.apiserver.worker_processes import WorkerProcesses
 async def main():
     workers = WorkerProcesses()
-    pid = await workers.run(os.getpid, seconds=5)
+    pid = await workers.run(os.getpid, seconds={AMPLE})
     asyncio.get_running_loop().call_soon(lambda: print(pid, flush=True))
-    await workers.run(re.findall, *{ENDLESS}, seconds=60)
+    await workers.run(re.findall, *{ENDLESS}, seconds={scaled(600)})
 asyncio.run(main())
 """
     parent = await asyncio.create_subprocess_exec(

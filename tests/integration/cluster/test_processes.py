@@ -14,6 +14,7 @@ from h9s.errors import UsageError
 from h9s.local.manager import check_ports
 from h9s.programs.processes import ProcessRecord, load_record, save_record, start_detached, tail
 from tests.integration.ports import free_ports
+from tests.waiting import expiring
 
 
 @pytest.fixture
@@ -26,7 +27,7 @@ def sleeper(tmp_path: Path) -> Iterator[ProcessRecord]:
 
 def test_a_started_process_is_alive_until_it_is_stopped(sleeper: ProcessRecord):
     assert sleeper.is_alive()
-    assert sleeper.stop(grace=30.0)
+    assert sleeper.stop(grace=scaled(30))
     assert not sleeper.is_alive()
 
 
@@ -42,7 +43,7 @@ def test_another_process_with_the_same_pid_is_not_the_recorded_one(sleeper: Proc
 
 def test_a_stopped_process_can_still_be_ended(sleeper: ProcessRecord):
     sleeper.signal(signal.SIGSTOP)
-    assert sleeper.stop(grace=30.0)
+    assert sleeper.stop(grace=scaled(30))
 
 
 def test_a_process_that_ignores_the_request_is_killed(tmp_path: Path):
@@ -53,7 +54,7 @@ def test_a_process_that_ignores_the_request_is_killed(tmp_path: Path):
     record = start_detached([sys.executable, "-c", program], log=log)
     while "deaf" not in tail(log):
         assert record.is_alive()
-    assert not record.stop(grace=0.2)
+    assert not record.stop(grace=expiring(0.2))
     assert not record.is_alive()
 
 

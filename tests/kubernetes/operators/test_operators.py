@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster.slowness import scaled
 from tests.kubernetes import tools
 from tests.kubernetes.faults import Faults
 from tests.kubernetes.operators.charts import dask_chart, pepr_chart
@@ -47,10 +48,10 @@ for path in sys.argv[1:]:
     print(json.dumps([answer.status, json.load(answer)]))
 """
 #: Waits for so many workers, and prints what each of them computes.
-COMPUTE = """
+COMPUTE = f"""
 import sys, distributed
-with distributed.Client("localhost:8786", timeout=60) as client:
-    client.wait_for_workers(int(sys.argv[1]), timeout=120)
+with distributed.Client("localhost:8786", timeout={scaled(60)}) as client:
+    client.wait_for_workers(int(sys.argv[1]), timeout={scaled(120)})
     workers = client.nthreads()
     print([client.submit(sum, range(101), workers=[each], pure=False).result() for each in workers])
 """
@@ -197,7 +198,7 @@ def compute(kubectl, *, workers):
 
 def sql(kubectl, statement):
     """The answer of the server behind the Service, or nothing."""
-    server = "postgresql://postgres:test@postgres/postgres?connect_timeout=10"
+    server = f"postgresql://postgres:test@postgres/postgres?connect_timeout={scaled(10):.0f}"
     psql = f"/usr/lib/postgresql/15/bin/psql {server} --tuples-only --no-align"
     return kubectl.run(f"exec deploy/passwords -- {psql} -c {shlex.quote(statement)}").stdout.strip()
 

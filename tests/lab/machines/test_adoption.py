@@ -122,8 +122,12 @@ async def test_servers_and_workers_are_adopted_while_the_cluster_serves(hosts: B
         writer = new_writer(client)
         async with asyncio.TaskGroup() as group:
             group.create_task(writer.run())
-            for host in SERVERS.values():
+            for (replica, host), address in zip(SERVERS.items(), cluster.addresses, strict=True):
                 await run_on(hosts, host, *SERVER, "--adopt", f"{FOLDER}/apiserver.yaml")
+                # It is asked only once. If the command ended too early, the next one would cost the majority.
+                async with open_client(cluster) as asker:
+                    status = await asker.cluster_status(address, timeout=TIMEOUT_SECONDS)
+                assert status.replica_id == replica
                 await await_writes(writer, 40)
             await run_on(hosts, WORKER, "h9s", "agent", "--install", "--adopt", "/srv/howbelet")
             writer.stop()

@@ -23,8 +23,8 @@ from tests.waiting import block_until
 T = TypeVar("T")
 Howbectl: TypeAlias = Callable[..., str]
 
-#: How long one step may take in guests, in seconds.
-TIMEOUT = scaled(150)
+#: How long one step may take in guests, those of QEMU included.
+TIMEOUT = scaled(300)
 #: The same for `howbectl wait`.
 WAIT_LIMIT = f"--timeout={TIMEOUT:.0f}s"
 FOLDER = "/var/lib/h9s/howbelet/replicated"

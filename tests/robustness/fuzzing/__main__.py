@@ -11,10 +11,11 @@ import os
 import sys
 from pathlib import Path
 
+from cluster.slowness import scaled
 from tests.kubernetes.tools import own_python_packages
 
 #: The slowest honest input takes a small part of a second.
-_LIMITS = ("-max_total_time=60", "-max_len=4096", "-timeout=10", "-rss_limit_mb=1024")
+_LIMITS = ("-max_total_time=60", "-max_len=4096", f"-timeout={scaled(10):.0f}", "-rss_limit_mb=1024")
 
 
 def main(name: str, folder: Path, options: list[str]) -> None:

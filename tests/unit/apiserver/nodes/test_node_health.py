@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from h9s.apiserver.nodes.node_health import NodeHealth, ProbeResult
+from h9s.apiserver.settings import Timings
 from h9s.kubelet.network.path_probe import ProbeTiming
 
 ALIVE = ("True", "HowbeletReady")
@@ -20,7 +21,7 @@ class Observed:
     def __init__(
         self, *, machine: ProbeResult = ProbeResult.NO_ANSWER, names: tuple[str, ...] = ("n1",)
     ) -> None:
-        self.health = NodeHealth(grace_period=5)
+        self.health = NodeHealth(grace_period=Timings().node_grace_period_ms / 1000)
         self.machine = machine
         self.ready = dict.fromkeys(names, ("", ""))
         self.now = 0.0
