@@ -28,11 +28,11 @@ GUESTS = ("g1", "g2")
 MIB = 1 << 20
 #: Pod traffic that travels by a direct route or through VXLAN is lost.
 DROP_CLEAR_TEXT = """
-table netdev test {
+table ip test {
   chain leave {
-    type filter hook egress device eth0 priority 0
-    ip daddr 10.244.0.0/16 drop
-    udp dport 8472 drop
+    type filter hook postrouting priority 0
+    oif eth0 ip daddr 10.244.0.0/16 drop
+    oif eth0 udp dport 8472 drop
   }
 }
 """
