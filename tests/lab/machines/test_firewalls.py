@@ -183,12 +183,15 @@ def test_uninstall_takes_back_what_h9s_has_added_and_nothing_else(cluster: Clust
     assert cluster.run("h1", UFW_RULES) == cluster.before["h1"]
 
 
+@pytest.mark.timeout(1200)
 def test_a_firewall_that_is_left_to_the_administrator_stays_as_it_is() -> None:
     with installed_laboratory(hosts=1) as lab:
         cluster = Cluster(lab)
         enable_firewall(lab, "h1", Firewall.UFW, ports=["22/tcp"])
         before = cluster.run("h1", UFW_RULES)
-        said = cluster.run("h1", "h9s server --install --no-manage-firewall 2>&1 || true")
+        # Pods cannot reach the DNS, so the command waits until it gives up: 15 minutes on a slow machine.
+        install = "h9s server --install --no-manage-firewall 2>&1 || true"
+        said = lab.run("h1", "sh", "-c", install, timeout=scaled(1000))
         assert "ufw is on, and h9s leaves it alone. It has to allow:" in said
         until(lambda: "port 53 from the pod range" in cluster.doctor("h1"))
         assert cluster.run("h1", UFW_RULES) == before
