@@ -57,7 +57,10 @@ def main() -> None:
 )
 @click.option("--nat", is_flag=True, help="With --bare: the router hides the hosts behind it.")
 @click.option(
-    "--guests", type=int, default=0, help="With --bare: the number of hosts with a kernel of their own."
+    "--guests",
+    type=int,
+    default=0,
+    help="With --bare: the number of further hosts, with a kernel of their own.",
 )
 @click.option(
     "--qemu", is_flag=True, help="With --guests: run Debian's kernel in QEMU instead of User Mode Linux."
@@ -67,7 +70,7 @@ def main() -> None:
 def up(
     *, hosts: int, far: int, bare: bool, nat: bool, guests: int, qemu: bool, installed: bool, number: int
 ) -> None:
-    """Start the laboratory, or what does not run of it, and wait until everything answers."""
+    """Start the laboratory, or what does not run of it. Waits until everything answers."""
     if installed and not bare:
         raise click.UsageError("--install needs --bare: other hosts run this checkout anyway")
     if qemu and not guests:
@@ -85,7 +88,7 @@ def up(
         if guests:
             with progress.step("guests") as step:
                 start_guests(machines)
-                step.result = f"{guests} run"
+                step.result = f"{guests} running"
         click.echo(_bare_summary(machines, number))
         return
     lab = asyncio.run(start_laboratory(options, progress=progress, number=number))
@@ -94,8 +97,11 @@ def up(
 
 @main.command()
 def kernel() -> None:
-    """Build the guests' User Mode Linux from Debian's source package, unless that is cached, and print its
-    path. A build takes 25 minutes of processor time."""
+    """Build the guests' kernel, and print its path.
+
+    It is User Mode Linux from Debian's source package. A build takes 25 minutes of processor time, and is
+    cached.
+    """
     require_root()
     click.echo(build_kernel())
 

@@ -134,7 +134,7 @@ async def _start(lab: Laboratory, progress: Progress) -> None:
         for name in names:
             lab.start_machine(name)
         lab.start_hosts(names)
-        step.result = f"{' '.join(names)} run"
+        step.result = f"{' '.join(names)} running"
     async with open_lab_client(lab) as client:
         wait = partial(wait_until, timeout=_TIMEOUT, watch=lab.check_alive)
         await await_replicas(client, api_addresses(lab.topology), progress, wait)

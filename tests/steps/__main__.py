@@ -9,7 +9,7 @@ import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 
-from tests.steps.changed import all_test_files, changed_files, touched_areas
+from tests.steps.changed import all_test_files, areas_of, changed_files, touched_areas
 from tests.steps.table import AREAS, BASIC, GATE, SLOW_AREAS, SOAK, STEPS, Step, Tests, is_within
 
 _USAGE = """\
@@ -25,6 +25,9 @@ Runs checks and tests:  scripts/test [OPTION...] [STEP...]
                     (origin/main or, without one, main) or are not committed; with --slow, slow areas too
   --list            print the chosen steps instead of running them
   --coverage        also count which lines of h9s run, in all processes, and write .coverage/index.html
+
+Steps and --slow add up: `--slow network` runs network and all slow areas. For single files or pytest's
+options, use .venv/bin/pytest.
 
 An area takes 20 minutes at most. As root, a step first installs what it needs. Otherwise it skips the tests
 that need something that is missing; with CI=true that is a failure. More: docs/contributing.md
@@ -96,10 +99,11 @@ def _take_base(words: list[str]) -> str | None:
     """Remove `--changed [BASE]` from the words, and return the base."""
     if "--changed" not in words:
         return None
-    position = words.index("--changed")
-    del words[position]
-    if position < len(words) and words[position] not in (*_FLAGS, *STEPS, *_GROUPS):
-        return words.pop(position)
+    words.remove("--changed")
+    for word in words:
+        if not word.startswith("-") and word not in (*STEPS, *_GROUPS):
+            words.remove(word)
+            return word
     asked = subprocess.run(["git", "rev-parse", "--verify", "origin/main"], capture_output=True, check=False)
     return "origin/main" if asked.returncode == 0 else "main"
 
@@ -114,9 +118,14 @@ def _steps_named(word: str) -> Sequence[Step]:
 
 def _touched(base: str, *, with_slow: bool) -> list[Step]:
     try:
-        touched = touched_areas(changed_files(base), all_test_files())
+        changed = changed_files(base)
     except subprocess.CalledProcessError:
         raise UsageError(f"cannot tell what differs from {base!r}") from None
+    tests = all_test_files()
+    for path in changed:
+        if areas_of(path, tests) is None:
+            print(f"{path} is not in tests/steps/changed.py, so all areas run", file=sys.stderr)
+    touched = touched_areas(changed, tests)
     if not with_slow and (slow := [step.name for step in touched if step not in AREAS]):
         print(f"--slow would add these areas: {' '.join(slow)}", file=sys.stderr)
     return [step for step in touched if with_slow or step in AREAS]
@@ -130,7 +139,8 @@ def main(arguments: Sequence[str]) -> None:
     """Print the plan, or for people the help or the list."""
     if {"-h", "--help"} & set(arguments):
         kinds = (f"{kind}:\n{_listing(steps)}\n" for kind, steps in _KINDS.items())
-        print(_USAGE, *kinds, f"Several steps at once: {', '.join(_GROUPS)}", sep="\n")
+        groups = f"Names for several steps, which `--list NAME` shows: {', '.join(_GROUPS)}"
+        print(_USAGE, *kinds, groups, sep="\n")
     elif "--list" in arguments:
         print(_listing(choose(arguments)))
     else:

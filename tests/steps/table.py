@@ -311,7 +311,14 @@ SLOW_AREAS = (
     Step(
         "long-waits",
         "single tests that wait for minutes, or need more programs",
-        (Tests("integration", processes=2),),
+        (
+            Tests(
+                f"{_SNAPSHOTS} integration/machine/test_replaced_servers.py"
+                " integration/cli/test_saved_notify.py integration/gateway/test_page_certificate.py"
+                " integration/ingress/test_oauth2_proxy.py",
+                processes=2,
+            ),
+        ),
         _BACKUPS,
     ),
     Step(

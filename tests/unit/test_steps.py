@@ -99,6 +99,24 @@ def test_a_helper_touches_the_areas_of_its_users_in_other_folders(path, user):
     assert user in names(touched_areas([path], TESTS))
 
 
+def test_a_page_touches_the_areas_of_the_tests_that_read_it():
+    readers = [
+        (page, test)
+        for test in TESTS
+        if not is_within(test, "tests/unit")
+        for page in re.findall(r'/ "(docs/[^"]+)"', (ROOT / test).read_text())
+    ]
+    assert readers
+    for page, test in readers:
+        assert set(names(touched_areas([test], TESTS))) <= set(names(touched_areas([page], TESTS))), page
+
+
+def test_a_file_that_the_table_lacks_is_named(monkeypatch, capsys):
+    monkeypatch.setattr("tests.steps.__main__.changed_files", {"old": ["h9s/toys/ball.py"]}.get)
+    choose(["--changed", "--slow", "old"])
+    assert capsys.readouterr().err == "h9s/toys/ball.py is not in tests/steps/changed.py, so all areas run\n"
+
+
 @pytest.mark.parametrize("path", ["h9s/new_package/module.py", "tests/waiting.py", "pyproject.toml"])
 def test_what_is_unknown_or_serves_all_touches_all(path):
     assert touched_areas([path], TESTS) == [*AREAS, *SLOW_AREAS, *SOAK]

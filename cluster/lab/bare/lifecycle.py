@@ -66,7 +66,7 @@ def start_bare_laboratory(
             names = [name for name, host in lab.topology.hosts.items() if not host.guest]
             lab.start_network()
             _start(lab, names)
-            step.result = f"{' '.join(names)} run"
+            step.result = f"{' '.join(names)} running"
     except BaseException:
         if lab.settings.owner is not None:
             remove_laboratory(lab.layout)
