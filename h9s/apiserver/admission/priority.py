@@ -57,7 +57,8 @@ def set_priority(pod: core_pb2.Pod, keys: ReadWriteSet) -> None:
 def keep_priority(new: core_pb2.Pod, old: core_pb2.Pod, keys: ReadWriteSet) -> None:
     """Keep what admission has set, in place, so that the manifest that made a pod can also replace it."""
     spec, stored = new.spec, _values(old.spec)
-    if not old.spec.HasField("priority"):
+    # An unknown policy stays as it is, so that validation refuses it.
+    if not old.spec.HasField("priority") or spec.preemption_policy not in ("", NEVER, PREEMPT_LOWER):
         return
     if _values(spec) != stored and _grant(spec, new.metadata.namespace, keys)[:3] == stored:
         spec.priority_class_name, spec.priority, spec.preemption_policy = stored

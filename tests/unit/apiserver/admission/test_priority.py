@@ -94,6 +94,14 @@ async def test_the_lowest_default_acts_and_a_pod_keeps_what_it_got():
             await cluster.commit(update(pod(change)))
 
 
+@virtual
+async def test_an_update_with_an_unknown_policy_is_refused():
+    cluster = await with_classes()
+    await cluster.commit(create(pod()))
+    with pytest.raises(InvalidError, match="preemptionPolicy"):
+        await cluster.commit(update(pod("preemptionPolicy: Other")))
+
+
 @pytest.mark.parametrize(("default", "priority"), [(10, 0), (-10, -10)])
 @virtual
 async def test_a_missing_class_gives_no_rank_that_a_quota_of_the_default_class_would_miss(default, priority):
