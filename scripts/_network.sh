@@ -37,6 +37,15 @@ install_network() {
   fi
 }
 
+# Tests start their own registry. The package's would listen on all addresses, also after every reboot.
+provide_registry() {
+  command -v docker-registry >/dev/null && return
+  [ "$(id -u)" = 0 ] || return 1
+  # In a subshell: a failure here says nothing about the network's programs.
+  (install_network docker-registry) || return 1
+  [ ! -d /run/systemd/system ] || systemctl --quiet disable --now docker-registry
+}
+
 provide_network() {
   local missing
   missing=$(missing_network_packages)

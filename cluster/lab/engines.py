@@ -46,6 +46,8 @@ def engine_command(data: Path, cgroup: str) -> list[str]:
         "--exec-opt=native.cgroupdriver=cgroupfs",
         f"--cgroup-parent=/{cgroup}",
         "--log-level=warn",
+        # The addresses of all laboratories, for `cluster.registry`.
+        "--insecure-registry=198.18.0.0/15",
     ]
 
 
