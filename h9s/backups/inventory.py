@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import posixpath
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
@@ -14,6 +16,7 @@ from h9s._pb.snapshots_pb2 import ClaimSnapshot
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Volume
 from h9s.api import backups, conditions, loaded_images, pods, replication, storage
 from h9s.api.objects import controller_of
+from h9s.api.stacks import STACK_LABEL
 from h9s.backups.state import SavedState
 from h9s.conventions.stack_volumes import is_helper, may_hold_data
 from h9s.placement.node_affinity import matches_any
@@ -23,6 +26,8 @@ _NEVER_COVERED = (
     "images from registries, logs, and what containers write outside their volumes",
     "the history of objects, and the machines' settings in /etc/h9s",
 )
+#: The names of a stack's volumes, which change when a mount is added above them.
+_POSITION = re.compile(r"volume-[0-9]+")
 _HOOKS = (
     *(backups.BEFORE, backups.AFTER, "hook.backup.velero.io/command"),
     *(f"{backups.VELERO_BEFORE}command", f"{backups.VELERO_AFTER}command"),
@@ -193,8 +198,7 @@ class Inventory:
     def _pod_volumes(self, active: Sequence[Pod]) -> Iterator[str]:
         for pod in active:
             wanted = _listed(pod, *backups.INCLUDED_VOLUMES) - _listed(pod, backups.EXCLUDED_VOLUMES)
-            for name in sorted(wanted - {each.name for each in pod.spec.volumes}):
-                self.warnings.append(f"{_title(pod)} has no volume {name[:63]!r}, which its annotation names")
+            self.warnings += _doubts(pod)
             for each in pod.spec.volumes:
                 path = each.host_path.path
                 is_folder = each.HasField("empty_dir") or each.HasField("nfs")
@@ -202,7 +206,9 @@ class Inventory:
                     continue
                 source = _source_of(each)
                 if each.name not in wanted:
-                    cure = f"the pod's annotation {backups.INCLUDED_VOLUMES[0]}={each.name} includes it"
+                    cure = (
+                        f"the pod's annotation {backups.INCLUDED_VOLUMES[0]}={_word(pod, each)} includes it"
+                    )
                     yield f"volume {each.name} of {_title(pod)}: {_place(source)}; {cure}"
                 elif not (source.ByteSize() and any(p.source == source and uses(pod, p) for p in self.parts)):
                     part = BackupPart(type=backups.FOLDER, node_name=pod.spec.node_name, source=source)
@@ -245,8 +251,45 @@ def _pod_spec(workload: CronJob | DaemonSet | Deployment | StatefulSet) -> PodSp
 
 
 def _listed(pod: Pod, *annotations: str) -> set[str]:
+    """The names of the volumes that these annotations mean."""
+    words = _words(pod, *annotations)
+    return {each.name for each in pod.spec.volumes if words.intersection(_spellings(pod, each))}
+
+
+def _words(pod: Pod, *annotations: str) -> set[str]:
     texts = (pod.metadata.annotations.get(each, "") for each in annotations)
-    return {name.strip() for text in texts for name in text.split(",")} - {""}
+    words = {word.strip() for text in texts for word in text.split(",")} - {""}
+    return {_plain(word) if word.startswith("/") else word for word in words}
+
+
+def _plain(path: str) -> str:
+    return posixpath.normpath("/" + path.lstrip("/"))
+
+
+def _spellings(pod: Pod, volume: Volume) -> list[str]:
+    """How an annotation can name it: by its path on the host, its paths in containers, or its name."""
+    mounts = (mount for each in pods.all_containers(pod) for mount in each.volume_mounts)
+    inside = [mount.mount_path for mount in mounts if mount.name == volume.name]
+    return [*map(_plain, filter(None, (volume.host_path.path, *inside))), volume.name]
+
+
+def _word(pod: Pod, volume: Volume) -> str:
+    """The first spelling that a list with commas can hold."""
+    return next(each for each in _spellings(pod, volume) if "," not in each and each == each.strip())
+
+
+def _doubts(pod: Pod) -> Iterator[str]:
+    """About annotations that may not mean what their writer did."""
+    words = _words(pod, *backups.INCLUDED_VOLUMES)
+    for word in sorted(words.difference(*(_spellings(pod, each) for each in pod.spec.volumes))):
+        yield f"{_title(pod)} has no volume {word[:200]!r}, which its annotation names"
+    words |= _words(pod, backups.EXCLUDED_VOLUMES)
+    for each in pod.spec.volumes if STACK_LABEL in pod.metadata.labels else ():
+        if each.name in words and _POSITION.fullmatch(each.name):
+            yield (
+                f"the annotation of {_title(pod)} names {each.name}, a position that changes with the Compose"
+                f" file. It now means {_word(pod, each)}: write the path that you mean"
+            )
 
 
 def _source_of(volume: Volume) -> PersistentVolumeSpec:
