@@ -21,6 +21,7 @@ from h9s.compose.conversion.placement import convert_placement
 from h9s.compose.conversion.shared_network import join_pods
 from h9s.compose.conversion.traefik.ingresses import add_ingresses
 from h9s.compose.conversion.traefik.routers import read_routers
+from h9s.compose.conversion.volume_drivers import require_known_volumes
 from h9s.compose.project import SECTIONS, Model, Project
 from h9s.errors import InvalidError
 
@@ -59,7 +60,8 @@ def convert(
         entries = context.top.section(section)
         for name in entries:
             entries.take(name)
-    folders = Folders(project, deployed or Deployed())
+    deployed = deployed or Deployed()
+    folders = Folders(project, deployed)
     routers, replaced = read_routers(project, context)
     services = {}
     for name in project.order:
@@ -70,7 +72,9 @@ def convert(
             for key in keys:
                 keys.take(key)
         else:
-            services[name] = _service(Service(context, name, keys), (images or {}).get(name), folders)
+            service = Service(context, name, keys)
+            require_known_volumes(service, deployed)
+            services[name] = _service(service, (images or {}).get(name), folders)
     add_ingresses(routers, services)
     convert_networking(list(services.values()))
     awaited: dict[str, set[str]] = {}

@@ -25,28 +25,44 @@ def named_volume(service: Service, source: str) -> tuple[Model, bool]:
     stack = service.stack
     keys = stack.entry("volumes", source)
     name = object_name(keys.take("name", source))
-    keys.accept("driver", "local")
+    keys.accept("driver", "local", "")
     options = keys.peek("driver_opts") or {}
-    flags = [flag for flag in str(options.get("o", "")).split(",") if flag]
+    if all(value == "" for value in options.values()):
+        keys.take("driver_opts")
     if keys.boolean("external"):
         keys.note("external", "pods wait until its PersistentVolumeClaim exists", about=name)
         return _claim(name), False
     if options.get("type") in ("nfs", "nfs4"):
-        _nfs(stack, name, keys, flags)
+        _nfs(stack, name, keys, flags_of(options))
         return _claim(name), False
     if options.get("type") == "tmpfs":
         keys.note("driver_opts", "each pod gets a tmpfs of its own, without these options")
         return {"emptyDir": {"medium": "Memory"}}, True
-    if "bind" in flags or "rbind" in flags:
+    if is_bind(options):
         path = str(keys.take("driver_opts").get("device", ""))
         if not path.startswith("/"):
             raise keys.error("driver_opts", "device must be an absolute path")
         return {"hostPath": {"path": path, "type": "Directory"}}, True
     if service.deploy.peek("mode") == "global":
-        path = f"{_PER_MACHINE}/{stack.namespace}/{name}"
+        path = per_machine_path(stack, name)
         keys.note("", "a global service has it on each machine", about=path)
         return {"hostPath": {"path": path, "type": "DirectoryOrCreate"}}, True
     return _local(service, name, keys, metadata_of(keys)), True
+
+
+def flags_of(options: Model) -> list[str]:
+    """The mount options among a volume's `driver_opts`."""
+    return [flag for each in str(options.get("o", "")).split(",") if (flag := each.strip())]
+
+
+def is_bind(options: Model) -> bool:
+    """Whether a volume with these `driver_opts` is a folder of the machine."""
+    return not {"bind", "rbind"}.isdisjoint(flags_of(options))
+
+
+def per_machine_path(stack: Stack, name: str) -> str:
+    """Where a global service has the volume of this name."""
+    return f"{_PER_MACHINE}/{stack.namespace}/{name}"
 
 
 def folder_volume(service: Service, claim: str, annotations: dict[str, str]) -> Model:

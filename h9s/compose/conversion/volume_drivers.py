@@ -1,0 +1,66 @@
+"""Refuses volumes that h9s cannot mount: an empty one must not take the place of a share or a disk.
+
+Earlier versions made such empty ones. Services may have written to them since, so they stay mounted.
+"""
+
+from __future__ import annotations
+
+from h9s.compose.conversion.context import Service, object_name
+from h9s.compose.conversion.folders import Deployed
+from h9s.compose.conversion.keys import Keys
+from h9s.compose.conversion.volumes import flags_of, is_bind, per_machine_path
+
+_MOUNT_TYPES = ("volume", "bind", "tmpfs")
+#: Those of Docker's local driver.
+_OPTIONS = ("type", "device", "o", "size")
+_FILE_SYSTEMS = ("nfs", "nfs4", "tmpfs")
+#: What a bind has anyway.
+_BIND_FLAGS = ("bind", "rbind", "rw", "defaults")
+_ADVICE = (
+    "Mount it on the machines yourself and name that path, use NFS, or remove `driver` and `driver_opts` to"
+    " get a new, empty volume"
+)
+
+
+def require_known_volumes(service: Service, deployed: Deployed) -> None:
+    """Raises InvalidError for a new volume of the service whose type, driver or options are unknown."""
+    for entry in service.keys.entries("volumes"):
+        if (kind := entry.peek("type")) not in _MOUNT_TYPES:
+            raise entry.error("", f"h9s cannot mount the type {kind!r}, only {', '.join(_MOUNT_TYPES)}")
+        if kind == "volume" and (source := entry.peek("source")):
+            keys = service.stack.entry("volumes", source)
+            if not keys.boolean("external"):
+                _check(service, object_name(keys.peek("name") or source), keys, deployed)
+
+
+def _check(service: Service, name: str, keys: Keys, deployed: Deployed) -> None:
+    options = keys.peek("driver_opts") or {}
+    key, unknown = _unknown(keys)
+    if not unknown:
+        # Not their values, which may be passwords.
+        flags = [each.partition("=")[0] for each in flags_of(options) if each not in _BIND_FLAGS]
+        if flags and is_bind(options):
+            keys.note("driver_opts", "ignored: a bind has the options of its disk", about=",".join(flags))
+        return
+    paths = {per_machine_path(service.stack, name), *([options.get("device")] if is_bind(options) else [])}
+    if name not in deployed.claims and paths.isdisjoint(deployed.host_paths):
+        raise keys.error(key, f"h9s does not know {unknown}, so it cannot mount this volume. {_ADVICE}")
+    keys.take("driver_opts")
+    keys.take("driver")
+    text = f"h9s does not know {unknown}, and does not mount that: services keep the volume that it has made"
+    keys.note(key, text, about=name)
+
+
+def _unknown(keys: Keys) -> tuple[str, str]:
+    """The first key that cannot be honoured, and what it asks for."""
+    if (driver := keys.peek("driver") or "local") != "local":
+        return "driver", f"the driver {driver!r}"
+    # Files leave variables empty to get an ordinary volume.
+    options = {key: value for key, value in (keys.peek("driver_opts") or {}).items() if value != ""}
+    if others := [key for key in options if key not in _OPTIONS]:
+        return "driver_opts", f"the option {others[0]!r}"
+    if options.get("type") in _FILE_SYSTEMS or is_bind(options) or options.keys() <= {"size"}:
+        return "", ""
+    if options.get("type", "none") == "none":
+        return "driver_opts", "options with neither a file system's `type` nor `o: bind`"
+    return "driver_opts", f"the type {options['type']!r}"
