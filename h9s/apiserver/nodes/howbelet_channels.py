@@ -10,6 +10,7 @@ import asyncio
 import socket
 from collections.abc import Callable
 from dataclasses import replace
+from ipaddress import ip_address
 
 import grpc.aio
 
@@ -88,14 +89,18 @@ class HowbeletProbe:
         results = await asyncio.gather(*map(self._probe_at, addresses))
         if ProbeResult.HEALTHY in results:
             return ProbeResult.HEALTHY
-        # At the own address of a node behind NAT, another machine may refuse.
+        # At the own address of a node behind NAT, another machine may refuse or accept.
         return results[0 if self._has_tunnel() else -1]
 
     async def _probe_at(self, address: str) -> ProbeResult:
+        so_far = ProbeResult.NO_ANSWER
         try:
             host, port = split_address(address)
             async with time_limit(_TIMEOUT_SECONDS):
                 _, writer = await asyncio.open_connection(host, port)
+            # Nodes at loopback addresses share a kernel, and a frozen howbelet stands for a lost machine.
+            if not ip_address(writer.get_extra_info("sockname")[0]).is_loopback:
+                so_far = ProbeResult.SLOW
             writer.close()
             async with self._handshakes, time_limit(_TIMEOUT_SECONDS):
                 await self._channels.try_connecting(address)
@@ -103,5 +108,5 @@ class HowbeletProbe:
             return ProbeResult.REFUSED
         except (OSError, UsageError, ValueError, OverflowError):
             # A timeout, no route, or an address that is not valid.
-            return ProbeResult.NO_ANSWER
+            return so_far
         return ProbeResult.HEALTHY

@@ -1,7 +1,8 @@
 """Decides from heartbeats and probes whether nodes are ready. Pure: times are seconds of one monotonic clock.
 
 Pods keep running while their howbelet restarts. So a node without heartbeats is probed: if its machine
-refuses connections at the howbelet's port, the machine is up, and the node stays ready for a while. If
+refuses connections at the howbelet's port, the machine is up, and the node stays ready for a while. So it
+does if the machine accepts them, since its kernel does that even when no program gets the processor. If
 nothing answers, the node is lost soon.
 """
 
@@ -22,11 +23,14 @@ _READY = ("True", REASON_ALIVE)
 
 #: How long a howbelet may be down while its machine is up: Kubernetes' grace period for a kubelet.
 RESTART_SECONDS = 40.0
-#: In grace periods: without heartbeats for so long, a node is probed; and so often.
-_PROBE_AFTER = 0.7
+#: In grace periods: without heartbeats for so long, a node is probed; and so often. The result of the first
+#: probe has to be there before the grace period ends.
+_PROBE_AFTER = 0.6
 _PROBE_INTERVAL = 0.3
 #: In grace periods: a node whose connection broke and whose machine does not answer is lost after so long.
 _DISCONNECTED_GRACE = 0.2
+#: In grace periods: how long a node may go without heartbeats while its machine accepts connections.
+_SLOW_GRACE = 4
 #: If more than this share of all nodes is silent, and more than `_MIN_SILENT`, this replica is the likely
 #: cause.
 _MAX_SILENT_SHARE = 0.2
@@ -38,6 +42,8 @@ class ProbeResult(enum.Enum):
 
     #: The howbelet answers.
     HEALTHY = "healthy"
+    #: The machine accepts the connection, but the howbelet does not answer in time.
+    SLOW = "slow"
     #: The machine is up, but nothing listens on the port.
     REFUSED = "refused"
     NO_ANSWER = "no answer"
@@ -68,7 +74,7 @@ class _Node:
     is_unhealthy: bool = False
     #: Its howbelet has announced that the machine shuts down.
     is_shutting_down: bool = False
-    #: A probe has reached the howbelet since the last heartbeat.
+    #: A probe has reached the howbelet's port since the last heartbeat.
     has_answered_probe: bool = False
     last_probe: float = float("-inf")
 
@@ -156,12 +162,14 @@ class NodeHealth:
             node.is_stopped = True
             node.is_disconnected = True
             node.deadline = now + self.grace_period
-        elif result is ProbeResult.HEALTHY:
-            # Only once. But if many are silent, the cause is probably this replica, not the nodes.
-            if node.is_stopped or not node.has_answered_probe or self._many_are_silent():
-                node.deadline = now + self.grace_period
+        elif result is not ProbeResult.NO_ANSWER:
+            deadline = now + self.grace_period
+            # If many are silent although they answer, the cause is probably this replica, not the nodes.
+            if not (node.is_stopped or (result is ProbeResult.HEALTHY and self._many_are_silent())):
+                deadline = min(deadline, node.last_heartbeat + _SLOW_GRACE * self.grace_period)
+            node.deadline = max(node.deadline, deadline)
             node.has_answered_probe = True
-        elif node.is_disconnected and not node.is_stopped:
+        elif node.is_disconnected and not node.is_stopped and not node.has_answered_probe:
             node.deadline = min(
                 node.deadline, max(now, node.last_probe + _DISCONNECTED_GRACE * self.grace_period)
             )
@@ -199,7 +207,8 @@ class NodeHealth:
             if ready == ("False", NODE_SHUTDOWN):
                 # Another replica led when the node was shut down.
                 return None
-            message = f"no heartbeat from its howbelet for {self.grace_period:g} s"
+            seconds = round(now - node.last_heartbeat) if node.has_answered_probe else self.grace_period
+            message = f"no heartbeat from its howbelet for {seconds:g} s"
             return ReadyCondition("Unknown", REASON_SILENT, message)
         if node.is_unhealthy:
             node.has_heartbeat = False

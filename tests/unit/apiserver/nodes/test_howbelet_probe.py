@@ -1,3 +1,6 @@
+import asyncio
+from unittest.mock import Mock
+
 import pytest
 
 from h9s._pb import core_pb2
@@ -5,6 +8,7 @@ from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels, HowbeletProb
 from h9s.apiserver.nodes.node_health import ProbeResult
 from h9s.conventions.node_addresses import WIREGUARD_KEY
 from h9s.pki import Credential
+from tests.unit.client.virtual import virtual
 
 HEALTHY, REFUSED, NO_ANSWER = ProbeResult.HEALTHY, ProbeResult.REFUSED, ProbeResult.NO_ANSWER
 
@@ -13,6 +17,7 @@ HEALTHY, REFUSED, NO_ANSWER = ProbeResult.HEALTHY, ProbeResult.REFUSED, ProbeRes
     ("has_tunnel", "through_tunnel", "at_own_address", "result"),
     [
         (True, NO_ANSWER, REFUSED, NO_ANSWER),
+        (True, NO_ANSWER, ProbeResult.SLOW, NO_ANSWER),
         (True, REFUSED, NO_ANSWER, REFUSED),
         (True, REFUSED, HEALTHY, HEALTHY),
         (False, NO_ANSWER, REFUSED, REFUSED),
@@ -32,3 +37,20 @@ async def test_a_refusal_counts_only_on_the_way_that_surely_leads_to_the_node(
     probe = HowbeletProbe(channels, has_tunnel=lambda: has_tunnel)
     monkeypatch.setattr(probe, "_probe_at", answer)
     assert await probe.probe(node) is result
+
+
+@pytest.mark.parametrize(("address", "result"), [("192.0.2.1", ProbeResult.SLOW), ("127.0.0.1", NO_ANSWER)])
+@virtual
+async def test_a_connection_without_a_handshake_shows_that_another_machine_is_up(
+    monkeypatch, address, result
+):
+    async def accept(host, port):
+        return None, Mock(get_extra_info=lambda _: (host, port))
+
+    node = core_pb2.Node()
+    node.status.addresses.add(type="InternalIP", address=address)
+    node.status.daemon_endpoints.kubelet_endpoint.port = 7460
+    channels = HowbeletChannels(ca=b"", credential=Credential(b"", b""))
+    monkeypatch.setattr(asyncio, "open_connection", accept)
+    monkeypatch.setattr(channels, "try_connecting", lambda _: asyncio.Event().wait())
+    assert await HowbeletProbe(channels, has_tunnel=lambda: False).probe(node) is result

@@ -120,11 +120,36 @@ def test_a_machine_that_goes_down_after_its_howbelet_is_lost_soon(after: int):
     assert node.until(SILENT) <= 5
 
 
-def test_a_howbelet_that_serves_but_sends_nothing_is_lost_later():
-    node = Observed(machine=ProbeResult.HEALTHY)
+@pytest.mark.parametrize("machine", [ProbeResult.HEALTHY, ProbeResult.SLOW])
+@pytest.mark.parametrize("is_disconnected", [False, True])
+def test_a_machine_that_accepts_connections_but_sends_nothing_is_lost_later(machine, is_disconnected):
+    node = Observed(machine=machine)
+    node.heartbeat()
+    if is_disconnected:
+        node.health.disconnected("n1", now=node.now)
+    assert node.until(SILENT) == 20
+
+
+def test_a_starved_machine_may_miss_a_probe():
+    node = Observed(machine=ProbeResult.SLOW)
     node.heartbeat()
     node.health.disconnected("n1", now=node.now)
-    assert node.until(SILENT) == pytest.approx(5, abs=0.3)
+    for node.machine in (ProbeResult.SLOW, ProbeResult.NO_ANSWER) * 4:
+        assert node.wait(2) == ALIVE
+
+
+def test_a_starved_machine_that_loses_its_power_is_lost_within_the_grace_period():
+    node = Observed(machine=ProbeResult.SLOW)
+    node.heartbeat()
+    assert node.wait(8) == ALIVE
+    node.machine = ProbeResult.NO_ANSWER
+    assert node.until(SILENT) <= 5
+
+
+def test_many_that_only_accept_connections_are_lost_too():
+    nodes = Observed(machine=ProbeResult.SLOW, names=tuple(f"n{number}" for number in range(1, 11)))
+    nodes.heartbeat()
+    assert nodes.until(SILENT) == 20
 
 
 def test_one_whose_runtime_is_away_is_not_ready_at_once():
@@ -179,7 +204,7 @@ def test_nodes_that_are_long_away_do_not_excuse_a_howbelet_that_hangs(machine, s
         node.wait(1)
     assert list(node.ready.values()) == [ALIVE, state, state, state]
     node.machine = ProbeResult.HEALTHY
-    assert node.until(SILENT) < 15
+    assert node.until(SILENT) <= 20
 
 
 def test_nor_do_those_whose_runtime_is_away():
@@ -187,7 +212,7 @@ def test_nor_do_those_whose_runtime_is_away():
     node.heartbeat()
     for name in ("n2", "n3", "n4"):
         node.health.unhealthy(name, now=node.now)
-    assert node.until(SILENT) < 15
+    assert node.until(SILENT) <= 20
 
 
 def test_nothing_changes_by_itself_while_all_is_settled():
@@ -199,7 +224,7 @@ def test_nothing_changes_by_itself_while_all_is_settled():
         node.heartbeat("n1")
         node.wait(1)
     states, until = dict(node.ready), node.health.stable_until(node.now)
-    assert node.now + 2 < until < node.now + 5
+    assert node.now + 2 <= until < node.now + 5
     while node.now + 0.25 < until:
         node.now += 0.25
         assert not node.health.nodes_to_probe(now=node.now)
