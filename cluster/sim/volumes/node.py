@@ -248,7 +248,9 @@ class Copy:
         if step in (Step.CREATE, Step.SAVE_NOTE, Step.GROW_FILE, Step.REMOVE, Step.ATTACH):
             has_succeeded = self._change_files(step, record)
         else:
-            has_succeeded = yield from (self._use if step in MAY_HANG else self._configure)(step, record)
+            has_succeeded = yield from (
+                self._use(step, record) if step in MAY_HANG else self._configure(step, seen, record)
+            )
         if has_succeeded:
             self.worker.step_done(step)
         else:
@@ -276,7 +278,7 @@ class Copy:
             self.attachment = Attachment(name, self.data.name, self.files.copy_id, self.files.note.spec.port)
         return True
 
-    def _configure(self, step: Step, record: ReplicatedVolume) -> Generator[None, None, bool]:
+    def _configure(self, step: Step, seen: Observed, record: ReplicatedVolume) -> Generator[None, None, bool]:
         device, attachment = self.device, self.attachment
         assert device is not None
         assert attachment is not None
@@ -301,7 +303,8 @@ class Copy:
             case Step.SKIP_FIRST_RESYNC:
                 return device.skip_first_resync()
             case Step.PROMOTE | Step.FORCE_PROMOTE:
-                promotion = self._promote(device, force=step is Step.FORCE_PROMOTE)
+                has_leave = decide.is_alone(seen, record)
+                promotion = self._promote(device, force=step is Step.FORCE_PROMOTE, has_leave=has_leave)
                 next(promotion, None)
                 self.node.kernel.append(self.world.start(promotion))
                 while device.is_promoting:
@@ -320,8 +323,12 @@ class Copy:
                 raise ViolationError(f"{self.data.name}: there is no reason to {step.value}")
         return True
 
-    def _promote(self, device: Drbd, *, force: bool) -> Activity:
-        if not device.is_primary and (yield from device.promote(self.handle(device), force=force)):
+    def _promote(self, device: Drbd, *, force: bool, has_leave: bool) -> Activity:
+        def handle() -> Generator[None, None, bool]:
+            yield
+            return has_leave or (yield from self.handle(device))
+
+        if not device.is_primary and (yield from device.promote(handle(), force=force)):
             self.data.promoted(device)
 
     def _use(self, step: Step, record: ReplicatedVolume) -> Generator[None, None, bool]:

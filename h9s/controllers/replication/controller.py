@@ -27,6 +27,8 @@ class ReplicatedVolumeController(Controller[str]):
     """Keys are names of volumes."""
 
     name: ClassVar[str] = "replicatedvolume"
+    #: The volumes of a lost machine get their successors in one log entry, not four after four.
+    workers: ClassVar[int] = 32
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)

@@ -260,6 +260,13 @@ def _promote(seen: Observed, record: ReplicatedVolume) -> Action:
     return Step.FORCE_PROMOTE if len(status.copies) == 1 or seen.waited > TIMEOUT_SECONDS else None
 
 
+def is_alone(seen: Observed, record: ReplicatedVolume) -> bool:
+    """Whether the handler would have nothing to store, as after a takeover. The peer cannot become current
+    before this node connects."""
+    is_recorded = record.status.link == CLOSED and current_nodes(record) == [seen.node]
+    return is_recorded and is_disconnected(seen)
+
+
 def _tend_link(seen: Observed, record: ReplicatedVolume) -> Action:
     device, link = seen.device, record.status.link
     if device.connection == STAND_ALONE:

@@ -33,11 +33,12 @@ _PARAMETER = Path("/sys/module/drbd/parameters/usermode_helper")
 _LONGEST_PATH = 79
 _EARLIER = stack.RUN / "earlier-helper"
 _RETRY_SECONDS = 0.3
+_LEAVE = "leave-"
 _SCRIPT = """\
 #!/bin/sh
 # Written by h9s. The kernel runs it for DRBD's events.
 case $2 in
-  {prefix}*) [ "$1" = fence-peer ] || exit 0 ;;
+  {prefix}*) [ "$1" = fence-peer ] || exit 0; [ -e "{run}/{leave}$2" ] && exit {granted} ;;
   *) [ -e "{run}/$2" ] && exit 0; exec {earlier} "$@" ;;
 esac
 # No other exit code may reach DRBD: some mean that it can go on.
@@ -57,12 +58,19 @@ def helper_script(*, run: Path, earlier: str, client_config: Path, node: str) ->
     return _SCRIPT.format(
         prefix=drbd.PREFIX,
         run=run,
+        leave=_LEAVE,
         earlier=shlex.quote(earlier),
         handler=shlex.join((sys.executable, "-IS", handler.__file__, str(run))),
         fallback=shlex.join((*fallback, str(client_config.absolute()), node)),
         granted=handler.GRANTED,
         denied=handler.DENIED,
     )
+
+
+def leave_file(resource: str, run: Path = stack.RUN) -> Path:
+    """While it exists, the helper lets the resource go on without asking, which saves a takeover the start of
+    a handler and a commit. It must be gone before the resource connects."""
+    return run / f"{_LEAVE}{resource}"
 
 
 def install_helper(folder: Path, *, client_config: Path, node: str) -> None:
@@ -130,12 +138,11 @@ class Arbiter:
         stored = (await self._client.list(ReplicatedVolume)).items
         attached, now = self._read_devices(), now_timestamp(self._client.clock)
         restored = {each.metadata.name for each in stored if each.status.restored}
-        verdicts, changes = {}, {}
+        verdicts, changes, devices = {}, {}, dict(attached.values())
+        led = [each for each in stored if each.status.primary == self._node]
         for name in set(volumes) - restored:
             is_needed = name in attached and not attached[name][1].is_connected
-            commit = (
-                decide.fence(name, self._node, stored, dict(attached.values()), now) if is_needed else None
-            )
+            commit = decide.fence(name, self._node, led, devices, now) if is_needed else None
             verdicts[name] = handler.DENIED if commit is None else handler.GRANTED
             changes.update({each.metadata.name: each for each in (commit.records if commit else ())})
         if changes:

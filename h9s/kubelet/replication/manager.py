@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import NoReturn
 from weakref import WeakValueDictionary
@@ -49,6 +49,9 @@ _MOUNT_SECONDS = 5.0
 _SNAPSHOT_SECONDS = 60.0
 #: When the machine shuts down: how long it waits for successors, and then for its devices.
 _SHUTDOWN_SECONDS = 15.0
+#: How many volumes take one of these costly steps at a time. A dozen would occupy all of the howbelet's
+#: threads and the processor, and hold up takeovers and heartbeats.
+_AT_A_TIME = {Step.CREATE: 2, Step.ATTACH: 3}
 
 
 class ReplicationManager:
@@ -65,6 +68,7 @@ class ReplicationManager:
         #: Set and replaced after each round.
         self._round = asyncio.Event()
         self._is_leaving = False
+        self._places = {step: asyncio.Semaphore(count) for step, count in _AT_A_TIME.items()}
         #: By volume: held for the life of a snapshot.
         self._snapshots: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
@@ -262,11 +266,12 @@ class ReplicationManager:
     def _run_round(self, tasks: asyncio.TaskGroup) -> None:
         self._observe()
         self._guard()
+        groups = defaultdict(list)
         for worker in self._workers.values():
-            others = self._workers.values() if worker.group else ()
-            action = worker.next_action(
-                [each.seen for each in others if each is not worker and each.group == worker.group]
-            )
+            groups[worker.group].append(worker)
+        for worker in self._workers.values():
+            others = groups[worker.group] if worker.group else ()
+            action = worker.next_action([each.seen for each in others if each is not worker])
             if isinstance(action, Step):
                 worker.begin(action)
                 tasks.create_task(self._take_step(worker, action, worker.seen))
@@ -300,10 +305,11 @@ class ReplicationManager:
         level = logging.DEBUG if step is Step.SAVE_NOTE or worker.problem else logging.INFO
         logger.log(level, "%s: %s", copy.stack.resource, step.value)
         try:
-            await self._host.before(step)
-            if step in (Step.CREATE, Step.GROW_FILE):
-                await self._make_room(seen)
-            await copy.carry_out(step, seen)
+            async with self._places.get(step) or nullcontext():
+                await self._host.before(step)
+                if step in (Step.CREATE, Step.GROW_FILE):
+                    await self._make_room(seen)
+                await copy.carry_out(step, seen)
             if step in (Step.FORMAT, Step.GROW_VOLUME):
                 self._observe()
                 if worker.seen.record is not None and decide.decide(worker.seen) is step:

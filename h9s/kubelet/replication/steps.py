@@ -12,7 +12,7 @@ from typing import Any
 
 from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
 from h9s.api.replication import CURRENT, copy_on, peer_of
-from h9s.kubelet.replication import decide, drbd, files
+from h9s.kubelet.replication import decide, drbd, fencing, files
 from h9s.kubelet.replication.drbd import StepError, run
 from h9s.kubelet.replication.files import CopyFiles
 from h9s.kubelet.replication.observed import Attachment, Files, Observed, Step, endpoints_of
@@ -65,6 +65,8 @@ class LocalCopy:
         if attachment is not None:
             self.stack = DeviceStack(self._store, self._volume, attachment.copy_id, attachment.port)
             self.attachment, self.is_mounted = attachment, self.stack.is_mounted()
+            # The last howbelet may have ended during a promotion.
+            fencing.leave_file(self.stack.resource).unlink(missing_ok=True)
         if note is not None and (attachment is None or attachment.copy_id == note.copy_id):
             self.stack = DeviceStack(self._store, self._volume, note.copy_id, note.record.spec.port)
             self._note, self._write_error, self.damage = note, "", files.damage(self.stack.folder)
@@ -120,6 +122,12 @@ class LocalCopy:
                 await self._connect(record, seen.node)
             case Step.DISCONNECT:
                 await stack.disconnect(self._attached.addresses)
+            case Step.PROMOTE | Step.FORCE_PROMOTE if decide.is_alone(seen, record):
+                (leave := fencing.leave_file(stack.resource)).touch()
+                try:
+                    await stack.setup(*_COMMANDS[step])
+                finally:
+                    leave.unlink()
             case Step.DEPOSE:
                 await self.depose()
             case Step.LIMIT_RATE:

@@ -93,3 +93,14 @@ async def test_the_resources_of_others_go_to_the_earlier_helper(node):
     assert await node.call("fence-peer", "r0") == (0, "fence-peer r0\n", "")
     assert await node.call("split-brain", "minor-0") == (0, "split-brain minor-0\n", "")
     assert await node.call("before-resync-target", "minor-17400") == (0, "", "")
+
+
+async def test_a_leave_answers_for_its_own_volume_without_a_commit(node):
+    for name in "ab":
+        await node.add(name, primary="n2")
+    before = (await node.client.list(ReplicatedVolume)).items
+    fencing.leave_file("h9s-a", node.folder).touch()
+    assert (await node.call("fence-peer", "h9s-a")).code == handler.GRANTED
+    assert (await node.call("fence-peer", "h9s-b")).code == handler.DENIED
+    assert (await node.call("before-resync-target", "h9s-a")).code == 0
+    assert (await node.client.list(ReplicatedVolume)).items == before
