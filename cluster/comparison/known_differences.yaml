@@ -13,7 +13,7 @@ A field that h9s cannot act on is refused, or gets a warning and is checked less
 - {path: code, h9s: "400 .*h9s does not support it: .*"}
 - {path: warnings, h9s: '.*: $IGNORED"|.*directories are mounted as they are"'}
 - {path: code, h9s: '20[01] .*: $IGNORED".*'}
-- {case: '.*\.(dataSource|dataSourceRef|deprecatedTopology|volumeAttributesClassName)\b.*', path: code, h9s: '20[01].*|422 .*cannot be changed.*'}
+- {case: '.*\.(dataSource|dataSourceRef|deprecatedTopology|volumeAttributesClassName)\b.*', path: code, h9s: '20[01].*|422 .*(cannot be changed|h9s cannot fill|h9s has no such).*'}
 - {path: 'body.*\.(dataSource|dataSourceRef|deprecatedTopology)'}
 RuntimeClasses have no effect, and h9s warns of that:
 - {case: node\..*, path: warnings}

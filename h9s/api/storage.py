@@ -90,6 +90,16 @@ def declared_class(obj: volumes_pb2.PersistentVolumeClaim | volumes_pb2.Persiste
     return None
 
 
+def data_source_problem(spec: volumes_pb2.PersistentVolumeClaimSpec) -> str:
+    """Why a claim that asks for the content of something else gets no new volume; "" if it does not ask."""
+    if not (spec.data_source.name or spec.data_source_ref.name):
+        return ""
+    return (
+        "h9s cannot fill a volume from a dataSource or dataSourceRef: remove it, and make the claim with "
+        "`howbectl volume copy`"
+    )
+
+
 def waits_for_first_consumer(storage_class: volumes_pb2.StorageClass) -> bool:
     """Whether a claim of the class gets its volume only once a pod needs it somewhere."""
     return storage_class.volume_binding_mode == WAIT_FOR_FIRST_CONSUMER

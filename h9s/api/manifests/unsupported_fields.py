@@ -30,6 +30,7 @@ from h9s.api.kinds import ApiObject
 from h9s.api.manifests.json_writer import map_value
 
 _CLUSTERS = "the status is the cluster's to say"
+_NO_SOURCE = "no volume is filled from it, and a claim that needs a new one is refused"
 _CLOUD = "volumes are hostPath, local, nfs, or made by a built-in provisioner"
 
 
@@ -100,8 +101,8 @@ IGNORED: dict[str, str] = {
     "MetricSpec.object": "only cpu and memory are measured",
     "MetricSpec.pods": "only cpu and memory are measured",
     "NodeSpec.providerID": "there is no cloud provider",
-    "PersistentVolumeClaimSpec.dataSource": "a new volume is empty",
-    "PersistentVolumeClaimSpec.dataSourceRef": "a new volume is empty",
+    "PersistentVolumeClaimSpec.dataSource": _NO_SOURCE,
+    "PersistentVolumeClaimSpec.dataSourceRef": _NO_SOURCE,
     "PodOS.name": "all nodes run Linux",
     "PodSecurityContext.seLinuxChangePolicy": "volumes are not relabelled",
     "PodSecurityContext.supplementalGroupsPolicy": "the groups of the user in the image are added",
@@ -114,7 +115,7 @@ IGNORED: dict[str, str] = {
     "ServiceSpec.trafficDistribution": "traffic goes to all endpoints, in all zones",
     "StorageClass.allowVolumeExpansion": "only the provisioner h9s.io/replicated enforces sizes",
     "StorageClass.mountOptions": "only the provisioner h9s.io/replicated uses them",
-    "StorageClass.parameters": "the built-in provisioner has none",
+    "StorageClass.parameters": "the built-in provisioners have none, and refuse a new class that has any",
     "VolumeMount.bindMountOptions": "mounts have the options of their volume",
     "VolumeMount.recursiveReadOnly": "mounts below the volume keep their own mode",
     "VolumeResourceRequirements.limits": "sizes are compared, not enforced",

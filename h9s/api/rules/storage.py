@@ -11,7 +11,7 @@ from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.pod_defaults import claim_spec_defaults
 from h9s.api.rules.scheduling import node_selector_errors
-from h9s.api.storage import RESTORED_VOLUME
+from h9s.api.storage import LOCAL_PATH_PROVISIONERS, RESTORED_VOLUME, data_source_problem
 from h9s.errors import FieldError, InvalidError
 from h9s.syntax import quantity
 from h9s.syntax.quantity import make_canonical
@@ -58,6 +58,10 @@ def claim_spec_errors(spec: volumes_pb2.PersistentVolumeClaimSpec, path: str) ->
     errors += check.subdomain(f"{path}.volumeName", spec.volume_name)
     attributes = spec.volume_attributes_class_name
     errors += check.recent(check.subdomain(f"{path}.volumeAttributesClassName", attributes))
+    if not spec.volume_name:
+        errors += check.recent(check.error(f"{path}.dataSource", data_source_problem(spec)))
+        unknown = "h9s has no such classes, so a new volume would lack its attributes" * bool(attributes)
+        errors += check.recent(check.error(f"{path}.volumeAttributesClassName", unknown))
     return errors + check.label_selector(spec.selector, f"{path}.selector")
 
 
@@ -207,6 +211,9 @@ def storage_class_errors(storage_class: volumes_pb2.StorageClass) -> FieldErrors
             )
             errors += check.recent(check.if_set(check.qualified, f"{place}.key", label.key))
             errors += check.recent(check.unique(f"{place}.values", "", label.values))
+    if storage_class.provisioner in LOCAL_PATH_PROVISIONERS and storage_class.parameters:
+        cause = "this provisioner has none: it makes an empty directory where the node keeps its volumes"
+        errors += check.recent(check.error("parameters", cause))
     return errors + _replication_errors(storage_class)
 
 

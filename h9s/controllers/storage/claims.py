@@ -133,6 +133,9 @@ def _provision(observed: ClaimState, storage_class: volumes_pb2.StorageClass) ->
             f"{storage_class.provisioner!r} or manually by the system administrator"
         )
         return _unbound(claim, PENDING, "Normal", "ExternalProvisioning", message)
+    if problem := storage.data_source_problem(claim.spec):
+        # It is older than the rule against that, or is made from a template that is.
+        return _unbound(claim, PENDING, "Warning", "ProvisioningFailed", problem)
     provision = replicated.provision if is_replicated else local_path.provision
     made = provision(claim, storage_class, observed.nodes)
     if isinstance(made, local_path.ProvisioningError):
@@ -146,6 +149,11 @@ def _provision(observed: ClaimState, storage_class: volumes_pb2.StorageClass) ->
     volume, node = made
     wanted = with_finalizer(bound_claim(claim, volume), storage.CLAIM_PROTECTION)
     message = f"Successfully provisioned volume {volume.metadata.name} on node {node.metadata.name}"
+    notes = [EventNote(claim, "Normal", "ProvisioningSucceeded", message)]
+    if storage_class.parameters:
+        # A class from before the rule against them. Pods must not wait for its replacement after a failover.
+        ignored = f"the parameters of class {storage_class.metadata.name!r} have no effect on the new volume"
+        notes.append(EventNote(claim, "Warning", "ParametersIgnored", ignored))
     record = replicated.new_record(volume.metadata.name, claim, storage_class, node.metadata.name)
     return Decision(
         (
@@ -155,7 +163,7 @@ def _provision(observed: ClaimState, storage_class: volumes_pb2.StorageClass) ->
             operations.update_status(bound_volume(volume, claim, observed.now)),
             *operations_to(claim, wanted),
         ),
-        (EventNote(claim, "Normal", "ProvisioningSucceeded", message),),
+        tuple(notes),
     )
 
 
